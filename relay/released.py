@@ -20,13 +20,13 @@ _MODEL = (
     "tickers times"
 )
 MOVED = {f"protocol.{name}": f"model.{name}" for name in _MODEL.split()}
-MOVED["tables.verify.testimony"] = "tables.verify.results"
+MOVED["tables.verify.testimony"] = "tables.check_results"
 
 RENAMED = {
     "model.periods": {"NANOSECONDS": "SECOND_NS"},
     "model.kinds.form": {"Cell": "CellType", "Role": "ColumnRole"},
     "model.kinds.matching": {"Key": "MatchKey"},
-    "tables.verify.results": {"Testimony": "CheckResult"},
+    "tables.check_results": {"Testimony": "CheckResult"},
 }
 
 

@@ -6,10 +6,23 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from relay.model.intervals import IntervalSet
+from relay.model.periods import MINUTE_NS
 from relay.model.times import format_ns
 from relay.protocol.v1 import common_pb2
 
-__all__ = ["Range", "describe", "from_wire", "intersect", "subtract", "to_wire", "union"]
+__all__ = [
+    "ALL_TIME",
+    "Range",
+    "common",
+    "describe",
+    "from_wire",
+    "intersect",
+    "length_ns",
+    "minute_of",
+    "subtract",
+    "to_wire",
+    "union",
+]
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -29,6 +42,9 @@ class Range:
         return f"Range({self})"
 
 
+ALL_TIME = Range(0, 2**63 - 1)
+
+
 def union(ranges: Iterable[Range]) -> list[Range]:
     """Return ascending, disjoint, non-touching ranges that cover the same times."""
     return [Range(first, last + 1) for first, last in _as_set(ranges).spans]
@@ -44,6 +60,22 @@ def intersect(whole: Range, ranges: Iterable[Range]) -> list[Range]:
     """Return the parts of the ranges that are in the whole, united and ascending."""
     clipped = (Range(max(r.start_ns, whole.start_ns), min(r.end_ns, whole.end_ns)) for r in ranges)
     return union(clipped)
+
+
+def common(some: Iterable[Range], others: Iterable[Range]) -> list[Range]:
+    """Return the time that is in both sets of ranges, united and ascending."""
+    return subtract(ALL_TIME, [*subtract(ALL_TIME, some), *subtract(ALL_TIME, others)])
+
+
+def length_ns(ranges: Iterable[Range]) -> int:
+    """Return the total length of some ranges. Overlaps count once."""
+    return sum(last + 1 - first for first, last in _as_set(ranges).spans)
+
+
+def minute_of(time_ns: int) -> Range:
+    """Return the minute in which a time lies."""
+    start_ns = time_ns // MINUTE_NS * MINUTE_NS
+    return Range(start_ns, start_ns + MINUTE_NS)
 
 
 def describe(ranges: Sequence[Range], *, shown_max: int = 3) -> str:

@@ -8,7 +8,7 @@ from relay.access.table import Caller, Role
 from relay.model.periods import DAY_NS
 from relay.model.times import format_ns
 from relay.protocol.v1.read_pb2 import ReadRequest
-from relay.reader.reads import ACROSS_TICKERS, NARROWED
+from relay.tables.wire.declaration import TickerScope, reads_for
 
 __all__ = ["ReadPolicy"]
 
@@ -23,15 +23,18 @@ class ReadPolicy:
     def check(self, caller: Caller, request: ReadRequest, now_ns: int) -> None:
         """Raise ``AccessError`` unless the caller may start this read."""
         caller.require(Role.READ)
-        if request.kind in NARROWED:
-            request.allowed[:] = caller.user.tickers
-        elif request.kind == ReadRequest.FILES:
-            for ticker in request.tickers:
-                caller.require_ticker(ticker)
-        elif (request.kind not in ACROSS_TICKERS or request.kind == ReadRequest.MARKETS) and request.ticker:
-            caller.require_ticker(request.ticker)
-        elif request.kind != ReadRequest.SNAPSHOT and not caller.has_all_tickers:
-            raise caller.outside_list("a read across all tickers")
+        match reads_for(request)[0].scope:
+            case TickerScope.NONE:
+                pass
+            case TickerScope.ALLOWED:
+                request.allowed[:] = caller.user.tickers
+            case TickerScope.SEVERAL:
+                for ticker in request.tickers:
+                    caller.require_ticker(ticker)
+            case TickerScope.ONE | TickerScope.ONE_OR_ALL if request.ticker:
+                caller.require_ticker(request.ticker)
+            case _ if not caller.has_all_tickers:
+                raise caller.outside_list("a read across all tickers")
         if (day := now_ns // DAY_NS) != self._day:
             self._day = day
             self.sent = Counter()

@@ -35,7 +35,7 @@ _LIMITS = EnvelopeLimits(frames_max=3)
 _RULES = PortRules("reader", CLIENT_ROLES)
 """Any client may connect, so that one without the role `read` can be told so."""
 _IDLE_S = 2.0
-"""After so long without a read, freed memory is released. Between pages it would only be taken again."""
+"""Freed memory returns to the system after this idle time. Sooner, the next page would allocate it again."""
 _Page = tuple[ReadPart, list[memoryview]]
 
 

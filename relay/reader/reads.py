@@ -7,49 +7,39 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from relay.errors import PeerError, RetryableError
-from relay.model.kinds.registry import TICK, readable_kind
-from relay.model.periods import check_period
+from relay.model.kinds.registry import readable_kind
+from relay.model.periods import DAY_NS, check_period
 from relay.model.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.tables.schema import VERDICTS_COLUMNS
+from relay.tables.wire.arguments import kind_of
+from relay.tables.wire.declaration import PageBy, TickerScope, reads_for
 
-__all__ = ["ACROSS_TICKERS", "NARROWED", "SILENCE_NS", "WINDOW", "Read", "ReadQueue", "check_read"]
+__all__ = ["SILENCE_NS", "WINDOW", "Read", "ReadQueue", "check_read"]
 
-NARROWED = (ReadRequest.INVENTORY, ReadRequest.MARKETS_AT, ReadRequest.VERDICTS)
-"""These answer with the tickers of the user's list, where other reads across tickers are refused."""
-ACROSS_TICKERS = frozenset(
-    {
-        *NARROWED,
-        *map(
-            ReadRequest.Kind.Value, ("MARKETS", "SNAPSHOT", "PREMATURE_RANGES", "JOB_COVERAGE", "LOG_REACHED", "FILES")
-        ),
-    }
-)
-"""Every other kind of read is about one ticker."""
 WINDOW = 8
 SILENCE_NS = 15_000_000_000
 _STALL_NS = 120_000_000_000
 _FILES_TICKERS_MAX = 1_000
-_FILES_NS_MAX = 86_400 * 10**9
+_FILES_NS_MAX = DAY_NS
 _READS_MAX = 1024
 _USER_READS_MAX = 64
 
 
 def check_read(request: ReadRequest) -> None:
-    """Raise ``PeerError`` for a request that makes no sense."""
-    if request.kind not in ReadRequest.Kind.values():
-        raise PeerError(f"unknown kind of read {request.kind}; upgrade the reader", code=ErrorCode.NOT_IMPLEMENTED)
-    if request.kind not in ACROSS_TICKERS:
+    """Validate a request and normalize its tickers. Raise ``PeerError`` if it is invalid."""
+    read = reads_for(request)[0]
+    if read.scope is TickerScope.ONE:
         request.ticker = str(parse_ticker(request.ticker))
-    # The coverage of the period 0 is that of fetched trades.
-    if request.kind in (ReadRequest.BARS, ReadRequest.BAR_COUNT) or request.period_seconds:
+    # Only reads of bars need a period. In a read of coverage, the period 0 stands for fetched trades.
+    if read.page_by in (PageBy.BARS, PageBy.BAR_STARTS) or request.period_seconds:
         check_period(request.period_seconds)
     _check_verifying(request)
-    if request.kind in (ReadRequest.INVENTORY, ReadRequest.VERDICTS):
+    if "pattern" in read.arguments:
         request.text = check_ticker_pattern(request.text)
-    if request.kind in NARROWED:
+    if read.scope is TickerScope.ALLOWED:
         request.allowed[:] = ["*"]
     if request.data_kind and (request.kind, request.data_kind) != (ReadRequest.INVENTORY, BARS):
         readable_kind(request.data_kind)
@@ -68,7 +58,7 @@ def check_read(request: ReadRequest) -> None:
 def _columns_of(request: ReadRequest) -> list[str]:
     if request.kind == ReadRequest.VERDICTS:
         return list(VERDICTS_COLUMNS.names)
-    return list(readable_kind(request.data_kind or TICK.name).storage.columns.names)
+    return list(kind_of(request).storage.columns.names)
 
 
 def _check_verifying(request: ReadRequest) -> None:

@@ -1,4 +1,4 @@
-"""A client of 0.3.0 fails on a column that it does not know, so its answers leave out the later ones."""
+"""A client of 0.3.0 fails on a column that it does not know, so replies to it leave out newer columns."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _LATER = {"sources", "fetched_from", "exchange_trade_id", "is_block", "depth", "
 
 
 def as_released(request: ReadRequest, rows: pa.Table) -> pa.Table:
-    """Return an answer in the columns of 0.3.0. Then only bars and trades named their file."""
+    """Return a reply in the columns of 0.3.0, in which only bars and trades had ``imported_from``."""
     is_of_other_kind = request.kind == ReadRequest.RECORDS and request.data_kind not in ("", TICK.name)
     later = {*_LATER, "imported_from"} if is_of_other_kind else _LATER
     return rows.drop_columns([name for name in rows.column_names if name in later])

@@ -1,163 +1,125 @@
-"""What readers of the tables need: the manager decides from it, the SDK reads bars through it."""
+"""The reads of the tables. Each is declared here once, with its arguments, access scope, paging and result.
+
+``LocalTableReader`` overrides a declared read with its query. The SDK's remote call, and the reader process's access
+check and reply, are derived from the declaration.
+"""
+
+# A declared read gets its body from ``served``.
+# mypy: disable-error-code="empty-body"
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING
 
-from relay.model.ranges import Range
-from relay.protocol.v1 import market_pb2
+from relay.model.ranges import Range, subtract
+from relay.protocol.v1.market_pb2 import Market
+from relay.protocol.v1.read_pb2 import ReadRequest
+from relay.tables.check_results import CheckResult
+from relay.tables.values import (
+    CoverageRow,
+    FeedRange,
+    PrematureRange,
+    SeriesRange,
+    StoredSeries,
+    StoredSource,
+    holes_of,
+)
+from relay.tables.wire import results
+from relay.tables.wire.arguments import ArgumentCodec, request_field
+from relay.tables.wire.declaration import PageBy, ReadSender, TickerScope, served
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.model.range_array import RangeArray
+    from relay.model.evidence import Run
+    from relay.model.kinds.kind import Kind
+    from relay.tables.read.series_snapshot import SeriesSnapshot
+    from relay.tables.rows.coverage import SeriesCoverage
 
-__all__ = ["CoverageRow", "FeedRange", "PrematureRange", "SeriesRange", "StoredSeries", "TableReader", "holes_of"]
+__all__ = [
+    "CoverageRow",
+    "FeedRange",
+    "PrematureRange",
+    "SeriesRange",
+    "StoredSeries",
+    "StoredSource",
+    "TableReader",
+    "holes_of",
+]
 
-
-@dataclass(frozen=True, slots=True)
-class CoverageRow:
-    """One row of ``market.coverage``: what one batch of one attempt brought.
-
-    Attributes:
-        status: name of ``OHLCBatch.Status``.
-        covered: ranges that this batch covered, united.
-        rows: bars in the batch.
-        source: exchange and way ("BINANCE rest klines", "KRAKEN rest trades", "… rolled up from 60 s").
-        fetched_at_ns: when the exchange answered.
-        provisional: ranges that were fetched within the settling time, and so are not covered.
-    """
-
-    job_id: str
-    attempt: int
-    batch_index: int
-    is_last: bool
-    status: str
-    ticker: str
-    period_seconds: int
-    covered: tuple[Range, ...]
-    rows: int
-    total_rows: int
-    source: str
-    fetched_at_ns: int
-    error_code: str
-    error_message: str
-    provisional: tuple[Range, ...] = ()
-    settling_seconds: int = 0
+_LIMIT_OR_ZERO = ArgumentCodec(lambda limit: {"limit": limit}, lambda request: request.limit)
 
 
-@dataclass(frozen=True, slots=True)
-class PrematureRange:
-    """Whole bars that count as covered although the exchange could still change them when they were fetched."""
-
-    ticker: str
-    period_seconds: int
-    span: Range
-    settles_ns: int
-
-
-@dataclass(frozen=True, slots=True)
-class StoredSource:
-    """What one source has given of a series.
-
-    Attributes:
-        name: ``feed``, ``api``, ``archive:NAME``, ``file:NAME``, or ``unknown`` for some rows from before 0.4.0.
-        ranges: from the first to the last row of each run of consecutive numbers. Rows without those make one range.
-    """
-
-    name: str
-    rows: int
-    ranges: Sequence[Range]
-
-
-@dataclass(frozen=True, slots=True)
-class StoredSeries:
-    """What is stored of one ticker and data kind, or of one period of its bars.
-
-    Attributes:
-        kind: a data kind such as "tick", or "ohlc" for bars, which have a ``period_seconds`` above 0.
-        span: from the first row to the end of the last, or of an imported file whose book is lost before it ends.
-        size_bytes: an estimate, because a file holds several tickers.
-        covered: the time that is proved to be stored in full; it can reach beyond ``span``.
-        provisional: bars that were fetched within the settling time, and are not covered yet.
-        from_ticks: complete bars that were built from live ticks. They are not covered until they are fetched.
-        sources: where the rows came from, by name.
-    """
-
-    ticker: str
-    kind: str
-    period_seconds: int
-    span: Range
-    rows: int
-    size_bytes: int
-    covered: Sequence[Range]
-    provisional: Sequence[Range] = ()
-    from_ticks: Sequence[Range] = ()
-    sources: tuple[StoredSource, ...] = ()
-
-    @property
-    def inner(self) -> Range:
-        """The part of ``span`` that can be missing, for the inventory and for an export of the whole series.
-
-        Nothing proves the instants of the first and the last row, because another row may share them.
-        """
-        edge_ns = 0 if self.period_seconds else 1
-        start_ns = self.span.start_ns + edge_ns
-        return Range(start_ns, max(start_ns, self.span.end_ns - edge_ns))
-
-    @property
-    def missing(self) -> list[Range]:
-        """The time between the first and the last row that is not in ``covered``, ``provisional`` or ``from_ticks``."""
-        return list(holes_of(self))
-
-    @property
-    def completeness(self) -> float:
-        """The share of ``span`` that is not missing, from 0 to 1."""
-        missing_ns = holes_of(self).length_ns
-        return 1 - missing_ns / max(1, self.span.end_ns - self.span.start_ns)
-
-
-def holes_of(series: StoredSeries) -> RangeArray:
-    """Return a series' ``missing`` as arrays."""
-    from relay.model.range_array import RangeArray
-
-    return RangeArray.of(series.covered, series.provisional, series.from_ticks).holes(series.inner)
-
-
-class SeriesRange(NamedTuple):
-    """A range of one ticker and period."""
-
-    ticker: str
-    period_seconds: int
-    within: Range
-
-
-class FeedRange(NamedTuple):
-    """A range of one ticker and data kind."""
-
-    ticker: str
-    kind: str
-    within: Range
-
-
-class TableReader(Protocol):
-    """Reads of the three tables. Coverage is read first, then bars: covered implies visible.
+class TableReader(ReadSender):
+    """Reads the tables, directly or through a reader process. Read coverage before bars: covered implies visible.
 
     Every method raises ``RetryableError`` while the catalog or the store is unavailable.
     """
 
-    @property
-    def catalog_changes(self) -> int:
-        """How often the catalog's file was found deleted or replaced under the reader."""
+    # Bars and their coverage
 
-    def coverage(self, ticker: str, period_seconds: int, *, within: Range) -> Sequence[Range]:
-        """Return which parts of ``within`` have been fetched, united and ascending."""
+    @served(ReadRequest.BARS, results.AsTable(), page_by=PageBy.BARS, when=lambda request: request.at_snapshot_id != 0)
+    def read_bars(
+        self,
+        ticker: str,
+        period_seconds: int,
+        *,
+        within: Range,
+        limit: int | None = None,
+        snapshot_id: int | None = None,
+    ) -> pa.Table:
+        """Return bars ascending by start (columns in ``relay.tables.schema``), at the snapshot or a descendant."""
 
+    @served(
+        ReadRequest.BARS, results.AsBarsAtHead(), page_by=PageBy.BARS, when=lambda request: request.at_snapshot_id == 0
+    )
+    def read_bars_since(
+        self,
+        ticker: str,
+        period_seconds: int,
+        *,
+        within: Range,
+        limit: int | None = None,
+        snapshot_ids: Sequence[int] = (),
+    ) -> tuple[pa.Table, int, Sequence[int]]:
+        """Read bars at the head, which should descend from each of the given snapshots.
+
+        Returns:
+            Bars ascending by start; the head's snapshot id (0 without one); given snapshots that are not among its
+            ancestors: not visible yet, or expired.
+        """
+
+    @served(ReadRequest.BAR_COUNT, results.AsCount(), page_by=PageBy.BAR_STARTS)
+    def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:
+        """Return how many bars start within a range."""
+
+    @served(ReadRequest.SNAPSHOT, results.AsSnapshotId(), scope=TickerScope.NONE)
+    def bars_snapshot_id(self) -> int:
+        """Return the current snapshot of ``market.ohlc``; 0 when it has none yet."""
+
+    @served(ReadRequest.DISAGREEMENTS, results.AsSortedBars(), page_by=PageBy.BARS_OF_ALL_PERIODS)
+    def disagreements(self, ticker: str, *, within: Range) -> pa.Table:
+        """Return the complete bars made from ticks, of any period, that differ from the fetched bar that was kept."""
+
+    @served(ReadRequest.COVERAGE, results.AsSeriesCoverage())
+    def series_coverage(self, ticker: str, period_seconds: int, *, within: Range) -> SeriesCoverage:
+        """Return the covered and the provisional parts of a range, from one scan."""
+
+    @served(ReadRequest.STORED_PERIODS, results.AsPeriods())
+    def stored_periods(self, ticker: str, *, within: Range) -> list[int]:
+        """Return the periods of the bars that cover part of a range."""
+
+    @served(ReadRequest.JOB_COVERAGE, results.AsCoverageRows(), scope=TickerScope.ALL)
     def job_coverage(self, job_ids: Sequence[str]) -> Sequence[CoverageRow]:
         """Return all coverage rows of the jobs, in one scan."""
 
+    @served(
+        ReadRequest.PREMATURE_RANGES,
+        results.AsPrematureRanges(),
+        scope=TickerScope.ALL,
+        when=lambda request: not request.unproven,
+    )
     def premature_ranges(self, *, settling_seconds: int | None = None) -> Sequence[PrematureRange]:
         """Return covered ranges that were only ever fetched within the settling time, newest first.
 
@@ -166,11 +128,180 @@ class TableReader(Protocol):
                 by its exchange's default settling time.
         """
 
+    @served(
+        ReadRequest.PREMATURE_RANGES,
+        results.AsPrematureRanges(),
+        scope=TickerScope.ALL,
+        when=lambda request: request.unproven,
+        constants={"unproven": True},
+    )
+    def unproven_ranges(self) -> Sequence[PrematureRange]:
+        """Return ranges that formats 1 to 3 stored as empty without a bar on both sides, newest first."""
+
+    @served(ReadRequest.LOG_REACHED, results.AsOffsets(), scope=TickerScope.ALL)
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
         """Return up to which offset of each partition of a history log every batch is in ``market.coverage``.
 
         A partition that is left out is not known to have been read. A log with another identity gives no offsets.
         """
+
+    # Rows of feeds, and the evidence that they are complete
+
+    @served(ReadRequest.TICKS, results.AsTicks(), page_by=PageBy.ROWS)
+    def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
+        """Return :meth:`read_records` of a ticker's trades."""
+
+    @served(ReadRequest.RECORDS, results.AsTable(), page_by=PageBy.ROWS)
+    def _all_pages(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
+        """Return a ticker's rows, in the columns of the reader's release."""
+
+    @served(ReadRequest.RECORDS, results.AsPage(), page_by=PageBy.ROWS)
+    def _first_page(
+        self, kind: Kind, ticker: str, *, within: Range, rows: int, names: Sequence[str]
+    ) -> tuple[pa.Table, int]:
+        """Return :meth:`read_page`, in the columns of the reader's release."""
+
+    @served(ReadRequest.TICK_NUMBERS, results.AsTable(), page_by=PageBy.ROW_NUMBERS)
+    def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
+        """Return only the number and ``time_ns`` of a ticker's rows."""
+
+    @served(ReadRequest.RUNS, results.AsRuns())
+    def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]:
+        """Return the runs of consecutive numbers in a range, and how many rows have no number."""
+
+    @served(ReadRequest.NEIGHBORS, results.AsTable())
+    def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
+        """Return the number and ``time_ns`` of the rows next to a range."""
+
+    @served(ReadRequest.NEIGHBORS, results.AsCheckedRanges())
+    def read_checked(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        """Return the parts of a range that are not in :meth:`read_doubts`."""
+
+    @served(ReadRequest.SPANS, results.AsTable())
+    def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
+        """Return the spans that touch a range."""
+
+    @served(ReadRequest.GAPS, results.AsTable())
+    def read_gaps(self, ticker: str) -> pa.Table:
+        """Return a ticker's gap messages in log order."""
+
+    @served(ReadRequest.BOOK_INCOMPLETE, results.AsRanges(), if_unsupported=lambda _: [])
+    def read_incomplete(self, ticker: str, *, within: Range) -> list[Range]:
+        """Return the time in which a stored book's best levels are not known."""
+
+    @served(ReadRequest.BOOK_REPEATS, results.AsRanges(), if_unsupported=lambda _: [])
+    def read_repeats(self, ticker: str, *, within: Range) -> list[Range]:
+        """Return the numbers of a book's rows in a range that another run repeats."""
+
+    # Markets, inventory and verification
+
+    @served(
+        ReadRequest.MARKETS,
+        results.AsMarketsAtSnapshot(),
+        scope=TickerScope.ONE_OR_ALL,
+        codecs={"limit": _LIMIT_OR_ZERO},
+    )
+    def markets(
+        self, *, ticker: str = "", exchange: str = "", text: str = "", limit: int = 100
+    ) -> tuple[Sequence[Market], int]:
+        """Return markets that match, and the snapshot id of ``market.symbol_metadata``."""
+
+    @served(ReadRequest.MARKET_CHANGES, results.AsMarkets())
+    def market_changes(self, ticker: str) -> Sequence[Market]:
+        """Return what was known of a market, each state since its ``valid_from``, oldest first."""
+
+    @served(ReadRequest.MARKETS_AT, results.AsMarkets(), scope=TickerScope.ALLOWED)
+    def markets_at(self, at_ns: int, *, exchange: str = "") -> Sequence[Market]:
+        """Return each market's first state and its last one up to a time, oldest first."""
+
+    @served(ReadRequest.IS_STORED, results.AsFlag("is_stored"))
+    def is_stored(self, ticker: str) -> bool:
+        """Return whether any table holds a row of a ticker."""
+
+    @served(ReadRequest.IS_STORED, results.AsFlag("is_imported"))
+    def is_imported(self, ticker: str) -> bool:
+        """Return whether an import has removed all simulated rows of a ticker."""
+
+    @served(
+        ReadRequest.INVENTORY,
+        results.AsInventory(),
+        scope=TickerScope.ALLOWED,
+        codecs={"kind": request_field("data_kind")},
+    )
+    def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]:
+        """Return what is stored of the tickers that match a pattern."""
+
+    @served(
+        ReadRequest.FILES, results.AsCheckResults(), scope=TickerScope.SEVERAL, if_unsupported=results.unchecked_files
+    )
+    def check_data_files(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[CheckResult]:
+        """Check the files that hold a range, and return one result for each ticker."""
+
+    @served(
+        ReadRequest.VERDICTS,
+        results.AsTable(),
+        scope=TickerScope.ALLOWED,
+        page_by=PageBy.VERDICTS,
+        if_unsupported=results.no_verdicts,
+    )
+    def read_verdicts(self, pattern: str, *, within: Range, verdict: str = "", names: Sequence[str] = ()) -> pa.Table:
+        """Return the stored verdicts of the days that touch a range; ``names`` selects columns."""
+
+    # Reads that are composed of those above. The local reader overrides them where it can scan less.
+
+    def coverage(self, ticker: str, period_seconds: int, *, within: Range) -> Sequence[Range]:
+        """Return which parts of ``within`` have been fetched, united and ascending."""
+        return list(self.series_coverage(ticker, period_seconds, within=within).covered)
+
+    def coverage_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
+        """Return :meth:`coverage` of each range."""
+        return [self.coverage(ticker, period, within=within) for ticker, period, within in wanted]
+
+    def count_bars_of(self, wanted: Sequence[SeriesRange]) -> Sequence[int]:
+        """Return :meth:`count_bars` of each range."""
+        return [self.count_bars(ticker, period, within=within) for ticker, period, within in wanted]
+
+    def nth_bar_start_ns(self, ticker: str, period_seconds: int, *, within: Range, n: int) -> int | None:
+        """Return the start of the n-th bar (from 1) in a range, or None when there are fewer."""
+        bars = self.read_bars(ticker, period_seconds, within=within, limit=n)
+        return int(bars["start"][n - 1].value) * 1000 if len(bars) == n else None
+
+    def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        """Return the rows with an exchange time in a range, ascending by ticker, time and number."""
+        parts = [self._all_pages(kind, ticker, within=within) for ticker in sorted(tickers)]
+        return _fitted(_concatenated(parts), kind.storage.columns)
+
+    def read_page(
+        self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None
+    ) -> tuple[pa.Table, int]:
+        """Return about ``rows`` rows from the start of a range, and the time at which the next page begins."""
+        page, end_ns = self._first_page(kind, ticker, within=within, rows=rows, names=columns.names if columns else ())
+        return _fitted(page, columns or kind.storage.columns), end_ns
+
+    def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        """Return where a book must be rebuilt to tell which time is missing."""
+        return subtract(within, self.read_checked(kind, ticker, within=within))
+
+    def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        """Return the spans of several tickers that touch a range."""
+        return _concatenated([self.read_spans(kind, ticker, within=within) for ticker in tickers])
+
+    def read_gaps_of(self, tickers: Sequence[str]) -> pa.Table:
+        """Return the gap messages of some tickers, each ticker's in log order."""
+        return _concatenated([self.read_gaps(ticker) for ticker in tickers])
+
+    # Only the local reader can answer these. The defaults mean "not known".
+
+    @property
+    def catalog_changes(self) -> int:
+        """How often the catalog's file was found deleted or replaced under the reader."""
+        return 0
+
+    def snapshot(self, kind: Kind) -> SeriesSnapshot | None:
+        """Return the newest version of a kind's table. A reader process keeps none for its clients."""
+
+    def prepare(self, kind: Kind, ticker: str, *, within: Range) -> None:
+        """Prefetch what a report on a range needs. A reader process does so by itself."""
 
     def deleted_of(self, wanted: Sequence[SeriesRange | FeedRange]) -> Sequence[Sequence[Range]]:
         """Return what of each range of bars or of a data kind was deleted or has expired."""
@@ -196,35 +327,14 @@ class TableReader(Protocol):
         """Return the tickers that are no longer simulated because they were imported."""
         return frozenset()
 
-    def bars_snapshot_id(self) -> int:
-        """Return the current snapshot of ``market.ohlc``; 0 when it has none yet."""
 
-    def coverage_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
-        """Return :meth:`coverage` of each; a reader that can do so overrides this with one scan."""
-        return [self.coverage(ticker, period, within=within) for ticker, period, within in wanted]
+def _concatenated(parts: Sequence[pa.Table]) -> pa.Table:
+    import pyarrow as pa
 
-    def count_bars_of(self, wanted: Sequence[SeriesRange]) -> Sequence[int]:
-        """Return :meth:`count_bars` of each range. A reader may override this with one scan."""
-        return [self.count_bars(ticker, period, within=within) for ticker, period, within in wanted]
+    return pa.concat_tables(parts)
 
-    def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:
-        """Return how many bars start within a range."""
 
-    def nth_bar_start_ns(self, ticker: str, period_seconds: int, *, within: Range, n: int) -> int | None:
-        """Return the start of the n-th bar (from 1) in a range, or None when there are fewer."""
+def _fitted(rows: pa.Table, columns: pa.Schema) -> pa.Table:
+    from relay.tables.schema import fitted
 
-    def read_bars(
-        self,
-        ticker: str,
-        period_seconds: int,
-        *,
-        within: Range,
-        limit: int | None = None,
-        snapshot_id: int | None = None,
-    ) -> pa.Table:
-        """Return bars ascending by start (columns in ``relay.tables.schema``), at the snapshot or a descendant."""
-
-    def markets(
-        self, *, ticker: str = "", exchange: str = "", text: str = "", limit: int = 100
-    ) -> tuple[Sequence[market_pb2.Market], int]:
-        """Return markets that match, and the snapshot id of ``market.symbol_metadata``."""
+    return fitted(rows, columns)

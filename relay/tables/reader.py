@@ -17,6 +17,7 @@ from relay.model.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_table, storage_errors
+from relay.tables.check_results import CheckResult
 from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import (
     bars_coverage_filter,
@@ -30,7 +31,7 @@ from relay.tables.filters import (
     union,
 )
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
-from relay.tables.port import CoverageRow, FeedRange, PrematureRange, SeriesRange
+from relay.tables.port import TableReader
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.feed_reads import FeedReads
 from relay.tables.read.scans import read_scan
@@ -65,9 +66,9 @@ from relay.tables.schema import (
     fitted,
 )
 from relay.tables.store.imported_markets import ImportedMarkets
+from relay.tables.values import CoverageRow, FeedRange, PrematureRange, SeriesRange
 from relay.tables.verify.bar_pairs import disputed_pairs
 from relay.tables.verify.files import check_data_files
-from relay.tables.verify.results import CheckResult
 from relay.tables.verify.stored import read_verdicts
 
 __all__ = ["LocalTableReader", "open_tables"]
@@ -78,15 +79,12 @@ def open_tables(settings: TableSettings) -> LocalTableReader:
     return LocalTableReader(FollowedCatalog(settings))
 
 
-class LocalTableReader(FeedReads):
+class LocalTableReader(FeedReads, TableReader):
     """A :class:`~relay.tables.port.TableReader` over an Iceberg catalog. One thread at a time."""
 
     @property
     def catalog_changes(self) -> int:
         return self._catalog.changes
-
-    def coverage(self, ticker: str, period_seconds: int, *, within: Range) -> Sequence[Range]:
-        return list(self.series_coverage(ticker, period_seconds, within=within).covered)
 
     def coverage_of(self, wanted: Sequence[SeriesRange]) -> Sequence[Sequence[Range]]:
         with storage_errors("reading market.coverage"):
@@ -97,7 +95,6 @@ class LocalTableReader(FeedReads):
             return count_bars_of(open_table(self._catalog.current(), OHLC_TABLE), wanted)
 
     def series_coverage(self, ticker: str, period_seconds: int, *, within: Range) -> SeriesCoverage:
-        """Return the covered and the provisional parts of a range, from one scan."""
         rows = self._coverage_rows(coverage_filter(ticker, period_seconds, within), SERIES_FIELDS)
         return series_coverage(rows, period_seconds, within)
 
@@ -105,7 +102,6 @@ class LocalTableReader(FeedReads):
         return premature_ranges(self._coverage_rows(AlwaysTrue(), PREMATURE_FIELDS), settling_seconds=settling_seconds)
 
     def unproven_ranges(self) -> Sequence[PrematureRange]:
-        """Return ranges that formats 1 to 3 stored as empty without a bar on both sides, newest first."""
 
         def starts_ns(ticker: str, period_seconds: int, within: Range) -> Sequence[int]:
             starts = self._starts(ticker, period_seconds, within).cast(pa.int64()).sort()
@@ -148,7 +144,6 @@ class LocalTableReader(FeedReads):
         return frozenset(import_marks(table.properties) if table is not None else ())
 
     def stored_periods(self, ticker: str, *, within: Range) -> list[int]:
-        """Return the periods of the bars that cover part of a range."""
         rows = self._coverage_rows(bars_coverage_filter(ticker, within), ("period_seconds",))
         return sorted(pc.unique(rows["period_seconds"]).to_pylist())
 
@@ -206,12 +201,6 @@ class LocalTableReader(FeedReads):
         limit: int | None = None,
         snapshot_ids: Sequence[int] = (),
     ) -> tuple[pa.Table, int, Sequence[int]]:
-        """Read bars at the head, which should descend from each of the given snapshots.
-
-        Returns:
-            Bars ascending by start; the head's snapshot id (0 without one); given snapshots that are not among its
-            ancestors: not visible yet, or expired.
-        """
         with storage_errors("reading market.ohlc"):
             table = open_table(self._catalog.current(), OHLC_TABLE)
             head = table.current_snapshot() if table is not None else None
@@ -270,7 +259,6 @@ class LocalTableReader(FeedReads):
         return latest_tick_bars(fitted(found, TICK_BARS_COLUMNS))
 
     def disagreements(self, ticker: str, *, within: Range) -> pa.Table:
-        """Return the complete bars made from ticks, of any period, that differ from the fetched bar that was kept."""
         matching = ticker_bars_filter(ticker, within)
         sides = []
         for name, columns in ((TICK_BARS_TABLE, TICK_BARS_COLUMNS), (OHLC_TABLE, OHLC_COLUMNS)):
@@ -299,7 +287,6 @@ class LocalTableReader(FeedReads):
             return stored_offsets(table, job=job, cluster_id=cluster_id, topic_id=topic_id)
 
     def check_data_files(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[CheckResult]:
-        """See :func:`relay.tables.verify.files.check_data_files`."""
         with storage_errors(f"checking the files of market.{kind.storage.table}"):
             return check_data_files(open_table(self._catalog.current(), kind.storage.table), kind, tickers, within)
 
@@ -312,7 +299,6 @@ class LocalTableReader(FeedReads):
         names: Sequence[str] = (),
         allowed: Sequence[str] = ("*",),
     ) -> pa.Table:
-        """See :func:`relay.tables.verify.stored.read_verdicts`."""
         return read_verdicts(self._catalog.current(), pattern, within, verdict=verdict, names=names, allowed=allowed)
 
     def close(self) -> None:
@@ -354,17 +340,11 @@ class LocalTableReader(FeedReads):
         return ImportedMarkets()
 
     def market_changes(self, ticker: str) -> Sequence[market_pb2.Market]:
-        """Return what was known of a market, each state since its ``valid_from``, oldest first."""
         return [market_of_row(row) for row in self._changes(tickers_filter([ticker])).to_pylist()]
 
     def markets_at(
         self, at_ns: int, *, exchange: str = "", allowed: Sequence[str] = ("*",)
     ) -> Sequence[market_pb2.Market]:
-        """Return each market's first state and its last one up to a time, oldest first.
-
-        Args:
-            allowed: a user's ticker list.
-        """
         changes = self._changes(markets_filter("", exchange))
         firsts: dict[str, int] = {}
         lasts: dict[str, int] = {}

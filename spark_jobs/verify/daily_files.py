@@ -15,12 +15,12 @@ import structlog
 from relay.errors import RelayError, SettingsError
 from relay.model.kinds.matching import DISORDER_NS, TIME_STEP_NS
 from relay.model.kinds.registry import TICK
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, common, intersect, union
 from relay.protocol.past_rows import covered_by
 from relay.protocol.v1.market_pb2 import PastRows
+from relay.tables.check_results import CheckResult, DifferenceCollector
 from relay.tables.read.matching import unequaled_rows
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.results import CheckResult, DifferenceCollector, common
 from relay.tables.verify.row_pairs import note_rows, rows_in, whole_steps
 from relay.tables.verify.verdicts import ARCHIVE
 from spark_jobs.fetch.rows.trades import trade_rows

@@ -19,6 +19,7 @@ from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.observability.verdict_note import VerdictNote
 from relay.tables import TableSettings
+from relay.tables.check_results import CheckResult
 from relay.tables.errors import file_named_by
 from relay.tables.iceberg.file_cache import clear_file_caches
 from relay.tables.read.catalog_file import FollowedCatalog
@@ -28,7 +29,6 @@ from relay.tables.verify import probable_conventions as conventions
 from relay.tables.verify.day_contents import DayContents, day_contents, has_changed, misdated_series, rows_version
 from relay.tables.verify.days import batches_of, check_files, verify_market
 from relay.tables.verify.plan import MarketDay, days_of, plan_days
-from relay.tables.verify.results import CheckResult
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.verify import reasons

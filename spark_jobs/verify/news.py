@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import Range
+from relay.model.ranges import Range, length_ns
 from relay.model.times import format_ns
 from relay.observability.verdict_note import VerdictNote
 from relay.tables.verify.headlines import headline, percent_text
 from relay.tables.verify.probable_conventions import Convention
-from relay.tables.verify.results import length_ns
 from relay.tables.verify.verdicts import RAW, VerifiedDay
 from spark_jobs.verify.reasons import FAILURE
 

@@ -20,12 +20,12 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, common, intersect, union
 from relay.tables import TableSettings
+from relay.tables.check_results import CheckResult, DifferenceCollector
 from relay.tables.read.matching import places_in, unequaled_rows
 from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.results import CheckResult, DifferenceCollector, common
 from relay.tables.verify.row_pairs import note_rows, whole_steps
 from relay.tables.verify.verdicts import RAW, VerifiedDay
 from spark_jobs.imports.intake import StagedSeries

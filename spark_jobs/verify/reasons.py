@@ -9,12 +9,12 @@ import pyarrow.compute as pc
 from relay.errors import RelayError
 from relay.model.kinds.registry import KINDS, TICK
 from relay.model.ranges import Range
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.errors import file_named_by
 from relay.tables.port import SeriesRange
 from relay.tables.reader import LocalTableReader
 from relay.tables.verify.candles import StoredCandles, read_candles
 from relay.tables.verify.day_contents import DayContents
-from relay.tables.verify.results import CheckResult, Difference
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 
 __all__ = ["FAILURE", "has_other_rows", "is_withdrawn", "names_a_file", "with_other_candles", "with_other_files"]

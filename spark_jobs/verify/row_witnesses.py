@@ -21,10 +21,10 @@ from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.periods import HOUR_NS
 from relay.model.ranges import Range, intersect
 from relay.tables import TableSettings
+from relay.tables.check_results import CheckResult
 from relay.tables.folder_source import FolderSource
 from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.results import CheckResult
 from relay.tables.verify.verdicts import ARCHIVE, RAW, VerifiedDay
 from spark_jobs.verify.daily_files import Archives, check_against_archive
 from spark_jobs.verify.raw_messages import NOT_KEPT, check_against_raw_messages, kept_time

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from relay_client.connection.context import ClientContext
 
-__all__ = ["ByTicker", "expand_tickers", "expand_topics", "is_several", "takes_lists"]
+__all__ = ["ByTicker", "expand_tickers", "expand_topics", "is_several", "map_results", "takes_lists"]
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -60,6 +60,15 @@ class ByTicker(dict[str, T], Tabular):
 
     def _index(self) -> list[str]:
         return ["ticker", "time"]
+
+
+def map_results(found: T, change: Callable[[T], Flow[T]]) -> Flow[T]:
+    """Apply a flow to one ticker's result, or to each result if :func:`takes_lists` has returned a ``ByTicker``."""
+    if not isinstance(found, ByTicker):
+        return (yield from change(found))
+    for ticker, result in found.items():
+        found[ticker] = yield from change(result)
+    return found
 
 
 def is_several(tickers: object) -> bool:

@@ -9,14 +9,13 @@ import pyarrow as pa
 from relay.model.evidence import Run, Span, spans_of
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
-from relay.model.ranges import Range
+from relay.model.ranges import Range, subtract
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import repeats_in
 from relay.tables.read.catalog_file import FollowedCatalog
@@ -37,12 +36,13 @@ from relay.tables.schema import (
     SPANS_TABLE,
     SYMBOL_TABLE,
 )
+from relay.tables.values import FeedRange, StoredSeries
 
 __all__ = ["FeedReads"]
 
 
 class FeedReads:
-    """The part of ``LocalTableReader`` that reads the series of feeds, and the evidence about them."""
+    """The part of ``LocalTableReader`` that reads feeds and their evidence. ``TableReader`` documents the reads."""
 
     def __init__(self, catalog: FollowedCatalog) -> None:
         self._catalog = catalog
@@ -55,11 +55,9 @@ class FeedReads:
             return table is not None and holds_ticker(table, ticker)
 
     def is_stored(self, ticker: str) -> bool:
-        """Return whether any table holds a row of a ticker."""
         return any(self.has_rows(name, ticker) for name in (SYMBOL_TABLE, OHLC_TABLE, *SERIES_TABLES))
 
     def is_imported(self, ticker: str) -> bool:
-        """Return whether an import has removed all simulated rows of a ticker."""
         with storage_errors("reading market.ohlc"):
             table = open_table(self._catalog.current(), OHLC_TABLE)
         return table is not None and import_marks(table.properties).get(ticker, ImportMark()).is_clean
@@ -67,7 +65,6 @@ class FeedReads:
     def inventory(
         self, pattern: str, *, kind: str = "", since_ns: int = 0, allowed: Sequence[str] = ("*",)
     ) -> list[StoredSeries]:
-        """See :func:`relay.tables.read.inventory.inventory`."""
         return inventory(self._catalog.current(), pattern, kind=kind, since_ns=since_ns, allowed=allowed)
 
     def check_files(self, kind: str, ticker: str | None, *, within: Range) -> list[FileVerdict]:
@@ -135,33 +132,29 @@ class FeedReads:
         in_parallel(lambda read: read(), reads, location=warehouse)
 
     def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
-        """Return the rows of a series with an exchange time in a range, ascending by ticker, time and number."""
         return self.snapshot(kind).read_many(tickers, within)
 
     def read_page(
         self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None
     ) -> tuple[pa.Table, int]:
-        """See :meth:`SeriesSnapshot.page`."""
         return self.snapshot(kind).page(ticker, within, rows, columns)
 
     def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
-        """Return only the number and ``time_ns`` of a ticker's rows."""
         return self.snapshot(kind).read(ticker, within, kind.storage.number_columns)
 
     def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]:
-        """See :meth:`SeriesSnapshot.runs`."""
         return self.snapshot(kind).runs(ticker, within)
 
     def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
-        """Return the number and ``time_ns`` of the rows next to a range."""
         return self.snapshot(kind).neighbors(ticker, within)
 
     def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
-        """Return where a range must be rebuilt to tell what it lacks."""
         return self.snapshot(kind).doubts(kind, within).of(ticker)
 
+    def read_checked(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        return subtract(within, self.read_doubts(kind, ticker, within=within))
+
     def read_incomplete(self, ticker: str, *, within: Range) -> list[Range]:
-        """See :func:`relay.tables.read.best_levels.incomplete_time`."""
         books = self.snapshot(BOOK)
         doubts = books.doubts(BOOK, within)
         return incomplete_time(
@@ -174,15 +167,12 @@ class FeedReads:
         )
 
     def read_repeats(self, ticker: str, *, within: Range) -> list[Range]:
-        """Return the numbers of a book's rows in a range that another run repeats."""
         return repeats_in(self.snapshot(BOOK), ticker, within).get(ticker, [])
 
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
-        """Return the spans that touch a range."""
         return self.read_spans_of(kind, [ticker], within=within)
 
     def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
-        """Return the spans of several tickers that touch a range."""
         with storage_errors("reading market.spans"):
             table = open_table(self._catalog.current(), SPANS_TABLE)
             if table is None or not within:
@@ -190,7 +180,6 @@ class FeedReads:
             return read_cached(table, spans_of_filter(tickers, kind.name, within), SPANS_COLUMNS)
 
     def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
-        """Return :meth:`read_records` of a ticker's ticks."""
         return self.read_records(TICK, [ticker], within=within).slice(0, limit)
 
     def read_ticks_of(self, tickers: Sequence[str], *, within: Range) -> pa.Table:
@@ -198,11 +187,9 @@ class FeedReads:
         return self.read_records(TICK, tickers, within=within)
 
     def read_gaps(self, ticker: str) -> pa.Table:
-        """Return a ticker's gap messages in log order."""
         return self.read_gaps_of([ticker])
 
     def read_gaps_of(self, tickers: Sequence[str]) -> pa.Table:
-        """Return the gap messages of some tickers, each ticker's in log order."""
         with storage_errors("reading market.gaps"):
             table = open_table(self._catalog.current(), GAPS_TABLE)
             if table is None or not tickers:

@@ -31,7 +31,6 @@ from relay.tables.commits.scan_cache import head_manifests, read_cached
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.port import FeedRange, StoredSeries, StoredSource
 from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, proved_book
 from relay.tables.read.doubts import Doubts
@@ -49,6 +48,7 @@ from relay.tables.schema import (
     SPANS_TABLE,
     TABLE_COLUMNS,
 )
+from relay.tables.values import FeedRange, StoredSeries, StoredSource
 
 __all__ = ["inventory", "proved_of"]
 

@@ -18,9 +18,9 @@ from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import head_manifests
-from relay.tables.port import FeedRange
 from relay.tables.read.inventory import proved_of
 from relay.tables.read.series_index import days_of
+from relay.tables.values import FeedRange
 
 __all__ = ["KeptProofs"]
 

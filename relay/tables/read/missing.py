@@ -11,15 +11,13 @@ from typing import TYPE_CHECKING
 
 from relay.model.evidence import Run, Span, joined, runs_of
 from relay.model.kinds.kind import Kind
-from relay.model.ranges import Range, subtract
+from relay.model.ranges import ALL_TIME, Range, subtract
 
 if TYPE_CHECKING:
     from relay.model.books.withdrawals import ReadPage
     from relay.tables.read.series_snapshot import SeriesSnapshot
 
 __all__ = ["Evidence", "evidence_in", "missing", "proved_time"]
-
-_ALL_TIME = Range(0, 2**63 - 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +52,7 @@ def proved_time(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
         return proved
     doubts = [within] if evidence.doubts is None else evidence.doubts
     unknown = rebuilding.missing(evidence.read, within, runs, doubts)
-    return subtract(_ALL_TIME, [*subtract(_ALL_TIME, proved), *unknown])
+    return subtract(ALL_TIME, [*subtract(ALL_TIME, proved), *unknown])
 
 
 def evidence_in(snapshot: SeriesSnapshot, kind: Kind, ticker: str, within: Range, spans: Sequence[Span]) -> Evidence:

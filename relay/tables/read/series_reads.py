@@ -15,10 +15,10 @@ from relay.model.intervals import IntervalSet
 from relay.model.ranges import Range
 from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import bars_of_filter, coverage_of_filter, union
-from relay.tables.port import SeriesRange
 from relay.tables.read.scans import read_scan
 from relay.tables.rows.coverage import COVERED_FIELDS, covered_by_series
 from relay.tables.schema import COVERAGE_COLUMNS, OHLC_COLUMNS, OHLC_KEY
+from relay.tables.values import SeriesRange
 
 __all__ = ["count_bars_of", "coverage_of"]
 

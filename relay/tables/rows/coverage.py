@@ -17,8 +17,8 @@ from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range, intersect, subtract, union
 from relay.model.settling import default_settling
 from relay.model.tickers import BUILT_IN_EXCHANGES
-from relay.tables.port import CoverageRow, PrematureRange
 from relay.tables.rows.range_columns import flat_ranges, joined_ranges, lies_in
+from relay.tables.values import CoverageRow, PrematureRange
 
 __all__ = [
     "COVERED_FIELDS",

@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
-from relay.tables.port import StoredSeries, StoredSource
+from relay.tables.values import StoredSeries, StoredSource
 
 __all__ = ["inventory_table", "series_in"]
 

@@ -16,9 +16,10 @@ from relay.model.candles.conventions import conventions_of
 from relay.model.kinds.registry import TICK
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range, union
+from relay.tables.port import TableReader
 from relay.tables.rows.merge import BAR_NUMBERS
 from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
-from relay.tables.verify.reads import MarketReads, WitnessTables
+from relay.tables.verify.reads import MarketReads
 
 __all__ = ["disputed_pairs", "disputed_starts"]
 
@@ -27,7 +28,7 @@ _JOINED_WITHIN_NS = 15 * MINUTE_NS
 _PAIRS_AT_ONCE = 20_000
 
 
-def disputed_pairs(tables: WitnessTables | None, pairs: pa.Table) -> pa.Table:
+def disputed_pairs(tables: TableReader | None, pairs: pa.Table) -> pa.Table:
     """Return those rows of ``paired_bars`` that disagree, sorted by key."""
     pairs = pairs.sort_by([(name, "ascending") for name in ("ticker", "period_seconds", "start")])
     places: list[int] = []
@@ -44,9 +45,7 @@ def disputed_pairs(tables: WitnessTables | None, pairs: pa.Table) -> pa.Table:
     return pairs.take(pa.array(places, pa.int64()))
 
 
-def disputed_starts(
-    tables: WitnessTables | None, ticker: str, period_seconds: int, pairs: Sequence[BarPair]
-) -> set[int]:
+def disputed_starts(tables: TableReader | None, ticker: str, period_seconds: int, pairs: Sequence[BarPair]) -> set[int]:
     """Return the starts of those ascending pairs that disagree. Without tables, no trade explains a difference."""
     period_ns = period_seconds * SECOND_NS
     conventions = conventions_of(ticker)

@@ -15,11 +15,11 @@ import pyarrow as pa
 
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, intersect, minute_of, union
 from relay.model.scaled import plain_text
+from relay.tables.check_results import CheckResult, Difference, DifferenceCollector
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.trade_sums import run_starts
-from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector, minute_of
 from relay.tables.verify.votes import floats
 
 __all__ = ["UPDATES_MIN", "BestLevels", "first_of_steps"]

@@ -15,12 +15,12 @@ import pyarrow.compute as pc
 from relay.model.candles.cancelling import cancellation_of
 from relay.model.candles.comparison import Bar, BarPair, TradeDetails, mismatches
 from relay.model.periods import MINUTE_NS, align_up_ns
-from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.ranges import Range, common, intersect, subtract, union
 from relay.model.scaled import plain_text
+from relay.tables.check_results import CheckResult, Difference, MovedVolume
+from relay.tables.port import TableReader
 from relay.tables.rows.merge import fetched_mask
 from relay.tables.rows.period_sums import PeriodSums
-from relay.tables.verify.reads import WitnessTables
-from relay.tables.verify.results import CheckResult, Difference, MovedVolume, common
 from relay.tables.verify.verdicts import CANDLES
 
 __all__ = ["NO_CANDLES", "StoredCandles", "by_start", "check_against_candles", "read_candles", "whole_minutes"]
@@ -47,7 +47,7 @@ class StoredCandles(NamedTuple):
         return hashlib.blake2b(repr((covered, fetches)).encode(), digest_size=8).hexdigest()
 
 
-def read_candles(tables: WitnessTables, ticker: str, within: Range) -> StoredCandles:
+def read_candles(tables: TableReader, ticker: str, within: Range) -> StoredCandles:
     """Read those of a range."""
     # In this order, because candles are stored before their coverage.
     covered = intersect(within, tables.series_coverage(ticker, 60, within=within).covered)

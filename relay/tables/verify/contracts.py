@@ -15,8 +15,8 @@ from relay.model.kinds.openinterest.value import SAMPLE_SECONDS
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range, intersect
 from relay.model.scaled import plain_text
+from relay.tables.check_results import CheckResult, Difference, DifferenceCollector
 from relay.tables.rows.trade_sums import run_starts
-from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector
 from relay.tables.verify.votes import floats
 
 __all__ = ["LIVE_COLUMNS", "LOOK_BACK_NS", "LiveValues"]

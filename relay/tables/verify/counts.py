@@ -14,8 +14,8 @@ from relay.model.id_series import series_base
 from relay.model.intervals import IntervalSet
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
+from relay.tables.check_results import CheckResult, Difference, DifferenceCollector
 from relay.tables.rows.receipts import has_receipt
-from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector
 
 __all__ = ["TradeNumberCheck"]
 

@@ -19,9 +19,9 @@ from relay.model.sources import FEED, UNKNOWN
 from relay.model.times import TIME_NS_MAX
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.file_changes import last_removal
-from relay.tables.port import StoredSeries, StoredSource
 from relay.tables.read.series_index import indexed_files
 from relay.tables.read.summary_reads import SummaryQuery, summary_of
+from relay.tables.values import StoredSeries, StoredSource
 from relay.tables.verify.plan import plausible_time
 from relay.tables.verify.verdicts import VerifiedDay
 

@@ -21,8 +21,10 @@ from relay.model.feed_limits import QUOTES_FROM_BOOKS
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, KINDS, OPEN_INTEREST, QUOTE, TICK
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.ranges import Range, intersect, length_ns, subtract, union
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.errors import file_named_by
+from relay.tables.port import TableReader
 from relay.tables.read.exchange_clock import UNKNOWN
 from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
 from relay.tables.rows.digests import Digest, has_digest
@@ -35,8 +37,7 @@ from relay.tables.verify.contracts import LIVE_COLUMNS, LOOK_BACK_NS, LiveValues
 from relay.tables.verify.counts import TradeNumberCheck
 from relay.tables.verify.late_quotes import LATE_NS_MAX, arrives_later
 from relay.tables.verify.plan import MarketDay
-from relay.tables.verify.reads import MarketReads, WitnessTables
-from relay.tables.verify.results import CheckResult, Difference, length_ns
+from relay.tables.verify.reads import MarketReads
 from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 from relay.tables.verify.votes import VoteCount, vote_on_clock, vote_on_spread, vote_on_trades, voters_of
@@ -58,7 +59,7 @@ def batches_of(days: Sequence[MarketDay]) -> Iterator[list[MarketDay]]:
 
 
 def verify_days(
-    tables: WitnessTables, batch: Sequence[MarketDay], volumes: Mapping[str, DayVolume] | None = None
+    tables: TableReader, batch: Sequence[MarketDay], volumes: Mapping[str, DayVolume] | None = None
 ) -> Iterator[VerifiedDay]:
     """Yield the verdicts of one of :func:`batches_of`.
 
@@ -70,7 +71,7 @@ def verify_days(
         yield from verify_market(tables, day, files[day.ticker], (volumes or {}).get(day.ticker))
 
 
-def check_files(tables: WitnessTables, batch: Sequence[MarketDay]) -> dict[str, dict[str, CheckResult]]:
+def check_files(tables: TableReader, batch: Sequence[MarketDay]) -> dict[str, dict[str, CheckResult]]:
     """Return the testimonies of a batch's files, by ticker and kind."""
     files: dict[str, dict[str, CheckResult]] = {day.ticker: {} for day in batch}
     for kind in KINDS.values():
@@ -82,7 +83,7 @@ def check_files(tables: WitnessTables, batch: Sequence[MarketDay]) -> dict[str, 
 
 
 def verify_market(
-    tables: WitnessTables, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None = None
+    tables: TableReader, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None = None
 ) -> Iterator[VerifiedDay]:
     """Yield one market's verdicts, given its part of :func:`check_files`."""
     hearing = _DayCheck(tables, day, files, volume)
@@ -99,7 +100,7 @@ class _DayCheck:
     """One market's day. ``files`` has the testimony of each kind's files."""
 
     def __init__(
-        self, tables: WitnessTables, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None
+        self, tables: TableReader, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None
     ) -> None:
         self._reads = MarketReads(tables, day.ticker)
         self._day = day

@@ -14,6 +14,7 @@ from pyiceberg.table import Table
 from relay.model.kinds.kind import Kind
 from relay.model.ranges import Range, intersect, subtract
 from relay.tables.catalog import TableSettings, open_table, storage_errors
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.commits.manifests import FILE_SUMMARIES, name_of_path, summaries_in
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.checked_reads import Protection
@@ -22,7 +23,6 @@ from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.damage import FileVerdict, check_range
 from relay.tables.read.series_index import indexed_files, may_touch
 from relay.tables.schema import SERIES_TABLES
-from relay.tables.verify.results import CheckResult, Difference
 
 __all__ = ["check_data_files", "may_have_rows"]
 

@@ -15,9 +15,10 @@ from relay.model.ranges import Range, intersect, subtract, union
 from relay.model.sources import FEED
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.tables.port import StoredSeries
-from relay.tables.verify.reads import MarketReads, WitnessTables
-from relay.tables.verify.results import Difference
+from relay.tables.check_results import Difference
+from relay.tables.port import TableReader
+from relay.tables.values import StoredSeries
+from relay.tables.verify.reads import MarketReads
 
 __all__ = ["MarketDay", "days_of", "plan_days", "plausible_time", "unmatched_error"]
 
@@ -44,7 +45,7 @@ class MarketDay:
     skipped: frozenset[str] = frozenset()
 
 
-def plan_days(tables: WitnessTables, stored: Iterable[StoredSeries], span: Range, *, now_ns: int) -> list[MarketDay]:
+def plan_days(tables: TableReader, stored: Iterable[StoredSeries], span: Range, *, now_ns: int) -> list[MarketDay]:
     """Return the days of a range on which the series have rows, by day and ticker."""
     kinds = defaultdict[tuple[Range, str], set[str]](set)
     misdated = defaultdict[tuple[Range, str], dict[str, Difference]](dict)
@@ -82,7 +83,7 @@ def plausible_time(now_ns: int) -> Range:
     return Range(_FIRST_FEED_NS, now_ns + DAY_NS)
 
 
-def _misdated(tables: WitnessTables, series: StoredSeries, span: Range, now_ns: int) -> Iterator[Difference]:
+def _misdated(tables: TableReader, series: StoredSeries, span: Range, now_ns: int) -> Iterator[Difference]:
     """Yield rows that a feed received in the span with a time in a wrong unit. No read of the span would meet them."""
     plausible = plausible_time(now_ns)
     fed = (one for source in series.sources if source.name == FEED for one in source.ranges)

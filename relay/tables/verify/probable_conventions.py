@@ -13,8 +13,8 @@ import pyarrow.compute as pc
 from relay.errors import RelayError
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
-from relay.tables.verify.reads import WitnessTables
-from relay.tables.verify.results import CheckResult, MovedVolume
+from relay.tables.check_results import CheckResult, MovedVolume
+from relay.tables.port import TableReader
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 
 __all__ = ["Convention", "decided", "excused", "moved_volume", "noted", "stored_peers", "unreported"]
@@ -56,7 +56,7 @@ def moved_volume(day: VerifiedDay) -> MovedVolume | None:
     return said.moved
 
 
-def stored_peers(tables: WitnessTables, days: Iterable[VerifiedDay]) -> list[VerifiedDay]:
+def stored_peers(tables: TableReader, days: Iterable[VerifiedDay]) -> list[VerifiedDay]:
     """Return the stored verdicts that bear on :func:`decided`. Usually nothing has to be read."""
     starts = {one.span.start_ns // DAY_NS * DAY_NS for one in days if moved_volume(one)}
     found: list[VerifiedDay] = []

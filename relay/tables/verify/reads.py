@@ -4,65 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
 from relay.model.books.withdrawals import ReadPage
-from relay.model.evidence import Run, runs_of, spans_of
+from relay.model.evidence import runs_of, spans_of
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range, intersect
-from relay.tables.port import StoredSeries
+from relay.tables.port import TableReader
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.quote_joins import QuoteLookup, QuoteSources
 from relay.tables.read.rows_before import Times, page_before
-from relay.tables.rows.coverage import SeriesCoverage
-from relay.tables.verify.results import CheckResult
 
 if TYPE_CHECKING:
     from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["PAGE_ROWS", "MarketReads", "WitnessTables"]
+__all__ = ["PAGE_ROWS", "MarketReads"]
 
 PAGE_ROWS = 250_000
-
-
-class WitnessTables(Protocol):
-    """What ``LocalTableReader`` and the SDK's ``RemoteTables`` both offer."""
-
-    def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]: ...
-
-    def check_data_files(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[CheckResult]: ...
-
-    def read_verdicts(self, pattern: str, *, within: Range) -> pa.Table: ...
-
-    def snapshot(self, kind: Kind) -> SeriesSnapshot | None: ...
-
-    def read_page(
-        self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None
-    ) -> tuple[pa.Table, int]: ...
-
-    def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table: ...
-
-    def read_gaps(self, ticker: str) -> pa.Table: ...
-
-    def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]: ...
-
-    def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table: ...
-
-    def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]: ...
-
-    def series_coverage(self, ticker: str, period_seconds: int, *, within: Range) -> SeriesCoverage: ...
-
-    def read_bars(self, ticker: str, period_seconds: int, *, within: Range) -> pa.Table: ...
 
 
 class MarketReads:
     """Reads one market page by page. One thread at a time."""
 
-    def __init__(self, tables: WitnessTables, ticker: str) -> None:
+    def __init__(self, tables: TableReader, ticker: str) -> None:
         self.tables = tables
         self.ticker = ticker
         self._snapshots: dict[str, SeriesSnapshot | None] = {}

@@ -16,8 +16,8 @@ from relay.model.kinds.registry import TICK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import plain_text
+from relay.tables.check_results import Difference, DifferenceCollector
 from relay.tables.read.matching import places_in
-from relay.tables.verify.results import Difference, DifferenceCollector
 
 __all__ = ["note_rows", "rows_in", "whole_steps"]
 

@@ -18,9 +18,9 @@ from relay.model.periods import DAY_NS, MINUTE_NS
 from relay.model.ranges import Range, union
 from relay.model.scaled import plain_text
 from relay.model.tickers import parse_ticker
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.rows.merge import fetched_mask
 from relay.tables.verify.candles import by_start, whole_minutes
-from relay.tables.verify.results import CheckResult, Difference
 
 __all__ = ["DayVolume", "against_candles", "against_day_volume"]
 

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Literal
 
-from relay.model.ranges import Range, intersect
+from relay.model.ranges import Range, intersect, length_ns
 from relay.model.times import format_ns
-from relay.tables.verify.results import CheckResult, Difference, length_ns
+from relay.tables.check_results import CheckResult, Difference, results_from_json, results_to_json
 
-__all__ = ["ARCHIVE", "CANDLES", "RAW", "VerifiedDay", "results_from_json", "results_to_json"]
+__all__ = ["ARCHIVE", "CANDLES", "RAW", "VerifiedDay"]
 
 ARCHIVE = "archive"
 CANDLES = "candles"
@@ -191,13 +190,3 @@ class VerifiedDay:
         holes = tuple(Range(**one) for one in row["holes"])
         said = results_from_json(row["witnesses"])
         return cls(row["ticker"], row["kind"], span, row["rows"], row["digest"], said, holes, row["verified_at_ns"])
-
-
-def results_to_json(testimonies: Iterable[CheckResult]) -> str:
-    """Return testimonies as JSON."""
-    return json.dumps([one.as_dict() for one in testimonies], separators=(",", ":"))
-
-
-def results_from_json(text: str) -> tuple[CheckResult, ...]:
-    """Reverse :func:`results_to_json`."""
-    return tuple(map(CheckResult.of_dict, json.loads(text)))

@@ -19,11 +19,11 @@ from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range, intersect, union
 from relay.model.scaled import plain_text
 from relay.model.times import format_ns
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.read.exchange_clock import is_undated
 from relay.tables.rows.decimal_columns import as_floats
 from relay.tables.rows.receipts import has_receipt
 from relay.tables.rows.trade_sums import run_starts
-from relay.tables.verify.results import CheckResult, Difference
 
 __all__ = ["VoteCount", "floats", "vote_on_clock", "vote_on_spread", "vote_on_trades", "voters_of"]
 

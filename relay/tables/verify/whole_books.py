@@ -9,7 +9,7 @@ from relay.model.books.levels import known_counts
 from relay.model.books.stored import BookCursor, BookPage, Stretch
 from relay.model.ranges import Range, intersect
 from relay.model.scaled import plain_text
-from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector
+from relay.tables.check_results import CheckResult, Difference, DifferenceCollector
 
 __all__ = ["WholeBooks"]
 

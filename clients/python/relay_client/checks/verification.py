@@ -10,12 +10,11 @@ from relay.errors import RelayError
 from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range, intersect
-from relay.tables.port import StoredSeries
+from relay.tables.check_results import CheckResult
+from relay.tables.port import StoredSeries, TableReader
 from relay.tables.verify.days import batches_of, verify_days
 from relay.tables.verify.plan import MarketDay, plan_days, unmatched_error
 from relay.tables.verify.probable_conventions import decided, stored_peers
-from relay.tables.verify.reads import WitnessTables
-from relay.tables.verify.results import CheckResult
 from relay.tables.verify.units import DayVolume
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client.common.flow import Flow
@@ -67,7 +66,7 @@ def verify(
     return verification
 
 
-def _verified(tables: WitnessTables, *, batch: Sequence[MarketDay], fetcher: _Fetcher) -> list[VerifiedDay]:
+def _verified(tables: TableReader, *, batch: Sequence[MarketDay], fetcher: _Fetcher) -> list[VerifiedDay]:
     """Only the server can ask raw messages and daily files, so their account comes from its verdicts."""
     days = list(verify_days(tables, batch, fetcher.volumes))
     try:

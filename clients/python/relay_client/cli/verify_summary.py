@@ -9,9 +9,10 @@ from collections.abc import Iterator, Sequence
 from decimal import Decimal, InvalidOperation
 
 from relay import __version__
+from relay.model.ranges import minute_of
 from relay.model.times import format_ns
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.verify.headlines import headline, percent_text
-from relay.tables.verify.results import CheckResult, Difference, minute_of
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["exchange_lines", "market_lines", "report_text", "share_text"]

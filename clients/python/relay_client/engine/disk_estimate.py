@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_SECONDS
-from relay.model.ranges import Range, intersect
+from relay.model.ranges import Range, intersect, length_ns
 
 if TYPE_CHECKING:
     from relay.tables.port import StoredSeries
@@ -70,7 +70,7 @@ def estimates(
 
 def _measured(stored: StoredSeries, within: Range) -> int | None:
     """Only proved time counts, or a hole would pass for a quiet market."""
-    covered_ns = sum(part.end_ns - part.start_ns for part in intersect(within, stored.covered))
+    covered_ns = length_ns(intersect(within, stored.covered))
     if covered_ns < _MEASURED_NS_MIN:
         return None
     return stored.size_bytes * DAY_SECONDS * 10**9 // covered_ns

@@ -12,7 +12,7 @@ from relay.errors import PeerError, RelayError, RetryableError
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, TICK
 from relay.model.periods import DAY_NS
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, intersect, length_ns, union
 from relay.model.times import TimeUnit
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.market_pb2 import TradeReference
@@ -149,9 +149,9 @@ def fetch_rows(
         except RetryableError:
             return 0
         fetched = union(Range(**row) for row in spans.to_pylist())
-        return _length_ns([part for one in cost.ranges for part in intersect(one, fetched)])
+        return length_ns([part for one in cost.ranges for part in intersect(one, fetched)])
 
-    wanted_ns = _length_ns(cost.ranges)
+    wanted_ns = length_ns(cost.ranges)
     default_s = context.settings.history_timeout_seconds + cost.rows / _SLOWEST_ROWS_PER_SECOND
     if "archive file" in cost.cost:
         default_s += _SLOWEST_FILE_SECONDS * (len(cost.ranges) + wanted_ns // DAY_NS)
@@ -251,7 +251,3 @@ def _neighbor(tables: Tables, *, ticker: str, within: Range) -> TradeReference |
     rows = tables.read_neighbors(TICK, ticker, within=within).to_pylist()
     numbered = (row for row in rows if row["trade_number"] >= 0)
     return next((TradeReference(number=row["trade_number"], timestamp=row["time_ns"]) for row in numbered), None)
-
-
-def _length_ns(ranges: Sequence[Range]) -> int:
-    return sum(one.end_ns - one.start_ns for one in ranges)

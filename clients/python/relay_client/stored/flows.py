@@ -11,7 +11,7 @@ from typing import cast
 from relay.access.owners import mark_of, owned_id
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.model.periods import BARS_MAX, align_down_ns, bar_count, check_bar_count
-from relay.model.ranges import Range, intersect
+from relay.model.ranges import Range, intersect, length_ns
 from relay.model.times import TimeUnit
 from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import is_uuid_text
@@ -349,7 +349,7 @@ def _fetch(
                 covered = tables.coverage(query.ticker, period, within=query.wanted)
         except RetryableError:
             return 0
-        return sum(r.end_ns - r.start_ns for r in intersect(wanted, covered))
+        return length_ns(intersect(wanted, covered))
 
     rows = limit or sum(bar_count(span.start_ns, min(span.end_ns, closed_ns), period) for span in ranges)
     wanted_ns = max(0, wanted.end_ns - wanted.start_ns)

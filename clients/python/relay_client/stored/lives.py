@@ -6,13 +6,13 @@ import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from relay.errors import RelayError
 from relay.model.kinds.registry import FUNDING
 from relay.model.lives import OUTSIDE_LIFE, Absence, absences_of
 from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns, bar_count
-from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS
@@ -27,7 +27,7 @@ from relay_client.stored.outcome import RequestStatus
 from relay_client.stored.result import History
 from relay_client.stored.rollup import starts_inside
 from relay_client.stored.stored_records import StoredRecords
-from relay_client.ticker_lists import ByTicker, takes_lists
+from relay_client.ticker_lists import map_results, takes_lists
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -155,13 +155,10 @@ def read_unsettled(context: ClientContext, ticker: str, span: Range) -> Flow[lis
 
 def completeness_in_life(context: ClientContext, kind: str, reading: Flow[Completeness]) -> Flow[Completeness]:
     """Read the report of one ticker or several, as :func:`records_in_life` gives it."""
-    found: Any = yield from reading
-    if stored_kind(kind) is FUNDING:
-        if not isinstance(found, ByTicker):
-            return (yield from report_in_life(context, found))
-        for ticker, report in found.items():
-            found[ticker] = yield from report_in_life(context, report)
-    return cast("Completeness", found)
+    found = yield from reading
+    if stored_kind(kind) is not FUNDING:
+        return found
+    return (yield from map_results(found, lambda report: report_in_life(context, report)))
 
 
 def report_in_life(context: ClientContext, report: Completeness) -> Flow[Completeness]:
@@ -207,13 +204,8 @@ def may_have_ended(context: ClientContext, tickers: Collection[str]) -> Flow[set
 
 def with_life(context: ClientContext, reading: Flow[R]) -> Flow[R]:
     """Read the records of one ticker or several, and warn of time outside their lives. Every row stays."""
-    found: Any = yield from reading
-    if isinstance(found, ByTicker):
-        for ticker, records in found.items():
-            found[ticker] = yield from _warned(context, records)
-    else:
-        found = yield from _warned(context, found)
-    return cast("R", found)
+    found = yield from reading
+    return (yield from map_results(found, lambda records: _warned(context, records)))
 
 
 @takes_lists
@@ -405,7 +397,7 @@ def _without_missing(found: R, ended: Sequence[Range]) -> R:
     report = found.completeness
     known = _not_due(found.to_arrow(), ended)
     missing = _without(report.missing_ranges, known)
-    covered_ns = sum(one.end_ns - one.start_ns for one in subtract(report.span, missing))
+    covered_ns = length_ns(subtract(report.span, missing))
     lost = _without(report.lost_ranges, known)
     report = replace(report, covered_ns=covered_ns, missing_ranges=missing, lost_ranges=lost)
     is_explained = bool(found.missing) and not missing and found.warning.startswith(ErrorCode.NO_DATA)

@@ -19,12 +19,12 @@ from relay.observability.verdict_note import VerdictNote, read_note, write_note
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification
 from relay.reader import process, scans
 from relay.reader.reads import check_read
+from relay.tables import check_results
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.upkeep.set_aside import DamagedFiles
 from relay.tables.verify import reads
-from relay.tables.verify import results as testimony
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client import AsyncClient, DataDiffersWarning
@@ -377,7 +377,7 @@ def test_rows_that_are_replaced_while_they_are_verified_do_not_agree(agreed, tmp
 def test_damaged_verdicts_warn_reads_and_are_made_again(agreed):
     # Only a file that has a difference is read for a warning.
     with closing(VerdictWriter(agreed.tables)) as writer:
-        said = testimony.CheckResult("sides", differences=(testimony.Difference(START_NS, "side", "a", "b"),))
+        said = check_results.CheckResult("sides", differences=(check_results.Difference(START_NS, "side", "a", "b"),))
         writer.store([VerifiedDay(SOUND, "tick", Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY), 180, None, (said,))])
     for path in stored_paths(agreed.tables, "verdicts"):
         flip(path)

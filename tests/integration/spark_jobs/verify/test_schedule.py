@@ -10,10 +10,10 @@ import pytest
 
 from relay.model.ranges import Range
 from relay.observability import Counters
+from relay.tables import check_results
 from relay.tables.read import damage
 from relay.tables.reader import open_tables
 from relay.tables.rows.merge import contradictions
-from relay.tables.verify import results as testimony
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.fetch.bars.contradictions import ContradictionLog
@@ -201,8 +201,10 @@ def test_verdicts_by_the_rules_of_an_earlier_release_are_corrected(lake, monkeyp
     sound = markets(2)
     store_markets(lake, {FIRST: sound[FIRST]})
     store_trades(lake, {SECOND: sound[SECOND][0]})
-    alarm = testimony.CheckResult("candles", differences=(testimony.Difference(FIRST_DAY_NS, "volume", "1", "2"),))
-    earlier = {FIRST: alarm, SECOND: testimony.CheckResult("prices", (FIRST_DAY,))}
+    alarm = check_results.CheckResult(
+        "candles", differences=(check_results.Difference(FIRST_DAY_NS, "volume", "1", "2"),)
+    )
+    earlier = {FIRST: alarm, SECOND: check_results.CheckResult("prices", (FIRST_DAY,))}
     with monkeypatch.context() as patch, closing(VerdictWriter(lake)) as writer:
         patch.setattr(VerifiedDay, "witnessed_share", 1)
         writer.store([VerifiedDay(one, "tick", FIRST_DAY, len(sound[one][0]), "", (earlier[one],)) for one in sound])

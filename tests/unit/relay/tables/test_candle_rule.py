@@ -9,8 +9,8 @@ import pytest
 
 from relay.model.candles.conventions import conventions_of
 from relay.model.ranges import Range
+from relay.tables import check_results
 from relay.tables.rows.period_sums import PeriodSums
-from relay.tables.verify import results as testimony
 from relay.tables.verify.candles import StoredCandles, check_against_candles
 from relay.tables.verify.probable_conventions import decided
 from relay.tables.verify.verdicts import VerifiedDay
@@ -138,7 +138,7 @@ def test_differences_that_cancel_in_five_markets_are_a_probable_convention(at_en
 @pytest.mark.parametrize("witness", ["counts", "raw", "archive"])
 def test_a_market_in_which_another_witness_differs_is_not_excused(witness):
     first, *others = verdicts(list, markets=6)
-    said = testimony.CheckResult(witness, differences=(testimony.Difference(START_NS, "amount", "1", "2"),))
+    said = check_results.CheckResult(witness, differences=(check_results.Difference(START_NS, "amount", "1", "2"),))
     assert [one.verdict for one in decided([first.with_testimony(said), *others], [])] == ["differs"] + 5 * [
         "unchecked"
     ]
@@ -180,5 +180,5 @@ def test_a_loss_shows_beside_a_convention_that_touches_every_minute():
     [("candles", 31, "agrees"), ("candles", 30, "unchecked"), ("prices", 60, "unchecked"), ("sides", 60, "unchecked")],
 )
 def test_agrees_needs_a_witness_of_values_over_most_of_the_stored_time(witness, minutes, verdict):
-    said = testimony.CheckResult(witness, (Range(0, minutes * MINUTE),), stored_ns=60 * MINUTE)
+    said = check_results.CheckResult(witness, (Range(0, minutes * MINUTE),), stored_ns=60 * MINUTE)
     assert VerifiedDay(PLAIN, "tick", Range(0, 1_440 * MINUTE), 9, "", (said,)).verdict == verdict

@@ -10,13 +10,13 @@ from relay.model.candles.conventions import CandleConventions
 from relay.model.kinds.registry import BOOK, GAP, TICK
 from relay.model.periods import DAY_NS, MINUTE_NS
 from relay.model.ranges import Range
+from relay.tables import check_results
+from relay.tables.check_results import Difference, DifferenceCollector
 from relay.tables.rows.period_sums import PeriodSums
 from relay.tables.schema import OHLC_COLUMNS
-from relay.tables.verify import results as testimony
 from relay.tables.verify.candles import NO_CANDLES, StoredCandles, check_against_candles
 from relay.tables.verify.contracts import LiveValues
 from relay.tables.verify.counts import TradeNumberCheck
-from relay.tables.verify.results import Difference, DifferenceCollector
 from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
 from relay.tables.verify.whole_books import WholeBooks
 from tests.support.feeds.books import pager, table_of
@@ -141,7 +141,7 @@ def test_history_that_is_far_from_the_live_values_differs():
 
 
 def test_a_flood_of_differences_is_counted_and_keeps_every_minute(monkeypatch):
-    monkeypatch.setattr(testimony, "_LISTED_MAX", 3)
+    monkeypatch.setattr(check_results, "_LISTED_MAX", 3)
     findings = DifferenceCollector()
     for time_ns in range(SPAN.start_ns, SPAN.end_ns, S):
         if findings.admits(time_ns):
@@ -150,4 +150,4 @@ def test_a_flood_of_differences_is_counted_and_keeps_every_minute(monkeypatch):
     assert (len(said.differences), said.difference_count) == (12, 600)
     short = said.shortened(1)
     assert (short.difference_count, short.differing) == (600, [SPAN])
-    assert testimony.CheckResult.of_dict(short.as_dict()) == short
+    assert check_results.CheckResult.of_dict(short.as_dict()) == short

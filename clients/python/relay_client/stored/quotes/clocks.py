@@ -16,7 +16,7 @@ from relay_client.stored.record_pages import PAGE_ROWS, RecordPages
 from relay_client.stored.stored_batches import StoredBatches
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.tick_flows import read_reports
-from relay_client.ticker_lists import ByTicker
+from relay_client.ticker_lists import map_results
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -38,12 +38,7 @@ def clocked_records(
     """Read the records of one ticker or several, and put quotes on a clock. Other kinds pass unchanged."""
     _check(clock)
     found = yield from reading
-    several: object = found
-    if not isinstance(several, ByTicker):
-        return (yield from _clocked(context, found, clock, limit))
-    for ticker, records in several.items():
-        several[ticker] = yield from _clocked(context, records, clock, limit)
-    return found
+    return (yield from map_results(found, lambda records: _clocked(context, records, clock, limit)))
 
 
 def clocked_batches(

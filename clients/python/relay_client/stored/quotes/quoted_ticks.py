@@ -23,7 +23,7 @@ from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.stored_batches import StoredBatches
 from relay_client.stored.stored_ticks import StoredTicks
 from relay_client.stored.tick_flows import read_reports
-from relay_client.ticker_lists import ByTicker
+from relay_client.ticker_lists import ByTicker, map_results
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -54,14 +54,10 @@ def quoted_ticks(
     context: ClientContext, reading: Flow[StoredTicks], join: QuoteJoin | None, *, timeout_s: float | None
 ) -> Flow[StoredTicks | ByTicker[StoredTicks]]:
     """Read the trades of one ticker or several, and add the columns of a join."""
-    found: StoredTicks | ByTicker[StoredTicks] = yield from reading
+    found = yield from reading
     if join is None:
         return found
-    if not isinstance(found, ByTicker):
-        return (yield from _quoted(context, found, join, timeout_s))
-    for ticker, ticks in found.items():
-        found[ticker] = yield from _quoted(context, ticks, join, timeout_s)
-    return found
+    return (yield from map_results(found, lambda ticks: _quoted(context, ticks, join, timeout_s)))
 
 
 def quoted_batches(

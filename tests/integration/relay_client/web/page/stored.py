@@ -4,7 +4,7 @@ from contextlib import closing
 from itertools import pairwise
 
 from relay.model.ranges import Range
-from relay.tables.verify.results import CheckResult, Difference
+from relay.tables.check_results import CheckResult, Difference
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from tests.support.client_world import minutes

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, subtract, union
+from relay.model.ranges import ALL_TIME, Range, common, length_ns, minute_of, subtract, union
 from relay.model.times import format_ns
 
 __all__ = [
@@ -15,12 +16,10 @@ __all__ = [
     "Difference",
     "DifferenceCollector",
     "MovedVolume",
-    "common",
-    "length_ns",
-    "minute_of",
+    "results_from_json",
+    "results_to_json",
 ]
 
-_ALL_TIME = Range(0, 2**63 - 1)
 _LISTED_MAX = 10_000
 
 
@@ -110,7 +109,7 @@ class CheckResult:
         """Return only its differences outside some time. Those that are not listed are known by their minutes."""
         listed = tuple(one for one in self.differences if subtract(Range(one.time_ns, one.time_ns + 1), settled))
         minutes = union(Range(minute_of(one.start_ns).start_ns, minute_of(one.end_ns - 1).end_ns) for one in settled)
-        disputed = tuple(common(self.disputed, subtract(_ALL_TIME, minutes)))
+        disputed = tuple(common(self.disputed, subtract(ALL_TIME, minutes)))
         unlisted = self.unlisted if disputed else 0
         silence = "the day has changed since it spoke"
         return replace(self, checked=(), differences=listed, silence=silence, unlisted=unlisted, disputed=disputed)
@@ -185,17 +184,11 @@ class DifferenceCollector:
         return CheckResult(witness, ranges, differences, "" if ranges else silence, is_independent, self._unlisted)
 
 
-def minute_of(time_ns: int) -> Range:
-    """Return the minute in which a time lies."""
-    start_ns = time_ns // MINUTE_NS * MINUTE_NS
-    return Range(start_ns, start_ns + MINUTE_NS)
+def results_to_json(testimonies: Iterable[CheckResult]) -> str:
+    """Return testimonies as JSON."""
+    return json.dumps([one.as_dict() for one in testimonies], separators=(",", ":"))
 
 
-def length_ns(ranges: Iterable[Range]) -> int:
-    """Return the length of some time. Overlaps count once."""
-    return sum(one.end_ns - one.start_ns for one in union(ranges))
-
-
-def common(some: Iterable[Range], others: Iterable[Range]) -> list[Range]:
-    """Return the time that is in both."""
-    return subtract(_ALL_TIME, [*subtract(_ALL_TIME, some), *subtract(_ALL_TIME, others)])
+def results_from_json(text: str) -> tuple[CheckResult, ...]:
+    """Reverse :func:`results_to_json`."""
+    return tuple(map(CheckResult.of_dict, json.loads(text)))

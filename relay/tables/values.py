@@ -1,0 +1,139 @@
+"""The values that reads of the tables take and return."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, NamedTuple
+
+from relay.model.ranges import Range
+
+if TYPE_CHECKING:
+    from relay.model.range_array import RangeArray
+
+__all__ = ["CoverageRow", "FeedRange", "PrematureRange", "SeriesRange", "StoredSeries", "StoredSource", "holes_of"]
+
+
+@dataclass(frozen=True, slots=True)
+class CoverageRow:
+    """One row of ``market.coverage``: what one batch of one attempt brought.
+
+    Attributes:
+        status: name of ``OHLCBatch.Status``.
+        covered: ranges that this batch covered, united.
+        rows: bars in the batch.
+        source: exchange and way ("BINANCE rest klines", "KRAKEN rest trades", "… rolled up from 60 s").
+        fetched_at_ns: when the exchange answered.
+        provisional: ranges that were fetched within the settling time, and so are not covered.
+    """
+
+    job_id: str
+    attempt: int
+    batch_index: int
+    is_last: bool
+    status: str
+    ticker: str
+    period_seconds: int
+    covered: tuple[Range, ...]
+    rows: int
+    total_rows: int
+    source: str
+    fetched_at_ns: int
+    error_code: str
+    error_message: str
+    provisional: tuple[Range, ...] = ()
+    settling_seconds: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class PrematureRange:
+    """Whole bars that count as covered although the exchange could still change them when they were fetched."""
+
+    ticker: str
+    period_seconds: int
+    span: Range
+    settles_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSource:
+    """What one source has given of a series.
+
+    Attributes:
+        name: ``feed``, ``api``, ``archive:NAME``, ``file:NAME``, or ``unknown`` for some rows from before 0.4.0.
+        ranges: from the first to the last row of each run of consecutive numbers. Rows without those make one range.
+    """
+
+    name: str
+    rows: int
+    ranges: Sequence[Range]
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSeries:
+    """What is stored of one ticker and data kind, or of one period of its bars.
+
+    Attributes:
+        kind: a data kind such as "tick", or "ohlc" for bars, which have a ``period_seconds`` above 0.
+        span: from the first row to the end of the last, or of an imported file whose book is lost before it ends.
+        size_bytes: an estimate, because a file holds several tickers.
+        covered: the time that is proved to be stored in full; it can reach beyond ``span``.
+        provisional: bars that were fetched within the settling time, and are not covered yet.
+        from_ticks: complete bars that were built from live ticks. They are not covered until they are fetched.
+        sources: where the rows came from, by name.
+    """
+
+    ticker: str
+    kind: str
+    period_seconds: int
+    span: Range
+    rows: int
+    size_bytes: int
+    covered: Sequence[Range]
+    provisional: Sequence[Range] = ()
+    from_ticks: Sequence[Range] = ()
+    sources: tuple[StoredSource, ...] = ()
+
+    @property
+    def inner(self) -> Range:
+        """The part of ``span`` that can be missing, for the inventory and for an export of the whole series.
+
+        Nothing proves the instants of the first and the last row, because another row may share them.
+        """
+        edge_ns = 0 if self.period_seconds else 1
+        start_ns = self.span.start_ns + edge_ns
+        return Range(start_ns, max(start_ns, self.span.end_ns - edge_ns))
+
+    @property
+    def missing(self) -> list[Range]:
+        """The time between the first and the last row that is not in ``covered``, ``provisional`` or ``from_ticks``."""
+        return list(holes_of(self))
+
+    @property
+    def completeness(self) -> float:
+        """The share of ``span`` that is not missing, from 0 to 1."""
+        missing_ns = holes_of(self).length_ns
+        return 1 - missing_ns / max(1, self.span.end_ns - self.span.start_ns)
+
+
+def holes_of(series: StoredSeries) -> RangeArray:
+    """Return a series' ``missing`` as arrays."""
+    from relay.model.range_array import RangeArray
+
+    return RangeArray.of(series.covered, series.provisional, series.from_ticks).holes(series.inner)
+
+
+class SeriesRange(NamedTuple):
+    """A range of one ticker and period."""
+
+    ticker: str
+    period_seconds: int
+    within: Range
+
+
+class FeedRange(NamedTuple):
+    """A range of one ticker and data kind."""
+
+    ticker: str
+    kind: str
+    within: Range
