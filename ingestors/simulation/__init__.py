@@ -1,1 +1,1 @@
-"""The simulated exchange: a seeded or a replayed market, served in the true HTTP shapes of three exchanges."""
+"""The simulated exchange: a seeded or a replayed market, served in each exchange's REST and WebSocket formats."""

@@ -227,9 +227,9 @@ class StoredCalls:
         depth: int | None = None,
         after_end: bool = False,
     ) -> TickPlayer:
-        """Replay stored ticks and bars like :meth:`subscribe`, so that a live strategy runs unchanged on past data.
+        """Replay stored data of any kind like :meth:`subscribe`, so that a live strategy runs unchanged on past data.
 
-        Only stored ticks are played. Missing bars are fetched first, as in :meth:`history`. Each range
+        Only stored rows are played. Missing bars are fetched first, as in :meth:`history`. Each range
         that stays missing is a ``Gap`` event. A bar that closes after ``end`` is not played.
 
         Args:
@@ -433,7 +433,7 @@ class AsyncStoredCalls:
         depth: int | None = None,
         after_end: bool = False,
     ) -> AsyncTickPlayer:
-        """Play stored ticks and bars as :meth:`subscribe` would give them; see :meth:`relay_client.Client.replay`.
+        """Play stored data as :meth:`subscribe` would give them; see :meth:`relay_client.Client.replay`.
 
         ::
 

@@ -1,4 +1,4 @@
-"""Plays stored ticks and bars in a running loop, as an async subscription would give them."""
+"""Plays stored data in a running loop, as an async subscription would give them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replays stored ticks and bars like a subscription, so that a live strategy runs unchanged on past data."""
+"""Replays stored data of any kind like a subscription, so that a live strategy runs unchanged on past data."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
     found = []
     for topic in topics_of(topics):
         if isinstance(topic, StatisticsTopic) or topic.kind not in ("ohlc", *KINDS) or topic.kind == GAP.name:
-            raise SettingsError(f"expected topics of ticks or bars to replay, got {topic}")
+            raise SettingsError(
+                f"expected topics of stored data to replay, such as quotes, books, ticks or bars, got {topic}"
+            )
         found.append(topic)
     return found
 
