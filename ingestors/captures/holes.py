@@ -1,7 +1,8 @@
-"""Tells the holes of a captured connection from its quiet moments. No I/O.
+"""Decides whether a silence of a captured connection is a hole, in which messages were lost, or a quiet market.
 
 A capture has no pings, and does not mark where its recorder lost messages. A silence is a hole if it is long, or if a
-numbered stream skips across it. That stream may be heard only after others, so their work waits for the verdict.
+numbered stream skips across it. That stream's next message may come late, so the messages after a silence are queued
+until the decision is made.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections import deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 
+from ingestors.feeds.engine.messages.silence import NO_SILENCE, SILENCE_NS, RecordedSilence
 from relay.model.kinds.form import forms_of
 from relay.model.kinds.registry import KINDS
 from relay.model.periods import SECOND_NS
@@ -19,8 +21,6 @@ __all__ = ["CaptureHoles"]
 _SUSPECT_NS = SECOND_NS
 _VERDICT_NS = 5 * SECOND_NS
 """How long after a silence a stream may still show that it was a hole."""
-_BACKLOG_SILENCE_NS = 3 * SECOND_NS
-_BACKLOG_NS = SECOND_NS
 _SKIPPED = "silences in which numbered messages are missing, stored as gaps"
 
 
@@ -28,17 +28,17 @@ _SKIPPED = "silences in which numbered messages are missing, stored as gaps"
 class _Silence:
     end_ns: int
     reason: str = ""
-    """Why it is a hole; empty if nothing shows that."""
+    """Why the silence is a hole; empty if nothing shows that."""
 
 
 class CaptureHoles:
     """The silences of one connection.
 
     Args:
-        on_hole: is given the reason, after the work from before the hole and ahead of the work from after it.
+        on_hole: is called with the reason, between the queued calls from before the hole and those from after it.
 
     Attributes:
-        is_backlog: the present message follows a silence closely, so it may have waited in the connection.
+        last_silence: the last silence that was long enough for a backlog to follow it.
     """
 
     def __init__(self, on_hole: Callable[[str], None]) -> None:
@@ -47,8 +47,7 @@ class CaptureHoles:
         self._streams: dict[Hashable, tuple[int, int]] = {}
         self._kinds: set[str] = set()
         self._frame_ns = 0
-        self._backlog_until_ns = 0
-        self.is_backlog = False
+        self.last_silence = NO_SILENCE
 
     def on_frame(self, received_ns: int) -> int:
         """Take the time of a message, and return how long the connection was silent before it."""
@@ -57,13 +56,12 @@ class CaptureHoles:
         self._frame_ns = received_ns
         if silence_ns > _SUSPECT_NS:
             self._waiting.append(_Silence(received_ns, self._judge_length(silence_ns)))
-        if silence_ns > _BACKLOG_SILENCE_NS:
-            self._backlog_until_ns = received_ns + _BACKLOG_NS
-        self.is_backlog = received_ns < self._backlog_until_ns
+        if silence_ns > SILENCE_NS:
+            self.last_silence = RecordedSilence(received_ns)
         return silence_ns
 
     def on_kind(self, kind: str) -> None:
-        """Note that the connection carries a kind, whose files say how long it may be silent."""
+        """Note that the connection carries a kind. The limit on silences in that kind's files then applies here too."""
         self._kinds.add(kind)
 
     def on_numbered(self, stream: Hashable, *, previous: int, number: int) -> None:
@@ -77,14 +75,14 @@ class CaptureHoles:
                 one.reason = one.reason or _SKIPPED
 
     def in_turn(self, work: Callable[[], None]) -> None:
-        """Do some work once the silences before it are judged."""
+        """Call ``work`` now, or queue it if an earlier silence is still undecided."""
         if self._waiting:
             self._waiting.append(work)
         else:
             work()
 
     def end(self) -> None:
-        """Do the work that still waits."""
+        """Make all queued calls, because the connection has ended."""
         self._release(2**63)
 
     def _judge_length(self, silence_ns: int) -> str:

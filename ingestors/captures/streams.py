@@ -13,12 +13,11 @@ import msgspec
 from ingestors.engine.values import Listing
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.network import without_credentials
+from ingestors.feeds.engine.messages.silence import SILENCE_NS
 from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, line_of, one_line
 
 __all__ = ["RawBlock", "RawConnection", "RawStream", "watch_answers"]
 
-_SILENCE_NS = 3 * 10**9
-"""A longer silence is noted in the capture, because the next messages may be delayed."""
 _LINE_BREAK = ord("\n")
 _BLOCK_BYTES = 4 * 2**20
 _SECRET_VALUE = re.compile(r"([?&][^=&]*(?:key|sign|token|secret|pass)[^=&]*=)[^&]*", re.IGNORECASE)
@@ -160,7 +159,7 @@ class RawConnection:
 
     def received(self, messages: list[bytes], received_ns: int) -> None:
         """Take the messages of one read."""
-        if received_ns - self._heard_ns > _SILENCE_NS:
+        if received_ns - self._heard_ns > SILENCE_NS:
             self.heard(received_ns)
         self._heard_ns = received_ns
         whole = b"".join(messages)
@@ -177,7 +176,7 @@ class RawConnection:
 
     def heard(self, received_ns: int) -> None:
         """A frame came, such as the answer to a ping."""
-        if (silent_ns := received_ns - self._heard_ns) > _SILENCE_NS:
+        if (silent_ns := received_ns - self._heard_ns) > SILENCE_NS:
             self.put(line_of(self.url, NOTE, received_ns, b'{"silent_ns":%d}' % silent_ns))
         self._heard_ns = received_ns
 

@@ -18,10 +18,10 @@ from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import DOUBT_NS, PING_AFTER_NS, PROMPT_NS
 from relay.protocol.reasons import LATE
 
-__all__ = ["LATE", "SILENT", "ConnectionProof", "Transits"]
+__all__ = ["LATE", "SETTLE_NS", "SILENT", "ConnectionProof", "Transits"]
 
-_SETTLE_NS = 300_000_000
-"""A pong can overtake messages that wait in the exchange's own queue."""
+SETTLE_NS = 300_000_000
+"""Frames must be prompt for this long to end a doubt, because a pong can overtake messages queued at the exchange."""
 _UNWATCHED_NS = 2 * SECOND_NS
 _PINGS_MAX = 3
 """Pings in a row without a frame. After a stall they arrive together, and Binance allows five messages a second."""
@@ -200,7 +200,7 @@ class ConnectionProof:
         if now_ns - self._frame_ns >= DOUBT_NS:
             self.doubt = SILENT
             self._prompt_since_ns = None
-        elif self.doubt and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= _SETTLE_NS:
+        elif self.doubt and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= SETTLE_NS:
             self.doubt = ""
         return self.doubt
 

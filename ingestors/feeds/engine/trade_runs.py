@@ -14,6 +14,11 @@ class TradeRun:
         self._first_ns = 0
         self._last_ns = 0
 
+    @property
+    def has_begun(self) -> bool:
+        """Whether the run has a trade."""
+        return self._first_ns != 0
+
     def add(self, time_ns: int) -> None:
         """Take a trade that the exchange sent as it happened, unlike those of a snapshot."""
         self._first_ns = self._first_ns or time_ns

@@ -15,6 +15,7 @@ from ingestors.exchanges.host_gate import needed_as
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.messages.engine import MessageEngine
+from ingestors.feeds.engine.messages.polled import PolledFields
 from ingestors.feeds.engine.records import FeedRecords
 from ingestors.feeds.engine.values import Connected, Messages, SocketEvent
 from ingestors.feeds.kinds.messages import MessageFeed
@@ -26,14 +27,11 @@ __all__ = ["StateFeed"]
 _LOG = structlog.get_logger(__name__)
 _SILENCE_NS = 10 * SECOND_NS
 _POLL_NS = 10 * SECOND_NS
-_POLLED_VALID_NS = 60 * SECOND_NS
-_QUEUED_VALID_NS = 180 * SECOND_NS
-"""Holds while no poll has failed: with many contracts, each waits long for its turn in the budget."""
 _SILENT = "the exchange has confirmed the subscription, but sends nothing"
 
 
 class StateFeed(MessageFeed):
-    """Is MUTE while its channel is silent, and adds polled fields to the channel's messages."""
+    """A feed that reports MUTE while its channel is silent, and adds polled fields to the channel's messages."""
 
     def __init__(
         self,
@@ -48,11 +46,9 @@ class StateFeed(MessageFeed):
         super().__init__(listing, engine, records, shared, resubscribe)
         self._poll = state.poll
         self._polling: asyncio.Task[None] | None = None
-        self._polled: dict[str, Any] = {}
+        self._polled = PolledFields()
         self._heard_ns = shared.monotonic_ns()
         self._poll_due_ns = 0
-        self._polled_ns = 0
-        self._valid_ns = _POLLED_VALID_NS
         self._is_silent = False
 
     def on_event(self, event: SocketEvent) -> None:
@@ -61,11 +57,7 @@ class StateFeed(MessageFeed):
         if isinstance(event, Messages):
             self._is_silent = False
             self._engine.on_connected()
-            is_valid = self._heard_ns - self._polled_ns < self._valid_ns
-            for message in event.messages:
-                for name, value in self._polled.items():
-                    # An empty value removes the field.
-                    setattr(message, name, value if is_valid else type(value)())
+            self._polled.add_to(event.messages, self._heard_ns)
         super().on_event(event)
         if self._is_silent and self._engine.is_subscribed:
             self._interrupt(FeedPhase.MUTE)
@@ -101,10 +93,8 @@ class StateFeed(MessageFeed):
             with needed_as(Need.POLL):
                 message = await poll(self.market.listing)
         except (RelayError, ValueError, LookupError, TypeError) as error:
-            self._valid_ns = _POLLED_VALID_NS
+            self._polled.on_failed()
             self._shared.counters.add(f"live.{self._kind.name}.polls_failed")
             _LOG.warning("poll_failed", ticker=self._records.ticker, reason=str(error)[:200])
             return
-        self._polled = {field.name: value for field, value in message.ListFields() if field.name != "ticker"}
-        self._polled_ns = self._shared.monotonic_ns()
-        self._valid_ns = _QUEUED_VALID_NS
+        self._polled.on_polled(message, self._shared.monotonic_ns())

@@ -12,7 +12,7 @@ import json
 import re
 import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
@@ -47,11 +47,20 @@ class StoredBook(NamedTuple):
     depth: int
 
     def note(self) -> bytes:
-        """Return it as JSON."""
+        """Return the book as the JSON of a note."""
         fields = {name: getattr(self, name) for name in ("time_ns", "sequence", "bounds", "depth")}
         fields["decimals"] = self.levels.decimals
         fields["levels"] = [base64.b64encode(part).decode() for part in self.levels.encode(0)]
         return json.dumps({"book": fields}).encode()
+
+    @classmethod
+    def from_note(cls, note: Mapping[str, Any], received_ns: int) -> StoredBook:
+        """Return the book of a parsed :meth:`note`."""
+        fields = note["book"]
+        levels = PriceLevels(*fields["decimals"])
+        for part in fields["levels"]:
+            levels.apply_message(base64.b64decode(part))
+        return cls(fields["time_ns"], received_ns, fields["sequence"], levels, tuple(fields["bounds"]), fields["depth"])
 
 
 @dataclass(frozen=True, slots=True)

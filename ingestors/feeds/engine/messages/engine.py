@@ -22,7 +22,7 @@ from ingestors.feeds.engine.messages.joiner import MessageJoiner
 from ingestors.feeds.engine.messages.numbering import Numbering
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.ordering import OutOfSequence, Sequencer
-from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.proof import SILENT, ConnectionProof
 from ingestors.feeds.engine.quiet import QuietTime
 from relay.model.books.validity import TimestampCheck
 from relay.model.scaled import INT64_MAX
@@ -241,6 +241,10 @@ class MessageEngine:
             self.on_interrupted(self._phase)
         self.doubt.follow(proof)
         return is_lost
+
+    def on_stalled(self) -> None:
+        """Treat states as late until the next :meth:`check`. This is for recordings, which have no connection proof."""
+        self.doubt.reason = SILENT
 
     def check(self, monotonic_ns: int, wall_ns: int, ended: str = "") -> list[Any]:
         """Update the doubt. Once it has ended, return the newest state that was withheld.

@@ -10,6 +10,7 @@ import time
 from itertools import groupby
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from ingestors.captures.folder import RawBounds, RawFolder
@@ -17,12 +18,14 @@ from ingestors.captures.keeper import RawKeeper
 from ingestors.captures.reader import read_captures
 from ingestors.captures.streams import RawStream, watch_answers
 from ingestors.clock import system_clock
+from ingestors.exchanges.registry import segment_of
 from ingestors.settings import IngestorSettings
 from relay.disk.budget import Budget
 from relay.disk.usage import RAW_FOLDER, write_budget
-from relay.files.capture_lines import message_of, parse_line
+from relay.files.capture_lines import ANSWER, NOTE, line_of, message_of, parse_line
 from relay.files.captures import CaptureOptions
 from relay.files.raw.extract import RawSelection, write_capture
+from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.protocol.v1.book_pb2 import BookUpdate, Quote
@@ -241,3 +244,49 @@ async def test_parsing_again_knows_the_range_of_a_shallow_snapshot_and_follows_i
     read_captures([tmp_path / "capture.gz"], CaptureOptions(), sink)
     snapshots = [row for row in rows if row.kind == BookUpdate.SNAPSHOT]
     assert [row.complete_from // 10**row.price_decimals for row in snapshots] == [4_901, 4_001]
+
+
+def parsed_again(folder, ticker, segment, kind, lines):
+    """Return the rows and the counts of one connection. Each line is an arrow, seconds, JSON and a URL's path."""
+    start_ns = 1_750_000_000 * 10**9
+    source = {"exchange": "BINANCE", "segment": segment, "kind": kind, "settings": {}}
+    market = msgspec.to_builtins(listing(ticker, "BTCUSDT"))
+    head = {"source": source, "listing": market, "stream": "a", "start_ns": start_ns, "end_ns": start_ns + DAY_NS}
+    with (folder / "capture").open("wb") as file:
+        for arrow, seconds, value, path in [(NOTE, 0, head, ""), *lines]:
+            time_ns = start_ns + round(seconds * 10**9)
+            file.write(line_of(f"https://example.invalid{path}", arrow, time_ns, json.dumps(value).encode()) + b"\n")
+    rows = []
+    counts = []
+    sink = SimpleNamespace(
+        on_row=lambda _, __, body: rows.append(KINDS[kind].message.FromString(body)),
+        on_proved=lambda *_: None,
+        on_count=lambda _, name: counts.append(name),
+    )
+    read_captures([folder / "capture"], CaptureOptions(), sink)
+    return rows, counts
+
+
+def test_parsing_again_leaves_out_the_late_quotes_of_a_stall_and_begins_a_run_with_the_newest(tmp_path):
+    def quote(seconds, sequence):
+        data = {"u": sequence, "s": "BTCUSDT", "b": "1", "B": str(sequence), "a": "2", "A": "1"}
+        return b"", seconds, {"stream": "btcusdt@bookTicker", "data": data}, ""
+
+    stall = NOTE, 9, {"silent_ns": 7 * 10**9}, ""
+    lines = [quote(1, 1), quote(2, 2), stall, quote(9, 3), quote(9, 4), quote(9.1, 5), quote(11, 6)]
+    rows, counts = parsed_again(tmp_path, "BTC/USDT.BINANCE", "", "quote", lines)
+    runs = [[row.sequence for _, row in run] for _, run in groupby(enumerate(rows), lambda one: one[1].number - one[0])]
+    assert runs == [[1, 2], [5, 6]]
+    assert counts == ["late quote messages without an exchange time, skipped"] * 2
+
+
+def test_parsing_again_keeps_polled_open_interest_for_three_minutes_as_the_feed_does(tmp_path):
+    def mark(seconds):
+        time_ms = (1_750_000_000 + seconds) * 1_000 - 5
+        data = {"e": "markPriceUpdate", "E": time_ms, "s": "BTCUSDT", "p": "100", "i": "100", "r": "0", "T": 0}
+        return b"", seconds, {"stream": "btcusdt@markPrice@1s", "data": data}, ""
+
+    ticker = "BTC/USDT:USDT.BINANCE"
+    lines = [(ANSWER, 0, {"openInterest": "7"}, "/fapi/v1/openInterest"), mark(1), mark(179), mark(181)]
+    rows, _ = parsed_again(tmp_path, ticker, segment_of(ticker), "derivative", lines)
+    assert [row.open_interest for row in rows] == ["7", "7", ""]

@@ -1,0 +1,313 @@
+"""The offline driver: runs recorded events through the engines of the live feeds (decision 0086).
+
+It has one class for each kind of engine, and an instance serves one ticker. Its callers, ``raw_format`` and
+``plain_format``, turn lines into events and say where messages may be missing. Times are recorded times of receipt.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ingestors.exchanges.capture import captured_tick
+from ingestors.feeds.engine.books.engine import BookEngine
+from ingestors.feeds.engine.books.quotes import BookQuotes
+from ingestors.feeds.engine.messages.engine import MessageEngine
+from ingestors.feeds.engine.messages.order import is_dated
+from ingestors.feeds.engine.messages.polled import PolledFields
+from ingestors.feeds.engine.messages.silence import NO_SILENCE, RecordedSilence
+from ingestors.feeds.engine.ordering import Sequencer
+from ingestors.feeds.engine.trade_runs import TradeRun
+from ingestors.feeds.engine.values import BookChange, Trades
+from relay.files.captures import CaptureSink
+from relay.files.raw.extract import StoredBook
+from relay.model.books.journal import BookJournal
+from relay.model.contracts import AmountUnit
+from relay.model.kinds.registry import KINDS, TICK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect
+from relay.protocol.v1.book_pb2 import Quote
+
+__all__ = ["OfflineBook", "OfflineMessages", "OfflineTrades", "SeenTrades"]
+
+_SEEN_TRADES_MAX = 1_000_000
+
+_Count = Callable[[str], None]
+"""Counts an occurrence under a name, for the import's report."""
+
+
+def _uncounted(_name: str) -> None:
+    pass
+
+
+class SeenTrades:
+    """The recent trade ids that are not consecutive. The importer cannot deduplicate by these, so the driver does."""
+
+    def __init__(self) -> None:
+        self._ids: OrderedDict[tuple[str, str], None] = OrderedDict()
+
+    def add(self, ticker: str, native_id: str) -> bool:
+        """Remember an id, and return whether it is new."""
+        if (ticker, native_id) in self._ids:
+            return False
+        self._ids[ticker, native_id] = None
+        if len(self._ids) > _SEEN_TRADES_MAX:
+            self._ids.popitem(last=False)
+        return True
+
+
+class OfflineTrades:
+    """Passes on trades. For those without consecutive ids, it reports each unbroken subscription as complete.
+
+    Args:
+        within: the only time to pass on; None for all.
+        may_overlap: connections overlap, so a repeated trade is normal, and is evidence for its own connection.
+    """
+
+    def __init__(
+        self,
+        ticker: str,
+        sink: CaptureSink,
+        seen: SeenTrades,
+        *,
+        within: Range | None = None,
+        may_overlap: bool = False,
+    ) -> None:
+        self._ticker = ticker
+        self._sink = sink
+        self._seen = seen
+        self._within = within
+        self._may_overlap = may_overlap
+        self._run = TradeRun()
+
+    def on_trades(self, event: Trades, unit: AmountUnit | None, *, has_ids: bool = True) -> None:
+        """Take the trades of a message. ``has_ids`` is false for an old format that has no trade ids."""
+        if event.is_snapshot:
+            # Only a new subscription gets a snapshot.
+            self.interrupt()
+        for trade in event.trades:
+            has_id = has_ids and not trade.native_id
+            if self._is_wanted(trade.time_ns):
+                if not trade.native_id or self._seen.add(self._ticker, trade.native_id):
+                    self._sink.on_tick(self._ticker, captured_tick(trade, unit, has_id=has_id))
+                elif not self._may_overlap:
+                    self._sink.on_count(self._ticker, "repeated trades, skipped")
+                    continue
+            if not has_id and not event.is_snapshot:
+                self._run.add(trade.time_ns)
+
+    def break_run(self, reason: str) -> None:
+        """End the run because trades may be missing, and count the reason."""
+        if self._run.has_begun:
+            self._sink.on_count(self._ticker, f"{TICK.name} {reason}")
+        self.interrupt()
+
+    def interrupt(self) -> None:
+        """End the run because the subscription has ended, and report the time that it proves."""
+        if run := self._run.end():
+            for proved in [run] if self._within is None else intersect(self._within, [run]):
+                self._sink.on_proved(self._ticker, TICK.name, proved)
+
+    def _is_wanted(self, time_ns: int) -> bool:
+        return self._within is None or self._within.start_ns <= time_ns < self._within.end_ns
+
+
+class OfflineBook:
+    """Maintains the book of one connection. Its rows go to the journal.
+
+    Args:
+        decimals: the least numbers of decimals of prices and amounts.
+        is_fetched: snapshots are REST answers.
+        is_trading: false for a halted market, whose book may be crossed.
+        count: counts snapshots, checksums and the engine's other events.
+        count_loss: counts why a message has made the book invalid.
+    """
+
+    def __init__(
+        self,
+        journal: BookJournal,
+        decimals: tuple[int, int],
+        now_ns: int,
+        *,
+        is_fetched: bool,
+        is_trading: bool = True,
+        count: _Count = _uncounted,
+        count_loss: _Count = _uncounted,
+    ) -> None:
+        self.journal = journal
+        self._engine = BookEngine(
+            journal, decimals, is_fetched=is_fetched, is_recorded=True, count=lambda name: count(f"book {name}")
+        )
+        self._engine.on_connected(now_ns)
+        self._is_trading = is_trading
+        self._count = count
+        self._count_loss = count_loss
+        self._restored: StoredBook | None = None
+        self._quotes: BookQuotes | None = None
+        self._on_quote: Callable[[Quote], None] = lambda _: None
+        self._on_quote_unknown: Callable[[], None] = lambda: None
+
+    @property
+    def is_valid(self) -> bool:
+        """Whether the book is known."""
+        return self.journal.levels is not None
+
+    def derive_quotes(self, ticker: str, on_quote: Callable[[Quote], None], on_unknown: Callable[[], None]) -> None:
+        """Report each change of the best levels, for an exchange that has no channel for quotes."""
+        self._quotes = BookQuotes(ticker, self.journal)
+        self._on_quote = on_quote
+        self._on_quote_unknown = on_unknown
+
+    def restore(self, book: StoredBook) -> None:
+        """Continue from a stored book, unless a snapshot of the exchange has already made the book valid."""
+        if self.is_valid:
+            return
+        self._engine.restore(book.levels, book.time_ns, book.received_ns, book.sequence, book.bounds, depth=book.depth)
+        self._restored = book
+
+    def on_change(self, change: BookChange, gap_reason: str = "") -> None:
+        """Apply a message of the stream. ``gap_reason`` says why updates may be missing before it, if so."""
+        if self._is_in_restored_book(change):
+            return
+        was_valid = self.is_valid
+        if self._engine.has_deadline:
+            self._engine.on_timer(change.received_ns, is_trading=self._is_trading)
+        if gap_reason:
+            self.interrupt(gap_reason, change.received_ns)
+        self._engine.on_change(change)
+        self._report(change, was_valid=was_valid)
+
+    def on_fetched(self, snapshot: BookChange) -> None:
+        """Take a snapshot from REST."""
+        was_valid = self.is_valid
+        self._engine.on_fetched(snapshot)
+        self._report(snapshot, was_valid=was_valid)
+
+    def interrupt(self, reason: str, now_ns: int) -> None:
+        """Make the book invalid until the next snapshot."""
+        self._engine.fail(reason, now_ns)
+        self._report_quote()
+
+    def flush(self, now_ns: int) -> None:
+        """Store a snapshot that still waits for its first delta. It is the book of its moment even if none follows."""
+        self._engine.on_timer(now_ns + SECOND_NS, is_trading=False)
+        if self.is_valid and not self.journal.is_dated:
+            self.journal.advance(self.journal.received_ns)
+
+    def _is_in_restored_book(self, change: BookChange) -> bool:
+        """One socket read can hold several updates, and the stored book may already include some of them."""
+        book = self._restored
+        if book is None or change.received_ns != book.received_ns:
+            return False
+        if book.sequence is None:
+            return change.time_ns <= book.time_ns
+        return (change.sequence or 0) <= book.sequence
+
+    def _report(self, change: BookChange, *, was_valid: bool) -> None:
+        if self.journal.levels is None:
+            if was_valid:
+                self._count_loss(f"book lost: {self.journal.reason}")
+        elif change.verify is not None:
+            self._count("checksums that agree")
+        self._report_quote()
+
+    def _report_quote(self) -> None:
+        if self._quotes is None:
+            return
+        quote = self._quotes.take()
+        if quote is None:
+            if not self._quotes.is_known:
+                self._on_quote_unknown()
+        elif self.journal.is_dated:
+            self._on_quote(quote)
+
+
+class OfflineMessages:
+    """Orders and numbers quotes, derivative tickers or liquidations.
+
+    Args:
+        store: gets each numbered message, serialized.
+        count: counts why a run has ended.
+        on_late: gets each state that a live feed would store apart, because it came late without an exchange time.
+
+    Attributes:
+        polled: the fields from REST that are added to each message.
+    """
+
+    def __init__(
+        self,
+        kind: str,
+        make_sequencer: Callable[[], Sequencer],
+        store: Callable[[bytes], None],
+        *,
+        count: _Count = _uncounted,
+        on_late: Callable[[Any], None] = lambda _: None,
+    ) -> None:
+        self._kind = KINDS[kind]
+        self._store = store
+        self._count = count
+        self._on_late = on_late
+        self.polled = PolledFields()
+        self.restart(make_sequencer)
+
+    def restart(self, make_sequencer: Callable[[], Sequencer]) -> None:
+        """Begin with a new engine, for a connection that may repeat the time of earlier ones."""
+        self._engine = MessageEngine(make_sequencer, quiet_ns=0)
+        if self._kind.has_state:
+            self._engine.follow_state()
+        self._is_in_run = False
+        self._now_ns = 0
+
+    def on_messages(self, messages: Sequence[Any], now_ns: int, silence: RecordedSilence = NO_SILENCE) -> None:
+        """Take the messages of one frame. ``silence`` is the last one of their connection."""
+        engine = self._engine
+        if silence.is_late(now_ns) and self._kind.has_state:
+            engine.on_stalled()
+        else:
+            self.flush()
+        self._now_ns = now_ns
+        if silence.may_be_late(now_ns) and not all(map(is_dated, messages)):
+            self._break_run("messages without an exchange time after a silence, stored with gaps")
+        self.polled.add_to(messages, now_ns)
+        gaps_before = engine.gap_count
+        _, fault = engine.on_messages(messages, now_ns, are_new=True)
+        if fault:
+            self._break_run("messages out of sequence, stored as gaps")
+        elif self._is_in_run and engine.gap_count > gaps_before:
+            self._count(f"{self._kind.name} messages with a contradicted timestamp, stored as gaps")
+        self._store_rows()
+
+    def on_witnessed(self, now_ns: int, *, is_recent: bool) -> None:
+        """Repeat the live feed's finding on whether a quiet channel was still working."""
+        self._engine.on_witnessed(now_ns, is_recent=is_recent)
+
+    def break_run(self, reason: str) -> None:
+        """End the run because messages may be missing, and count the reason."""
+        self.flush()
+        self._break_run(reason)
+
+    def interrupt(self) -> None:
+        """End the run because the subscription has ended."""
+        self.flush()
+        self._engine.on_interrupted()
+        self._is_in_run = False
+
+    def flush(self) -> None:
+        """End the doubt after a stall. As in a live feed, the newest late state then begins the next run."""
+        if self._engine.doubt.reason:
+            self._engine.check(self._now_ns, self._now_ns)
+            self._store_rows()
+
+    def _break_run(self, reason: str) -> None:
+        self._engine.break_run()
+        if self._is_in_run:
+            self._count(f"{self._kind.name} {reason}")
+        self._is_in_run = False
+
+    def _store_rows(self) -> None:
+        for row in self._engine.take_rows():
+            self._is_in_run = True
+            self._store(row.SerializeToString())
+        for state in self._engine.numbering.take_late():
+            self._on_late(state)

@@ -1,0 +1,40 @@
+"""The fields of a state that only REST provides, such as Binance's open interest."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from relay.model.periods import SECOND_NS
+
+__all__ = ["PolledFields"]
+
+_VALID_NS = 180 * SECOND_NS
+"""With many contracts, each poll waits long for its turn in the request budget."""
+_VALID_AFTER_FAILURE_NS = 60 * SECOND_NS
+
+
+class PolledFields:
+    """Adds the values of the last poll to the channel's messages until they expire."""
+
+    def __init__(self) -> None:
+        self._values: dict[str, Any] = {}
+        self._polled_ns = 0
+        self._valid_ns = _VALID_NS
+
+    def on_polled(self, message: Any, now_ns: int) -> None:
+        """Remember the fields that a poll has returned."""
+        self._values = {field.name: value for field, value in message.ListFields() if field.name != "ticker"}
+        self._polled_ns = now_ns
+        self._valid_ns = _VALID_NS
+
+    def on_failed(self) -> None:
+        """Let the values expire sooner, because a poll has failed."""
+        self._valid_ns = _VALID_AFTER_FAILURE_NS
+
+    def add_to(self, messages: Iterable[Any], now_ns: int) -> None:
+        """Set the polled fields in each message. An expired field is set empty, which removes it from the state."""
+        is_valid = now_ns - self._polled_ns < self._valid_ns
+        for message in messages:
+            for name, value in self._values.items():
+                setattr(message, name, value if is_valid else type(value)())
