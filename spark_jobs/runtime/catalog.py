@@ -36,7 +36,7 @@ def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
     catalog = {
         "warehouse": settings.warehouse,
         "cache-enabled": "false",
-        # Iceberg asks the file system for its scheme, which the raw one of a local session does not know.
+        # Iceberg asks the file system for its scheme, which the local session's RawLocalFileSystem does not report.
         "hadoop.fs.file.impl": "org.apache.hadoop.fs.LocalFileSystem",
         "hadoop.fs.file.impl.disable.cache": "true",
         **({"io-impl": "org.apache.iceberg.aws.s3.S3FileIO"} if is_s3 else {}),

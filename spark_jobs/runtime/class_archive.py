@@ -28,7 +28,7 @@ def write_archive(settings: JobSettings) -> int:
     session = open_session(
         settings.model_copy(update={"class_archive": draft}), name="market-relay-archive", archiving=True
     )
-    # The catalog, the Kafka source, an Arrow round trip and a stream: the classes of a start and a first batch.
+    # Use the catalog, the Kafka source, Arrow and a stream, to load the classes of a start and a first batch.
     session.sql(f"SHOW TABLES IN {settings.catalog_name}.market").collect()
     source = {
         "kafka.bootstrap.servers": settings.log_bootstrap_servers,

@@ -29,7 +29,10 @@ _COLUMNS = ("topic", "partition", "offset", "key", "value", "unix_millis(timesta
 _OUTPUT = "shard long, output binary"
 _Task = Callable[[int, pa.Table], pa.Table]
 _FREE_BYTES_MIN = 1 << 30
-"""With less, the files of all sinks could take the room that the event log needs."""
+"""The free disk space needed to pass micro-batches as files.
+
+With less, they could take space that the event log needs.
+"""
 
 
 class ShardOutput(NamedTuple):
@@ -89,7 +92,7 @@ class SparkBatch:
         return [pickle.loads(one.as_buffer()) for one in outputs.sort_by("shard")["output"]]  # noqa: S301 - our tasks
 
     def _whole(self, routed: DataFrame, task: _Task) -> DataFrame:
-        """A single shard needs no shuffle, which would compress, write and sort every record."""
+        """Run a job's only shard without a shuffle, which would compress, write and sort every record."""
 
         def run(batches):  # type: ignore[no-untyped-def]
             yield from task(0, _without_placeholders(pa.Table.from_batches(batches))).to_batches()
@@ -172,13 +175,16 @@ def _run_on_file(step: StepFunction[Any, Any], shard: tuple[bytes, object, str])
 
 
 def _with_placeholders(routed: DataFrame, shards: int) -> DataFrame:
-    """Spark calls no function for a group or partition without rows, but every shard has to return its state."""
+    """Add an empty row for each shard.
+
+    Spark calls no function for a group without rows, but every shard has to return its state.
+    """
     placeholders = routed.sparkSession.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
     return routed.unionByName(placeholders, allowMissingColumns=True)
 
 
 def _without_placeholders(rows: pa.Table) -> pa.Table:
-    """A filter copies its rows, so only the chunk with the placeholder is filtered."""
+    """Remove the placeholder rows. Filtering copies rows, so only the chunks with a placeholder are filtered."""
     chunks = rows.select(RECORD_SCHEMA.names).to_batches()
     return pa.Table.from_batches(
         chunk.filter(pc.is_valid(chunk["offset"])) if chunk["offset"].null_count else chunk for chunk in chunks

@@ -1,4 +1,4 @@
-"""Runs small micro-batches in the driver while Spark starts, which takes longer than all other parts."""
+"""Runs small micro-batches in the driver while Spark starts, which takes longer than the other processes' start."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class HeadStart:
     """Restores jobs, and runs them until their queries take over. A backlog or a failure is left to the query.
 
     Args:
-        jobs: what makes each job, by name.
+        jobs: a factory for each job, by name.
     """
 
     def __init__(self, jobs: Mapping[str, Callable[[], StreamJob[Any, Any]]], *, interval_s: float) -> None:
@@ -43,7 +43,7 @@ class HeadStart:
             thread.join()
 
     def take(self, name: str) -> StreamRunner | None:
-        """Hand a restored job over, once. A second restore would forget the lost trades that it has noticed."""
+        """Pass a restored job on to its query. Restoring it again would forget the lost trades that it has noticed."""
         return self._runners.pop(name, None)
 
     def close(self) -> None:

@@ -5,24 +5,27 @@ from __future__ import annotations
 __all__ = ["BatchSizer"]
 
 _TARGET_S = 30
-"""Half of the minute after which rows count as overdue."""
+"""The intended duration of a micro-batch: half of the minute after which rows count as overdue."""
 _RECORDS_MIN = 1_000
-"""With fewer, the fixed cost of a commit could keep a slow machine from ever catching up."""
+"""The lowest record limit. Below it, the fixed cost of a commit could keep a slow machine from catching up."""
 _GROWTH_MAX = 8
 
 
 class BatchSizer:
-    """The speed of one job.
+    """Adapts one job's micro-batch size to its measured speed.
 
     Attributes:
-        records_max: of its next micro-batch.
+        records_max: the record limit of the next micro-batch.
     """
 
     def __init__(self) -> None:
         self.records_max = _RECORDS_MIN
 
     def measure(self, records: int, seconds: float) -> None:
-        """Take a micro-batch. A small and quick one says nothing about the cost of a record."""
+        """Update the limit from a finished micro-batch.
+
+        A small, quick one is ignored, since it shows only fixed costs.
+        """
         if records < self.records_max // 2 and seconds < _TARGET_S:
             return
         fitting = int(records * _TARGET_S / max(seconds, 0.001))

@@ -1,4 +1,4 @@
-"""Lets busy jobs give way to the other parts of their machine, for a while (decision 0070)."""
+"""Temporarily lowers the CPU priority of busy jobs, in favor of the machine's other processes (decision 0070)."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ __all__ = ["give_way"]
 
 _LOG = structlog.get_logger(__name__)
 _NICE = 5
-"""A third of the usual weight, which counts only while processes wait for a core."""
+"""This nice value gives a third of the usual CPU share, which matters only while processes wait for a core."""
 _LASTS_S = 30.0
-"""Without a large commit for so long, the jobs are either not busy or starved."""
+"""The priority is restored after this time without a large commit: the jobs are then either idle or starved."""
 _RETRY_S = 0.2
 _AUTOGROUP = Path("/proc/self/autogroup")
 """With autogroups, Linux shares the cores among sessions, and a thread's own value counts only inside its session."""
@@ -85,7 +85,10 @@ def give_way(seconds: float = _LASTS_S) -> None:
 
 @cache
 def _may_return_to(nice: int) -> bool:
-    """Try it on a thread that then ends. It takes a privilege, or a raised ``RLIMIT_NICE``."""
+    """Return whether this process may restore a nice value, which needs a privilege or a raised ``RLIMIT_NICE``.
+
+    It is tried on a temporary thread.
+    """
 
     def go_and_return() -> None:
         for value in (_NICE, nice):
@@ -96,7 +99,7 @@ def _may_return_to(nice: int) -> bool:
 
 
 def _renice(before: int, after: int) -> None:
-    """Change the threads of this session that have one nice value. Others have chosen their own."""
+    """Change the nice value of this session's threads from ``before`` to ``after``. Other threads keep theirs."""
     for path in Path("/proc").glob("[0-9]*"):
         threads = []
         with suppress(OSError):

@@ -17,7 +17,7 @@ class QueryProgress:
     Attributes:
         batch_id: number of the micro-batch in this run.
         rows: records in it.
-        rows_per_second: records it took in a second of its own time, rounded.
+        rows_per_second: its records divided by its duration, rounded.
         batch_ms: how long it took, the commit included.
         process_ms: the same, without the time to ask the log for its end offsets.
         lag: records that the log had and that the micro-batch has left, by topic.

@@ -81,7 +81,8 @@ class JobQuery:
             if is_after_damage:
                 self._runner.pass_damage()
             checkpoint = opened.enter_context(new_checkpoint(job.context.settings.checkpoint_folder, job=self._name))
-            # With a URL the checkpoint is a temporary folder, in which a crash would leave its files for good.
+            # If checkpoint_folder is a URL, the checkpoint is a temporary folder, in which a crash would leave the
+            # executor's files behind.
             if not job.context.is_cluster and "://" not in job.context.settings.checkpoint_folder:
                 self._runner.local_executor = LocalExecutor(session, checkpoint)
             self.query = start_query(session, job.context, job.spec, self._runner.cursors, checkpoint, self._process)
@@ -137,7 +138,8 @@ class JobQuery:
         while not runner.has_backlog and not self._closing.wait(max(0.0, self._due_s - time.monotonic())):
             if not self._spec.driver_records_max:
                 return
-            # To wait, the driver opens a consumer, which would fetch what the executors are about to read.
+            # Do not wait for records if Spark is needed: waiting opens a consumer, which would fetch what the executors
+            # are about to read.
             if not runner.needs_spark and not self._await_records():
                 return
             before = runner.records
@@ -172,7 +174,7 @@ class JobQuery:
                 _LOG.exception(_TIMER_FAILED.get(self._name, "timer_failed"))
 
     def _find_newest(self) -> None:
-        """Date the lag of a job whose first micro-batch takes long. Other jobs are spared these reads."""
+        """Look up the age of the last processed record, for the status of a job whose first micro-batch takes long."""
         if self._runner.newest_ms or not any(self._runner.lag.values()):
             return
         try:
@@ -213,12 +215,13 @@ def start_query(
         .load()
     )
     if not context.is_cluster:
-        # A task for each partition of the log costs more than a hundred records do.
+        # Merge the log's partitions, because starting a task costs more than processing a hundred records.
         records = records.coalesce(session.sparkContext.defaultParallelism)
     writer = (
         records.writeStream.foreachBatch(process)
         .queryName(spec.name)
-        # The callback keeps the job's interval, so that a backlog is worked off without pauses.
+        # Spark triggers without a pause, so that a backlog is worked off at once. The callback keeps the job's
+        # interval.
         .trigger(processingTime="0 seconds")
         .option("checkpointLocation", f"file://{checkpoint}")
     )

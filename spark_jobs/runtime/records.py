@@ -94,8 +94,9 @@ def in_log_order(table: pa.Table) -> pa.Table:
 
 
 def record_table(found: LogColumns) -> pa.Table:
-    """Return the records of a follower, with the columns of :data:`RECORD_SCHEMA`."""
-    # One array would be copied each time that it doubles, and all that while the other jobs would wait for the GIL.
+    """Return the records that the driver's consumer has read, with the columns of :data:`RECORD_SCHEMA`."""
+    # Build the values in chunks. One array would be copied each time that it doubles, while the other jobs wait for the
+    # GIL.
     starts = range(0, len(found), _CHUNK_RECORDS)
     chunks = [pa.array(found.values[start : start + _CHUNK_RECORDS], pa.binary()) for start in starts]
     values = pa.chunked_array(chunks, pa.binary())

@@ -78,7 +78,7 @@ class StreamRunner:
         self._stepped_ms = 0
         self._place = Place.DRIVER
         self._ticks_a_record: deque[float] = deque(maxlen=2)
-        """Of two micro-batches, because only every other one has the heartbeats of thousands of resting feeds."""
+        """The ticks per record of the last two micro-batches. Only every other one has the heartbeats of idle feeds."""
 
     @property
     def cursors(self) -> dict[str, LogCursor]:
@@ -121,7 +121,8 @@ class StreamRunner:
         return {topic: reader.lag for topic, reader in self._readers.items()}
 
     def pass_damage(self) -> None:
-        """Read as far as one micro-batch of Spark reaches, but in the driver, whose consumer skips a damaged batch."""
+        """Get past a damaged log batch: process one Spark micro-batch's records in the driver, whose consumer skips it.
+        """
         step = min(self._spec.driver_records_max or _PASS_RECORDS_MIN, _PASS_RECORDS_MAX)
         for _ in range(self._spec.batch_records_max // step + 1):
             before = self.records
@@ -130,7 +131,7 @@ class StreamRunner:
                 return
 
     def has_news(self, timeout_s: float) -> bool:
-        """Wait for records without asking the log. Not concurrently with :meth:`process` or :meth:`close`."""
+        """Wait until the consumer has prefetched records. Do not call it during :meth:`process` or :meth:`close`."""
         if self.job.is_idle and self._spec.control_topic:
             return self._readers[self._spec.control_topic].has_news(timeout_s)
         return any(reader.has_news() for reader in self._readers.values()) or self._inputs[0].has_news(timeout_s)
@@ -143,7 +144,8 @@ class StreamRunner:
     def process(self, batch_id: int, open_batch: OpenBatch | None, *, each_max: int = 0) -> bool:
         """Process one micro-batch. Without ``open_batch``, return False and do nothing if it needs Spark.
 
-        A paced job may commit it in several parts, and without ``open_batch`` processes only the first.
+        A job with ``is_paced`` may commit the micro-batch in several parts. Without ``open_batch`` it processes only
+        the first.
 
         Args:
             each_max: read at most so many records of each partition, and in the driver whatever their number.
@@ -178,7 +180,8 @@ class StreamRunner:
             reader.refresh(is_following=open_batch is None)
         self._limit(each_max, is_paced=is_paced)
         if not any(reader.pending for reader in self._readers.values()):
-            # Spark has seen something: records that the driver has read ahead, or a change of the topic.
+            # Spark has triggered although nothing is pending. Either the driver has read ahead, or the topic has
+            # changed.
             self.verify()
             if self.progress is None:
                 self._report(batch_id, 0, started, started)

@@ -22,12 +22,12 @@ __all__ = ["check_spark", "java_deaths", "open_session", "projections"]
 
 _SPARK = "4.1"
 _JAVA_EXIT_S = 1
-"""A dying process closes its sockets before its exit code is known."""
+"""How long to wait for Java's exit code. A dying process closes its sockets before that is known."""
 _PROJECTIONS = "spark.sql.codegen.factoryMode"
 _COMPILERS = {
     # With C1 alone, Java keeps only 48 MiB of code. Spark needs more, so its methods would be compiled over and over.
     "c1": ("-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m"),
-    # Ten times Java's own thresholds, at which compiling occupies a third of a core for minutes.
+    # These are ten times Java's default compile thresholds, with which compiling takes a third of a core for minutes.
     "c2": (
         "-XX:Tier4InvocationThreshold=50000",
         "-XX:Tier4MinInvocationThreshold=6000",
@@ -37,20 +37,26 @@ _COMPILERS = {
 }
 _SMALL_HEAP_MEBIBYTES = 512
 _SMALL_HEAP = (
-    # A steady recording fits into this, so the process has its final size from the start.
+    # A steady recording fits into this initial heap, so the process has its final size from the start.
     "-Xms120m",
     "-XX:+AlwaysPreTouch",
     "-Xmn24m",
     "-XX:MinHeapFreeRatio=15",
     "-XX:MaxHeapFreeRatio=35",
     "-XX:-ShrinkHeapInSteps",
-    # Java has the second option since 17.0.9.
+    # Java before 17.0.9 does not know all of these options.
     "-XX:+IgnoreUnrecognizedVMOptions",
     "-XX:TrimNativeHeapInterval=30000",
 )
-"""Java would cycle through a third of the heap with short-lived objects, and keep what a backlog has needed."""
+"""JVM options for a small heap.
+
+By default, Java fills a third of the heap with short-lived objects, and keeps the memory that a backlog has needed.
+"""
 _LOCAL_EXECUTOR = {"spark.storage.blockManagerHeartbeatTimeoutMs": "3650d"}
-"""After a pause or a clock step of two minutes, Spark would remove the executor in its own process, and later exit."""
+"""Disables the executor's heartbeat timeout.
+
+After a pause or a clock step of two minutes, Spark would otherwise remove its in-process executor, and later exit.
+"""
 
 
 def open_session(settings: JobSettings, *, name: str, archiving: bool = False, is_batch: bool = False) -> SparkSession:
@@ -79,7 +85,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     properties = {
         "spark.redaction.regex": "(?i)secret|password|token|access[.-]?key|credential|jaas",
         "spark.ui.enabled": "false",
-        # Even without a UI, the driver by default keeps the plans and metrics of a thousand of each.
+        # Even without a UI, the driver by default keeps the plans and metrics of a thousand jobs, stages and queries.
         **dict.fromkeys(("spark.ui.retainedJobs", "spark.ui.retainedStages", "spark.sql.ui.retainedExecutions"), "20"),
         "spark.sql.session.timeZone": "UTC",
         "spark.ui.showConsoleProgress": str(is_batch and sys.stderr.isatty()).lower(),
@@ -129,7 +135,7 @@ def java_deaths() -> Iterator[None]:
 
 
 def _java_exit_code() -> int | None:
-    """Return None while Java runs, and under spark-submit, where it is the parent."""
+    """Return Java's exit code. None while Java runs, and under spark-submit, where Java is the parent process."""
     java: subprocess.Popen[bytes] | None = getattr(pyspark.SparkContext._gateway, "proc", None)
     try:
         return None if java is None else java.wait(_JAVA_EXIT_S)
@@ -145,7 +151,7 @@ def projections(session: SparkSession, *, are_compiled: bool) -> Iterator[None]:
 
     Args:
         session: whose setting is changed; other sessions keep theirs.
-        are_compiled: Spark's own default.
+        are_compiled: True compiles them, as Spark does by default.
     """
     before = session.conf.get(_PROJECTIONS)
     session.conf.set(_PROJECTIONS, "FALLBACK" if are_compiled else "NO_CODEGEN")

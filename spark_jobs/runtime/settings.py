@@ -22,9 +22,15 @@ from relay.tables import TableSettings
 __all__ = ["JobSettings"]
 
 _OBJECT_STORE_SECONDS = 25
-"""With the commit itself, rows are readable within 30 s, and well within the manager's ``archive_lag_seconds``."""
+"""The sink's commit interval on an object store.
+
+Rows are then readable within 30 s, well within the manager's ``archive_lag_seconds``.
+"""
 _LOCAL_SNAPSHOT_AGE = timedelta(minutes=30)
-"""Expiry and removal each wait for a run of maintenance, and a replaced file is to go within the hour."""
+"""The age at which local snapshots expire.
+
+Expiry and removal each wait for a maintenance run, and a replaced file should be gone within an hour.
+"""
 
 
 class JobSettings(LogClientSettings):

@@ -62,7 +62,7 @@ class JobContext:
     is_cluster: bool = False
     clock: Callable[[], int] = time.time_ns
     on_busy: Callable[[], None] = lambda: None
-    """Called after a commit so large that the jobs may fill a small machine."""
+    """Called after a commit so large that the jobs may be using all of a small machine's CPU."""
 
     def topic(self, name: str) -> str:
         """Return a topic's name with the configured prefix."""
@@ -84,7 +84,7 @@ class StreamSpec:
         trigger_ms: time between micro-batches; 0 starts one as soon as there are records.
         batch_records_max: size limit of a micro-batch.
         driver_records_max: larger micro-batches run on executors; 0 sends all there.
-        driver_ticks_max: so do those with more ticks, of which a record holds up to 100; 0 for no such limit.
+        driver_ticks_max: micro-batches with more ticks also run on executors; 0 for no limit. A record holds up to 100.
         driver_bytes_max: a micro-batch of more records still stays in the driver up to this size.
         control_topic: read by the driver and turned into parameters.
         save_seconds: time between snapshots; 0 for a job without state, which needs no order across partitions.
@@ -119,7 +119,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
 
     Attributes:
         states: one for each shard; empty bytes for a shard that has none.
-        turn: held for a whole micro-batch, by jobs that write the same table.
+        turn: a lock that jobs which write the same table hold for a whole micro-batch.
         is_rebuilding: :meth:`restore` found no snapshot, so the state is rebuilt from the log.
     """
 

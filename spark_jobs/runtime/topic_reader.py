@@ -22,10 +22,12 @@ _LOG = logging.getLogger(__name__)
 BROKER_RESTART_S = 1.0
 """The shortest time in which a broker can restart with different records."""
 _SAMPLE_RECORDS = 1_000
-"""About half or more of all keys move when a topic grows, so a sample shows it."""
+"""The records sampled to detect added partitions. About half or more of all keys move then, so a sample shows it."""
 _EMPTIED_START_MIN = 10**15
 _EMPTIED_JUMP_MIN = 10**9
-"""The embedded log continues an emptied partition at the clock's microseconds (decision 0050)."""
+"""Offsets and jumps above these mean an emptied partition, which the embedded log continues at the clock's microseconds
+(decision 0050).
+"""
 
 
 class LogChangedError(RetryableError):
@@ -88,7 +90,7 @@ class TopicReader:
         return any(count and self.cursor.offsets[p] >= self.end.offsets[p] for p, count in self._deferred.items())
 
     def has_news(self, timeout_s: float = 0.0) -> bool:
-        """Return whether the read-ahead holds something, waiting at most this long."""
+        """Return whether the consumer has prefetched records, waiting at most this long."""
         return self._following().has_news(timeout_s)
 
     def newest_processed_ms(self) -> int:
@@ -107,7 +109,7 @@ class TopicReader:
         """Find the end of the topic, and :meth:`verify` the cursor if there is something to read.
 
         Args:
-            is_following: skip that while calls follow each other too closely for a restart of the broker.
+            is_following: skip the verification if the last call was too recent for the broker to have restarted.
         """
         asked_at = time.monotonic()
         ends = dict(enumerate(self._log.end_offsets(self.topic)))
@@ -139,7 +141,7 @@ class TopicReader:
         """Check that the topic still holds what was processed. May be called from any thread.
 
         Raises:
-            LogChangedError: it does not, or it has more partitions.
+            LogChangedError: the topic has lost processed records, was recreated, or has more partitions.
             RetryableError: the log is unavailable.
         """
         cursor = self.cursor
@@ -201,7 +203,7 @@ class TopicReader:
                 yield from records
         if begun_ns is None:
             return
-        # If that partition was added, keys moved at this time.
+        # If the highest partition was added later, keys moved between partitions at the time of its first record.
         moved_at = offsets_since(self._log, self.topic, begun_ns)
         for partition, start in self.cursor.offsets.items():
             end = moved_at[partition]

@@ -20,7 +20,7 @@ def _serve() -> None:
     daemon = import_module("pyspark.daemon")
     for name in _PRELOADED:
         import_module(name)
-    # A collection in a worker would copy the pages that it shares with this process.
+    # Garbage collection in a forked worker would write to, and so copy, the pages that it shares with this process.
     gc.freeze()
     daemon.manager()
 

@@ -27,7 +27,7 @@ class JobSnapshot(msgspec.Struct, frozen=True):
     """All shards of a job at one position in the log.
 
     Attributes:
-        cursors: by topic, without prefix. Of the job's output topic: everything before has been announced.
+        cursors: by topic, without prefix. For the job's output topic, everything before the cursor has been published.
         shards: their encoded states.
         pending: bars that wait for the sink: ticker, period, start, trade offset, gap offset, partition.
     """
@@ -66,7 +66,7 @@ def decode_snapshot(data: bytes) -> JobSnapshot:
 
 
 def _upgraded(fields: dict[str, Any]) -> dict[str, Any]:
-    """Format 1 holds the state of one engine, which becomes the only shard."""
+    """Convert a snapshot of format 1, whose single engine state becomes the only shard."""
     if "book" in fields:
         shard = (fields["book"], fields.get("places", {}), len(fields["tick_offsets"]))
     else:
