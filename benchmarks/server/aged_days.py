@@ -65,7 +65,7 @@ def write_old_verdicts(settings: TableSettings, profile: Profile, days: range) -
     ticker = profile.tickers[0]
     with closing(open_tables(settings)) as tables, closing(open_catalog(settings)) as catalog:
         models = (MarketDay(ticker, _span_of(day), frozenset(FEEDS)) for day in days[-3:-1])
-        first, second = (list(verify_days(tables, [model])) for model in models)
+        first, second = (verify_days(tables, [model]) for model in models)
         files = []
         for day in days:
             basis = read_candles(tables, ticker, _span_of(day)).fingerprint()
@@ -105,9 +105,9 @@ def _span_of(day: int) -> Range:
 def _fully_witnessed(day: VerifiedDay, basis: str) -> VerifiedDay:
     """Return the verdict of a real day. An old one has too few rows for most witnesses."""
     stored = tuple(subtract(day.span, day.holes))
-    for said in day.testimonies:
-        own = basis if said.witness == CANDLES else said.basis
-        day = day.with_testimony(replace(said, checked=stored, silence="", basis=own))
+    for result in day.results:
+        own = basis if result.witness == CANDLES else result.basis
+        day = day.with_result(replace(result.with_checked(stored, ""), basis=own))
     return replace(day, verified_at_ns=day.span.end_ns)
 
 

@@ -73,7 +73,7 @@ class AgedPlatform:
                 days = [VerifiedDay.of_row(row) for row in tables.read_verdicts("*", within=span).to_pylist()]
             verdicts = Counter(str(one.verdict) for one in days)
             raw_s = (
-                sum(said.checked_ns for one in days for said in one.testimonies if said.witness == RAW) // _SECOND_NS
+                sum(result.checked_ns for one in days for result in one.results if result.witness == RAW) // _SECOND_NS
             )
             compactions = server.counter("maintenance.compactions.begun")
             report.add(case, **cost._asdict(), **verdicts, raw_s=raw_s, compactions_so_far=compactions)

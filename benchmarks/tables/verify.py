@@ -48,7 +48,7 @@ from relay.model.tickers import parse_ticker
 from relay.tables import TableSettings
 from relay.tables.reader import open_tables
 from relay.tables.store.bulk import BulkWriter
-from relay.tables.verify.days import batches_of, verify_days
+from relay.tables.verify.days import verify_days
 from relay.tables.verify.plan import plan_days
 from relay.tables.verify.reads import MarketReads
 from relay.tables.verify.units import DayVolume
@@ -97,7 +97,7 @@ def _adapters(report: Report, folder: Path, *, quick: bool) -> None:
             with _replaced(lake, ticker, kind, list(map(change, _rows(lake, ticker, kind)))):
                 witnesses[name] = _differing(_verified(lake, span, {ticker: volume}))
         witnesses["unit of trades and candles"] = _with_shared_unit(lake, ticker, span, volume)
-        found.update({name: bool(said) for name, said in witnesses.items()})
+        found.update({name: bool(result) for name, result in witnesses.items()})
         report.add(f"{api} {ticker}", sound=_differing(sound) or "no difference", **witnesses)
     for name, count in found.items():
         report.ratio(f"markets in which it is found: {name}", count / len(markets), goal_min=1)
@@ -153,7 +153,7 @@ def _by_witnesses(rows: RowWitnesses, kind: str = "") -> dict[str, list[Verified
     days = [day for day in _verified(rows.settings) if kind in ("", day.kind)]
     found = {"tables_only": days}
     if rows.archives or rows.raw_folder:
-        found["with_daily_file" if rows.archives else "with_raw_messages"] = list(map(rows.heard, days))
+        found["with_daily_file" if rows.archives else "with_raw_messages"] = list(map(rows.with_row_checks, days))
     return found
 
 
@@ -170,9 +170,9 @@ def _trade_faults(
         report.ratio(f"{name}: false alarms {witnesses}", sum(day.difference_count for day in days), goal_max=0)
     wrong, planted = with_trade_faults(_rows(rows.settings, ticker, "tick"), count, random.Random(1), slot_ns)
     with _replaced(rows.settings, ticker, "tick", wrong):
-        heard = _by_witnesses(rows, "tick")
+        by_witnesses = _by_witnesses(rows, "tick")
     for fault, slots in planted.items():
-        found = {witnesses: len(slots & _named_slots(days, fault, slot_ns)) for witnesses, days in heard.items()}
+        found = {witnesses: len(slots & _named_slots(days, fault, slot_ns)) for witnesses, days in by_witnesses.items()}
         _note_found(report, f"{name}: {fault}", found, count)
 
 
@@ -316,11 +316,11 @@ def _verified(
 ) -> list[VerifiedDay]:
     with closing(open_tables(lake)) as tables:
         planned = plan_days(tables, tables.inventory("*"), span, now_ns=time.time_ns())
-        return [day for batch in batches_of(planned) for day in verify_days(tables, batch, volumes)]
+        return verify_days(tables, planned, volumes)
 
 
 def _differing(days: Sequence[VerifiedDay]) -> str:
-    return " ".join(sorted({said.witness for day in days for said in day.testimonies if said.differences}))
+    return " ".join(sorted({result.witness for day in days for result in day.results if result.differences}))
 
 
 def _lake(folder: Path) -> TableSettings:

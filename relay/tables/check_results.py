@@ -1,4 +1,4 @@
-"""What a witness says of the stored rows of one market."""
+"""The result of comparing one market's stored rows with a witness, which is another source of the same data."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ __all__ = [
 ]
 
 _LISTED_MAX = 10_000
+_JSON_KEYS = {"original": "excused"}
+"""The fields that have another name in ``market.verdicts``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +50,7 @@ class MovedVolume:
 
     Attributes:
         share, is_proved: see :class:`~relay.model.candles.cancelling.Cancellation`.
-        reported_share: the size in the last notice of the exchange's convention; 0 until a night has decided on it.
+        reported_share: the share in the last notice of the exchange's convention; 0 until a nightly run has set it.
     """
 
     share: float
@@ -58,18 +60,18 @@ class MovedVolume:
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """One witness's account of a market, a data kind and a day.
+    """The result of checking a market, a data kind and a day against one witness.
 
     Attributes:
-        checked: the time about which it could speak.
-        silence: why it could not speak, if ``checked`` is empty.
-        is_independent: it came from the exchange by another way. Other witnesses can find a fault, but confirm nothing.
+        checked: the time that was compared.
+        silence: the same as ``skip_reason``. The constructor and the stored JSON use this name.
+        is_independent: the witness came from the exchange by another channel. Only then can it confirm rows.
         unlisted: how many more differences there are.
         disputed: time that differs beyond the minutes of the listed differences.
-        stored_ns: the length of the stored time that it was asked about, or 0 if that was not noted.
-        basis: a fingerprint of the witness's own data, which tells whether it is worth asking again.
+        stored_ns: the length of the stored time that was to be checked, or 0 if that is not known.
+        basis: a fingerprint of the witness's data. The check is repeated when it changes.
         moved: is set if all differences cancel over neighboring minutes.
-        excused: its account before its differences were put down to a probable convention.
+        original: the result before its differences were attributed to a probable convention.
     """
 
     witness: str
@@ -82,7 +84,17 @@ class CheckResult:
     stored_ns: int = 0
     basis: str = ""
     moved: MovedVolume | None = None
-    excused: CheckResult | None = None
+    original: CheckResult | None = None
+
+    @classmethod
+    def skipped(cls, witness: str, reason: str, *, is_independent: bool = True) -> CheckResult:
+        """Return the result of a check that could not be run."""
+        return cls(witness, silence=reason, is_independent=is_independent)
+
+    @property
+    def skip_reason(self) -> str:
+        """Why nothing could be compared, if ``checked`` is empty."""
+        return self.silence
 
     @property
     def checked_ns(self) -> int:
@@ -99,36 +111,43 @@ class CheckResult:
         """All time that differs, in whole minutes or more."""
         return union([*self.disputed, *(minute_of(one.time_ns) for one in self.differences)])
 
+    def with_checked(self, checked: tuple[Range, ...], skip_reason: str) -> CheckResult:
+        """Return a copy with other checked time, and the reason if there is none."""
+        return replace(self, checked=checked, silence=skip_reason)
+
     def limited_to(self, stored: Iterable[Range]) -> CheckResult:
-        """Return it without the checked time that is not stored."""
+        """Return a copy whose checked time is limited to the stored time."""
         checked = tuple(common(self.checked, stored))
-        silence = "none of that time is proved to be stored" if self.checked and not checked else self.silence
-        return replace(self, checked=checked, silence=silence)
+        skip_reason = "none of that time is proved to be stored" if self.checked and not checked else self.skip_reason
+        return self.with_checked(checked, skip_reason)
 
     def standing(self, settled: Sequence[Range]) -> CheckResult:
-        """Return only its differences outside some time. Those that are not listed are known by their minutes."""
+        """Return a copy with no checked time, and only the differences outside ``settled``.
+
+        Unlisted differences have no exact time, so they stay as long as any disputed minute is left.
+        """
         listed = tuple(one for one in self.differences if subtract(Range(one.time_ns, one.time_ns + 1), settled))
         minutes = union(Range(minute_of(one.start_ns).start_ns, minute_of(one.end_ns - 1).end_ns) for one in settled)
         disputed = tuple(common(self.disputed, subtract(ALL_TIME, minutes)))
         unlisted = self.unlisted if disputed else 0
-        silence = "the day has changed since it spoke"
-        return replace(self, checked=(), differences=listed, silence=silence, unlisted=unlisted, disputed=disputed)
+        outdated = self.with_checked((), "the day has changed since this check")
+        return replace(outdated, differences=listed, unlisted=unlisted, disputed=disputed)
 
     def with_differences_of(self, earlier: CheckResult) -> CheckResult:
-        """Add the differences of an earlier account, in the time of which this one says nothing."""
+        """Add an earlier result's differences in the time that this result does not cover."""
         left = earlier.standing([*self.checked, *self.differing])
         listed = tuple(sorted((*self.differences, *left.differences), key=lambda one: one.time_ns))
         disputed = tuple(union([*self.disputed, *left.disputed]))
         return replace(self, differences=listed, unlisted=self.unlisted + left.unlisted, disputed=disputed)
 
     def extended(self, later: CheckResult) -> CheckResult:
-        """Add its account of other time."""
+        """Merge this result with the same witness's result for another part of the day."""
         both = later.with_differences_of(self.shortened(_LISTED_MAX))
         checked = tuple(union([*self.checked, *later.checked]))
-        return replace(both, checked=checked, silence="" if checked else later.silence)
+        return both.with_checked(checked, "" if checked else later.skip_reason)
 
     def shortened(self, listed_max: int) -> CheckResult:
-        """Return it with only its first differences listed."""
+        """Return a copy that lists only the first differences, and counts the others."""
         listed = self.differences[:listed_max]
         return replace(
             self, differences=listed, unlisted=self.difference_count - len(listed), disputed=tuple(self.differing)
@@ -136,13 +155,13 @@ class CheckResult:
 
     def as_dict(self) -> dict[str, Any]:
         """Return its fields for JSON."""
-        return asdict(self)
+        return asdict(self, dict_factory=lambda fields: {_JSON_KEYS.get(name, name): value for name, value in fields})
 
     @classmethod
     def of_dict(cls, fields: Mapping[str, Any]) -> CheckResult:
         """Reverse :meth:`as_dict`. Fields of a later release are ignored."""
         moved = fields.get("moved")
-        excused = fields.get("excused")
+        original = fields.get(_JSON_KEYS["original"])
         return cls(
             fields["witness"],
             tuple(Range(one["start_ns"], one["end_ns"]) for one in fields["checked"]),
@@ -154,12 +173,15 @@ class CheckResult:
             fields.get("stored_ns", 0),
             fields.get("basis", ""),
             MovedVolume(*(moved[name] for name in MovedVolume.__slots__)) if moved else None,
-            cls.of_dict(excused) if excused else None,
+            cls.of_dict(original) if original else None,
         )
 
 
 class DifferenceCollector:
-    """Collects differences in bounded memory. Of a flood it lists the first in each minute, and counts the others."""
+    """Collects differences in bounded memory.
+
+    Beyond a limit, it lists the first difference of each minute and only counts the others.
+    """
 
     def __init__(self) -> None:
         self._listed: list[Difference] = []
@@ -167,7 +189,7 @@ class DifferenceCollector:
         self._unlisted = 0
 
     def admits(self, time_ns: int) -> bool:
-        """Return whether a difference at this time is wanted for :meth:`add`. If not, it is counted."""
+        """Return whether there is room to :meth:`add` a difference at this time. If not, count it as unlisted."""
         is_wanted = len(self._listed) < _LISTED_MAX or time_ns // MINUTE_NS not in self._minutes
         self._unlisted += not is_wanted
         return is_wanted
@@ -177,16 +199,16 @@ class DifferenceCollector:
         self._listed.append(difference)
         self._minutes.add(difference.time_ns // MINUTE_NS)
 
-    def testimony(self, witness: str, checked: Iterable[Range], silence: str, *, is_independent: bool) -> CheckResult:
-        """Return the result. ``silence`` is used if nothing was checked."""
+    def result(self, witness: str, checked: Iterable[Range], skip_reason: str, *, is_independent: bool) -> CheckResult:
+        """Return the result. ``skip_reason`` is used if nothing was checked."""
         ranges = tuple(union(checked))
         differences = tuple(sorted(self._listed, key=lambda one: one.time_ns))
-        return CheckResult(witness, ranges, differences, "" if ranges else silence, is_independent, self._unlisted)
+        return CheckResult(witness, ranges, differences, "" if ranges else skip_reason, is_independent, self._unlisted)
 
 
-def results_to_json(testimonies: Iterable[CheckResult]) -> str:
-    """Return testimonies as JSON."""
-    return json.dumps([one.as_dict() for one in testimonies], separators=(",", ":"))
+def results_to_json(results: Iterable[CheckResult]) -> str:
+    """Return results as JSON."""
+    return json.dumps([one.as_dict() for one in results], separators=(",", ":"))
 
 
 def results_from_json(text: str) -> tuple[CheckResult, ...]:

@@ -184,7 +184,7 @@ def _run_verify_job(settings: JobSettings, options: BatchOptions) -> int:
     verdicts = sorted(chain.from_iterable(_mapped("verify", settings, job.run, shards)), key=lambda one: one.ticker)
     if (archives := open_archives(options.config)) is not None:
         with closing(archives):
-            verdicts = list(map(RowWitnesses(settings.tables(), archives).heard, verdicts))
+            verdicts = list(map(RowWitnesses(settings.tables(), archives).with_row_checks, verdicts))
     if options.raw:
         verdicts = with_raw_messages(verdicts, options.raw, settings.tables())
     verdicts = decided(verdicts, stored_peers(open_pinned(job.tables), verdicts))

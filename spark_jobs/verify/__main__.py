@@ -1,4 +1,4 @@
-"""The process of :class:`~spark_jobs.verify.daily.DailyVerification`. Its order comes as JSON on the standard input."""
+"""The process of :class:`~spark_jobs.verify.daily.DailyVerification`. It reads its task as JSON from standard input."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from dataclasses import asdict
 from pathlib import Path
 
 _NICE = 10
-"""A tenth of the usual weight. With less, it might never finish on a machine that is always busy."""
+"""Gives a tenth of the usual CPU share. With less, the run might never finish on a machine that is always busy."""
 
 
 def main() -> int:
     """Return the exit code. The reason for a failure goes to the standard output."""
-    # Before the imports, which take seconds and start threads.
+    # Lower the priority before the imports, which take seconds and start threads.
     os.nice(_NICE)
     import structlog
 
@@ -64,7 +64,10 @@ def main() -> int:
 
 
 def _use_scratch(folder: Path) -> None:
-    """The system's temporary folder may lie in memory, and would keep what a killed run leaves."""
+    """Empty a folder, and use it for temporary files.
+
+    The system's temporary folder may lie in memory, and would keep the files of a killed run.
+    """
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True, exist_ok=True)
     tempfile.tempdir = str(folder)

@@ -90,16 +90,16 @@ class DailyVerification:
             process.wait()
 
     def _due_day(self, now_s: float) -> int:
-        """After the open hours, a day's holes are filled and its candles have settled."""
+        """Return the newest day that is due. The delay lets its missing time be filled and its candles settle."""
         return int(now_s - self._settings.maintenance_open_day_hours * 3_600) // DAY_SECONDS
 
     def _summary(self) -> str:
         return read_note(Path(self._settings.checkpoint_folder)).summary
 
     def _has_work(self, recent: Range) -> bool:
-        """Spare a new or a restarted platform the process's memory."""
+        """Return whether a run is needed, so that a new or restarted platform does not spend memory on one."""
         if summary := self._summary():
-            # Older verdicts are looked after even if nothing is recorded any more.
+            # Older verdicts are checked again even if nothing is recorded any more.
             return not summary.startswith(_date_before(self._awaited_day))
         return may_have_rows(self._settings.tables(), recent)
 
@@ -116,7 +116,7 @@ class DailyVerification:
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         with suppress(OSError):
             Path(f"/proc/{self._process.pid}/oom_score_adj").write_text("1000")
-        # The polling thread may compact for an hour, and a failure should be known at once.
+        # A separate thread waits, because the polling thread may compact for an hour and would notice a failure late.
         arguments = (self._process, json.dumps(order).encode(), now_s)
         self._waiter = threading.Thread(target=self._wait, args=arguments, name="verification", daemon=True)
         self._waiter.start()
@@ -143,7 +143,7 @@ class DailyVerification:
         _LOG.warning("verification_failed", reason=self._failure)
 
     def _publish(self) -> None:
-        """Tell the notifier which day is next. On a full disk, a later poll does."""
+        """Tell the notifier which day is next. If the disk is full, a later poll tries again."""
         settings = self._settings
         due_s = self._awaited_day * DAY_SECONDS + settings.maintenance_open_day_hours * 3_600
         day = NextVerification(_date_before(self._awaited_day), due_s, self._failure)

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
-from importlib import import_module
 from pathlib import Path
 from typing import Protocol
 
@@ -16,6 +14,7 @@ from relay.errors import RelayError, SettingsError
 from relay.model.kinds.matching import DISORDER_NS, TIME_STEP_NS
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range, common, intersect, union
+from relay.plugins import entry_points_of
 from relay.protocol.past_rows import covered_by
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.check_results import CheckResult, DifferenceCollector
@@ -48,9 +47,14 @@ class Archives(Protocol):
 
 
 def open_archives(config: Path | None) -> Archives | None:
-    """Return those that the ingestor's settings switch on; None where the jobs lack these or the adapters."""
+    """Open the archives that the ingestor's settings enable. Return None without those settings or the adapters."""
+    # The adapters are in another application, so they are loaded through an entry point.
+    readers = entry_points_of("relay.readers")
+    if "archives" not in readers.names:
+        _LOG.warning("archives_not_opened", error="the entry point is not registered; install the platform again")
+        return None
     try:
-        archives: Archives = import_module("ingestors.fetch.archived_trades").open_archives(config)
+        archives: Archives = readers["archives"].load()(config)
     except (ImportError, SettingsError) as error:
         _LOG.warning("archives_not_opened", error=str(error))
         return None
@@ -63,9 +67,9 @@ def check_against_archive(reads: MarketReads, span: Range, archives: Archives) -
     try:
         archives.read(reads.ticker, span, comparison.take)
     except RelayError as error:
-        # Without checked time it is asked again.
-        return replace(comparison.testimony(), checked=(), silence=str(error))
-    return comparison.testimony()
+        # A result without checked time makes the next run repeat this check.
+        return comparison.result().with_checked((), str(error))
+    return comparison.result()
 
 
 class _Comparison:
@@ -87,10 +91,10 @@ class _Comparison:
         if len(self._rows) >= _ROWS_AT_ONCE and self._covered:
             self._compare_until((self._covered[-1].end_ns - DISORDER_NS) // TIME_STEP_NS * TIME_STEP_NS)
 
-    def testimony(self) -> CheckResult:
+    def result(self) -> CheckResult:
         self._compare_until(self._left.end_ns)
-        silence = "no sound daily file has the time that is stored in full"
-        return self._findings.testimony(ARCHIVE, self._shared(), silence, is_independent=self._is_independent)
+        skip_reason = "no intact daily file has the time that is stored in full"
+        return self._findings.result(ARCHIVE, self._shared(), skip_reason, is_independent=self._is_independent)
 
     def _shared(self) -> list[Range]:
         return whole_steps(common(self._proved, self._covered))
@@ -104,7 +108,7 @@ class _Comparison:
         self._left = Range(end_ns, self._left.end_ns)
 
     def _compare(self, shared: Sequence[Range]) -> None:
-        """Go by pages, since a file that ends early leaves the rest of the day to one comparison."""
+        """Compare page by page to bound memory: if the file ends early, one call covers the rest of the day."""
         absent = rows_in(self._rows, shared)
         for page in self._reads.pages(TICK, Range(shared[0].start_ns, shared[-1].end_ns), (*_COLUMNS, "fetched_from")):
             stored = rows_in(page, shared)

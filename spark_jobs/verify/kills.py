@@ -1,4 +1,4 @@
-"""Remembers which market was being verified when the process was killed, so that it does not cost the others."""
+"""Records which market was being verified when the process was killed, so that the next run can do the others."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from pathlib import Path
 __all__ = ["KillCounts"]
 
 _KILLS_MAX = 2
-"""One may be a restart of the platform."""
+"""A single kill does not exclude a market, because it may have been a restart of the platform."""
 
 
 class KillCounts:
-    """The counts of one night, in a disposable file."""
+    """How often one night's runs were killed in each market. Losing the file does no harm."""
 
     def __init__(self, path: Path | None, night_ns: int) -> None:
         self._path = path
@@ -26,7 +26,7 @@ class KillCounts:
                 self._counts += Counter(json.loads(path.read_text())[self._night])
 
     def of(self, ticker: str) -> int:
-        """Return how many runs have ended in this market."""
+        """Return how many runs were killed while they verified this market."""
         return self._counts[ticker]
 
     def is_given_up(self, ticker: str) -> bool:

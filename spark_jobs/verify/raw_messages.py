@@ -1,6 +1,6 @@
 """The raw messages as a witness of everything between the adapter and the files.
 
-They go through the same parser, so they confirm nothing about it, unless it has been mended since.
+They go through the same parser, so they reveal a parser's bug only after it has been fixed.
 """
 
 from __future__ import annotations
@@ -43,9 +43,9 @@ _SCALED = {
 
 
 def with_raw_messages(verdicts: Sequence[VerifiedDay], folder: Path, settings: TableSettings) -> list[VerifiedDay]:
-    """Add a testimony to the verdicts on feeds."""
+    """Add the comparison with raw messages to each verdict on a feed's rows."""
     return [
-        one.with_testimony(check_against_raw_messages(one, folder, settings))
+        one.with_result(check_against_raw_messages(one, folder, settings))
         if one.rows and not KINDS[one.kind].no_feed
         else one
         for one in verdicts
@@ -60,9 +60,9 @@ def kept_time(folder: Path) -> list[Range]:
 def check_against_raw_messages(day: VerifiedDay, folder: Path, settings: TableSettings) -> CheckResult:
     """Compare a verdict's span hour by hour."""
     kind = KINDS[day.kind]
-    silence = NOT_KEPT
+    skip_reason = NOT_KEPT
     if not (kept := intersect(day.span, kept_time(folder))):
-        return CheckResult(RAW, silence=silence, is_independent=False)
+        return CheckResult.skipped(RAW, skip_reason, is_independent=False)
     findings = DifferenceCollector()
     checked: list[Range] = []
     with closing(open_tables(settings)) as tables:
@@ -74,8 +74,8 @@ def check_against_raw_messages(day: VerifiedDay, folder: Path, settings: TableSe
                         whole = series.files[0].proved or intake.proved.get((day.ticker, kind.name), [])
                         checked += _compare(MarketReads(tables, day.ticker), series, window, whole, findings)
             except (SettingsError, OSError) as error:
-                silence = str(error)
-    return findings.testimony(RAW, checked, silence, is_independent=False)
+                skip_reason = str(error)
+    return findings.result(RAW, checked, skip_reason, is_independent=False)
 
 
 def _windows(span: Range, wanted: Sequence[Range]) -> Iterator[Range]:
@@ -107,8 +107,8 @@ def _compare(
             is_altered = _is_same_message(absent, extra)
             # Another connection begins with a state of its own, and may bundle the changes differently.
             absent = absent.filter(is_proved & is_altered if kind.has_state else is_proved | is_altered)
-            is_told = _is_same_message(extra, absent) | (places_in(complete, extra["time_ns"]) >= 0)
-            note_rows(findings, kind, stored=extra.filter(is_told), witnessed=absent)
+            is_reported = _is_same_message(extra, absent) | (places_in(complete, extra["time_ns"]) >= 0)
+            note_rows(findings, kind, stored=extra.filter(is_reported), witnessed=absent)
     numbered = (Range(run.first_ns, run.last_ns + 1) for run in runs if run.first_ns <= run.last_ns)
     return common(proved, [*whole, *numbered])
 
@@ -118,7 +118,7 @@ def _unequaled(
 ) -> tuple[pa.Table, pa.Table]:
     """Return the rows that are not stored, and the stored ones that may differ.
 
-    It goes by pages, because far more is stored than parsed where raw messages are lost.
+    Stored rows are read page by page, because they far outnumber the parsed ones where raw messages are lost.
     """
     absent = rows
     extras = [kind.storage.columns.empty_table()]
@@ -130,7 +130,7 @@ def _unequaled(
 
 
 def _equally_scaled(sides: list[pa.Table]) -> list[pa.Table]:
-    """Levels are integers, which another source may have scaled otherwise."""
+    """Bring both sides to the same decimals. Levels are scaled integers, and sources may scale them differently."""
     for scale in _SCALED:
         found = {one for books in sides for one in pc.unique(books[scale]).to_pylist()}
         if len(found) > 1:

@@ -1,4 +1,4 @@
-"""Finds the stored verdicts that have a reason to be made again. Without one, no row is read twice."""
+"""Finds the stored verdicts that are out of date, so that only their rows are read again."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 __all__ = ["FAILURE", "has_other_rows", "is_withdrawn", "names_a_file", "with_other_candles", "with_other_files"]
 
 FAILURE = "failure"
-"""Stands in place of the witnesses of a market whose verification has failed."""
+"""The witness name of the result that records why a market's verification failed."""
 _MARKETS_AT_ONCE = 100
 
 
 def is_withdrawn(verdict: VerifiedDay) -> bool:
-    """Return whether its rows were changed, or could not be read because of another day's file."""
-    return verdict.rows is None and not _damage(verdict.testimony("files")) and not verdict.testimony(FAILURE)
+    """Return whether a verdict's rows were changed, or could not be read because of another day's file."""
+    return verdict.rows is None and not _damage(verdict.result_of("files")) and not verdict.result_of(FAILURE)
 
 
 def names_a_file(verdict: VerifiedDay) -> bool:
-    """Return whether one of its own files was damaged or lost."""
-    return bool(_damage(verdict.testimony("files")))
+    """Return whether a verdict reports a damaged or lost file of its own series."""
+    return bool(_damage(verdict.result_of("files")))
 
 
 def has_other_rows(verdict: VerifiedDay, contents: DayContents) -> bool:
@@ -41,31 +41,31 @@ def has_other_rows(verdict: VerifiedDay, contents: DayContents) -> bool:
 
 
 def with_other_files(tables: LocalTableReader, verdicts: Sequence[VerifiedDay]) -> Iterator[VerifiedDay]:
-    """Check the files of some verdicts on one day. Yield those of which a file was damaged or mended since."""
+    """Check the files of some verdicts on one day. Yield those of which a file was damaged or restored since."""
     for kind in {one.kind for one in verdicts}:
         own = [one for one in verdicts if one.kind == kind]
-        said = tables.check_data_files(KINDS[kind], [one.ticker for one in own], within=own[0].span)
-        for verdict, files in zip(own, said, strict=True):
-            earlier = verdict.testimony("files") or CheckResult("files")
+        results = tables.check_data_files(KINDS[kind], [one.ticker for one in own], within=own[0].span)
+        for verdict, files in zip(own, results, strict=True):
+            earlier = verdict.result_of("files") or CheckResult("files")
             if files.difference_count != earlier.difference_count or not _damage(earlier) <= _damage(files):
                 yield verdict
 
 
 def with_other_candles(tables: LocalTableReader, verdicts: Sequence[VerifiedDay]) -> Iterator[VerifiedDay]:
-    """Yield the verdicts on one day's trades whose candles were fetched, replaced, damaged or mended since."""
+    """Yield the verdicts on one day's trades whose candles were fetched, replaced, damaged or restored since."""
     of_trades = (one for one in verdicts if one.kind == TICK.name and one.rows is not None)
-    compared = [(one, said) for one in of_trades if (said := one.testimony(CANDLES)) is not None]
+    compared = [(one, result) for one in of_trades if (result := one.result_of(CANDLES)) is not None]
     for start in range(0, len(compared), _MARKETS_AT_ONCE):
         some = compared[start : start + _MARKETS_AT_ONCE]
         fingerprints = _fingerprints(tables, [one.ticker for one, _ in some], some[0][0].span)
-        for verdict, said in some:
-            may_differ = _damage(said) or fingerprints.get(verdict.ticker) != said.basis
-            if may_differ and _has_other_candles(tables, verdict, said):
+        for verdict, result in some:
+            may_differ = _damage(result) or fingerprints.get(verdict.ticker) != result.basis
+            if may_differ and _has_other_candles(tables, verdict, result):
                 yield verdict
 
 
 def _fingerprints(tables: LocalTableReader, tickers: Sequence[str], span: Range) -> dict[str, str]:
-    """Markets share their files of candles, so those are read once. There is no result if one is damaged."""
+    """Return the fingerprints of several markets' candles from one scan, or none if a file is damaged."""
     try:
         covered = tables.coverage_of([SeriesRange(ticker, 60, span) for ticker in tickers])
         rows = tables.bar_fetches(tickers, 60, within=span)
@@ -79,15 +79,15 @@ def _fingerprints(tables: LocalTableReader, tickers: Sequence[str], span: Range)
     }
 
 
-def _has_other_candles(tables: LocalTableReader, verdict: VerifiedDay, said: CheckResult) -> bool:
+def _has_other_candles(tables: LocalTableReader, verdict: VerifiedDay, result: CheckResult) -> bool:
     try:
         fingerprint = read_candles(tables, verdict.ticker, verdict.span).fingerprint()
     except RelayError as error:
         if file_named_by(error) is None:
             raise
-        return not _damage(said)
-    return bool(_damage(said)) or fingerprint != said.basis
+        return not _damage(result)
+    return bool(_damage(result)) or fingerprint != result.basis
 
 
-def _damage(said: CheckResult | None) -> set[Difference]:
-    return {one for one in said.differences if one.what == "file"} if said else set()
+def _damage(result: CheckResult | None) -> set[Difference]:
+    return {one for one in result.differences if one.what == "file"} if result else set()

@@ -1,4 +1,4 @@
-"""The witnesses that compare row by row. Only the server can ask them, and they cost far more than a read."""
+"""The checks that compare row by row. Only the server can run them, and they cost far more than a read."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ __all__ = ["RowWitnesses"]
 _LOG = structlog.get_logger(__name__)
 _NO_TIME = "the night's time for raw messages was used up"
 _FREE_BYTES_MIN = 2 * 10**9
-"""Both unpack and sort on the disk, whose last room is for the recording."""
+"""Both checks unpack and sort on the disk. With less free space they are skipped, to leave it to the recording."""
 
 
 @dataclass(frozen=True)
@@ -45,12 +45,15 @@ class RowWitnesses:
     archives: Archives | None = None
     raw_folder: Path | None = None
 
-    def heard(self, day: VerifiedDay) -> VerifiedDay:
-        """Add what they have not said yet."""
+    def with_row_checks(self, day: VerifiedDay) -> VerifiedDay:
+        """Return a verdict with the results of the row checks that it still lacks."""
         return [day, *self.steps(day)][-1]
 
     def steps(self, day: VerifiedDay, *, until_s: float = inf) -> Iterator[VerifiedDay]:
-        """Yield the verdict after each hour of raw messages, until a monotonic time. The first has the daily file."""
+        """Yield the updated verdict after each hour of raw messages, until a monotonic time.
+
+        The first step also compares with the daily file.
+        """
         if not day.rows:
             return
         if time.monotonic() < until_s:
@@ -58,23 +61,23 @@ class RowWitnesses:
         if not self.raw_folder or not _has_own_messages(day):
             yield day
             return
-        said = day.testimony(RAW) or CheckResult(RAW, silence=NOT_KEPT, is_independent=False)
-        for hour in self._unchecked_hours(day.span, said):
+        result = day.result_of(RAW) or CheckResult.skipped(RAW, NOT_KEPT, is_independent=False)
+        for hour in self._unchecked_hours(day.span, result):
             if time.monotonic() >= until_s:
-                said = said.extended(CheckResult(RAW, silence=_NO_TIME, is_independent=False))
+                result = result.extended(CheckResult.skipped(RAW, _NO_TIME, is_independent=False))
                 break
-            ask = partial(check_against_raw_messages, replace(day, span=hour), self.raw_folder, self.settings)
-            later = _asked(day, RAW, ask)
+            check = partial(check_against_raw_messages, replace(day, span=hour), self.raw_folder, self.settings)
+            later = _run_check(day, RAW, check)
             # An hour without stored rows must not hide why another could not be checked.
-            if later.difference_count or later.silence != NOT_KEPT:
-                said = said.extended(later)
-                yield day.with_testimony(said)
-        yield day.with_testimony(said)
+            if later.difference_count or later.skip_reason != NOT_KEPT:
+                result = result.extended(later)
+                yield day.with_result(result)
+        yield day.with_result(result)
 
-    def _unchecked_hours(self, span: Range, said: CheckResult) -> list[Range]:
-        """The order is random, so that a night which is too short samples other hours than the one before."""
+    def _unchecked_hours(self, span: Range, result: CheckResult) -> list[Range]:
+        """Return the hours left to check, shuffled so that runs which lack time sample different ones."""
         hours = (Range(at, min(span.end_ns, at + HOUR_NS)) for at in range(span.start_ns, span.end_ns, HOUR_NS))
-        left = [hour for hour in hours if intersect(hour, self._kept) and not intersect(hour, said.checked)]
+        left = [hour for hour in hours if intersect(hour, self._kept) and not intersect(hour, result.checked)]
         return random.sample(left, len(left))
 
     @cached_property
@@ -82,14 +85,14 @@ class RowWitnesses:
         return kept_time(self.raw_folder) if self.raw_folder else []
 
     def _with_archive(self, day: VerifiedDay) -> VerifiedDay:
-        said = day.testimony(ARCHIVE)
-        # The exchange may have mended its file.
-        is_open = said is None or not said.checked or said.difference_count
+        result = day.result_of(ARCHIVE)
+        # A check that found differences is repeated, because the exchange may have corrected its file.
+        is_open = result is None or not result.checked or result.difference_count
         if not (self.archives and is_open and self._is_archived(day, self.archives)):
             return day
         with closing(open_tables(self.settings)) as tables:
-            ask = partial(check_against_archive, MarketReads(tables, day.ticker), day.span, self.archives)
-            return day.with_testimony(_asked(day, ARCHIVE, ask))
+            check = partial(check_against_archive, MarketReads(tables, day.ticker), day.span, self.archives)
+            return day.with_result(_run_check(day, ARCHIVE, check))
 
     def _is_archived(self, day: VerifiedDay, archives: Archives) -> bool:
         if day.kind != TICK.name or not archives.serves(day.ticker):
@@ -98,24 +101,27 @@ class RowWitnesses:
         return not source.kind or source.simulates(day.ticker) == archives.is_simulated
 
 
-def _asked(day: VerifiedDay, witness: str, ask: Callable[[], CheckResult]) -> CheckResult:
-    """What one witness cannot read must not end the night for all others."""
+def _run_check(day: VerifiedDay, witness: str, check: Callable[[], CheckResult]) -> CheckResult:
+    """Run a check. On an error or a nearly full disk, return a skipped result so that the run goes on."""
     folder = tempfile.gettempdir()
     if (free := shutil.disk_usage(folder).free) < _FREE_BYTES_MIN:
-        silence = f"expected {_FREE_BYTES_MIN // 10**6:,} MB free in {folder}, found {free // 10**6:,}; make room"
-        return CheckResult(witness, silence=silence, is_independent=False)
+        skip_reason = f"expected {_FREE_BYTES_MIN // 10**6:,} MB free in {folder}, found {free // 10**6:,}; make room"
+        return CheckResult.skipped(witness, skip_reason, is_independent=False)
     try:
-        return ask()
+        return check()
     except RelayError as error:
-        silence = str(error)
+        skip_reason = str(error)
     except Exception as error:  # noqa: BLE001 - the adapters parse whatever the exchange has sent
         _LOG.exception("witness_failed", witness=witness, ticker=day.ticker, kind=day.kind)
-        silence = f"it failed with {type(error).__name__}; see the log of the jobs"
-    return CheckResult(witness, silence=silence, is_independent=False)
+        skip_reason = f"it failed with {type(error).__name__}; see the log of the jobs"
+    return CheckResult.skipped(witness, skip_reason, is_independent=False)
 
 
 def _has_own_messages(day: VerifiedDay) -> bool:
-    """Each hour of the other states would need all messages since their connection opened."""
+    """Return whether an hour of this kind can be parsed from that hour's raw messages alone.
+
+    The other kinds would need all messages since their connection opened.
+    """
     if day.kind == QUOTE.name:
         return day.exchange not in QUOTES_FROM_BOOKS
     return day.kind in (TICK.name, BOOK.name)

@@ -24,7 +24,7 @@ from relay.tables.verify.verdicts import VerifiedDay
 __all__ = ["VerifyJob", "verify_shards"]
 
 _LISTED_MAX = 100
-"""Of a witness's differences, since the driver collects all verdicts."""
+"""The differences that a result lists. They are limited because the driver collects all verdicts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,11 +38,11 @@ class VerifyJob:
         return [one.shortened(_LISTED_MAX) for one in verify_days(open_pinned(self.tables), shard)]
 
     def store(self, verdicts: Sequence[VerifiedDay], settings: TableSettings) -> tuple[int, int]:
-        """Store those on whole, finished days. Return how many stand, and how many have been outdated by new rows."""
+        """Store the verdicts on whole, finished days. Return how many are valid, and how many new rows outdated."""
         now_ns = time.time_ns()
         whole = [one for one in verdicts if one.span.start_ns + DAY_NS == one.span.end_ns <= now_ns]
         with closing(VerdictWriter(settings)) as writer, closing(FollowedCatalog(settings)) as catalog:
-            # First, because an import cannot withdraw a verdict before it is stored.
+            # Store before looking for changes, because a concurrent import can only withdraw stored verdicts.
             writer.store(whole)
             outdated = [one for one in whole if has_changed(catalog.current(), one, self._version_of(one))]
             writer.store([one.withdrawn(()) for one in outdated])

@@ -1,1 +1,1 @@
-"""Witnesses that compare stored rows with what came by another way, the reads for them, and their verdicts."""
+"""Compares stored rows with other sources of the same data (witnesses), and stores a verdict for each day."""

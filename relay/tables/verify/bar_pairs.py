@@ -46,7 +46,10 @@ def disputed_pairs(tables: TableReader | None, pairs: pa.Table) -> pa.Table:
 
 
 def disputed_starts(tables: TableReader | None, ticker: str, period_seconds: int, pairs: Sequence[BarPair]) -> set[int]:
-    """Return the starts of those ascending pairs that disagree. Without tables, no trade explains a difference."""
+    """Return the starts of the ascending pairs that disagree.
+
+    Without ``tables``, conventions that depend on single trades are not applied.
+    """
     period_ns = period_seconds * SECOND_NS
     conventions = conventions_of(ticker)
     suspects = {one.start_ns for one in mismatches(pairs, period_ns, conventions, TradeDetails())}
@@ -54,7 +57,7 @@ def disputed_starts(tables: TableReader | None, ticker: str, period_seconds: int
     if conventions.omits_blocks:
         wanted += (Range(at, at + period_ns) for at in suspects)
     if conventions.aggregate_ns:
-        # An equal period between two differing ones may pass on as much as it has taken over.
+        # Read the neighbors too: a bar can equal its candle because as much volume moved in as moved out.
         edges = {at + step * period_ns for at in suspects for step in (-1, 0, 1, 2)}
         wanted += (Range(max(0, at - MINUTE_NS), at) for at in edges)
     if tables is None or not wanted:

@@ -26,10 +26,10 @@ __all__ = ["UPDATES_MIN", "BestLevels", "first_of_steps"]
 
 _STEP_NS = 200_000_000
 _SKEW_NS = 50_000_000
-"""The channels stamp a change at different moments, so in a fast market the book need only lie among such quotes."""
+"""The channels timestamp a change differently, so a book's price need only lie among the quotes this close to it."""
 _LASTING_NS = 500_000_000
 UPDATES_MIN = 3
-"""A difference counts only if it stays for so long, and so many updates."""
+"""A difference counts only if it lasts for ``_LASTING_NS`` and for this many updates."""
 
 
 class BestLevels:
@@ -60,7 +60,13 @@ class BestLevels:
                 (ours < near[1], ours < near.min(axis=0)),
                 (ours > near[1], ours > near.max(axis=0)),
             ):
-                self._note(name, self._unexcused(_bridged(times, is_wrong, is_off), times, book), times, book, quotes)
+                self._note(
+                    name,
+                    self._without_late_quotes(_lasting_despite_skew(times, is_wrong, is_off), times, book),
+                    times,
+                    book,
+                    quotes,
+                )
             is_same_price = ours == floats(quotes, name)
             name = f"{side}_amount"
             ours = floats(book, name)
@@ -68,7 +74,7 @@ class BestLevels:
             # Amounts change too often to be compared while they move.
             is_still = _is_as_before(ours) & _is_as_before(theirs)
             runs = _lasting(times, is_same_price & (ours != theirs), is_still)
-            self._note(name, self._unexcused(runs, times, book), times, book, quotes)
+            self._note(name, self._without_late_quotes(runs, times, book), times, book, quotes)
 
     def add_exact(self, book: pa.Table, quotes: pa.Table) -> None:
         """Compare the rows of ``tops_of`` with the quotes of the very same moments."""
@@ -79,22 +85,24 @@ class BestLevels:
             amount = f"{side}_amount"
             lead = sign * (floats(book, price) - floats(quotes, price))
             self._updates.update((times[is_complete & ~np.isnan(lead)] // MINUTE_NS).tolist())
-            # The levels of an incomplete book do exist, so no quote is worse than they are.
+            # An incomplete book may lack better levels, so it is wrong only if its price is better than the quote's.
             is_wrong = (lead > 0) | (is_complete & (lead < 0))
             self._note(price, _lasting(times, is_wrong, is_wrong), times, book, quotes)
             is_wrong = (lead == 0) & (floats(book, amount) != floats(quotes, amount))
             self._note(amount, _lasting(times, is_wrong, is_wrong), times, book, quotes)
 
-    def testimony(self, span: Range) -> CheckResult:
+    def result(self, span: Range) -> CheckResult:
         """Return the result for the book. That for the quotes has the values the other way round."""
         # Each update is counted for both sides.
         minutes = (one for one, count in self._updates.items() if count >= 2 * UPDATES_MIN)
         checked = intersect(span, union(Range(one * MINUTE_NS, (one + 1) * MINUTE_NS) for one in minutes))
-        silence = "too few updates of the book have a quote"
-        said = self._findings.testimony("quotes", checked, silence, is_independent=True)
-        return replace(said, disputed=tuple(union(self._disputed)))
+        skip_reason = "too few updates of the book have a quote"
+        result = self._findings.result("quotes", checked, skip_reason, is_independent=True)
+        return replace(result, disputed=tuple(union(self._disputed)))
 
-    def _unexcused(self, runs: Iterator[tuple[int, int]], times: Times, book: pa.Table) -> Iterator[tuple[int, int]]:
+    def _without_late_quotes(
+        self, runs: Iterator[tuple[int, int]], times: Times, book: pa.Table
+    ) -> Iterator[tuple[int, int]]:
         for at, last in runs:
             [best] = book.slice(at, 1).select(QUOTE_NUMBERS).to_pylist()
             if not self._came_late(int(times[at]), best):
@@ -110,7 +118,7 @@ class BestLevels:
 
 
 def first_of_steps(times: Times) -> Times:
-    """Return the first of ascending times in each step."""
+    """Sample ascending times: return the first in each interval of ``_STEP_NS``."""
     return times[run_starts(times // _STEP_NS)] if len(times) else times
 
 
@@ -118,15 +126,15 @@ def _is_as_before(values: np.ndarray) -> np.ndarray:
     return np.append(False, values[1:] == values[:-1])
 
 
-def _bridged(times: Times, is_wrong: np.ndarray, is_off: np.ndarray) -> Iterator[tuple[int, int]]:
-    """As :func:`_lasting`, but a row that only the skew excuses does not end a run."""
+def _lasting_despite_skew(times: Times, is_wrong: np.ndarray, is_off: np.ndarray) -> Iterator[tuple[int, int]]:
+    """As :func:`_lasting`, but a row that matches only within ``_SKEW_NS`` does not end a run."""
     kept = np.flatnonzero(is_wrong | ~is_off)
     for first, last in _lasting(times[kept], is_wrong[kept], is_wrong[kept]):
         yield int(kept[first]), int(kept[last])
 
 
 def _lasting(times: Times, is_wrong: np.ndarray, goes_on: np.ndarray) -> Iterator[tuple[int, int]]:
-    """Yield the first and last row of each long wrong run. A run ends before a row that does not go on."""
+    """Yield the first and last row of each long run of wrong rows. A run is split where ``goes_on`` is false."""
     is_joined = is_wrong & goes_on & np.append(False, is_wrong[:-1])
     firsts = np.flatnonzero(is_wrong & ~is_joined)
     lasts = np.flatnonzero(is_wrong & ~np.append(is_joined[1:], False))

@@ -47,7 +47,10 @@ def tops_of(stretches: Iterable[Stretch], span: Range) -> Iterator[pa.Table]:
 
 
 def quotes_at_sequences(sequences: np.ndarray, pages: Iterable[pa.Table], proved: Sequence[Range]) -> pa.Table:
-    """Return the quote that held at each sequence number; nulls unless the next one proves that none lies between."""
+    """Return the quote that was current at each sequence number.
+
+    A row is null unless the next stored quote proves that no quote is missing in between.
+    """
     found = [QUOTE.storage.columns.empty_table().select(QUOTE_NUMBERS)]
     places = np.full(len(sequences), -1)
     for page in pages:

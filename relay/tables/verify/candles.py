@@ -48,8 +48,8 @@ class StoredCandles(NamedTuple):
 
 
 def read_candles(tables: TableReader, ticker: str, within: Range) -> StoredCandles:
-    """Read those of a range."""
-    # In this order, because candles are stored before their coverage.
+    """Read a market's one-minute candles in a range, and their coverage."""
+    # Coverage is read first. It is committed after the candles, so every covered candle is then visible.
     covered = intersect(within, tables.series_coverage(ticker, 60, within=within).covered)
     return StoredCandles(tables.read_bars(ticker, 60, within=within), covered)
 
@@ -57,7 +57,9 @@ def read_candles(tables: TableReader, ticker: str, within: Range) -> StoredCandl
 def check_against_candles(
     trades: PeriodSums, candles: StoredCandles, proved: Sequence[Range], span: Range
 ) -> CheckResult:
-    """Compare each whole minute that both sides know. Those outside the span only explain its first and last ones.
+    """Compare each whole minute that has all its trades and a settled candle.
+
+    Minutes outside the span only serve to explain volume that moved across its edges.
 
     Args:
         proved: the time whose trades are all stored.
@@ -66,13 +68,13 @@ def check_against_candles(
     is_settled = pc.and_not(fetched_mask(rows), rows["is_provisional"].fill_null(fill_value=False))
     theirs = by_start(rows.filter(is_settled))
     others = [Range(at, at + MINUTE_NS) for at in by_start(rows.filter(pc.invert(is_settled)))]
-    # A missing aggregate just before a minute may have fills in it.
+    # Skip the start of each proved range: a missing aggregate trade just before it may have fills inside it.
     known = (Range(one.start_ns + trades.conventions.aggregate_ns, one.end_ns) for one in proved)
     both = [part for one in common(known, candles.covered) for part in subtract(one, others)]
     whole = union(filter(None, map(whole_minutes, both)))
     own = whole_minutes(span)
     if not (checked := intersect(own, whole)):
-        return CheckResult(CANDLES, silence=_silence(candles.covered, proved))
+        return CheckResult.skipped(CANDLES, _skip_reason(candles.covered, proved))
     ours = trades.bars()
     details = trades.details()
     starts = (at for one in whole for at in range(one.start_ns, one.end_ns, MINUTE_NS))
@@ -101,8 +103,8 @@ def _without_blocks(pairs: Sequence[BarPair], details: TradeDetails) -> list[Bar
     return [pair._replace(made=details.without_blocks.get(pair.start_ns, pair.made)) for pair in pairs]
 
 
-def _silence(covered: Sequence[Range], proved: Sequence[Range]) -> str:
-    """Say which side is lacking, when no minute could be compared."""
+def _skip_reason(covered: Sequence[Range], proved: Sequence[Range]) -> str:
+    """Return why no minute could be compared: for lack of candles, or of trades."""
     if not covered:
         return NO_CANDLES
     if any(map(whole_minutes, proved)):

@@ -28,7 +28,7 @@ _INTEREST_FACTOR = 1.2
 _RATE_FACTOR = 2
 _RATE_NOISE_PER_SECOND = 5e-5 / (8 * 3_600)
 _FUNDING_MINUTES_MIN = 50
-"""Of the hour before a settlement. Some exchanges settle the mean of that hour's rates."""
+"""Minutes that need a live rate in the hour before a settlement, because some exchanges settle that hour's mean."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +77,8 @@ class LiveValues:
             if not least <= float(row["rate"]) / seconds <= most and findings.admits(time_ns):
                 live = f"{low * seconds:.6g} to {high * seconds:.6g}"
                 findings.add(Difference(time_ns, "funding_rate", plain_text(row["rate"]), live))
-        silence = "no settlement follows an hour of live rates"
-        return findings.testimony("live", intersect(span, checked), silence, is_independent=True)
+        skip_reason = "no settlement follows an hour of live rates"
+        return findings.result("live", intersect(span, checked), skip_reason, is_independent=True)
 
     def of_open_interest(self, samples: Iterable[pa.Table], span: Range) -> CheckResult:
         """Expect each sample near the live values around it."""
@@ -94,8 +94,8 @@ class LiveValues:
             if not is_near and findings.admits(time_ns):
                 live = f"{low:.10g} to {high:.10g}"
                 findings.add(Difference(time_ns, "open_interest", plain_text(row["amount"]), live))
-        silence = "no sample has live values around it"
-        return findings.testimony("live", intersect(span, checked), silence, is_independent=True)
+        skip_reason = "no sample has live values around it"
+        return findings.result("live", intersect(span, checked), skip_reason, is_independent=True)
 
 
 def _by_minute(minutes: np.ndarray, values: np.ndarray) -> np.ndarray:

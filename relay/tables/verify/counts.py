@@ -20,16 +20,16 @@ from relay.tables.rows.receipts import has_receipt
 __all__ = ["TradeNumberCheck"]
 
 _SAME_FEED_NS = SECOND_NS
-"""No feed ends and begins again in less."""
+"""Trades that arrive this close together come from one feed, because a feed takes longer to restart."""
 
 
 class TradeNumberCheck:
-    """Takes the pages of one market's trades."""
+    """Finds repeated ids and unreported gaps in the pages of one market's trades."""
 
     def __init__(self) -> None:
         self._runs: list[Run] = []
         self._received: dict[int, int] = {}
-        """Of the ends of runs that a feed has brought."""
+        """By trade number, the time of receipt of each run's first and last trade, if a feed delivered it."""
         self._findings = DifferenceCollector()
 
     def add(self, trades: pa.Table) -> None:
@@ -48,8 +48,8 @@ class TradeNumberCheck:
             if numbers[at] >= 0 and self._findings.admits(time_ns):
                 self._findings.add(Difference(time_ns, f"trade {numbers[at]}", "twice", "once"))
 
-    def testimony(self, span: Range, gaps: pa.Table, *, proved: Sequence[Range], now_ns: int) -> CheckResult:
-        """Return the result, once. ``gaps`` are the market's, read after the trades."""
+    def result(self, span: Range, gaps: pa.Table, *, proved: Sequence[Range], now_ns: int) -> CheckResult:
+        """Return the result; call it only once. ``gaps`` are the market's gap messages, read after the trades."""
         reported = gaps.select(["from_ns", "to_ns", "first_number"]).to_pylist()
         known = IntervalSet((one.start_ns, one.end_ns - 1) for one in proved)
         for before, after in pairwise(self._runs):
@@ -61,10 +61,10 @@ class TradeNumberCheck:
                 what = f"trades {before.last + 1} to {after.first - 1}"
                 self._findings.add(Difference(before.last_ns, what, "none", "their feed has reported no gap"))
         checked = [span] if self._runs else []
-        return self._findings.testimony("counts", checked, "no trade has an id", is_independent=False)
+        return self._findings.result("counts", checked, "no trade has an id", is_independent=False)
 
     def _is_in_a_feed(self, before: int, after: int, now_ns: int) -> bool:
-        """Return whether one feed has brought both trades, so long ago that its report of a gap would be stored."""
+        """Return whether one feed delivered both trades, long enough ago for its gap message to be stored."""
         if before in LOCAL_NUMBERS or after in LOCAL_NUMBERS or series_base(before) != series_base(after):
             return False
         if not self._received.keys() >= {before, after}:

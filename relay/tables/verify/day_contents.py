@@ -83,7 +83,7 @@ def misdated_series(catalog: Catalog | None, now_ns: int) -> list[StoredSeries]:
 
 
 def rows_version(catalog: Catalog | None, ticker: str, kind: str, day: Range) -> RowsVersion:
-    """Return what :func:`has_changed` needs from before a verification."""
+    """Return the version of a day's rows. Take it before a verification, and pass it to :func:`has_changed`."""
     with storage_errors("listing what is stored"):
         if (table := open_table(catalog, KINDS[kind].storage.table)) is None:
             return RowsVersion()

@@ -1,358 +1,80 @@
-"""Reads stored days page by page, and puts them before their witnesses."""
+"""The loop over markets and days that ``relay verify``, the nightly run and the Spark job share."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
-from decimal import Decimal
-from functools import cached_property, partial
+from functools import partial
 from itertools import groupby, islice
 
-import numpy as np
-import pyarrow as pa
-
-from relay.config.exchanges import SHARED_SEQUENCES
 from relay.errors import RelayError
-from relay.model.books.stored import stretches_of
-from relay.model.candles.comparison import Bar
-from relay.model.candles.conventions import conventions_of
-from relay.model.feed_limits import QUOTES_FROM_BOOKS
-from relay.model.kinds.kind import Kind
-from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, KINDS, OPEN_INTEREST, QUOTE, TICK
-from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range, intersect, length_ns, subtract, union
-from relay.tables.check_results import CheckResult, Difference
-from relay.tables.errors import file_named_by
+from relay.model.kinds.registry import KINDS
+from relay.tables.check_results import CheckResult
 from relay.tables.port import TableReader
-from relay.tables.read.exchange_clock import UNKNOWN
-from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
-from relay.tables.rows.digests import Digest, has_digest
-from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
-from relay.tables.schema import SERIES_TABLES
-from relay.tables.verify.best_levels import UPDATES_MIN, BestLevels
-from relay.tables.verify.book_tops import SEQUENCED_COLUMNS, quotes_at_sequences, tops_of
-from relay.tables.verify.candles import check_against_candles, read_candles
-from relay.tables.verify.contracts import LIVE_COLUMNS, LOOK_BACK_NS, LiveValues
-from relay.tables.verify.counts import TradeNumberCheck
-from relay.tables.verify.late_quotes import LATE_NS_MAX, arrives_later
+from relay.tables.verify.market_check import verify_market
 from relay.tables.verify.plan import MarketDay
-from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
-from relay.tables.verify.verdicts import CANDLES, VerifiedDay
-from relay.tables.verify.votes import VoteCount, vote_on_clock, vote_on_spread, vote_on_trades, voters_of
-from relay.tables.verify.whole_books import WholeBooks
+from relay.tables.verify.units import DayVolume
+from relay.tables.verify.verdicts import VerifiedDay
 
-__all__ = ["batches_of", "check_files", "verify_days", "verify_market"]
+__all__ = ["MarketGuard", "batches_of", "verdicts_by_market", "verify_days"]
 
-_JOIN = QuoteJoin(with_quote=True, markouts={})
+MarketGuard = Callable[[MarketDay, Callable[[], list[VerifiedDay]]], list[VerifiedDay]]
+"""Is given a market's day and the function that verifies it. It returns verdicts even if that function fails."""
 _MARKETS_AT_ONCE = 100
-_NEIGHBORS_NS = 5 * MINUTE_NS
-_BOOK_HEADS = ("time_ns", "received_ns", "fetched_from", "kind")
 
 
 def batches_of(days: Sequence[MarketDay]) -> Iterator[list[MarketDay]]:
-    """Yield neighbors with the same span, whose files are checked together."""
+    """Group consecutive markets of the same day, so that a file which they share is checked once."""
     for _, same in groupby(days, lambda one: one.span):
         while batch := list(islice(same, _MARKETS_AT_ONCE)):
             yield batch
 
 
 def verify_days(
-    tables: TableReader, batch: Sequence[MarketDay], volumes: Mapping[str, DayVolume] | None = None
-) -> Iterator[VerifiedDay]:
-    """Yield the verdicts of one of :func:`batches_of`.
+    tables: TableReader, days: Sequence[MarketDay], volumes: Mapping[str, DayVolume] | None = None
+) -> list[VerifiedDay]:
+    """Return all of :func:`verdicts_by_market` in one list."""
+    return [verdict for verdicts in verdicts_by_market(tables, days, volumes=volumes) for verdict in verdicts]
+
+
+def verdicts_by_market(
+    tables: TableReader,
+    days: Sequence[MarketDay],
+    *,
+    volumes: Mapping[str, DayVolume] | None = None,
+    guard: MarketGuard | None = None,
+) -> Iterator[list[VerifiedDay]]:
+    """Yield the verdicts of each market's day in turn. Its rows are read only when the caller asks for it.
 
     Args:
         volumes: by ticker, the exchange's present 24 h volume.
+        guard: handles the failure of a single market. Without it, the first error is raised.
     """
-    files = check_files(tables, batch)
-    for day in batch:
-        yield from verify_market(tables, day, files[day.ticker], (volumes or {}).get(day.ticker))
+    for batch in batches_of(days):
+        try:
+            files = _check_files(tables, batch)
+        except RelayError:
+            if guard is None:
+                raise
+            # Each market then checks its own files, so that only the affected ones fail.
+            files = {}
+        for day in batch:
+            verify = partial(_verify_day, tables, day, files.get(day.ticker), (volumes or {}).get(day.ticker))
+            yield guard(day, verify) if guard else verify()
 
 
-def check_files(tables: TableReader, batch: Sequence[MarketDay]) -> dict[str, dict[str, CheckResult]]:
-    """Return the testimonies of a batch's files, by ticker and kind."""
+def _verify_day(
+    tables: TableReader, day: MarketDay, files: Mapping[str, CheckResult] | None, volume: DayVolume | None
+) -> list[VerifiedDay]:
+    files = files or _check_files(tables, [day])[day.ticker]
+    return list(verify_market(tables, day, files, volume))
+
+
+def _check_files(tables: TableReader, batch: Sequence[MarketDay]) -> dict[str, dict[str, CheckResult]]:
+    """Check a batch's data files, and return the results by ticker and kind."""
     files: dict[str, dict[str, CheckResult]] = {day.ticker: {} for day in batch}
     for kind in KINDS.values():
         if tickers := [day.ticker for day in batch if kind.name in day.kinds - day.skipped]:
-            said = tables.check_data_files(kind, tickers, within=batch[0].span)
-            for ticker, one in zip(tickers, said, strict=True):
+            results = tables.check_data_files(kind, tickers, within=batch[0].span)
+            for ticker, one in zip(tickers, results, strict=True):
                 files[ticker][kind.name] = one
     return files
-
-
-def verify_market(
-    tables: TableReader, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None = None
-) -> Iterator[VerifiedDay]:
-    """Yield one market's verdicts, given its part of :func:`check_files`."""
-    hearing = _DayCheck(tables, day, files, volume)
-    for kind in (one for one in KINDS.values() if one.name in files):
-        verified = hearing.verified(kind)
-        if _has_failed_to_read(verified):
-            # Maintenance may have replaced a file of the version that was read.
-            hearing = _DayCheck(tables, day, files, volume)
-            verified = hearing.verified(kind)
-        yield verified
-
-
-class _DayCheck:
-    """One market's day. ``files`` has the testimony of each kind's files."""
-
-    def __init__(
-        self, tables: TableReader, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None
-    ) -> None:
-        self._reads = MarketReads(tables, day.ticker)
-        self._day = day
-        self._span = day.span
-        self._files = files
-        self._volume = volume
-        self._stored = day.kinds
-
-    def verified(self, kind: Kind) -> VerifiedDay:
-        files = self._files[kind.name]
-        unread = VerifiedDay(self._day.ticker, kind.name, self._span, None, None, (files,))
-        if files.differences:
-            return unread
-        try:
-            return self._read(kind)
-        except RelayError as error:
-            return replace(unread, testimonies=(files, _unread("rows", error, self._span)))
-
-    def _read(self, kind: Kind) -> VerifiedDay:
-        proved = self._reads.proved(kind, self._span)
-        count = 0
-        times = []
-        minutes = set[int]()
-        digest = Digest(kind.name) if has_digest(kind) else None
-        clock = VoteCount("clock", "time", is_independent=False)
-        on_page, own_witnesses = self._witnesses_of(kind, proved)
-        for page in self._reads.pages(kind, self._span, _BOOK_HEADS if kind is BOOK else None):
-            count += len(page)
-            times += [page["time_ns"][0].as_py(), page["time_ns"][-1].as_py()]
-            if digest:
-                digest.add(kind, page)
-            voters = voters_of(page)
-            minutes.update(np.unique(voters["time_ns"].to_numpy() // MINUTE_NS).tolist())
-            vote_on_clock(voters, clock)
-            on_page(page, voters)
-        said = [self._files[kind.name], *([] if kind.no_feed else [self._clock(kind, clock)]), *own_witnesses()]
-        # Rows that were imported without ids prove no time.
-        stored = proved or ([Range(times[0], times[-1] + 1)] if times else [])
-        stored_ns = _stored_ns(stored, minutes)
-        limited = tuple(replace(one.limited_to(stored), stored_ns=stored_ns) for one in said)
-        holes = self._holes(kind, proved) if proved else ()
-        text = str(digest) if digest else None
-        return VerifiedDay(self._day.ticker, kind.name, self._span, count, text, limited, holes)
-
-    def _holes(self, kind: Kind, proved: Sequence[Range]) -> tuple[Range, ...]:
-        """Missing time at an edge of the span counts if the series goes on beyond that edge."""
-        extent = self._day.extents.get(kind.name, self._span)
-        start_ns = self._span.start_ns if extent.start_ns < self._span.start_ns else proved[0].start_ns
-        end_ns = self._span.end_ns if extent.end_ns > self._span.end_ns else proved[-1].end_ns
-        return tuple(subtract(Range(start_ns, end_ns), proved))
-
-    def _clock(self, kind: Kind, ballot: VoteCount) -> CheckResult:
-        said = ballot.testimony(self._span, "both an exchange time and a time of receipt")
-        if (misdated := self._day.misdated.get(kind.name)) is None:
-            return said
-        return replace(said, differences=(misdated, *said.differences))
-
-    def _witnesses_of(
-        self, kind: Kind, proved: Sequence[Range]
-    ) -> tuple[Callable[[pa.Table, pa.Table], None], Callable[[], list[CheckResult]]]:
-        """Return what takes each page and its voters, and what then returns the testimonies of the kind's own."""
-        if kind is TICK:
-            trades = _Trades(self._day.ticker)
-            return trades.add, partial(self._of_trades, trades, proved)
-        if kind is QUOTE:
-            spread = VoteCount("spread", "quote", is_independent=False)
-            return lambda _, voters: vote_on_spread(voters, spread), partial(self._of_quotes, spread)
-        if kind is BOOK:
-            return lambda *_: None, lambda: self._of_book
-        return lambda *_: None, partial(self._of_contract, kind)
-
-    def _of_trades(self, trades: _Trades, proved: Sequence[Range]) -> list[CheckResult]:
-        gaps = self._reads.tables.read_gaps(self._day.ticker)
-        said = [trades.numbers.testimony(self._span, gaps, proved=proved, now_ns=time.time_ns())]
-        bars = trades.minutes.bars()
-        said += self._heard(CANDLES, partial(self._by_candles, trades.minutes, bars, proved))
-        if self._volume is not None:
-            said.append(against_day_volume(self._day.ticker, bars, self._volume, self._span))
-        return [*said, *self._heard("quotes", partial(self._trades_by_quotes, trades.voters), QUOTE, BOOK)]
-
-    def _by_candles(self, minutes: PeriodSums, bars: Mapping[int, Bar], proved: Sequence[Range]) -> list[CheckResult]:
-        candles = read_candles(self._reads.tables, self._day.ticker, self._span)
-        said = check_against_candles(minutes, candles, proved, self._span)
-        if said.differences or (candles.covered and minutes.conventions.aggregate_ns):
-            said = self._with_neighboring_minutes(minutes, proved) or said
-        return [replace(said, basis=candles.fingerprint()), against_candles(bars, candles.rows, proved)]
-
-    def _with_neighboring_minutes(self, minutes: PeriodSums, proved: Sequence[Range]) -> CheckResult | None:
-        """Compare beyond both ends of the span, since volume also moves across midnight."""
-        wider = Range(max(0, self._span.start_ns - _NEIGHBORS_NS), self._span.end_ns + _NEIGHBORS_NS)
-        try:
-            for margin in subtract(wider, [self._span]):
-                proved = union([*proved, *self._reads.proved(TICK, margin)])
-                for page in self._reads.pages(TICK, margin, SUMMED_COLUMNS):
-                    minutes.add(page)
-            candles = read_candles(self._reads.tables, self._day.ticker, wider)
-        except RelayError as error:
-            # A damaged file of a neighboring day is named in that day's verdict.
-            if file_named_by(error) is None:
-                raise
-            return None
-        return check_against_candles(minutes, candles, proved, self._span)
-
-    def _trades_by_quotes(self, voters: Sequence[pa.Table]) -> list[CheckResult]:
-        sides = VoteCount("sides", "side", is_independent=True)
-        prices = VoteCount("prices", "price", is_independent=True)
-        if self._stored & {QUOTE.name, BOOK.name}:
-            for trades in voters:
-                vote_on_trades(trades, partial(_JOIN.apply, sources=self._sources), sides=sides, prices=prices)
-        return [sides.testimony(self._span, "a side and a quote"), prices.testimony(self._span, "a quote")]
-
-    def _of_quotes(self, spread: VoteCount) -> list[CheckResult]:
-        by_book = self._of_book[0] if BOOK.name in self._stored else CheckResult("", silence="the book is not stored")
-        return [spread.testimony(self._span, "both sides"), _reversed(by_book, "book")]
-
-    @cached_property
-    def _of_book(self) -> list[CheckResult]:
-        """The first is what the quotes say."""
-        silence = ""
-        if QUOTE.name not in self._stored:
-            silence = "no quotes are stored"
-        elif self._day.ticker.rpartition(".")[2] in QUOTES_FROM_BOOKS:
-            silence = "this exchange's quotes are taken from its book"
-        elif damaged := self._damaged(QUOTE):
-            silence = damaged
-        return self._heard("quotes", partial(self._play_book, silence), BOOK)
-
-    def _play_book(self, silence_of_quotes: str) -> list[CheckResult]:
-        """Play the book once, for the quotes and for its whole books."""
-        wholes = WholeBooks(self._span)
-        stretches = wholes.watching(stretches_of(self._reads.reader(BOOK), self._span))
-        levels = BestLevels(self._came_late)
-        if not silence_of_quotes:
-            for tops in tops_of(stretches, self._span):
-                self._compare_tops(tops, levels)
-        for _ in stretches:
-            pass
-        by_quotes = (
-            CheckResult("quotes", silence=silence_of_quotes) if silence_of_quotes else levels.testimony(self._span)
-        )
-        return [by_quotes, *wholes.testimonies()]
-
-    def _came_late(self, time_ns: int, best: Mapping[str, Decimal | None]) -> bool:
-        [received_ns] = self._sources.clock.to_receipt(np.array([time_ns])).tolist()
-        if received_ns == UNKNOWN:
-            return False
-        updates = self._reads.pages(BOOK, Range(time_ns, time_ns + 1), ("time_ns", "sequence"))
-        sequence = max((one for page in updates for one in page["sequence"].drop_null().to_pylist()), default=None)
-        names = ("time_ns", "received_ns", "sequence", *best)
-        later = self._reads.pages(QUOTE, Range(received_ns, received_ns + LATE_NS_MAX), names)
-        return arrives_later(best, sequence, later)
-
-    def _compare_tops(self, tops: pa.Table, levels: BestLevels) -> None:
-        """Compare by sequence number where both have the same, and otherwise by time."""
-        is_left = tops["is_complete"].to_numpy()
-        times = tops["time_ns"].to_numpy()
-        if self._day.ticker.rpartition(".")[2] in SHARED_SEQUENCES:
-            near = Range(max(0, int(times[0]) - LATE_NS_MAX), int(times[-1]) + LATE_NS_MAX)
-            pages = self._reads.pages(QUOTE, near, SEQUENCED_COLUMNS)
-            quotes = quotes_at_sequences(tops["sequence"].to_numpy(), pages, self._quoted)
-            levels.add_exact(tops, quotes)
-            is_left = is_left & quotes["bid_price"].is_null().to_numpy()
-        if is_left.sum() >= UPDATES_MIN:
-            book = tops.take(pa.array(np.arange(len(tops)), mask=~is_left))
-            left = np.flatnonzero(is_left)
-            hull = slice(int(left[0]), int(left[-1]) + 1)
-            levels.add(times[hull], book[hull], lambda at: quotes_before(at + 1, self._sources))
-
-    def _of_contract(self, kind: Kind) -> list[CheckResult]:
-        if kind in (FUNDING, OPEN_INTEREST):
-            return self._heard("live", lambda: [self._by_live_values(kind)], DERIVATIVE)
-        if kind is not DERIVATIVE:
-            return []
-        [funding] = self._heard("live", lambda: [self._by_live_values(FUNDING)], FUNDING)
-        [interest] = self._heard("live", lambda: [self._by_live_values(OPEN_INTEREST)], OPEN_INTEREST)
-        return [_reversed(funding, "funding"), _reversed(interest, "interest")]
-
-    def _by_live_values(self, kind: Kind) -> CheckResult:
-        if not self._stored >= {kind.name, DERIVATIVE.name}:
-            return CheckResult("live", silence=f"it needs both the kinds {DERIVATIVE.name} and {kind.name}")
-        compare = self._live.of_funding if kind is FUNDING else self._live.of_open_interest
-        return compare(self._reads.pages(kind, self._span), self._span)
-
-    @cached_property
-    def _live(self) -> LiveValues:
-        wider = Range(max(0, self._span.start_ns - LOOK_BACK_NS), self._span.end_ns)
-        return LiveValues(self._reads.pages(DERIVATIVE, wider, LIVE_COLUMNS))
-
-    @cached_property
-    def _quoted(self) -> list[Range]:
-        [near] = intersect(_JOIN.quote_span(self._span), [Range(0, self._span.end_ns + LOOK_BACK_NS)])
-        return self._reads.proved(QUOTE, near)
-
-    @cached_property
-    def _sources(self) -> QuoteSources:
-        return self._reads.quote_sources(self._quoted)
-
-    def _heard(self, witness: str, ask: Callable[[], list[CheckResult]], *needed: Kind) -> list[CheckResult]:
-        """Ask a witness. A damaged file of a kind that it needs silences it, and is named in that kind's verdict."""
-        for damaged in filter(None, map(self._damaged, needed)):
-            return [CheckResult(witness, silence=damaged)]
-        try:
-            return ask()
-        except RelayError as error:
-            return [_unread(witness, error, self._span)]
-
-    def _damaged(self, kind: Kind) -> str:
-        files = self._files.get(kind.name)
-        return _unreadable(files.differences[0].stored) if files and files.differences else ""
-
-
-class _Trades:
-    """What is kept of the pages of trades."""
-
-    def __init__(self, ticker: str) -> None:
-        self.numbers = TradeNumberCheck()
-        self.minutes = PeriodSums(60, conventions_of(ticker))
-        self.voters: list[pa.Table] = []
-
-    def add(self, page: pa.Table, voters: pa.Table) -> None:
-        self.numbers.add(page)
-        self.minutes.add(page)
-        self.voters.append(voters.select(["time_ns", "price", "taker_buy"]))
-
-
-def _stored_ns(proved: Sequence[Range], minutes: set[int]) -> int:
-    """Add the minutes that have rows but no proved time, so that one checked hour cannot vouch for them."""
-    touched = {at for one in proved for at in range(one.start_ns // MINUTE_NS, one.end_ns // MINUTE_NS + 1)}
-    return length_ns(proved) + len(minutes - touched) * MINUTE_NS
-
-
-def _unread(witness: str, error: RelayError, span: Range) -> CheckResult:
-    """Return the account of a witness whose file cannot be read. Any other error is raised again."""
-    if (location := file_named_by(error)) is None:
-        raise error
-    if location.rpartition("/data/")[0].rpartition("/")[2] in SERIES_TABLES:
-        return CheckResult(witness, silence=_unreadable(location))
-    # Candles and evidence have no verdict of their own that would name it.
-    return CheckResult(witness, differences=(Difference(span.start_ns, "file", location, "it is damaged or lost"),))
-
-
-def _has_failed_to_read(day: VerifiedDay) -> bool:
-    files, *others = day.testimonies
-    is_named = any(one.what == "file" for said in others for one in said.differences)
-    return is_named or (day.rows is None and not files.differences)
-
-
-def _unreadable(location: str) -> str:
-    return f"the file {location} cannot be read"
-
-
-def _reversed(said: CheckResult, witness: str) -> CheckResult:
-    """Return what one side of a comparison says of the other, given what that says of it."""
-    differences = tuple(replace(one, stored=one.witnessed, witnessed=one.stored) for one in said.differences)
-    return replace(said, witness=witness, differences=differences)

@@ -1,4 +1,4 @@
-"""The data files as a witness: their checksums, and the counts and times that their table has noted of them."""
+"""Checks data files against their checksums, and against the row counts and times in the table's manifests."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ __all__ = ["check_data_files", "may_have_rows"]
 
 
 def check_data_files(table: Table | None, kind: Kind, tickers: Sequence[str], within: Range) -> list[CheckResult]:
-    """Return a testimony for each ticker. A file that several of them share is checked once."""
+    """Return a result for each ticker. A file that several of them share is checked once."""
     if table is None:
-        return [CheckResult("files", silence="no files", is_independent=False) for _ in tickers]
+        return [CheckResult.skipped("files", "no files", is_independent=False) for _ in tickers]
     verdicts = check_range(table, tickers, within)
     manifests = (one for one in head_manifests(table) if one.content == ManifestContent.DATA)
     parts = [summaries_in(one, table.io) for one in manifests if may_touch(table, one, within)]
@@ -39,7 +39,7 @@ def check_data_files(table: Table | None, kind: Kind, tickers: Sequence[str], wi
     summaries = summaries.filter(pc.is_in(summaries["file"], names))
     totals = summaries.group_by("file").aggregate([("rows", "sum")]).to_pydict()
     noted = dict(zip(totals["file"], totals["rows_sum"], strict=True))
-    files = [_counted(table, kind, one, noted.get(name_of_path(one.location))) for one in verdicts]
+    files = [_compared_with_manifest(table, kind, one, noted.get(name_of_path(one.location))) for one in verdicts]
     indexed = indexed_files(table, None, within)
     found = []
     for ticker in tickers:
@@ -47,9 +47,9 @@ def check_data_files(table: Table | None, kind: Kind, tickers: Sequence[str], wi
         times: dict[str, list[Range]] = {name: [] for name in noted}
         for row in summaries.filter(pc.field("ticker") == ticker).select(["file", "min_ns", "max_ns"]).to_pylist():
             times[row["file"]].append(Range(row["min_ns"], row["max_ns"] + 1))
-        # Without a summary, a file's bounds must do.
+        # A file without a summary is assumed to hold the ticker from its first time to its last.
         own = [(one, times.get(name_of_path(one.location), [one.span])) for one in files if one.location in listed]
-        found.append(_testimony([(one, intersect(within, held)) for one, held in own], within))
+        found.append(_ticker_result([(one, intersect(within, held)) for one, held in own], within))
     return found
 
 
@@ -60,8 +60,8 @@ def may_have_rows(settings: TableSettings, within: Range) -> bool:
         return any(may_touch(table, one, within) for table in tables for one in head_manifests(table))
 
 
-def _counted(table: Table, kind: Kind, verdict: FileVerdict, summarized: int | None) -> FileVerdict:
-    """Compare a sound file's footer with its manifest. Another sound file may lie in its place."""
+def _compared_with_manifest(table: Table, kind: Kind, verdict: FileVerdict, summarized: int | None) -> FileVerdict:
+    """Compare an intact file's footer with its manifest, to detect that another valid file has replaced it."""
     if verdict.problem or not verdict.location.endswith(".parquet"):
         return verdict
     ids = tuple((field.name, field.field_id) for field in table.schema().fields)
@@ -77,8 +77,8 @@ def _counted(table: Table, kind: Kind, verdict: FileVerdict, summarized: int | N
     return verdict
 
 
-def _testimony(files: Sequence[tuple[FileVerdict, list[Range]]], within: Range) -> CheckResult:
-    """Take each file with the time of the ticker's rows in it."""
+def _ticker_result(files: Sequence[tuple[FileVerdict, list[Range]]], within: Range) -> CheckResult:
+    """Return one ticker's result, given each file and the time of the ticker's rows in it."""
     holding = [(one, times) for one, times in files if times]
     unprotected = [span for one, times in holding if one.protection is Protection.NONE for span in times]
     has_checksums = any(one.protection is not Protection.NONE for one, _ in holding)

@@ -19,7 +19,7 @@ def arrives_later(best: Mapping[str, Decimal | None], sequence: int | None, late
     """Return whether a later quote without an exchange time shows exactly the best levels of a book.
 
     Args:
-        sequence: the book's. A quote with a higher one tells of a later moment at which the levels were the same.
+        sequence: the book's. A quote with a higher number is not late: the levels have only recurred.
     """
     for page in later:
         for quote in page.to_pylist():

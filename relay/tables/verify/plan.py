@@ -23,7 +23,7 @@ from relay.tables.verify.reads import MarketReads
 __all__ = ["MarketDay", "days_of", "plan_days", "plausible_time", "unmatched_error"]
 
 _FIRST_FEED_NS = 1_262_304_000 * 10**9
-"""2010. Milliseconds that are read as microseconds give 1970."""
+"""The start of 2010. An earlier time has a wrong unit: milliseconds that are read as microseconds give 1970."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class MarketDay:
         kinds: those that have rows in it.
         misdated: by kind, a row that a feed received in this time and dated far outside it.
         extents: by kind, the time from the series' first row to its last, on whatever days.
-        skipped: kinds that only serve as witnesses, because their verdicts stand.
+        skipped: kinds that only serve as witnesses, because their stored verdicts are still valid.
     """
 
     ticker: str
@@ -84,7 +84,10 @@ def plausible_time(now_ns: int) -> Range:
 
 
 def _misdated(tables: TableReader, series: StoredSeries, span: Range, now_ns: int) -> Iterator[Difference]:
-    """Yield rows that a feed received in the span with a time in a wrong unit. No read of the span would meet them."""
+    """Yield a difference for rows that a feed received in the span, but whose time is in a wrong unit.
+
+    Such rows are stored far outside the span, so the other checks never read them.
+    """
     plausible = plausible_time(now_ns)
     fed = (one for source in series.sources if source.name == FEED for one in source.ranges)
     reads = MarketReads(tables, series.ticker)

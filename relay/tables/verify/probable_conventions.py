@@ -17,7 +17,7 @@ from relay.tables.check_results import CheckResult, MovedVolume
 from relay.tables.port import TableReader
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 
-__all__ = ["Convention", "decided", "excused", "moved_volume", "noted", "stored_peers", "unreported"]
+__all__ = ["Convention", "as_convention", "decided", "moved_volume", "noted", "stored_peers", "unreported"]
 
 _MARKETS_MIN = 5
 _LOOK_BACK_NS = 7 * DAY_NS
@@ -49,19 +49,22 @@ class Convention(NamedTuple):
 
 
 def moved_volume(day: VerifiedDay) -> MovedVolume | None:
-    """Return it if only the candles differ, and their differences cancel."""
-    said = day.testimony(CANDLES)
-    if said is None or day.rows is None or day.difference_count > said.difference_count:
+    """Return a day's moved volume if only the candles differ and their differences cancel; otherwise None."""
+    result = day.result_of(CANDLES)
+    if result is None or day.rows is None or day.difference_count > result.difference_count:
         return None
-    return said.moved
+    return result.moved
 
 
 def stored_peers(tables: TableReader, days: Iterable[VerifiedDay]) -> list[VerifiedDay]:
-    """Return the stored verdicts that bear on :func:`decided`. Usually nothing has to be read."""
+    """Return the past week's stored verdicts with moved volume, which :func:`decided` counts too.
+
+    Nothing is read unless one of ``days`` has moved volume.
+    """
     starts = {one.span.start_ns // DAY_NS * DAY_NS for one in days if moved_volume(one)}
     found: list[VerifiedDay] = []
     for at in sorted({at for last in starts for at in range(max(0, last - _LOOK_BACK_NS), last + 1, DAY_NS)}):
-        # Without readable verdicts, a convention must show in the markets at hand.
+        # Without readable verdicts, only the markets of this run count.
         with suppress(RelayError):
             rows = tables.read_verdicts("*", within=Range(at, at + DAY_NS)).filter(pc.field("kind") == "tick")
             found += filter(moved_volume, map(VerifiedDay.of_row, rows.to_pylist()))
@@ -69,7 +72,7 @@ def stored_peers(tables: TableReader, days: Iterable[VerifiedDay]) -> list[Verif
 
 
 def decided(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[VerifiedDay]:
-    """Excuse the cancelling differences that enough markets of their exchange share, and no others."""
+    """Mark cancelling differences as a convention if enough markets of the exchange have them; unmark the others."""
     markets: dict[tuple[str, int], set[str]] = {}
     for one in (*days, *peers):
         moved = moved_volume(one)
@@ -81,19 +84,20 @@ def decided(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[V
         sharing = markets.get((day.exchange, day.span.start_ns // DAY_NS), ())
         moved = moved_volume(day)
         is_convention = moved is not None and (len(sharing) >= _MARKETS_MIN or moved.reported_share > 0)
-        found.append(excused(day) if is_convention else _unexcused(day))
+        found.append(as_convention(day) if is_convention else _as_difference(day))
     return found
 
 
-def excused(day: VerifiedDay) -> VerifiedDay:
-    """Return a day whose differences cancel as unchecked, and any other as it is."""
-    said = day.testimony(CANDLES)
+def as_convention(day: VerifiedDay) -> VerifiedDay:
+    """Mark a day's cancelling differences as a convention, which makes it unchecked. Other days are unchanged."""
+    result = day.result_of(CANDLES)
     moved = moved_volume(day)
-    if said is None or moved is None or said.excused:
+    if result is None or moved is None or result.original:
         return day
-    silence = f"{_percent(moved.share)} of the volume is in a neighboring candle, probably by the exchange's convention"
-    kept = said.shortened(_LISTED_MAX)
-    return day.with_testimony(CheckResult(CANDLES, silence=silence, basis=said.basis, moved=moved, excused=kept))
+    reason = f"{_percent(moved.share)} of the volume is in a neighboring candle, probably by the exchange's convention"
+    skipped = CheckResult.skipped(CANDLES, reason)
+    kept = result.shortened(_LISTED_MAX)
+    return day.with_result(replace(skipped, basis=result.basis, moved=moved, original=kept))
 
 
 def unreported(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[Convention]:
@@ -113,17 +117,17 @@ def unreported(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> lis
 
 
 def noted(day: VerifiedDay, convention: Convention) -> VerifiedDay:
-    """Return a verdict with the size that the user knows of, which later nights compare theirs with."""
-    said = day.testimony(CANDLES)
-    if said is None or said.moved is None or not said.excused or day.exchange != convention.exchange:
+    """Record the notified share of a convention in a verdict, so that later runs can tell whether it has grown."""
+    result = day.result_of(CANDLES)
+    if result is None or result.moved is None or not result.original or day.exchange != convention.exchange:
         return day
     share = convention.share if convention.is_news else convention.reported_share
-    return day.with_testimony(replace(said, moved=replace(said.moved, reported_share=share)))
+    return day.with_result(replace(result, moved=replace(result.moved, reported_share=share)))
 
 
-def _unexcused(day: VerifiedDay) -> VerifiedDay:
-    said = day.testimony(CANDLES)
-    return day.with_testimony(said.excused) if said and said.excused else day
+def _as_difference(day: VerifiedDay) -> VerifiedDay:
+    result = day.result_of(CANDLES)
+    return day.with_result(result.original) if result and result.original else day
 
 
 def _moved_at(exchange: str, days: Iterable[VerifiedDay]) -> list[MovedVolume]:

@@ -1,4 +1,4 @@
-"""What the witnesses read of one market, from the tables themselves or through a reader."""
+"""The reads that the checks of one market need, from the tables themselves or through a reader."""
 
 from __future__ import annotations
 
@@ -56,12 +56,12 @@ class MarketReads:
         runs, _ = tables.read_runs(kind, self.ticker, within=within)
         near = runs_of(tables.read_neighbors(kind, self.ticker, within=within), kind.storage.number)
         doubts = tables.read_doubts(kind, self.ticker, within=within) if kind.rule.rebuilding else None
-        # The rows that are read from now on are at least as new as their evidence.
+        # Drop the cached snapshot, so that later reads see rows that are at least as new as this evidence.
         self._snapshots.pop(kind.name, None)
         return intersect(within, proved_time(kind, Evidence([*runs, *near], claims, self.reader(kind), doubts), within))
 
     def quote_sources(self, proved: list[Range]) -> QuoteSources:
-        """Return the way to the best prices, given the time whose quotes are proved."""
+        """Return the sources from which best prices are looked up, given the time whose quotes are proved."""
         books = self.reader(BOOK)
         lookup = QuoteLookup(self._quotes_before, proved)
         return QuoteSources(lookup, ExchangeClock(self.reader(TICK), books, self.reader(QUOTE)), books)

@@ -36,7 +36,7 @@ def whole_steps(ranges: Iterable[Range]) -> list[Range]:
 
 
 def note_rows(findings: DifferenceCollector, kind: Kind, *, stored: pa.Table, witnessed: pa.Table) -> None:
-    """Note a difference for each second in which a side has a row, with the first of each side."""
+    """Add one difference for each second that has unmatched rows. It shows the first such row of each side."""
     ours = _firsts(stored)
     theirs = _firsts(witnessed)
     for second in sorted(ours.keys() | theirs.keys()):

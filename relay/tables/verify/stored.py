@@ -46,7 +46,7 @@ def read_verdicts(
     """Return the rows of the days that touch a range, by ticker, day and kind.
 
     Args:
-        verdict: only those with this one.
+        verdict: only the rows with this verdict.
         names: only these columns, and the key. Most of the bytes are in ``witnesses``.
         allowed: a user's ticker list.
     """
@@ -75,7 +75,7 @@ def withdraw_verdicts(
     """Withdraw the verdicts on rows that are about to change.
 
     Args:
-        changed: given a ticker and a kind, returns that time. All of it lies ``within``.
+        changed: given a ticker and a kind, returns the time that changes. All of it lies ``within``.
         is_deleted: no row will be left there, so a whole day loses its verdict.
     """
 
@@ -114,7 +114,7 @@ class VerdictWriter:
             ensure_tables(self._catalog)
 
     def store(self, verdicts: Sequence[VerifiedDay]) -> None:
-        """Replace the rows of these whole days. One that has no rows any more loses its verdict."""
+        """Replace the stored verdicts on these whole days. A series without rows on that day loses its verdict."""
         now_ns = time.time_ns()
         for day in sorted({one.span for one in verdicts}):
             _store_day(self._catalog, day, [replace(one, verified_at_ns=now_ns) for one in verdicts if one.span == day])
@@ -178,7 +178,7 @@ def _has_open_verdicts(table: Table, task: FileScanTask) -> bool:
 
 
 def _readable_rows(table: Table, task: FileScanTask) -> list[dict[str, Any]]:
-    """A damaged file vouches for nothing, and must not hold up a deletion."""
+    """Return a file's verdicts, or none if it is damaged, so that the damage does not block a deletion."""
     try:
         return list(file_rows(table, [task]).to_pylist())
     except (DamagedFileError, FileNotFoundError):

@@ -1,6 +1,6 @@
 """Finds amounts in a wrong unit, and a wrong contract size, by the volumes that the exchange states.
 
-Such faults are factors. So provisional candles serve too, which exist minutes after a recording has begun.
+Such a fault scales every amount alike, so even provisional candles show it, minutes after a recording has begun.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["DayVolume", "against_candles", "against_day_volume"]
 
 _FAR = Decimal("1.2")
 _MINUTES_AT_ONCE = 3
-"""One provisional candle may be behind. So many in a row are not, and all by the same factor."""
+"""One provisional candle may be incomplete, but this many in a row are not all off by the same factor."""
 _FAR_OF_A_DAY = Decimal("1.5")
 _COVERED_MIN_NS = 23 * 60 * MINUTE_NS
 _EDGE_NS = 60 * MINUTE_NS
@@ -57,8 +57,8 @@ def against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence
                 for at, pair in zip(group, pairs, strict=True):
                     found[at, name] = Difference(at, name, *map(plain_text, pair))
     checked = tuple(union(Range(at, at + MINUTE_NS) for at in starts)) if groups else ()
-    silence = "" if checked else f"fewer than {_MINUTES_AT_ONCE} whole minutes have trades and a fetched candle"
-    return CheckResult("units", checked, tuple(found[key] for key in sorted(found)), silence)
+    skip_reason = "" if checked else f"fewer than {_MINUTES_AT_ONCE} whole minutes have trades and a fetched candle"
+    return CheckResult("units", checked, tuple(found[key] for key in sorted(found)), skip_reason)
 
 
 def against_day_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, span: Range) -> CheckResult:
@@ -69,13 +69,13 @@ def against_day_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, spa
     traded = [(at, bar) for at, bar in ours.items() if bar["volume"] and bar["quote_volume"] and bar["close"]]
     candles = {at: bar for at, bar in by_start(day.candles).items() if at < day.end_ns and bar["close"]}
     if not traded or not candles or day.end_ns - min(candles) < _COVERED_MIN_NS or not (day.volume or day.quote_volume):
-        return CheckResult("24h", silence="it needs trades, the exchange's 24 h volume, and candles of that time")
+        return CheckResult.skipped("24h", "it needs trades, the exchange's 24 h volume, and candles of that time")
     start_ns, bar = traded[-1]
     parsed = parse_ticker(ticker)
     is_inverse = parsed.settle_asset == parsed.base
     size = bar["quote_volume"] / bar["volume"] / (1 if is_inverse else (bar["high"] + bar["low"]) / 2)
     differences = tuple(_day_differences(start_ns, AmountUnit(size, is_inverse), candles, day))
-    # It speaks of the unit of all rows, and of no single one.
+    # This check concerns the unit of all rows, so it cannot confirm any single row.
     return CheckResult("24h", (span,), differences, is_independent=False, disputed=(span,) if differences else ())
 
 

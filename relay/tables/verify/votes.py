@@ -33,7 +33,7 @@ _Describe = Callable[[dict[str, Any]], tuple[str, str]]
 _VOTES_MIN = 20
 _MAJORITY = 0.8
 _VOTER_EVERY_NS = 10**8
-"""The trades of one order would all vote alike."""
+"""Rows are sampled at this interval, so that the many trades of one order count once."""
 _NEXT_QUOTE_NS = 200_000_000
 _FAR = 1.2
 _DELAY_MAX_NS = 10 * MINUTE_NS
@@ -41,7 +41,7 @@ _DELAY_MAX_NS = 10 * MINUTE_NS
 
 
 class VoteCount:
-    """The votes on one question. Minutes are joined until they have enough votes, and then decided together."""
+    """Counts the right and wrong rows of one check. Minutes are grouped until they have enough votes to decide."""
 
     def __init__(self, witness: str, what: str, *, is_independent: bool) -> None:
         self._witness = witness
@@ -62,11 +62,11 @@ class VoteCount:
                 example = Difference(row["time_ns"], self._what, *describe(row))
                 self._examples.setdefault(row["time_ns"] // MINUTE_NS, example)
 
-    def testimony(self, span: Range, lack: str) -> CheckResult:
+    def result(self, span: Range, requirement: str) -> CheckResult:
         """Return the result.
 
         Args:
-            lack: what the rows that vote have, such as "a quote".
+            requirement: what a row needs in order to vote, such as "a quote". It appears in the skip reason.
         """
         checked = []
         differences = []
@@ -82,10 +82,15 @@ class VoteCount:
                 disputed += minutes
             checked += minutes
             group = []
-        silence = "" if checked else f"too few rows have {lack}"
+        skip_reason = "" if checked else f"too few rows have {requirement}"
         ranges = tuple(intersect(span, union(checked)))
         return CheckResult(
-            self._witness, ranges, tuple(differences), silence, self._is_independent, disputed=tuple(union(disputed))
+            self._witness,
+            ranges,
+            tuple(differences),
+            skip_reason,
+            self._is_independent,
+            disputed=tuple(union(disputed)),
         )
 
 
@@ -116,24 +121,24 @@ def vote_on_trades(
         _vote_on_sides(later.set_column(at, "time_ns", early["time_ns"]), sides)
 
 
-def _vote_on_sides(trades: pa.Table, ballot: VoteCount) -> None:
+def _vote_on_sides(trades: pa.Table, count: VoteCount) -> None:
     price, bid, ask = (floats(trades, name) for name in ("price", "bid_price", "ask_price"))
     is_buy = trades["taker_buy"].fill_null(fill_value=False).to_numpy()
     is_at_a_side = (bid != ask) & ~np.isnan(bid + ask) & ((price == bid) | (price == ask))
     votes = is_at_a_side & trades["taker_buy"].is_valid().to_numpy()
-    ballot.add(trades, votes, is_buy != (price == ask), partial(_beside_quote, is_sided=True))
+    count.add(trades, votes, is_buy != (price == ask), partial(_beside_quote, is_sided=True))
 
 
-def vote_on_spread(quotes: pa.Table, ballot: VoteCount) -> None:
+def vote_on_spread(quotes: pa.Table, count: VoteCount) -> None:
     """Expect the bid below the ask."""
     bid, ask = (floats(quotes, name) for name in ("bid_price", "ask_price"))
-    ballot.add(quotes, ~np.isnan(bid + ask), bid > ask, lambda row: (_quote_text(row), "a bid below the ask"))
+    count.add(quotes, ~np.isnan(bid + ask), bid > ask, lambda row: (_quote_text(row), "a bid below the ask"))
 
 
-def vote_on_clock(rows: pa.Table, ballot: VoteCount) -> None:
+def vote_on_clock(rows: pa.Table, count: VoteCount) -> None:
     """Expect the exchange's time near the time of receipt."""
     delays = np.abs(rows["received_ns"].to_numpy() - rows["time_ns"].to_numpy())
-    ballot.add(rows, has_receipt(rows) & ~is_undated(rows), delays > _DELAY_MAX_NS, _both_times)
+    count.add(rows, has_receipt(rows) & ~is_undated(rows), delays > _DELAY_MAX_NS, _both_times)
 
 
 def floats(rows: pa.Table, name: str) -> npt.NDArray[np.float64]:

@@ -1,4 +1,4 @@
-"""Whole books as a witness: of the updates before them, and of the order of bids and asks."""
+"""Checks that a book's updates lead to its next snapshot or checkpoint, and that its bids lie below its asks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _Level = tuple[Decimal, Decimal]
 
 
 class WholeBooks:
-    """Watches the stretches of one market's day.
+    """Checks the snapshots and checkpoints of one market's day while the book is replayed.
 
     A checkpoint is the ingestor's own book, which has passed the exchange's checksums where there are any. A later
     snapshot is the exchange's, and can be compared only if it has the sequence number of the update before it.
@@ -35,18 +35,18 @@ class WholeBooks:
         self._has_sides = False
 
     def watching(self, stretches: Iterable[Stretch]) -> Iterator[Stretch]:
-        """Pass on the stretches."""
+        """Check each stretch, and yield it unchanged so that another check can use the same read."""
         for stretch in stretches:
             self._play(stretch)
             yield stretch
 
-    def testimonies(self) -> list[CheckResult]:
-        """Return what the whole books say of the updates, and of the sides."""
+    def results(self) -> list[CheckResult]:
+        """Return the results of the checks ``snapshots`` and ``spread``."""
         checked = intersect(self._span, self._checked)
         sided = [self._span] if self._has_sides else []
         return [
-            self._findings.testimony("snapshots", checked, "no whole book follows an update", is_independent=False),
-            self._order.testimony("spread", sided, "no whole book has both sides", is_independent=False),
+            self._findings.result("snapshots", checked, "no whole book follows an update", is_independent=False),
+            self._order.result("spread", sided, "no whole book has both sides", is_independent=False),
         ]
 
     def _play(self, stretch: Stretch) -> None:
@@ -70,7 +70,7 @@ class WholeBooks:
         return bool(sequence) and self._cursor.value("kind") == "DELTA" and sequence == self._cursor.value("sequence")
 
     def _play_whole(self, page: BookPage, start: int, end: int) -> int:
-        """Play the parts of a whole book, and judge it if it ends here; return where its parts end."""
+        """Apply the rows of a whole book, and check it if its last row is here. Return the index after them."""
         last = start
         while last < end - 1 and page.more[last]:
             last += 1
@@ -87,7 +87,7 @@ class WholeBooks:
         return last + 1
 
     def _check_order(self, time_ns: int) -> None:
-        """An auction crosses the best levels. Only swapped sides put a whole side beyond the other."""
+        """Report a book whose sides are swapped. Crossed best levels are not enough, because auctions have them."""
         bid, bid_amount, ask, ask_amount = self._cursor.levels.best()
         self._has_sides |= bid_amount > 0 and ask_amount > 0
         if bid <= ask:
@@ -100,7 +100,7 @@ class WholeBooks:
     def _compare(self, time_ns: int, rebuilt: list[list[_Level]]) -> None:
         self._checked.append(Range(self._since_ns, time_ns + 1))
         for name, ours, theirs in zip(("bid", "ask"), rebuilt, self._sides(), strict=True):
-            # Either may know fewer levels.
+            # The two books may differ in depth, so only the levels that both have are compared.
             pairs = zip(ours, theirs, strict=False)
             unequal = next((pair for pair in pairs if pair[0] != pair[1]), None)
             if unequal and self._findings.admits(time_ns):

@@ -304,7 +304,7 @@ def no_verdicts(_arguments: Mapping[str, Any]) -> pa.Table:
 
 def unchecked_files(arguments: Mapping[str, Any]) -> list[CheckResult]:
     """Return the result for a reader that is too old to check files."""
-    skipped = CheckResult("files", silence="the reader is too old; upgrade it", is_independent=False)
+    skipped = CheckResult.skipped("files", "the reader is too old; upgrade it", is_independent=False)
     return [skipped for _ in arguments["tickers"]]
 
 

@@ -8,7 +8,7 @@ from functools import partial
 
 from relay.errors import RelayError
 from relay.model.kinds.registry import TICK
-from relay.model.periods import DAY_NS
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, intersect
 from relay.tables.check_results import CheckResult
 from relay.tables.port import StoredSeries, TableReader
@@ -29,8 +29,8 @@ from relay_client.values.verification import Verification
 __all__ = ["verify"]
 
 _DAY_CANDLES_SECONDS = 900
-"""Every exchange has these, and a day of them is one request."""
-_DAY_CANDLES_NS = DAY_NS + 2 * 3_600 * 10**9
+"""Every exchange has candles of this period, and a day of them is one request."""
+_DAY_CANDLES_NS = DAY_NS + 2 * HOUR_NS
 
 
 def verify(
@@ -53,11 +53,12 @@ def verify(
         planned = yield from context.read(plan, timeout_s=timeout_s)
         days |= {(one.span, one.ticker): one for one in planned}
         if not planned:
-            found.append(VerifiedDay(pattern, TICK.name, span, 0, None, (CheckResult("files", silence="no rows"),)))
+            found.append(VerifiedDay(pattern, TICK.name, span, 0, None, (CheckResult.skipped("files", "no rows"),)))
     fetcher = _Fetcher(context, timeout_s)
     if fetch:
         for series in traded.values():
             yield from fetcher.fetch(series, span)
+    # One step for each batch, so that an asynchronous caller can cancel in between.
     for batch in batches_of([days[key] for key in sorted(days)]):
         found += yield from context.read(partial(_verified, batch=batch, fetcher=fetcher), timeout_s=timeout_s)
     peers = yield from context.read(partial(stored_peers, days=found), timeout_s=timeout_s)
@@ -67,8 +68,8 @@ def verify(
 
 
 def _verified(tables: TableReader, *, batch: Sequence[MarketDay], fetcher: _Fetcher) -> list[VerifiedDay]:
-    """Only the server can ask raw messages and daily files, so their account comes from its verdicts."""
-    days = list(verify_days(tables, batch, fetcher.volumes))
+    """Verify a batch, and add the stored results for raw messages and daily files, which only the server checks."""
+    days = verify_days(tables, batch, fetcher.volumes)
     try:
         rows = tables.read_verdicts(batch[0].ticker if len(batch) == 1 else "*", within=batch[0].span)
     except RelayError as error:
@@ -79,7 +80,7 @@ def _verified(tables: TableReader, *, batch: Sequence[MarketDay], fetcher: _Fetc
 
 
 class _Fetcher:
-    """Asks the exchanges for witnesses of trades. A market for which that fails is verified without them."""
+    """Fetches the candles and 24 h volumes that trades are compared with. A failure only gives a warning."""
 
     def __init__(self, context: ClientContext, timeout_s: float | None) -> None:
         self._context = context
@@ -101,13 +102,13 @@ class _Fetcher:
     def _day_volume(self, ticker: str) -> Flow[None]:
         exchange = ticker.rpartition(".")[2]
         if exchange not in self._statistics:
-            # An exchange that fails is asked once.
+            # Set before the request, so that an exchange that fails is not asked again for each ticker.
             self._statistics[exchange] = {}
             rows = yield from read_statistics(self._context, exchange, timeout_s=self._timeout_s, contracts=True)
             self._statistics[exchange] = {row.ticker: row for row in rows}
         if (row := self._statistics[exchange].get(ticker)) is None:
             return
-        end_ns = int(row.time.timestamp()) * 10**9
+        end_ns = int(row.time.timestamp()) * SECOND_NS
         candles = yield from self._candles(ticker, Range(end_ns - _DAY_CANDLES_NS, end_ns), _DAY_CANDLES_SECONDS)
         if not candles.warning:
             self.volumes[ticker] = DayVolume(end_ns, row.volume, row.quote_volume, candles.to_arrow())

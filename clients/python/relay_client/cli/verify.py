@@ -103,13 +103,13 @@ def _lines(day: VerifiedDay) -> Iterator[str]:
         yield f"  values    checked in {share} of the stored time; {_NEEDED.get(day.kind, _NO_WITNESS)}"
     if day.holes:
         yield f"  missing   {describe(day.holes)}"
-    for said in day.testimonies:
-        if said.difference_count:
-            yield f"  {said.witness:<10}differences: {said.difference_count:,}"
-        elif said.checked:
-            yield f"  {said.witness:<10}no difference; {share_text(day, said)}"
+    for result in day.results:
+        if result.difference_count:
+            yield f"  {result.witness:<10}differences: {result.difference_count:,}"
+        elif result.checked:
+            yield f"  {result.witness:<10}no difference; {share_text(day, result)}"
         else:
-            yield f"  {said.witness:<10}not checked: {said.silence}"
-        yield from (f"    {one}" for one in said.differences[:_SHOWN_MAX])
-        if said.difference_count > _SHOWN_MAX:
+            yield f"  {result.witness:<10}not checked: {result.skip_reason}"
+        yield from (f"    {one}" for one in result.differences[:_SHOWN_MAX])
+        if result.difference_count > _SHOWN_MAX:
             yield "    … (--json lists more)"

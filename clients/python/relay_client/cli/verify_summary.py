@@ -33,14 +33,14 @@ def market_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:
 
 
 def exchange_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:
-    """Yield for each exchange which of its witnesses differ, agree, or have never spoken."""
+    """Yield for each exchange which of its witnesses differ, agree, or were always skipped."""
     for exchange, own in _by_exchange(days).items():
-        heard = [(f"{day.kind} {said.witness}", said) for day in own for said in day.testimonies]
-        differing = {name: None for name, said in heard if said.difference_count}
-        agreeing = {name: None for name, said in heard if said.checked and name not in differing}
-        silent = {name: None for name, _ in heard if name not in differing and name not in agreeing}
+        named = [(f"{day.kind} {result.witness}", result) for day in own for result in day.results]
+        differing = {name: None for name, result in named if result.difference_count}
+        agreeing = {name: None for name, result in named if result.checked and name not in differing}
+        skipped = {name: None for name, _ in named if name not in differing and name not in agreeing}
         yield f"{exchange}: {headline(own)}"
-        for title, names in (("differs", differing), ("no difference", agreeing), ("not checked", silent)):
+        for title, names in (("differs", differing), ("no difference", agreeing), ("not checked", skipped)):
             if names:
                 yield f"  {title + ':':<15}{', '.join(names)}"
 
@@ -57,9 +57,9 @@ def report_text(days: Sequence[VerifiedDay], *, is_simulated: bool) -> str:
     return "\n".join([*lines, ""])
 
 
-def share_text(day: VerifiedDay, said: CheckResult) -> str:
+def share_text(day: VerifiedDay, result: CheckResult) -> str:
     """Return a witness's share of the stored time."""
-    return f"checked {percent_text(said.checked_ns, day.stored_ns)} of the stored time"
+    return f"checked {percent_text(result.checked_ns, day.stored_ns)} of the stored time"
 
 
 def _by_exchange(days: Sequence[VerifiedDay]) -> dict[str, list[VerifiedDay]]:
@@ -73,14 +73,14 @@ def _by_exchange(days: Sequence[VerifiedDay]) -> dict[str, list[VerifiedDay]]:
 def _day_lines(day: VerifiedDay) -> Iterator[str]:
     rows = "" if day.rows is None else f", {day.rows:,} rows"
     yield f"{day.ticker} {day.kind} {day.span}: {day.verdict}{rows}, missing ranges: {len(day.holes):,}"
-    for said in day.testimonies:
-        if said.differences:
-            first = said.differences[0]
+    for result in day.results:
+        if result.differences:
+            first = result.differences[0]
             minute = format_ns(minute_of(first.time_ns).start_ns)
-            count = said.difference_count
-            yield f"  {said.witness:<10}differences: {count:,}, from {minute}: {first.what}{_ratio(first)}"
-        elif said.checked:
-            yield f"  {said.witness:<10}no difference; {share_text(day, said)}"
+            count = result.difference_count
+            yield f"  {result.witness:<10}differences: {count:,}, from {minute}: {first.what}{_ratio(first)}"
+        elif result.checked:
+            yield f"  {result.witness:<10}no difference; {share_text(day, result)}"
 
 
 def _ratio(difference: Difference) -> str:

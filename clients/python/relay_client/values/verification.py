@@ -33,7 +33,7 @@ class Verification(list[VerifiedDay], Tabular):
         import pyarrow as pa
 
         time = pa.timestamp("us", tz="UTC")
-        spoken = [", ".join(said.witness for said in one.testimonies if said.checked) for one in self]
+        witnesses = [", ".join(result.witness for result in one.results if result.checked) for one in self]
         differences = [one.differences for one in self]
         return pa.table(
             {
@@ -43,7 +43,7 @@ class Verification(list[VerifiedDay], Tabular):
                 "end": pa.array([from_ns(one.span.end_ns) for one in self], time),
                 "verdict": pa.array([one.verdict for one in self], pa.string()),
                 "confirmed_share": pa.array([one.confirmed_share for one in self], pa.float64()),
-                "witnesses": pa.array(spoken, pa.string()),
+                "witnesses": pa.array(witnesses, pa.string()),
                 "differences": pa.array([one.difference_count for one in self], pa.int64()),
                 "first_difference": pa.array([str(own[0]) if own else None for own in differences], pa.string()),
                 "rows": pa.array([one.rows for one in self], pa.int64()),

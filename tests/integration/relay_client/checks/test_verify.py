@@ -25,6 +25,7 @@ from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.upkeep.set_aside import DamagedFiles
 from relay.tables.verify import reads
+from relay.tables.verify.market_check import verify_market
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client import AsyncClient, DataDiffersWarning
@@ -96,7 +97,7 @@ def client(request, world, monkeypatch):
 
 
 def differing(days):
-    return {said.witness for day in days for said in day.testimonies if said.differences}
+    return {result.witness for day in days for result in day.results if result.differences}
 
 
 def test_each_day_and_kind_has_a_verdict_and_the_digest_of_its_rows(client):
@@ -170,7 +171,7 @@ def test_candles_name_the_minute_and_both_values_and_digests_survive_compaction_
         found = [(one.time_ns, one.what, one.stored, one.witnessed) for day in days for one in day.differences]
         assert found == [(START_NS + MINUTE, "volume", str(volume + 1), str(volume))]
         # Nothing proves the minutes of the first and the last trade.
-        assert [said.checked_ns for day in days for said in day.testimonies if said.witness == "candles"] == [
+        assert [result.checked_ns for day in days for result in day.results if result.witness == "candles"] == [
             2 * MINUTE
         ] * 2
 
@@ -190,7 +191,7 @@ def test_candles_name_the_minute_and_both_values_and_digests_survive_compaction_
 
 
 @pytest.mark.parametrize("damage", [flip, lambda path: path.unlink()])
-def test_a_damaged_file_is_named_and_only_silences_its_rows_as_a_witness(tmp_path, damage):
+def test_a_damaged_file_is_named_and_only_skips_the_checks_that_need_it(tmp_path, damage):
     with ready_world(tmp_path) as world:
         store(world.tables, MARKETS[:1], files=1)
         path = min(stored_paths(world.tables, "quotes"))
@@ -214,7 +215,7 @@ def test_an_older_reader_leaves_the_files_unchecked_and_has_no_verdicts(world, m
     monkeypatch.setattr(process, "check_read", older)
     with world.client(reader_endpoint=world.reader) as client:
         day = client.checks.verify(SOUND, **SPAN)[0]
-        assert (day.verdict, day.testimonies[0].silence) == ("unchecked", "the reader is too old; upgrade it")
+        assert (day.verdict, day.results[0].skip_reason) == ("unchecked", "the reader is too old; upgrade it")
         assert client.checks.verdicts() == []
 
 
@@ -359,7 +360,6 @@ def test_rows_that_are_replaced_while_they_are_verified_do_not_agree(agreed, tmp
     changed = [row | {"amount": row["amount"] + 1} for row in rows.to_pylist()]
     pq.write_table(pa.Table.from_pylist(changed, rows.schema), tmp_path / "tick.parquet")
     imports = [ImportRequest([tmp_path / "tick.parquet"], parse_ticker(SOUND), replace=True)]
-    verify_market = finished_days.verify_market
 
     def verify_and_replace(*arguments):
         yield from verify_market(*arguments)
@@ -368,7 +368,7 @@ def test_rows_that_are_replaced_while_they_are_verified_do_not_agree(agreed, tmp
 
     with closing(VerdictWriter(agreed.tables)) as writer:
         writer.withdraw(SOUND, "tick", [Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY)])
-    monkeypatch.setattr(finished_days, "verify_market", verify_and_replace)
+    monkeypatch.setattr("relay.tables.verify.days.verify_market", verify_and_replace)
     monkeypatch.setattr(finished_days, "_TRIES_MAX", tries)
     after_a_night(agreed.tables, 20)
     assert on_trades(agreed.tables) == [verdict, "agrees"]
@@ -377,8 +377,8 @@ def test_rows_that_are_replaced_while_they_are_verified_do_not_agree(agreed, tmp
 def test_damaged_verdicts_warn_reads_and_are_made_again(agreed):
     # Only a file that has a difference is read for a warning.
     with closing(VerdictWriter(agreed.tables)) as writer:
-        said = check_results.CheckResult("sides", differences=(check_results.Difference(START_NS, "side", "a", "b"),))
-        writer.store([VerifiedDay(SOUND, "tick", Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY), 180, None, (said,))])
+        result = check_results.CheckResult("sides", differences=(check_results.Difference(START_NS, "side", "a", "b"),))
+        writer.store([VerifiedDay(SOUND, "tick", Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY), 180, None, (result,))])
     for path in stored_paths(agreed.tables, "verdicts"):
         flip(path)
     with agreed.client() as client, pytest.warns(DataDiffersWarning, match="verdicts cannot be read"):

@@ -25,8 +25,8 @@ def verified(folder, *requests):
         return client.checks.verify(start="2019-01-01")
 
 
-def said_by(days, kind, witness):
-    return [said for day in days if day.kind == kind for said in day.testimonies if said.witness == witness]
+def results_of(days, kind, witness):
+    return [result for day in days if day.kind == kind for result in day.results if result.witness == witness]
 
 
 def changed_spot(recorded_data, path, change):
@@ -69,8 +69,8 @@ def test_swapped_sides_and_best_bids_that_are_wrong_for_a_second(tmp_path, recor
     is_known = samples["is_valid"].to_numpy(zero_copy_only=False)
     firsts = {number: int((began + Decimal("1.3")) * 10) for number, began in planted.items()}
     witnessed = {number for number, first in firsts.items() if is_known[first : first + 10].all()}
-    assert sum(len(said.differences) for said in said_by(days, "tick", "sides")) >= 10
-    times = [one.time_ns for said in said_by(days, "book", "quotes") for one in said.differences]
+    assert sum(len(result.differences) for result in results_of(days, "tick", "sides")) >= 10
+    times = [one.time_ns for result in results_of(days, "book", "quotes") for one in result.differences]
     # The recording's host was 1.3 s behind the exchange.
     found = {(time_ns // SECOND - SPOT_START_S - 1) // 6 for time_ns in times}
     assert len(planted) == 100

@@ -1,4 +1,4 @@
-"""The exchanges' daily files show each wrong trade, and their account is kept."""
+"""The exchanges' daily files show each wrong trade, and their result is kept."""
 
 import asyncio
 from contextlib import closing
@@ -83,7 +83,7 @@ async def test_a_wrong_side_and_a_wrong_price_are_found_once_the_archive_is_on(t
         without = await asyncio.to_thread(night, lake, settings | {"public_data": ()})
         day = await asyncio.to_thread(night, lake, settings)
     assert without.verdict == "unchecked"
-    assert [one.time_ns for one in day.differences] == planted, day.testimonies[-1].silence
+    assert [one.time_ns for one in day.differences] == planted, day.results[-1].skip_reason
     side = day.differences[0]
     assert {side.stored.split()[1], side.witnessed.split()[1]} == {"buy", "sell"}
     assert day.confirmed_share > 0

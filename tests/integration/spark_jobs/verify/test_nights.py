@@ -10,7 +10,6 @@ import threading
 import time
 import zipfile
 from contextlib import closing
-from dataclasses import replace
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from math import inf
@@ -193,8 +192,8 @@ def compared(monkeypatch):
     return sizes
 
 
-def said(day, witness):
-    return next(one for one in day.testimonies if one.witness == witness)
+def result_of(day, witness):
+    return next(one for one in day.results if one.witness == witness)
 
 
 def times(day):
@@ -203,9 +202,9 @@ def times(day):
 
 def test_a_late_file_of_binance_spot_is_waited_for(site):
     site.store(ALTERED)
-    assert "has no file" in said(site.night(), "archive").silence
+    assert "has no file" in result_of(site.night(), "archive").skip_reason
     site.host.files |= {name: body[:-9] for name, body in binance_files(TRADES).items()}
-    assert "damaged file" in said(site.night(), "archive").silence
+    assert "damaged file" in result_of(site.night(), "archive").skip_reason
     site.host.files |= binance_files(TRADES)
     assert times(site.night()) == [WRONG_NS]
 
@@ -214,7 +213,7 @@ def test_a_short_daily_file_differs_until_it_is_mended_and_is_compared_by_pages(
     site.store(TRADES, BYBIT)
     site.host.files |= bybit_files(TRADES[:100])
     day = site.night()
-    assert times(day)[:1] == [WRONG_NS], said(day, "archive")
+    assert times(day)[:1] == [WRONG_NS], result_of(day, "archive")
     site.host.files |= bybit_files(TRADES)
     assert (site.night().verdict, max(compared) <= 300) == ("agrees", True)
 
@@ -225,7 +224,7 @@ def test_raw_messages_check_no_time_in_which_they_are_lost(site, compared):
     site.keep_raw(TRADES[20:51], "1")
     site.keep_raw(TRADES[549:], "2")
     day = site.night()
-    assert (times(day), round(said(day, "raw").checked_ns / S), max(compared) <= 300) == ([], 100, True)
+    assert (times(day), round(result_of(day, "raw").checked_ns / S), max(compared) <= 300) == ([], 100, True)
 
 
 def test_a_night_that_is_too_short_samples_other_hours_of_raw_messages_and_states_their_share(site, monkeypatch):
@@ -251,7 +250,7 @@ def test_a_night_that_is_too_short_samples_other_hours_of_raw_messages_and_state
 
 def test_a_difference_in_raw_messages_counts_although_they_prove_no_time(site, monkeypatch):
     def without_time(*given):
-        return replace(raw_messages.check_against_raw_messages(*given), checked=(), silence=raw_messages.NOT_KEPT)
+        return raw_messages.check_against_raw_messages(*given).with_checked((), raw_messages.NOT_KEPT)
 
     monkeypatch.setattr(row_witnesses, "check_against_raw_messages", without_time)
     levels = {"bid_price": 90, "ask_price": 91, "ask_amount": 1, "bid_amount": 1}
@@ -259,7 +258,7 @@ def test_a_difference_in_raw_messages_counts_although_they_prove_no_time(site, m
     site.keep_raw(quotes, "0", "quote")
     quotes[2]["bid_amount"] = 2
     site.store(quotes, kind=QUOTE)
-    assert [one.time_ns for one in said(site.night(), "raw").differences] == [quotes[2]["time_ns"]]
+    assert [one.time_ns for one in result_of(site.night(), "raw").differences] == [quotes[2]["time_ns"]]
 
 
 @pytest.mark.parametrize(("kept", "checked_s"), [(51, 100), (2, 2)])
@@ -272,7 +271,7 @@ def test_raw_quotes_check_no_time_in_which_they_are_lost(site, kept, checked_s):
     site.store(quotes, kind=QUOTE)
     site.keep_raw(quotes[:kept], "0", "quote")
     site.keep_raw(quotes[-kept:], "1", "quote")
-    raw = said(site.night(), "raw")
+    raw = result_of(site.night(), "raw")
     assert (raw.differences, round(raw.checked_ns / S)) == ((), checked_s)
 
 
@@ -317,28 +316,28 @@ def test_a_difference_outlives_its_raw_messages_until_its_own_rows_change(site):
         assert times(site.night()) == left
 
 
-def test_an_unreadable_raw_file_silences_only_its_witness(site):
+def test_an_unreadable_raw_file_skips_only_its_witness(site):
     site.store(ALTERED)
     site.host.files |= binance_files(TRADES)
     (site.raw / file_name(DAY.start_ns, "0", 0)).mkdir(parents=True)
     day = site.night()
     assert times(day) == [WRONG_NS]
-    assert "capture.zst" in said(day, "raw").silence
+    assert "capture.zst" in result_of(day, "raw").skip_reason
 
 
-def test_a_parser_that_fails_silences_only_its_witness(site, monkeypatch):
+def test_a_parser_that_fails_skips_only_its_witness(site, monkeypatch):
     site.store(TRADES)
     site.keep_raw(TRADES)
     site.host.files |= binance_files(TRADES)
     monkeypatch.setattr(raw_messages, "parsed_again", lambda *_: 1 / 0)
     day = site.night()
-    assert (day.verdict, "ZeroDivisionError" in said(day, "raw").silence) == ("agrees", True)
+    assert (day.verdict, "ZeroDivisionError" in result_of(day, "raw").skip_reason) == ("agrees", True)
 
 
 def test_nothing_is_downloaded_to_a_disk_that_is_nearly_full(site, monkeypatch):
     monkeypatch.setattr(row_witnesses, "_FREE_BYTES_MIN", 2**62)
     site.store(TRADES)
-    assert ("make room" in said(site.night(), "archive").silence, site.host.asked) == (True, [])
+    assert ("make room" in result_of(site.night(), "archive").skip_reason, site.host.asked) == (True, [])
 
 
 def test_an_unreachable_archive_is_tried_once_a_night(site):

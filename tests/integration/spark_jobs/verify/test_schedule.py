@@ -14,10 +14,10 @@ from relay.tables import check_results
 from relay.tables.read import damage
 from relay.tables.reader import open_tables
 from relay.tables.rows.merge import contradictions
+from relay.tables.verify.market_check import verify_market
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.fetch.bars.contradictions import ContradictionLog
-from spark_jobs.verify import finished_days
 from spark_jobs.verify.finished_days import verify_finished_days
 from tests.support.client_world import ready_world
 from tests.support.feeds.fills import (
@@ -68,13 +68,12 @@ def lake(tmp_path):
 
 
 def after_each_market(monkeypatch, act):
-    verify_market = finished_days.verify_market
 
-    def watched(tables, day, files):
-        yield from verify_market(tables, day, files)
+    def watched(tables, day, files, volume):
+        yield from verify_market(tables, day, files, volume)
         act(day.ticker)
 
-    monkeypatch.setattr(finished_days, "verify_market", watched)
+    monkeypatch.setattr("relay.tables.verify.days.verify_market", watched)
 
 
 def test_the_night_the_report_and_the_warning_judge_candles_alike_across_midnight(lake):
@@ -166,14 +165,15 @@ _DEADLY_NIGHT = """
 import pathlib, signal, sys
 from relay.model.ranges import Range
 from relay.tables import TableSettings
+from relay.tables.verify import days
 from spark_jobs.verify import finished_days as night
 _, catalog, warehouse, kills, ticker, *span = sys.argv
-verify = night.verify_market
-def deadly(tables, day, files):
+verify = days.verify_market
+def deadly(tables, day, files, volume):
     if day.ticker == ticker and day.span.start_ns == int(span[0]):
         signal.raise_signal(signal.SIGKILL)
-    return verify(tables, day, files)
-night.verify_market = deadly
+    return verify(tables, day, files, volume)
+days.verify_market = deadly
 tables = TableSettings(catalog, warehouse)
 night.verify_finished_days(tables, Range(*map(int, span)), tell=print, kills_path=pathlib.Path(kills))
 """

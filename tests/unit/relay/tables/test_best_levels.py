@@ -26,7 +26,7 @@ def compared(book, quote, *, every_ms=100, came_late=lambda *_: False):
     times = first_of_steps(np.arange(100, 9_000, every_ms) * MS)
     levels = BestLevels(came_late)
     levels.add(times, rows(book, times), lambda at: rows(quote, at))
-    return levels.testimony(SPAN)
+    return levels.result(SPAN)
 
 
 def rising(ms):
@@ -35,22 +35,22 @@ def rising(ms):
 
 @pytest.mark.parametrize("lag_ms", [-40, 0, 40])
 def test_a_fast_market_whose_channels_are_not_in_step_agrees(lag_ms):
-    said = compared(rising, lambda ms: rising(ms - lag_ms))
-    assert (said.differences, said.checked) == ((), (SPAN,))
+    result = compared(rising, lambda ms: rising(ms - lag_ms))
+    assert (result.differences, result.checked) == ((), (SPAN,))
 
 
 @pytest.mark.parametrize("start_ms", range(2_000, 2_200, 30))
 @pytest.mark.parametrize(("wrong", "what"), [((99, 5), "bid_price"), ((101, 5), "bid_price"), ((100, 6), "bid_amount")])
 def test_a_level_that_is_wrong_for_a_second_is_found_once(start_ms, wrong, what):
-    said = compared(lambda ms: wrong if start_ms <= ms < start_ms + 1_000 else (100, 5), lambda _: (100, 5))
-    [found] = said.differences
+    result = compared(lambda ms: wrong if start_ms <= ms < start_ms + 1_000 else (100, 5), lambda _: (100, 5))
+    [found] = result.differences
     assert (found.what, found.time_ns // (1_000 * MS)) == (what, 2)
     assert (found.stored, found.witnessed) == ((str(wrong[0]), "100") if what == "bid_price" else ("6", "5"))
 
 
 def test_too_few_updates_check_nothing():
-    said = compared(lambda _: (99, 5), lambda _: (100, 5), every_ms=5_000)
-    assert (said.differences, said.checked) == ((), ())
+    result = compared(lambda _: (99, 5), lambda _: (100, 5), every_ms=5_000)
+    assert (result.differences, result.checked) == ((), ())
 
 
 def test_quotes_that_stall_differ_only_if_the_books_levels_never_arrive():
@@ -88,18 +88,18 @@ def test_a_level_that_stays_wrong_disputes_every_minute():
     times = np.arange(1_000, 170_000, 200) * MS
     levels = BestLevels()
     levels.add(times, rows(99, times), lambda at: rows(100, at))
-    assert levels.testimony(Range(0, 300_000 * MS)).disputed == (Range(1_000 * MS, 180_000 * MS),)
+    assert levels.result(Range(0, 300_000 * MS)).disputed == (Range(1_000 * MS, 180_000 * MS),)
 
 
-def test_a_sample_that_only_the_skew_excuses_does_not_hide_a_wrong_second():
+def test_a_sample_that_only_the_skew_explains_does_not_hide_a_wrong_second():
     def quote(ms):
         return 99 if 2_520 <= ms < 2_560 else 100, 5
 
     def book(ms):
         return 99 if 2_000 <= ms < 3_000 else 100, 5
 
-    said = compared(book, lambda ms: quote(ms + 100), every_ms=100)
-    assert [one.what for one in said.differences] == ["bid_price"]
+    result = compared(book, lambda ms: quote(ms + 100), every_ms=100)
+    assert [one.what for one in result.differences] == ["bid_price"]
 
 
 def by_sequence(*, is_complete=True, number_step=1, bid=0, amount=0):
@@ -116,7 +116,7 @@ def by_sequence(*, is_complete=True, number_step=1, bid=0, amount=0):
     levels.add_exact(
         rows(steps + 9, steps, is_complete=[is_complete] * 10), quotes_at_sequences(steps * 10 + 5, [quotes], [SPAN])
     )
-    return [one.what for one in levels.testimony(SPAN).differences]
+    return [one.what for one in levels.result(SPAN).differences]
 
 
 def test_sequence_numbers_show_a_changing_amount_unless_quotes_are_missing():

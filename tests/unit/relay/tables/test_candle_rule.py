@@ -51,9 +51,9 @@ def compared(ticker, trades, candles):
 def test_a_declared_convention_is_no_difference(ticker, bursts, seed):
     trades, candles = CONVENTIONS[ticker](made_up_fills(seed, START_NS, 60, bursts=bursts))
     assert candles != candles_of(trades)
-    said = compared(ticker, trades, candles)
-    assert said.differences == ()
-    assert said.checked_ns >= 40 * MINUTE
+    result = compared(ticker, trades, candles)
+    assert result.differences == ()
+    assert result.checked_ns >= 40 * MINUTE
 
 
 @SEEDS
@@ -63,9 +63,9 @@ def test_no_convention_hides_the_smallest_error_in_an_amount(ticker, error, seed
     trades, candles = CONVENTIONS[ticker](made_up_fills(seed, START_NS, 60))
     wrong = random.Random(seed).choice([one for one in trades[400:-400] if not one.is_block])
     trades[trades.index(wrong)] = wrong._replace(amount=wrong.amount + Decimal(error))
-    said = compared(ticker, trades, candles)
-    assert wrong.time_ns // MINUTE * MINUTE in {one.time_ns for one in said.differences}
-    assert said.moved is None
+    result = compared(ticker, trades, candles)
+    assert wrong.time_ns // MINUTE * MINUTE in {one.time_ns for one in result.differences}
+    assert result.moved is None
 
 
 @pytest.mark.parametrize(("before_ms", "count"), [(8, 0), (101, 4)])
@@ -79,8 +79,8 @@ def test_only_an_aggregate_of_the_last_100_ms_reaches_into_the_next_minute(befor
 def test_a_trade_that_the_candle_lacks_differs_unless_it_is_a_block_trade():
     fills = made_up_fills(1, START_NS, 5)
     unmarked = [one._replace(is_block=False) for one in with_blocks(fills)]
-    said = compared("ABC/USD:ABC.DERIBIT", unmarked, candles_of(fills))
-    assert {one.what for one in said.differences} >= {"low", "volume"}
+    result = compared("ABC/USD:ABC.DERIBIT", unmarked, candles_of(fills))
+    assert {one.what for one in result.differences} >= {"low", "volume"}
 
 
 def test_an_open_that_is_neither_the_first_price_nor_the_previous_close_differs():
@@ -110,9 +110,9 @@ def verdicts(change, *, markets=5, delay_ms=30, minutes=30, **shape):
     days = []
     for seed in range(markets):
         fills = made_up_fills(seed, START_NS, minutes, **shape)
-        said = compared(PLAIN, change(fills), candles_of(delayed(fills, delay_ms * MS)))
+        result = compared(PLAIN, change(fills), candles_of(delayed(fills, delay_ms * MS)))
         days.append(
-            VerifiedDay(f"M{seed}/USDT.OKX", "tick", Range(START_NS, START_NS + minutes * MINUTE), 9, "", (said,))
+            VerifiedDay(f"M{seed}/USDT.OKX", "tick", Range(START_NS, START_NS + minutes * MINUTE), 9, "", (result,))
         )
     return days
 
@@ -136,13 +136,11 @@ def test_differences_that_cancel_in_five_markets_are_a_probable_convention(at_en
 
 
 @pytest.mark.parametrize("witness", ["counts", "raw", "archive"])
-def test_a_market_in_which_another_witness_differs_is_not_excused(witness):
+def test_a_market_in_which_another_witness_differs_is_no_convention(witness):
     first, *others = verdicts(list, markets=6)
-    said = check_results.CheckResult(witness, differences=(check_results.Difference(START_NS, "amount", "1", "2"),))
-    assert [one.verdict for one in decided([first.with_testimony(said), *others], [])] == ["differs"] + 5 * [
-        "unchecked"
-    ]
-    assert words([first.with_testimony(said), *others[1:]]) == {"differs"}
+    result = check_results.CheckResult(witness, differences=(check_results.Difference(START_NS, "amount", "1", "2"),))
+    assert [one.verdict for one in decided([first.with_result(result), *others], [])] == ["differs"] + 5 * ["unchecked"]
+    assert words([first.with_result(result), *others[1:]]) == {"differs"}
 
 
 @pytest.mark.parametrize("delay_ms", [0, 30])
@@ -162,7 +160,7 @@ def test_a_fault_in_all_markets_is_no_convention(fault, delay_ms):
 
 
 @pytest.mark.parametrize(("name", "factor"), [("amount", "100"), ("price", "1.1")])
-def test_a_large_fault_in_the_first_compared_minute_is_not_excused(name, factor):
+def test_a_large_fault_in_the_first_compared_minute_is_no_convention(name, factor):
     def fault(fills):
         early = [one for one in fills if one.time_ns < START_NS + 2 * MINUTE]
         return [one._replace(**{name: getattr(one, name) * Decimal(factor)}) for one in early] + fills[len(early) :]
@@ -172,7 +170,7 @@ def test_a_large_fault_in_the_first_compared_minute_is_not_excused(name, factor)
 
 def test_a_loss_shows_beside_a_convention_that_touches_every_minute():
     [day] = verdicts(thinner, markets=1, minutes=240, at_ends=1)
-    assert day.testimonies[0].moved is None
+    assert day.results[0].moved is None
 
 
 @pytest.mark.parametrize(
@@ -180,5 +178,5 @@ def test_a_loss_shows_beside_a_convention_that_touches_every_minute():
     [("candles", 31, "agrees"), ("candles", 30, "unchecked"), ("prices", 60, "unchecked"), ("sides", 60, "unchecked")],
 )
 def test_agrees_needs_a_witness_of_values_over_most_of_the_stored_time(witness, minutes, verdict):
-    said = check_results.CheckResult(witness, (Range(0, minutes * MINUTE),), stored_ns=60 * MINUTE)
-    assert VerifiedDay(PLAIN, "tick", Range(0, 1_440 * MINUTE), 9, "", (said,)).verdict == verdict
+    result = check_results.CheckResult(witness, (Range(0, minutes * MINUTE),), stored_ns=60 * MINUTE)
+    assert VerifiedDay(PLAIN, "tick", Range(0, 1_440 * MINUTE), 9, "", (result,)).verdict == verdict

@@ -18,6 +18,7 @@ from relay.tables.verify.candles import NO_CANDLES, StoredCandles, check_against
 from relay.tables.verify.contracts import LiveValues
 from relay.tables.verify.counts import TradeNumberCheck
 from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
+from relay.tables.verify.verdicts import VerifiedDay
 from relay.tables.verify.whole_books import WholeBooks
 from tests.support.feeds.books import pager, table_of
 from tests.support.stored.feed_rows import feed_rows, gap_rows
@@ -46,17 +47,17 @@ def candles(starts, volume, quote_volume):
 )
 def test_candles_that_check_nothing_say_which_side_is_lacking(covered, proved, reason):
     stored = StoredCandles(OHLC_COLUMNS.empty_table(), covered)
-    said = check_against_candles(PeriodSums(60, CandleConventions()), stored, proved, SPAN)
-    assert not said.checked
-    assert reason in said.silence
+    result = check_against_candles(PeriodSums(60, CandleConventions()), stored, proved, SPAN)
+    assert not result.checked
+    assert reason in result.skip_reason
 
 
 def test_a_factor_in_three_minutes_is_a_wrong_unit_and_a_candle_that_is_behind_is_not():
     theirs = candles(STARTS, 2, 100)
     ours = dict.fromkeys(STARTS, bar(2, 100)) | {STARTS[-1]: bar(6, 300)}
     assert against_candles(ours, theirs, [SPAN]).differences == ()
-    said = against_candles(dict.fromkeys(STARTS, bar(2, 1_000)), theirs, [SPAN])
-    assert said.differences == tuple(Difference(at, "quote_volume", "1000", "100") for at in STARTS)
+    result = against_candles(dict.fromkeys(STARTS, bar(2, 1_000)), theirs, [SPAN])
+    assert result.differences == tuple(Difference(at, "quote_volume", "1000", "100") for at in STARTS)
     assert not against_candles(ours, theirs[:2], [SPAN]).checked
 
 
@@ -77,8 +78,8 @@ def test_the_24_h_volume_shows_a_wrong_contract_size(ticker, value, stated):
 def counted(places, gaps=None, step_ns=S // 10):
     numbers = TradeNumberCheck()
     numbers.add(feed_rows(TICK.name, ["A/B.OKX"], range(T0, T0 + 5 * step_ns, step_ns), 1).take(places))
-    said = numbers.testimony(SPAN, gaps or GAP.storage.columns.empty_table(), proved=[], now_ns=T0 + DAY_NS)
-    return [one.what for one in said.differences]
+    result = numbers.result(SPAN, gaps or GAP.storage.columns.empty_table(), proved=[], now_ns=T0 + DAY_NS)
+    return [one.what for one in result.differences]
 
 
 def test_a_trade_that_is_stored_twice_or_left_out_within_a_feed_differs():
@@ -96,9 +97,9 @@ def wholes_say(rows, page_rows=10**9):
     wholes = WholeBooks(SPAN)
     list(wholes.watching(stretches_of(pager(rows, page_rows), SPAN)))
     return {
-        said.witness: [(one.stored, one.witnessed) for one in said.differences]
-        for said in wholes.testimonies()
-        if said.checked
+        result.witness: [(one.stored, one.witnessed) for one in result.differences]
+        for result in wholes.results()
+        if result.checked
     }
 
 
@@ -136,8 +137,10 @@ def test_history_that_is_far_from_the_live_values_differs():
     def interest(amount):
         return live.of_open_interest([pa.Table.from_pylist([{"time_ns": T0, "amount": Decimal(amount)}])], SPAN)
 
-    heard = funding("0.0001"), funding("0.0008"), funding("-0.0001"), interest(510), interest(1_000)
-    assert [(bool(said.checked), len(said.differences)) for said in heard] == [(True, n) for n in (0, 1, 1, 0, 1)]
+    results = funding("0.0001"), funding("0.0008"), funding("-0.0001"), interest(510), interest(1_000)
+    assert [(bool(result.checked), len(result.differences)) for result in results] == [
+        (True, n) for n in (0, 1, 1, 0, 1)
+    ]
 
 
 def test_a_flood_of_differences_is_counted_and_keeps_every_minute(monkeypatch):
@@ -146,8 +149,19 @@ def test_a_flood_of_differences_is_counted_and_keeps_every_minute(monkeypatch):
     for time_ns in range(SPAN.start_ns, SPAN.end_ns, S):
         if findings.admits(time_ns):
             findings.add(Difference(time_ns, "bid_price", "1", "2"))
-    said = findings.testimony("quotes", [SPAN], "", is_independent=True)
-    assert (len(said.differences), said.difference_count) == (12, 600)
-    short = said.shortened(1)
+    result = findings.result("quotes", [SPAN], "", is_independent=True)
+    assert (len(result.differences), result.difference_count) == (12, 600)
+    short = result.shortened(1)
     assert (short.difference_count, short.differing) == (600, [SPAN])
     assert check_results.CheckResult.of_dict(short.as_dict()) == short
+
+
+def test_the_released_names_and_the_stored_keys_of_results_keep_working():
+    original = check_results.CheckResult("candles", (SPAN,))
+    result = check_results.CheckResult("candles", silence="why", original=original)
+    day = VerifiedDay("A/B.OKX", "tick", SPAN, 1, "", testimonies=()).with_testimony(said=result)
+    assert day.testimonies == day.results == (result,)
+    assert day.share_of(testimony=original) == 1
+    assert result.silence == result.skip_reason == day.as_json()["witnesses"][0]["silence"] == "why"
+    assert result.as_dict()["excused"] == original.as_dict()
+    assert check_results.CheckResult.of_dict(result.as_dict()) == result

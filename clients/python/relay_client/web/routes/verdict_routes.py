@@ -110,16 +110,16 @@ def _day_verdict(day: VerifiedDay) -> DayVerdict:
 
 
 def _newest_differences(days: list[VerifiedDay]) -> list[ListedDifference]:
-    found = ((one, said, day) for day in days for said in day.testimonies for one in said.differences)
+    found = ((one, result, day) for day in days for result in day.results for one in result.differences)
     return [
         ListedDifference(
             ticker=day.ticker,
             kind=day.kind,
             time=format_ns(one.time_ns),
-            witness=said.witness,
+            witness=result.witness,
             what=one.what,
             stored=one.stored,
             witnessed=one.witnessed,
         )
-        for one, said, day in heapq.nlargest(_DIFFERENCES_MAX, found, key=lambda entry: entry[0].time_ns)
+        for one, result, day in heapq.nlargest(_DIFFERENCES_MAX, found, key=lambda entry: entry[0].time_ns)
     ]

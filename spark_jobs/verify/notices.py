@@ -1,4 +1,4 @@
-"""What a night tells the notifier."""
+"""The lines that the nightly verification sends to the notifier."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _LINES_MAX = 20
 
 
 class VerdictNotices:
-    """Collects the lines of one run, and tells all of them whenever there is a new one."""
+    """Collects the lines of one run, and sends all of them whenever there is a new one."""
 
     def __init__(self, tell: Callable[[VerdictNote], None]) -> None:
         self._tell = tell
@@ -28,30 +28,33 @@ class VerdictNotices:
         self._failures: list[str] = []
 
     def of_verdicts(self, verdicts: Sequence[VerifiedDay], known: Mapping[tuple[str, str], VerifiedDay]) -> None:
-        """Tell what has begun to differ or to fail. Call it before storing them, after which they are no news."""
-        told = self._note()
+        """Report the differences and failures that are not in ``known``.
+
+        Call it before storing the verdicts, because a later run does not report what is already stored.
+        """
+        notified = self._note()
         for one in verdicts:
             earlier = known.get((one.ticker, one.kind))
             if _differing_witnesses(one) - _differing_witnesses(earlier):
                 self._differences.append(_difference_line(one, earlier))
-            failure = one.testimony(FAILURE)
-            if failure and not (earlier and earlier.testimony(FAILURE)):
-                self._failures.append(f"{one.ticker} was not verified for {_date(one.span)}: {failure.silence}")
-        if self._note() != told:
+            failure = one.result_of(FAILURE)
+            if failure and not (earlier and earlier.result_of(FAILURE)):
+                self._failures.append(f"{one.ticker} was not verified for {_date(one.span)}: {failure.skip_reason}")
+        if self._note() != notified:
             self._tell(self._note())
 
     def of_convention(self, convention: Convention) -> None:
-        """Tell of a probable convention."""
+        """Report a probable convention."""
         self._conventions.append(str(convention))
         self._tell(self._note())
 
     def of_damaged_verdicts(self, location: str) -> None:
-        """Tell that a file of verdicts was set aside."""
+        """Report that a file of verdicts was set aside."""
         self._differences.append(f"The verdicts in {location} were damaged or lost, and are made again; check the disk")
         self._tell(self._note())
 
     def finish(self, day: Range, verdicts: Sequence[VerifiedDay]) -> None:
-        """Tell the daily line."""
+        """Send the daily summary."""
         self._tell(self._note(_summary(day, verdicts)))
 
     def _note(self, summary: str = "") -> VerdictNote:
@@ -61,12 +64,12 @@ class VerdictNotices:
 
 
 def _differing_witnesses(verdict: VerifiedDay | None) -> set[str]:
-    return {one.witness for one in verdict.testimonies if one.difference_count} if verdict else set()
+    return {one.witness for one in verdict.results if one.difference_count} if verdict else set()
 
 
 def _difference_line(verdict: VerifiedDay, earlier: VerifiedDay | None) -> str:
-    told = _differing_witnesses(earlier)
-    new = [one for said in verdict.testimonies if said.witness not in told for one in said.differences]
+    notified = _differing_witnesses(earlier)
+    new = [one for result in verdict.results if result.witness not in notified for one in result.differences]
     first = min(new, key=lambda one: one.time_ns, default=_date(verdict.span))
     more = f" (and {verdict.difference_count - 1:,} more)" if verdict.difference_count > 1 else ""
     return f"{verdict.ticker} {verdict.kind}: {first}{more}"
@@ -85,9 +88,9 @@ def _summary(day: Range, verdicts: Sequence[VerifiedDay]) -> str:
     holed = sum(bool(one.holes) for one in verdicts)
     line = f"{_date(day)}: {rows:,} rows in {len(verdicts):,} series; {missing_s:,} s missing in {holed:,} of them"
     line += f"; {headline(verdicts)}"
-    if raw := [said for one in verdicts for said in one.testimonies if said.witness == RAW]:
-        stored_ns = sum(one.stored_ns for one in verdicts if one.testimony(RAW))
-        line += f", raw messages in {percent_text(sum(said.checked_ns for said in raw), stored_ns)}"
+    if raw := [result for one in verdicts for result in one.results if result.witness == RAW]:
+        stored_ns = sum(one.stored_ns for one in verdicts if one.result_of(RAW))
+        line += f", raw messages in {percent_text(sum(result.checked_ns for result in raw), stored_ns)}"
     return line
 
 
