@@ -25,6 +25,8 @@ from relay.model.ranges import Range
 from relay.tables.port import FeedRange, SeriesRange
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.writer import open_writable_tables
 from relay_client.stored.tick_flows import read_measured
@@ -98,7 +100,7 @@ def _commits(folder: AgedFolder) -> Callable[[], object]:
             tables.share_files(name)
             for at_ns in range(start_ns, start_ns + SLICE_NS, _COMMIT_NS):
                 batch = own.filter((pc.field("time_ns") >= at_ns) & (pc.field("time_ns") < at_ns + _COMMIT_NS))
-                tables.commit_series(name, [tables.series_writer(name).write(batch)])
+                tables.commit_series(name, [store(FeedBatch(tables.version(name), batch), Policy.APPEND)])
 
     return commit
 

@@ -20,6 +20,7 @@ __all__ = [
     "length_ns",
     "minute_of",
     "subtract",
+    "subtract_all",
     "to_wire",
     "union",
 ]
@@ -54,6 +55,12 @@ def subtract(whole: Range, covered: Iterable[Range]) -> list[Range]:
     """Return what of the whole is not covered, ascending."""
     absent = _as_set(covered).absent(whole.start_ns, whole.end_ns - 1)
     return [Range(first, last + 1) for first, last in absent]
+
+
+def subtract_all(ranges: Iterable[Range], others: Iterable[Range]) -> list[Range]:
+    """Return the parts of the ranges that lie outside all of ``others``, united and ascending."""
+    taken = _as_set(others)
+    return [Range(first, last + 1) for span in _as_set(ranges).spans for first, last in taken.absent(*span)]
 
 
 def intersect(whole: Range, ranges: Iterable[Range]) -> list[Range]:

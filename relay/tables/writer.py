@@ -46,15 +46,17 @@ from relay.tables.rows.spans import SPAN_KEY, days_of, latest_spans
 from relay.tables.schema import (
     OHLC_KEY,
     OHLC_TABLE,
-    SERIES_TABLES,
     SPANS_TABLE,
     SYMBOL_TABLE,
     TABLE_COLUMNS,
     TICKS_TABLE,
     fitted,
 )
+from relay.tables.store.batches import FeedBatch, StaleBatch
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY, warehouse_properties
-from relay.tables.store.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.store.pending import PendingWrite
+from relay.tables.store.table_version import TableVersion
+from relay.tables.store.write import Policy, store
 
 __all__ = ["TableWriter", "open_writable_tables"]
 
@@ -68,7 +70,7 @@ def open_writable_tables(settings: TableSettings) -> TableWriter:
 
 
 class TableWriter:
-    """Writes the tables by PyIceberg. The one writer of each table; one thread."""
+    """Commits for a streaming job, which must be the only one that moves its offsets. Not thread-safe."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -77,7 +79,7 @@ class TableWriter:
         self._contested: dict[str, dict[str, int]] = {}
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
-        """Return how far a table has come in a topic."""
+        """Return the log offsets up to which a table has stored a topic."""
         return stored_offsets(self._table(name), job=job, cluster_id=cluster_id, topic_id=topic_id)
 
     def covered(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
@@ -161,7 +163,7 @@ class TableWriter:
 
     def merge_spans(self, rows: pa.Table) -> None:
         """Store spans of one source. Each replaces the earlier ones of its origin and day, so the table stays small."""
-        # The sinks of all kinds commit at the same moment, and the losers would have written their files in vain.
+        # All sinks commit at the same moment. Without the lock, all but one would conflict and write again.
         with one_thread_at_a_time(SPANS_TABLE):
             self._replace(
                 SPANS_TABLE,
@@ -182,7 +184,7 @@ class TableWriter:
         known: SourceOffsets | None = None,
         covered: SourceOffsets | None = None,
     ) -> int:
-        """Append rows; returns the snapshot id. Arguments as for :meth:`merge_bars`, and of ``summary``."""
+        """Append rows and return the snapshot id. See :meth:`merge_bars` and :meth:`covered` for the arguments."""
         columns = TABLE_COLUMNS[name]
         kept = reached.summary(batch_id=batch_id, covered=covered)
         fence = _Fence(known, reached)
@@ -202,27 +204,26 @@ class TableWriter:
 
         Arguments and errors as for :meth:`merge_bars`.
         """
-        written = [self.series_writer(TICKS_TABLE).write(rows)]
+        written = [store(FeedBatch(self.version(TICKS_TABLE), rows), Policy.APPEND)]
         return self.commit_series(TICKS_TABLE, written, reached=reached, batch_id=batch_id, known=known)
 
-    def series_writer(self, name: str) -> SeriesFileWriter:
-        """Return a writer of files for the current version of a series; it has no access to the catalog."""
-        return self._series_writer(name, self._table(name))
+    def version(self, name: str) -> TableVersion:
+        """Return the current version of a data kind's table, with which new rows are matched."""
+        return self._version(name, self._table(name))
 
     def share_files(self, name: str) -> None:
-        """Let a series' later commits of few rows and many tickers write one file, which compaction divides."""
+        """Allow a table's small commits to write one file for all ticker buckets. Compaction splits such files."""
         transaction.commit(self._catalog, name, add_shared_spec)
 
-    def _series_writer(self, name: str, table: Table) -> SeriesFileWriter:
+    def _version(self, name: str, table: Table) -> TableVersion:
         if (bulk_write := table.properties.get(BULK_WRITE_PROPERTY)) != self._bulk_write.get(name, ""):
             self._bulk_write[name] = bulk_write
             self._highest[name] = {}
-        return SeriesFileWriter(
+        return TableVersion(
+            name,
             table.metadata,
             warehouse_properties(table),
-            self._highest[name],
-            SERIES_TABLES[name].number,
-            name,
+            highest=self._highest[name],
             contested=self._contested.setdefault(name, {}),
         )
 
@@ -237,13 +238,13 @@ class TableWriter:
     def commit_series(
         self,
         name: str,
-        written: Sequence[SeriesFiles],
+        written: Sequence[PendingWrite],
         *,
         reached: SourceOffsets | None = None,
         batch_id: int = 0,
         known: SourceOffsets | None = None,
     ) -> int:
-        """Commit what :meth:`series_writer` has written; return the number of rows.
+        """Commit the files that were stored against :meth:`version`; return the number of rows.
 
         If an import or a deletion has changed the table meanwhile, the rows are filtered and deduplicated again.
         """
@@ -257,7 +258,8 @@ class TableWriter:
                 return
             if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write.get(name):
                 is_stale = True
-                parts[:] = map(self._series_writer(name, table).write_again, parts)
+                current = self._version(name, table)
+                parts[:] = [store(StaleBatch(current, part), Policy.APPEND) for part in parts]
             FileChange(file for part in parts for file in part.files).commit(table, kept)
 
         self._commit(name, commit)
@@ -270,7 +272,7 @@ class TableWriter:
         return sum(file.record_count for part in parts for file in part.files)
 
     def move_offsets(self, name: str, *, known: SourceOffsets, reached: SourceOffsets) -> None:
-        """Commit other offsets, later or earlier ones, without changing a row."""
+        """Move a table's log offsets forward or back without changing a row."""
         covered = self.covered(name, job=known.job, cluster_id=known.cluster_id, topic_id=known.topic_id)
         within = {p: min(offset, reached.end_offsets.get(p, 0)) for p, offset in covered.end_offsets.items()}
         nothing = TABLE_COLUMNS[name].empty_table()

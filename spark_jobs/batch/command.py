@@ -246,7 +246,7 @@ def _pinned(settings: JobSettings, kind: Kind) -> SeriesView:
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors(f"opening market.{name}"):
         if (table := open_table(catalog.current(), name)) is None:
             raise SettingsError(f"the catalog has no table market.{name}; name the platform's folder with --data")
-        return SeriesView(name, "", 0, table.metadata, warehouse_properties(table))
+        return SeriesView(name, table.metadata, warehouse_properties(table), "", 0)
 
 
 def _on_executors(

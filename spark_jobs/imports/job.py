@@ -2,51 +2,42 @@
 
 from __future__ import annotations
 
-import signal
-import threading
 import time
-import uuid
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
-
-import pyarrow as pa
 
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.bad_rows import LISTED_MAX
 from relay.files.rows import OFF_GRID, OTHER_GRID, is_mostly_on_grid
-from relay.model.evidence import Span
-from relay.model.intervals import IntervalSet
 from relay.model.kinds.matching import DISORDER_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import align_down_ns, align_up_ns, check_period
-from relay.model.ranges import Range, union
+from relay.model.ranges import Range, subtract_all, union
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
-from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE
-from relay.tables.store.bulk import BulkWriter, DataFile, SeriesView
-from relay.tables.verify.stored import VerdictWriter
-from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
+from relay.tables.schema import OHLC_TABLE
+from relay.tables.store.bulk import BulkWriter, SeriesView
+from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
+from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
+from relay.tables.store.pending import PendingWrite
+from relay.tables.store.write import Policy
 from spark_jobs.imports.intake import Intake, StagedSeries
 from spark_jobs.imports.plausibility import check_plausible
 from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport
 from spark_jobs.imports.request import ImportRequest, file_name
-from spark_jobs.imports.resolve import ADDED, REPLACED
 from spark_jobs.imports.runners import ChunkRunner, run_here
 from spark_jobs.imports.simulation import SimulatedTicker
-from spark_jobs.imports.spans import has_ids, store_kind_spans, store_spans, withdraw_spans
+from spark_jobs.imports.spans import has_ids, import_spans
 from spark_jobs.imports.step import EDGE_IDS, ChunkResult, ImportParameters, InputFile
 
-__all__ = ["ImportRequest", "cover_bars", "import_files", "run_import", "store_staged", "uninterrupted"]
+__all__ = ["ImportRequest", "import_files", "run_import", "store_staged"]
 
-_TRIES = 3
-_RANGES_PER_ROW = 1_000
 RunnerFor = Callable[[int], ChunkRunner]
 
 
@@ -143,7 +134,7 @@ class _SeriesImport:
         self._kind = KINDS.get(series.kind)
         self._view: SeriesView | None = None
         self._results: list[ChunkResult] = []
-        self._unused: list[DataFile] = []
+        self._pending = PendingWrite()
         period_seconds = _common_period(series.files) if series.kind == "bars" else 0
         extents: tuple[Extent, ...] = ()
         if self._kind is not None and not self._kind.no_feed:
@@ -159,7 +150,7 @@ class _SeriesImport:
             period_seconds,
             tuple(InputFile(file_name(Path(file.path)), file.first_ns, file.settled_ns) for file in series.files),
             time.time_ns(),
-            request.replace,
+            Policy.REPLACE if request.replace else Policy.APPEND,
             request.skip_off_grid,
             skip_bad_rows=request.skip_bad_rows,
             extents=extents,
@@ -174,12 +165,12 @@ class _SeriesImport:
             self._view = writer.view(table, parameters.ticker, parameters.period_seconds)
             parameters = replace(parameters, proved=self._proved())
         self._results = self._run(replace(parameters, view=self._view), self._chunks)
-        self._unused = [file for result in self._results for file in result.files]
+        self._pending = PendingWrite.joined(result.pending for result in self._results)
         if (error := _refusal(self._results)) is not None:
             raise error
         self.report.is_dry_run = writer is None
         _summarize(self.report, self._results, is_complete=self._request.complete)
-        self.report.outcomes = {extent: _outcome(extent, self._results) for extent in parameters.extents}
+        self.report.outcomes = {extent: _outcome(extent, self._pending) for extent in parameters.extents}
         for extent, outcome in self.report.outcomes.items():
             if outcome != EQUAL and self._view is not None and self._kind is not None:
                 times = self._view.times_of(extent.numbers.start_ns, extent.numbers.end_ns)
@@ -187,14 +178,11 @@ class _SeriesImport:
 
     def commit(self, writer: BulkWriter, tables: TableSettings) -> None:
         """Make the written files visible. They are written again if the platform has changed their range."""
-        for attempt in range(_TRIES):
+        for attempt in range(COMMIT_TRIES):
             if attempt:
-                self.discard()
                 self.write(writer)
-            with uninterrupted():
-                if self._commit_rows(writer):
-                    self._vouch(writer, tables)
-                    return
+            if self._try_commit(writer, tables):
+                return
         raise RetryableError(
             f"the platform keeps writing {self.report.ticker} in the files' range; its {self.report.files[0].noun} "
             "were not imported, try again later"
@@ -203,11 +191,11 @@ class _SeriesImport:
     def discard(self) -> None:
         """Delete the data files that were not committed."""
         if self._view is not None:
-            self._view.discard(self._unused)
-        self._unused = []
+            self._view.discard(self._pending.files)
+        self._pending.files = []
 
     def _proved(self) -> tuple[Range, ...]:
-        """Return what the tables prove of the files' time, if rows of this kind can contradict that."""
+        """Return where the tables are complete in the files' time, if a new row there would be a contradiction."""
         kind = self._kind or TICK
         if self._tables is None or (kind.no_feed and matching_of(kind).is_exhaustive is None):
             return ()
@@ -218,57 +206,28 @@ class _SeriesImport:
                 return tuple(lake.coverage(ticker, self.report.period_seconds, within=hull))
             return tuple(lake.proved_of([FeedRange(ticker, kind.name, hull)])[0])
 
-    def _commit_rows(self, writer: BulkWriter) -> bool:
-        written = self._unused
-        if self._view is None or not written:
+    def _try_commit(self, writer: BulkWriter, tables: TableSettings) -> bool:
+        if self._view is None:
             return True
-        replaced = union(result.span for result in self._results if result.is_rewrite)
-        if replaced and self._series.kind == "trades":
-            withdraw_spans(writer, self.report.ticker, self.report.files)
-        self._withdraw_verdicts(replaced)
-        replacing = [one.name for one in self._parameters.inputs if self.report.counts[REPLACED]]
-        # A commit that raises may still have happened, and its files must then stay.
-        self._unused = []
-        read = union(self._series.staging.spans)
-        is_committed = writer.commit(self._view, written, read=read, replaced=replaced, replacing=replacing)
-        if not is_committed:
-            self._unused = written
-        # A verification may have stored one on the old rows in between.
-        self._withdraw_verdicts(replaced)
-        return is_committed
-
-    def _withdraw_verdicts(self, replaced: list[Range]) -> None:
-        if replaced and self._tables is not None and not self.report.period_seconds:
-            with closing(VerdictWriter(self._tables)) as verdicts:
-                verdicts.withdraw(self.report.ticker, (self._kind or TICK).name, replaced)
-
-    def _vouch(self, writer: BulkWriter, tables: TableSettings) -> None:
         report = self.report
-        if report.period_seconds:
-            cover_bars(writer, tables, report.ticker, report.period_seconds, report.covered, self._parameters.now_ns)
-        elif self._kind is None:
-            store_spans(writer, report.ticker, report.files, self._results, is_complete=self._request.complete)
-        elif report.counts[ADDED] or report.counts[REPLACED] or self._request.complete:
-            unsettled = [span for result in self._results for span in result.unsettled]
-            spans = [
-                one for file in report.files for one in _spans_of(file, unsettled, has_feed=not self._kind.no_feed)
-            ]
-            store_kind_spans(writer, report.ticker, self._kind.name, spans)
+        # A file's evidence depends on all of its chunks, so no single task can provide it.
+        self._pending.covered = report.covered
+        self._pending.spans = import_spans(report, self._kind, self._results, is_complete=self._request.complete)
+        with closing(open_tables(tables)) as reader:
+            return commit_bulk(
+                writer,
+                reader,
+                self._view,
+                self._pending,
+                read=union(self._series.staging.spans),
+                now_ns=self._parameters.now_ns,
+                file_names=[one.name for one in self._parameters.inputs],
+                file_ranges=[Range(file.first_ns, file.last_ns + 1) for file in report.files if file.rows],
+            )
 
 
-def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -> list[tuple[FileReport, Span]]:
-    """Return the spans to store for a file. For a feed, the row numbers are the proof and the span names the source."""
-    if has_feed and file.extent is not None:
-        span = file.whole
-        numbers = file.extent.numbers
-        # A book's span proves nothing, and shows the inventory how far its file went.
-        end_ns = max(span.end_ns, min(file.lost_until_ns, time.time_ns()) + 1)
-        return [(file, Span(span.start_ns, end_ns, numbers.start_ns, numbers.end_ns - 1))]
-    return [(file, Span(span.start_ns, span.end_ns)) for span in _without(file.proved, unsettled)]
-
-
-def _outcome(extent: Extent, results: Sequence[ChunkResult]) -> str:
-    found = {result.outcomes.get(extent) for result in results}
+def _outcome(extent: Extent, pending: PendingWrite) -> str:
+    found = {outcome for one, outcome in pending.outcomes if one == extent}
     return next(outcome for outcome in (REPLACING, NEW, EQUAL) if outcome in found)
 
 
@@ -288,7 +247,7 @@ def _refusal(results: Sequence[ChunkResult]) -> RelayError | None:
 
 def _emptiness(results: Sequence[ChunkResult]) -> SettingsError | None:
     """Return an error if all rows were skipped, or if most bars are off the grid."""
-    kept = sum(result.counts.total() for result in results)
+    kept = sum(result.pending.counts.total() for result in results)
     skipped = sum((result.skipped for result in results), Counter[str]())
     found = ", ".join(f"{count} {reason}" for reason, count in skipped.items())
     if skipped[OFF_GRID] and not is_mostly_on_grid(skipped[OFF_GRID], skipped[OFF_GRID] + kept):
@@ -308,7 +267,7 @@ def _id_disorder(results: Sequence[ChunkResult]) -> SettingsError | None:
 
 
 def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_complete: bool) -> None:
-    report.counts = sum((result.counts for result in results), Counter())
+    report.counts = sum((result.pending.counts for result in results), Counter())
     report.skipped = sum((*(one.skipped for one in results), *(one.skipped for one in report.files)), Counter())
     report.bad_rows = [f"{file.path}, {text}" for file in report.files for _, text in file.bad_rows.first]
     report.bad_rows += [line for result in results for line in result.bad_rows][:LISTED_MAX]
@@ -320,18 +279,18 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
         unsettled = [
             Range(align_down_ns(span.start_ns, period), align_up_ns(span.end_ns, period))
             for result in results
-            for span in result.unsettled
+            for span in result.pending.unsettled
         ]
         if is_complete:
             times = (time for file in report.files for time in file.bad_rows.times_ns)
             unsettled += [Range(align_down_ns(time, period), align_up_ns(time + 1, period)) for time in times]
-        report.covered = _without(present, unsettled)
-        report.gap_count = len(_without(wholes, report.covered))
+        report.covered = subtract_all(present, unsettled)
+        report.gap_count = len(subtract_all(wholes, report.covered))
     elif report.files[0].kind == "trades":
         report.is_unproved = not (is_complete or has_ids(results) or all(file.proved for file in report.files))
         report.gap_count = _id_gaps(results) if has_ids(results) else 0
     elif KINDS[report.files[0].kind].no_feed:
-        gaps = [_without([Range(file.first_ns, file.last_ns)], file.proved) for file in report.files]
+        gaps = [subtract_all([Range(file.first_ns, file.last_ns)], file.proved) for file in report.files]
         report.is_unproved = not is_complete and any(
             own for file, own in zip(report.files, gaps, strict=True) if not file.period_seconds
         )
@@ -343,54 +302,3 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
 def _id_gaps(results: Sequence[ChunkResult]) -> int:
     edges = pairwise(result.edge_ids for result in results if result.edge_ids)
     return sum(result.id_gaps for result in results) + sum(late[0] - early[-1] > 1 for early, late in edges)
-
-
-def _without(ranges: Sequence[Range], others: Sequence[Range]) -> list[Range]:
-    taken = IntervalSet((span.start_ns, span.end_ns - 1) for span in others)
-    return [
-        Range(first, last + 1) for span in union(ranges) for first, last in taken.absent(span.start_ns, span.end_ns - 1)
-    ]
-
-
-def cover_bars(
-    writer: BulkWriter, tables: TableSettings, ticker: str, period_seconds: int, covered: Sequence[Range], now_ns: int
-) -> None:
-    """Record the newly covered ranges. Call it after the bars are committed: covered bars must be visible."""
-    if not covered:
-        return
-    hull = Range(covered[0].start_ns, covered[-1].end_ns)
-    with closing(open_tables(tables)) as lake:
-        fresh = _without(covered, lake.coverage(ticker, period_seconds, within=hull))
-    parts = [fresh[at : at + _RANGES_PER_ROW] for at in range(0, len(fresh), _RANGES_PER_ROW)]
-    shared: dict[str, Any] = {
-        "job_id": f"import-{uuid.uuid4()}",
-        "status": "OK",
-        "ticker": ticker,
-        "period_seconds": period_seconds,
-        "source": "IMPORT",
-        "fetched_at_ns": now_ns,
-        **dict.fromkeys(("attempt", "rows", "total_rows", "settling_seconds"), 0),
-        **dict.fromkeys(("log_partition", "log_offset"), -1),
-    }
-    rows = [
-        shared
-        | {"batch_index": index, "is_last": part is parts[-1]}
-        | {"covered_from": part[0].start_ns // 1_000, "covered_to": part[-1].end_ns // 1_000}
-        | {"covered": [{"start_ns": span.start_ns, "end_ns": span.end_ns} for span in part]}
-        for index, part in enumerate(parts)
-    ]
-    if rows:
-        view = writer.view(COVERAGE_TABLE, ticker)
-        writer.commit(view, view.write(pa.Table.from_pylist(rows, schema=COVERAGE_COLUMNS)))
-
-
-@contextmanager
-def uninterrupted() -> Iterator[None]:
-    """Ignore SIGINT and SIGTERM in the block, so that the commits of rows and of their evidence are not separated."""
-    numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
-    handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
-    try:
-        yield
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)

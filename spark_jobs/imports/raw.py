@@ -18,7 +18,7 @@ from relay.model.books.stored import HEAD_COLUMNS, sampled, stretches_of
 from relay.model.books.withdrawals import is_update
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK, KINDS, TICK
-from relay.model.ranges import Range, describe, intersect, subtract, union
+from relay.model.ranges import Range, describe, intersect, subtract, subtract_all, union
 from relay.model.times import format_ns
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
@@ -28,20 +28,19 @@ from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.hole_fills import book_holes
+from relay.tables.store.pending import REPLACED
 from spark_jobs.imports.fill.job import fill_from_files
 from spark_jobs.imports.fill.report import FillOutcome
-from spark_jobs.imports.fill.task import without
 from spark_jobs.imports.intake import Intake, StagedSeries
 from spark_jobs.imports.job import store_staged
 from spark_jobs.imports.report import ImportOutcome
 from spark_jobs.imports.request import ImportRequest
-from spark_jobs.imports.resolve import REPLACED
 
 __all__ = ["RawRequest", "import_raw", "parsed_again", "save_capture"]
 
 _PAGE_ROWS = 16_384
 _COMPARED_BYTES = 8 << 20
-"""Of a chunk that is only compared, which takes several times its size. No file is made of it, so it may be small."""
+"""The size of a chunk that is only compared. It is small, because a comparison needs several times that memory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +86,7 @@ def import_raw(
         SettingsError: there are no such messages, or a replacement would lose stored rows.
     """
     with tempfile.TemporaryDirectory(prefix="relay-raw-") as folder:
-        # Stored rows name it as their source, and --undo takes it.
+        # The file's name is stored as the rows' source, and is the argument for --undo.
         path = Path(folder, "raw-" + format_ns(request.within.start_ns).replace(":", "").replace("-", ""))
         if not is_fill:
             return _replace(request, path, tables, is_dry_run=is_dry_run)
@@ -99,7 +98,7 @@ def import_raw(
 
 @contextmanager
 def parsed_again(request: RawRequest, tables: TableSettings) -> Iterator[Intake]:
-    """Lend the rows that the raw messages give now. Nothing is written to the tables or their folders.
+    """Yield the rows that the current parser makes of the raw messages. Nothing is written to the tables.
 
     Raises:
         SettingsError: there are no such messages.
@@ -141,7 +140,7 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
                 known[kind] = _known(lake, ticker, kind, _with_neighbors(lake, ticker, kind, selection.of(kind).within))
         reports = store_staged(intake.series, files, tables, is_dry_run=is_dry_run)
         for series, report in zip(intake.series, reports, strict=True):
-            # Connections that overlap bring the same trades.
+            # Overlapping connections deliver the same trades, so duplicates are not reported.
             report.files[0].rows -= report.skipped.pop(DUPLICATES, 0)
             if is_dry_run and series.kind in KINDS and report.counts[REPLACED]:
                 report.differences = _differences(lake, series)
@@ -177,13 +176,13 @@ def _lost(lake: LocalTableReader, ticker: str, known: Mapping[str, Sequence[Rang
     found = {}
     for kind, ranges in known.items():
         hull = Range(ranges[0].start_ns, ranges[-1].end_ns) if ranges else None
-        if hull and (lost := without(ranges, _known(lake, ticker, kind, hull))):
+        if hull and (lost := subtract_all(ranges, _known(lake, ticker, kind, hull))):
             found[kind] = lost
     return found
 
 
 def _known(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> list[Range]:
-    return without([within], lake.missing(KINDS[kind], ticker, within=within))
+    return subtract_all([within], lake.missing(KINDS[kind], ticker, within=within))
 
 
 def _with_neighbors(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> Range:
@@ -261,7 +260,7 @@ def _check_no_loss(lake: LocalTableReader, ticker: str, kind: str, proved: Seque
     """Refuse a replacement that would delete stored rows in a hole between the proved ranges."""
     stored = lake.snapshot(KINDS[kind])
     for hole in subtract(Range(proved[0].start_ns, proved[-1].end_ns), proved):
-        # The rows at a hole's edges are here, although others of their times may not be.
+        # The raw messages have the rows at a hole's edges, so stored rows at those two timestamps are no loss.
         inside = Range(hole.start_ns + 1, max(hole.start_ns + 1, hole.end_ns - 1))
         rows = stored.read(ticker, inside)
         if len(rows) and (kind != BOOK.name or is_update(rows).any()):

@@ -20,8 +20,8 @@ from relay.model.ranges import Range
 from relay.model.scaled import plain_text
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.recordings import BARS
-from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, extent_of
-from spark_jobs.imports.resolve import ADDED, KEPT
+from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, extent_of
+from relay.tables.store.pending import ADDED, KEPT
 from spark_jobs.imports.samples import FileSample
 
 __all__ = ["CAPTURE", "FileReport", "ImportOutcome", "ImportReport", "SimulatedCounts"]

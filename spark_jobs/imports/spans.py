@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import time
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
-from relay.model.evidence import Span, SpanSource
+from relay.model.evidence import Span
+from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
-from relay.model.ranges import Range, subtract, union
-from relay.tables.rows.spans import span_row, spans_table
-from relay.tables.schema import SPANS_TABLE
-from relay.tables.store.bulk import BulkWriter
-from spark_jobs.imports.report import FileReport
+from relay.model.ranges import Range, subtract_all
+from relay.tables.store.pending import ADDED, REPLACED
+from relay.tables.store.spans import imported_span
+from spark_jobs.imports.report import FileReport, ImportReport
 from spark_jobs.imports.request import file_name
 from spark_jobs.imports.step import ChunkResult
 
-__all__ = ["has_ids", "store_kind_spans", "store_spans", "withdraw_spans"]
+__all__ = ["has_ids", "import_spans"]
 
 
 def has_ids(results: Sequence[ChunkResult]) -> bool:
@@ -23,10 +25,26 @@ def has_ids(results: Sequence[ChunkResult]) -> bool:
     return all(result.edge_ids[0] >= 0 for result in results if result.edge_ids)
 
 
-def store_spans(
-    writer: BulkWriter, ticker: str, files: Sequence[FileReport], results: Sequence[ChunkResult], *, is_complete: bool
-) -> None:
-    """Store the spans, after the trades.
+def import_spans(
+    report: ImportReport, kind: Kind | None, results: Sequence[ChunkResult], *, is_complete: bool
+) -> list[dict[str, Any]]:
+    """Return the ``market.spans`` rows for one series of an import. ``kind`` is None for bars and trades."""
+    if report.period_seconds:
+        return []
+    if kind is None:
+        spans = _trade_spans(report.files, results, is_complete=is_complete)
+    elif report.counts[ADDED] or report.counts[REPLACED] or is_complete:
+        unsettled = [span for result in results for span in result.pending.unsettled]
+        spans = [one for file in report.files for one in _spans_of(file, unsettled, has_feed=not kind.no_feed)]
+    else:
+        return []
+    return [imported_span(report.ticker, (kind or TICK).name, span, file_name(Path(file.path))) for file, span in spans]
+
+
+def _trade_spans(
+    files: Sequence[FileReport], results: Sequence[ChunkResult], *, is_complete: bool
+) -> list[tuple[FileReport, Span]]:
+    """Return the spans that files of trades prove.
 
     Ids prove what lies between the first and the last trade, so the span adds only their own timestamps. Without ids,
     nothing shows a hole in a file, and only the user or a capture can state that there is none.
@@ -40,30 +58,15 @@ def store_spans(
     else:
         spans = [(file, Span(file.first_ns, file.last_ns + 1)) for file in files if is_complete]
         spans += [(file, Span(one.start_ns, one.end_ns)) for file in files for one in file.proved]
-    store_kind_spans(writer, ticker, TICK.name, spans)
+    return spans
 
 
-def store_kind_spans(writer: BulkWriter, ticker: str, kind: str, spans: Iterable[tuple[FileReport, Span]]) -> None:
-    """Store spans, each in the name of its file."""
-    rows = [span_row(ticker, span, source=SpanSource.IMPORT, origin=_name(file), kind=kind) for file, span in spans]
-    if rows:
-        view = writer.view(SPANS_TABLE, ticker)
-        writer.commit(view, view.write(spans_table(rows)))
-
-
-def withdraw_spans(writer: BulkWriter, ticker: str, files: Sequence[FileReport]) -> None:
-    """Take the files' time out of what earlier imports stated to be complete, before its trades are replaced."""
-    taken = union(Range(file.first_ns, file.last_ns + 1) for file in files if file.rows)
-    view = writer.view(SPANS_TABLE, ticker)
-    hull = Range(taken[0].start_ns, taken[-1].end_ns)
-    if stated := view.read(hull).to_pylist():
-        rows = [
-            span_row(ticker, Span(part.start_ns, part.end_ns), source=SpanSource.IMPORT, origin=row["origin"])
-            for row in stated
-            for part in subtract(Range(row["start_ns"], row["end_ns"]), taken)
-        ]
-        writer.commit(view, view.write(spans_table(rows)), replaced=[hull])
-
-
-def _name(file: FileReport) -> str:
-    return file_name(Path(file.path))
+def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -> list[tuple[FileReport, Span]]:
+    """Return the spans to store for a file. For a feed, the row numbers are the proof and the span names the source."""
+    if has_feed and file.extent is not None:
+        span = file.whole
+        numbers = file.extent.numbers
+        # The span of a book is no evidence. It only tells the inventory where the file ended.
+        end_ns = max(span.end_ns, min(file.lost_until_ns, time.time_ns()) + 1)
+        return [(file, Span(span.start_ns, end_ns, numbers.start_ns, numbers.end_ns - 1))]
+    return [(file, Span(span.start_ns, span.end_ns)) for span in subtract_all(file.proved, unsettled)]

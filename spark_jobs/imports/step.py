@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -25,35 +24,30 @@ from relay.files.rows import (
 )
 from relay.files.staging import Chunk
 from relay.model.kinds.matching import matching_of
-from relay.model.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS, TICK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.tables.read.matching import differing
-from relay.tables.schema import OHLC_COLUMNS, TICKS_COLUMNS
-from relay.tables.store.bulk import DataFile, SeriesView
-from spark_jobs.imports.feed_runs import Extent, resolve_runs
-from spark_jobs.imports.resolve import (
-    Resolution,
-    as_bars,
-    as_ticks,
-    bar_spans,
-    resolve_bars,
-    resolve_rows,
-    resolve_ticks,
-)
+from relay.tables.schema import TICKS_COLUMNS
+from relay.tables.store.batches import FileBatch, FileRunBatch
+from relay.tables.store.bulk import SeriesView
+from relay.tables.store.extents import Extent
+from relay.tables.store.pending import PendingWrite
+from relay.tables.store.spans import bar_spans
+from relay.tables.store.write import Policy, store
+from spark_jobs.imports.table_rows import as_bars, as_ticks
 
 __all__ = ["EDGE_IDS", "ChunkResult", "ImportParameters", "InputFile", "import_step"]
 
 EDGE_IDS = 200
 """How far trade ids may be out of order between neighboring chunks."""
-_PAGE_ROWS = 16_384
 _CLOCK_SLACK_NS = 300 * SECOND_NS
 
 
 @dataclass(frozen=True, slots=True)
 class InputFile:
-    """A file's name, its first time, and up to when the exchange had settled its bars when it was last written."""
+    """A file's name and first time. Its bars after ``settled_ns`` could still change when the file was written."""
 
     name: str
     first_ns: int
@@ -65,7 +59,7 @@ class ImportParameters:
     """What all chunks share. ``period_seconds`` is 0 unless ``kind`` is ``bars``; ``view`` is None in a dry run.
 
     Attributes:
-        proved: by the tables, in the files' time; empty if the rows cannot contradict it.
+        proved: where the tables are known to be complete in the files' time; empty if no row can contradict that.
     """
 
     ticker: str
@@ -73,7 +67,7 @@ class ImportParameters:
     period_seconds: int
     inputs: tuple[InputFile, ...]
     now_ns: int
-    replace: bool
+    policy: Policy
     skip_off_grid: bool
     view: SeriesView | None = None
     skip_bad_rows: bool = False
@@ -86,24 +80,19 @@ class ChunkResult:
     """The outcome of one chunk.
 
     Attributes:
-        present, unsettled: ranges with a finished bar, and ranges that must not become covered.
+        present: the ranges in which the files have finished bars.
         edge_ids: the lowest and highest trade ids, ascending.
-        id_gaps: how often they are not consecutive.
-        outcomes: for a feed's rows, whether each extent is new, equal or replaced.
+        id_gaps: the number of gaps between the chunk's trade ids.
         error: returned, not raised, so that Spark does not retry the task and bury the message.
     """
 
     span: Range
-    files: list[DataFile] = field(default_factory=list)
-    is_rewrite: bool = False
-    counts: Counter[str] = field(default_factory=Counter)
+    pending: PendingWrite = field(default_factory=PendingWrite)
     skipped: Counter[str] = field(default_factory=Counter)
     present: list[Range] = field(default_factory=list)
-    unsettled: list[Range] = field(default_factory=list)
     edge_ids: list[int] = field(default_factory=list)
     id_gaps: int = 0
     bad_rows: list[str] = field(default_factory=list)
-    outcomes: dict[Extent, str] = field(default_factory=dict)
     error: RelayError | None = None
 
 
@@ -112,19 +101,19 @@ def import_step(parameters: ImportParameters, chunk: Chunk) -> ChunkResult:
     result = ChunkResult(chunk.span)
     try:
         parts = {source: _labelled(parameters, source, rows, chunk.key) for source, rows in chunk.read().items()}
-        resolution = _resolution(parameters, parts, result)
-        result.is_rewrite = resolution.is_rewrite
-        result.counts = resolution.counts
-        result.unsettled += resolution.unsettled
-        result.files = parameters.view.write(resolution.rows) if parameters.view else []
+        batch = _batch(parameters, parts, result)
+        result.pending.add(store(batch, parameters.policy))
     except RelayError as error:
         result.error = error
     return result
 
 
-def _resolution(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> Resolution:
+def _batch(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> FileBatch | FileRunBatch:
+    """Return the chunk's rows in the table's columns, without duplicates. Skipped rows are counted in ``result``."""
     if parameters.extents:
-        return _feed_rows(parameters, parts, result)
+        kind = KINDS[parameters.kind]
+        parts = {source: rows.cast(kind.storage.columns) for source, rows in parts.items()}
+        return FileRunBatch(parameters.view, parts, kind, result.span, parameters.proved, parameters.extents)
     rows = pa.concat_tables(parts.values())
     if parameters.kind == "bars":
         return _bars(parameters, rows, result)
@@ -162,7 +151,7 @@ def _leave_out(
     result.bad_rows = clash_lines(clashes)
 
 
-def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
+def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> FileBatch:
     period = parameters.period_seconds
     unique, clashes = unique_bars(rows)
     _leave_out(parameters, rows, unique, clashes, result)
@@ -173,56 +162,27 @@ def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> 
     result.skipped[OFF_GRID] = is_off_grid.true_count
     result.skipped[UNFINISHED] = len(unique) - len(finished) - is_off_grid.true_count
     result.present = bar_spans(finished["time"], period)
-    result.unsettled = bar_spans(unique["time"].filter(is_left_out), period) + bar_spans(
+    result.pending.unsettled = bar_spans(unique["time"].filter(is_left_out), period) + bar_spans(
         pc.unique(clashes["time"]), period
     )
     new = as_bars(finished, ticker=parameters.ticker, period_seconds=period, now_ns=parameters.now_ns)
-    stored = parameters.view.read(result.span) if parameters.view else OHLC_COLUMNS.empty_table()
-    return resolve_bars(new, stored, parameters.proved, period_seconds=period, replace=parameters.replace)
+    return FileBatch(parameters.view, new, None, result.span, parameters.proved, period_seconds=period)
 
 
-def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
+def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> FileBatch:
     unique, clashes = unique_trades(rows)
     _leave_out(parameters, rows, unique, clashes, result)
     if not len(unique):
-        return Resolution(TICKS_COLUMNS.empty_table(), False, Counter())
-    ids = result.edge_ids = sorted({*unique["id"][:EDGE_IDS].to_pylist(), *unique["id"][-EDGE_IDS:].to_pylist()})
+        return FileBatch(parameters.view, TICKS_COLUMNS.empty_table(), TICK, result.span)
+    result.edge_ids = sorted({*unique["id"][:EDGE_IDS].to_pylist(), *unique["id"][-EDGE_IDS:].to_pylist()})
     result.id_gaps = int((np.diff(unique["id"].to_numpy()) > 1).sum())
-    stored = (
-        parameters.view.read(result.span, or_numbers=(ids[0], ids[-1]))
-        if parameters.view
-        else TICKS_COLUMNS.empty_table()
-    )
     new = as_ticks(unique, ticker=parameters.ticker)
     starts_ns = [file.first_ns for file in parameters.inputs]
-    return resolve_ticks(new, stored, result.span, parameters.proved, starts_ns=starts_ns, replace=parameters.replace)
+    return FileBatch(parameters.view, new, TICK, result.span, parameters.proved, starts_ns=starts_ns)
 
 
-def _feed_rows(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> Resolution:
-    def stored() -> Iterator[tuple[Range, pa.Table]]:
-        if parameters.view is None:
-            yield result.span, kind.storage.columns.empty_table()
-            return
-        snapshot = parameters.view.snapshot()
-        left = result.span
-        while left:
-            rows, end_ns = snapshot.page(parameters.ticker, left, _PAGE_ROWS)
-            yield Range(left.start_ns, end_ns), rows
-            left = Range(end_ns, left.end_ns)
-
-    kind = KINDS[parameters.kind]
-    parts = {source: rows.cast(kind.storage.columns) for source, rows in parts.items()}
-    start_ns = result.span.start_ns
-    end_ns = result.span.end_ns
-    extents = [one for one in parameters.extents if one.span.start_ns < end_ns and start_ns < one.span.end_ns]
-    resolution, result.outcomes = resolve_runs(
-        kind, parts, extents, stored, parameters.proved, replace=parameters.replace
-    )
-    return resolution
-
-
-def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
-    """Resolve rows of a kind without a feed. Such rows are identified by their time."""
+def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> FileBatch:
+    """Deduplicate the rows of a kind without a feed. Such rows are identified by their time."""
     kind = KINDS[parameters.kind]
     matching = matching_of(kind)
     rows = rows.cast(kind.storage.columns)
@@ -238,12 +198,8 @@ def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResul
     if len(clashes) and not parameters.skip_bad_rows:
         raise BadRowsError(listing(result.bad_rows, len(clashes), len(unique)))
     result.skipped += Counter({DUPLICATES: len(rows) - len(unique) - len(clashes), BAD_ROWS: len(clashes)})
-    # Nothing is known between the neighbors of a row that is left out.
+    # The time between the neighbors of a skipped row must not count as complete.
     edges = np.array([result.span.start_ns - 1, *np.sort(unique["time_ns"].to_numpy()), result.span.end_ns])
     for at in np.unique(np.searchsorted(edges, clashes["time_ns"].to_numpy())).tolist():
-        result.unsettled.append(Range(int(edges[at - 1]) + 1, int(edges[at])))
-    near = Range(result.span.start_ns - matching.near_ns, result.span.end_ns + matching.near_ns)
-    stored = parameters.view.read(near) if parameters.view else kind.storage.columns.empty_table()
-    return resolve_rows(
-        kind, unique.sort_by("number"), stored, result.span, parameters.proved, replace=parameters.replace
-    )
+        result.pending.unsettled.append(Range(int(edges[at - 1]) + 1, int(edges[at])))
+    return FileBatch(parameters.view, unique.sort_by("number"), kind, result.span, parameters.proved)

@@ -13,7 +13,8 @@ from relay.model.kinds.registry import KINDS, LOG_TOPICS
 from relay.tables.catalog import TICKER_BUCKETS
 from relay.tables.iceberg.data_files import SHARED_PARTS_MIN
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
-from relay.tables.store.series_files import SeriesFiles
+from relay.tables.store.commit import recording_spans
+from relay.tables.store.pending import PendingWrite
 from relay.tables.writer import TableWriter
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
@@ -32,9 +33,9 @@ SINKS = {
 """The kinds of each log topic, by the name of its query: the table of its first kind."""
 _BUSY_ROWS = 100_000
 _FOLLOWED_TICKS_MAX = 1_200_000
-"""About 80 MB of records. A chosen ``driver_ticks_max`` bounds the driver's memory instead."""
+"""The most ticks that the driver reads from the log itself, about 80 MB. Unused if ``driver_ticks_max`` is set."""
 _REREAD_MAX = 1_000
-"""Records without a row, such as repeats and spans, that a killed job may have to read again."""
+"""The most records that gave no row, such as duplicates and heartbeats, that a killed job must read again."""
 _RECENT_MS = 600_000
 """After a restart, lost trades are noticed for the tickers that traded this long before the last commit."""
 
@@ -47,7 +48,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         self._series = [kind.storage.table for kind in self._kinds if kind.storage.number]
         self._small = [kind.storage.table for kind in self._kinds if not kind.storage.number]
         self._late = [kind.late.storage.table for kind in self._kinds if kind.late is not None]
-        """Like the quarantine, these seldom get rows, are committed first, and have no part in the start offsets."""
+        """The tables of late states. They seldom get rows, so they are committed first and do not set start offsets."""
         records_max, ticks_max = context.driver_limits("sink")
         spec = StreamSpec(
             name,
@@ -77,7 +78,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
                 # The log is new, as after a restore. Trades lost with the old log follow the table's newest ones.
                 stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
             self._holes = SinkHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
-        # The small tables too, although they are committed first: one may have been rolled back.
+        # The small tables are committed first, but their offsets count too, because one may have been rolled back.
         return {topic: self._sink.least(*map(self._sink.complete, (*self._series, *self._small)))}
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[SinkParameters]:  # noqa: ARG002
@@ -85,9 +86,9 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         shards = max(executor_cores if self.context.is_cluster else executor_cores // 2, 1)
         self.states = [b""] * (shards if shards <= TICKER_BUCKETS else shards - shards % TICKER_BUCKETS)
         names = (*self._series, *self._late)
-        series = {name: (self._tables.series_writer(name), self._sink.stored(name)) for name in names}
+        series = {name: (self._tables.version(name), self._sink.stored(name)) for name in names}
         if TICKS_TABLE in series:
-            series[TICKS_TABLE] = TICK_WRITERS.aware(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
+            series[TICKS_TABLE] = TICK_WRITERS.with_fetched(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
         return [SinkParameters(self._kinds, series, self.context.clock() // 1000)] * len(self.states)
 
     def route(self, records: DataFrame) -> DataFrame:
@@ -102,26 +103,28 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
     def publish(self, results: Sequence[SinkResult], end: BatchEnd) -> None:
         sink = self._sink
         counters = self.context.counters
-        # Series last: a reader who sees a tick after a gap sees the gap too, and a restart skips no bad record.
+        # Gaps and quarantine precede the series, so that no tick is visible before its gap, and no bad record is lost.
         for name in self._small:
             sink.append(name, pa.concat_tables([result.rows[name] for result in results]), end)
         quarantined = sink.append(QUARANTINE_TABLE, pa.concat_tables([result.quarantine for result in results]), end)
         counters.add(f"{self.spec.name}.records.quarantined", quarantined)
-        # Spans first: a span has no effect until its row is stored, and a crash after the rows could lose it.
-        spans = pa.concat_tables([result.spans for result in results])
-        if len(spans):
-            self._tables.merge_spans(spans)
-        for name in self._late:
-            self._commit(name, results, end)
-        busy = [name for name in self._series if any(result.written[name][0].highest for result in results)]
-        sink.passed((name for name in (*self._small, *self._series) if name not in busy), end)
-        # The table with the oldest commit first: after a crash in between, it has no later one to speak for it.
-        for name in sorted(self._series, key=lambda name: sum(sink.stored(name).end_offsets.values())):
-            self._commit(name, results, end)
+        with recording_spans(pa.concat_tables([result.spans for result in results]), self._tables.merge_spans):
+            self._commit_all_series(results, end)
         sink.keep_up((*self._series, *self._small), end, behind_max=_REREAD_MAX)
         if TICKS_TABLE in self._series:
             gaps = pa.concat_tables([result.rows[GAPS_TABLE] for result in results])
             self._refetch.update(self._holes.take((run for result in results for run in result.runs), gaps))
+
+    def _commit_all_series(self, results: Sequence[SinkResult], end: BatchEnd) -> None:
+        sink = self._sink
+        for name in self._late:
+            self._commit(name, results, end)
+        busy = [name for name in self._series if any(result.written[name][0].highest for result in results)]
+        sink.passed((name for name in (*self._small, *self._series) if name not in busy), end)
+        # The table with the oldest offsets goes first. After a crash between the commits, no other table's commit
+        # would show how far it had come.
+        for name in sorted(self._series, key=lambda name: sum(sink.stored(name).end_offsets.values())):
+            self._commit(name, results, end)
 
     def _commit(self, name: str, results: Sequence[SinkResult], end: BatchEnd) -> None:
         """Commit the files of a series, if there are any."""
@@ -140,8 +143,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         counters.add(f"{name}.rows", added)
         counters.add(f"{name}.repeats_dropped", sum(result.written[name][1] for result in results) - added)
 
-    def _share_files(self, name: str, written: Sequence[SeriesFiles]) -> None:
-        """A recording of a few tickers keeps the plain partitioning."""
+    def _share_files(self, name: str, written: Sequence[PendingWrite]) -> None:
+        """Let ticker buckets share files once a commit has written many. A small recording never needs that."""
         if name not in self._sharing and any(len(part.files) >= SHARED_PARTS_MIN for part in written):
             self._tables.share_files(name)
             self._sharing.add(name)

@@ -11,9 +11,8 @@ import pyarrow.compute as pc
 
 from relay.model.kinds.kind import Kind
 from relay.model.message_columns import MessageColumns, columns_of_records
-from relay.model.times import TIME_NS_MAX
 from relay.protocol.record_batch import batch_head
-from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, ticker_of
+from spark_jobs.ticks.checks import ticker_of, valid_times
 
 __all__ = ["take_record_batches"]
 
@@ -60,8 +59,5 @@ def _decoded(batches: pa.Table, kind: Kind, to_table: ToTable) -> tuple[list[pa.
 
 
 def _check_times(fields: MessageColumns) -> None:
-    times_ns = fields.numbers("timestamp")
-    published_ns = fields.numbers("stamp.published_at")
-    is_ahead = (published_ns > 0) & (times_ns - AHEAD_NS_MAX > published_ns)
-    if times_ns.min() < TICK_TIME_NS_MIN or times_ns.max() > TIME_NS_MAX or is_ahead.any():
+    if not valid_times(fields.numbers("timestamp"), fields.numbers("stamp.published_at")).all():
         raise ValueError("expected times from 1985 until they were published")

@@ -9,11 +9,14 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.kinds.kind import Kind
+from relay.model.periods import MINUTE_NS
 from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.store.late_states import without_timely_copies
-from relay.tables.store.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.store.batches import FeedBatch, LateStateBatch
+from relay.tables.store.pending import PendingWrite
+from relay.tables.store.table_version import TableVersion
+from relay.tables.store.write import Policy, store
 from spark_jobs.runtime.records import with_keys
 from spark_jobs.sink.decode import decode_records
 from spark_jobs.sink.lost_trades import IdRun, id_runs
@@ -21,16 +24,16 @@ from spark_jobs.sink.lost_trades import IdRun, id_runs
 __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 
 _WHOLE_BYTES_MAX = 24 << 20
-"""More records are decoded and written a ticker bucket at a time, which needs a fraction of the memory."""
-_LATE_NS = 60 * 10**9
+"""A larger shard is decoded and written one ticker bucket at a time, which needs a fraction of the memory."""
+_LATE_NS = MINUTE_NS
 """Newer rows cannot be stored from a file yet: daily files appear later, and a fill skips the last five minutes."""
 
 
 class SinkParameters(NamedTuple):
-    """The topic's kinds, the writer and log offsets of each series by table, and the time of quarantine rows."""
+    """The topic's kinds, the version and log offsets of each series' table, and the timestamp for quarantine rows."""
 
     kinds: Sequence[Kind]
-    series: Mapping[str, tuple[SeriesFileWriter, SourceOffsets]]
+    series: Mapping[str, tuple[TableVersion, SourceOffsets]]
     seen_at_us: int
 
 
@@ -43,7 +46,7 @@ class SinkResult(NamedTuple):
         runs: of trade ids, from which the driver finds the trades that the log has lost.
     """
 
-    written: Mapping[str, tuple[SeriesFiles, int]]
+    written: Mapping[str, tuple[PendingWrite, int]]
     rows: Mapping[str, pa.Table]
     quarantine: pa.Table
     spans: pa.Table
@@ -70,10 +73,8 @@ def _joined(parts: Sequence[SinkResult]) -> SinkResult:
     """Join the results for different tickers."""
     written = {}
     for name in parts[0].written:
-        files = [file for part in parts for file in part.written[name][0].files]
-        highest = dict(item for part in parts for item in part.written[name][0].highest.items())
-        contested = tuple(item for part in parts for item in part.written[name][0].contested)
-        written[name] = SeriesFiles(files, highest, contested=contested), sum(part.written[name][1] for part in parts)
+        pending = PendingWrite.joined(part.written[name][0] for part in parts)
+        written[name] = pending, sum(part.written[name][1] for part in parts)
     return SinkResult(
         written,
         {name: pa.concat_tables([part.rows[name] for part in parts]) for name in parts[0].rows},
@@ -90,9 +91,9 @@ def _write(parameters: SinkParameters, records: pa.Table) -> SinkResult:
     for kind in parameters.kinds:
         name = kind.storage.table
         if name in parameters.series:
-            writer, stored = parameters.series[name]
+            table, stored = parameters.series[name]
             rows = decoded.rows[name]
-            written[name] = writer.write(stored.fresh(rows), late_before_ns=late_before_ns), len(rows)
+            written[name] = store(FeedBatch(table, stored.fresh(rows), late_before_ns), Policy.APPEND), len(rows)
         if kind.late is not None and kind.late.storage.table in parameters.series:
             written[kind.late.storage.table] = _write_late(parameters, kind, kind.late.storage.table, decoded.rows)
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []
@@ -102,17 +103,11 @@ def _write(parameters: SinkParameters, records: pa.Table) -> SinkResult:
 
 def _write_late(
     parameters: SinkParameters, kind: Kind, name: str, rows: Mapping[str, pa.Table]
-) -> tuple[SeriesFiles, int]:
+) -> tuple[PendingWrite, int]:
     """Write a kind's late states into their table."""
     if name not in rows:
-        return SeriesFiles([], {}), 0
-    writer, stored = parameters.series[name]
-    timely_writer, _ = parameters.series[kind.storage.table]
-    new, contested = without_timely_copies(
-        stored.fresh(rows[name]),
-        rows[kind.storage.table],
-        timely_writer.snapshot(kind.storage).read_many,
-        highest=writer.highest,
-        contested=writer.contested,
-    )
-    return writer.write(new)._replace(contested=tuple(contested.items())), len(rows[name])
+        return PendingWrite(), 0
+    table, stored = parameters.series[name]
+    timely_table, _ = parameters.series[kind.storage.table]
+    timely = FeedBatch(timely_table, rows[kind.storage.table])
+    return store(LateStateBatch(table, stored.fresh(rows[name]), timely), Policy.APPEND), len(rows[name])

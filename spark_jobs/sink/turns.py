@@ -6,7 +6,8 @@ import threading
 from collections.abc import Iterable
 from dataclasses import replace
 
-from relay.tables.store.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.store.pending import PendingWrite
+from relay.tables.store.table_version import TableVersion
 
 __all__ = ["TICK_WRITERS"]
 
@@ -18,15 +19,15 @@ class _TickWriters:
         self.turn = threading.Lock()
         self._fetched: dict[str, int] = {}
 
-    def note(self, fetched: Iterable[SeriesFiles]) -> None:
+    def note_fetched(self, fetched: Iterable[PendingWrite]) -> None:
         """Remember the highest ids that were fetched."""
         for ticker, number in (item for part in fetched for item in part.highest.items()):
             self._fetched[ticker] = max(number, self._fetched.get(ticker, number))
 
-    def aware(self, writer: SeriesFileWriter) -> SeriesFileWriter:
-        """Return a writer of live ticks that also checks for duplicates among ids that a fetch has already stored."""
-        ahead = {t: number for t, number in self._fetched.items() if number > writer.highest.get(t, number)}
-        return replace(writer, highest={**writer.highest, **ahead}) if ahead else writer
+    def with_fetched(self, table: TableVersion) -> TableVersion:
+        """Raise the sink's cached highest ids to those that fetches have stored, so that it looks those ids up."""
+        ahead = {t: number for t, number in self._fetched.items() if number > table.highest.get(t, number)}
+        return replace(table, highest={**table.highest, **ahead}) if ahead else table
 
 
 TICK_WRITERS = _TickWriters()

@@ -10,10 +10,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from relay.model.scaled import INT64_MAX, STORED_DECIMALS
-from relay.model.times import TIME_NS_MAX
+from relay.model.scaled import INT64_MAX
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, ROWS_MAX, TickRow
-from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, ticker_of
+from spark_jobs.ticks.checks import ticker_of, valid_times, valid_values
 
 __all__ = ["BatchColumns", "batch_columns", "slices"]
 
@@ -59,15 +58,13 @@ def batch_columns(records: pa.Table) -> BatchColumns:
         return BatchColumns(np.empty(0, _ROW), record, is_decoded)
     bodies = pc.binary_replace_slice(values.filter(is_decoded).combine_chunks(), 0, HEADER.size, b"")
     rows = np.frombuffer(bodies.buffers()[2], _ROW, len(record))
-    time_ns = np.ascontiguousarray(rows["time_ns"])
     is_valid = (
-        (np.minimum(rows["price"], rows["amount"]) > 0)
+        valid_values(rows)
+        & valid_times(np.ascontiguousarray(rows["time_ns"]), rows["published_ns"])
+        # This format's fields are signed, so it can hold values that a Tick message cannot.
         & (rows["number"].view(np.uint64) < 10**18)
-        & (time_ns >= TICK_TIME_NS_MIN)
-        & (time_ns <= TIME_NS_MAX)
-        & (time_ns - AHEAD_NS_MAX <= rows["published_ns"])
+        & (rows["published_ns"] > 0)
         & (rows["received_ns"] | rows["topic_sequence"] >= 0)
-        & (np.maximum(rows["price_decimals"], rows["amount_decimals"]) <= STORED_DECIMALS)
     )
     if not is_valid.all():
         is_decoded[record[~is_valid]] = False

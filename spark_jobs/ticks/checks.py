@@ -1,10 +1,16 @@
-"""What makes a tick in the log valid, for the sink, bars and triggers alike."""
+"""What makes a tick in the log valid, for the sink, bars and triggers alike.
+
+Batches are checked by column. A batch with an invalid row is decoded again tick by tick, so only :func:`check_tick`
+rejects a tick and gives the reason.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import lru_cache
+from typing import Any
 
+import numpy as np
 from google.protobuf.message import Message
 
 from relay.errors import PeerError
@@ -27,6 +33,8 @@ __all__ = [
     "quote_of",
     "ticker_of",
     "trade_number",
+    "valid_times",
+    "valid_values",
 ]
 
 TICK_TIME_NS_MIN = 473_385_600_000_000_000
@@ -40,7 +48,7 @@ def check_tick(tick: market_pb2.Tick, key: bytes) -> int:
     """Return a tick's trade number.
 
     Raises:
-        ValueError, PeerError: it cannot be true; with what was expected and what it was.
+        ValueError, PeerError: the tick is invalid.
     """
     check_ticker(tick.ticker, key)
     if tick.price <= 0 or tick.amount <= 0:
@@ -62,6 +70,18 @@ def check_tick(tick: market_pb2.Tick, key: bytes) -> int:
     if number < 0:
         raise ValueError(f"expected a numeric trade id, got {tick.trade_id[:40]!r}")
     return number
+
+
+def valid_times(time_ns: Any, published_ns: Any) -> Any:
+    """Return a mask of the rows whose times pass :func:`check_tick`. Rows of every kind must pass this check."""
+    is_published_in_time = (published_ns <= 0) | (time_ns - AHEAD_NS_MAX <= published_ns)
+    return (time_ns >= TICK_TIME_NS_MIN) & (time_ns <= TIME_NS_MAX) & is_published_in_time
+
+
+def valid_values(ticks: Any) -> Any:
+    """Return a mask of the ticks whose prices and amounts pass :func:`check_tick`, given NumPy columns by name."""
+    is_positive = np.minimum(ticks["price"], ticks["amount"]) > 0
+    return is_positive & (np.maximum(ticks["price_decimals"], ticks["amount_decimals"]) <= STORED_DECIMALS)
 
 
 def check_ticker(ticker: str, key: bytes) -> None:

@@ -17,7 +17,7 @@ from relay.tables.schema import TICKS_COLUMNS
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.runtime.stored_numbers import stored_numbers_of_units
 from spark_jobs.ticks.batch_columns import BatchColumns, batch_columns
-from spark_jobs.ticks.checks import check_tick, quote_of
+from spark_jobs.ticks.checks import check_tick, quote_of, valid_values
 
 __all__ = ["TickRows", "ticks_of_columns", "ticks_table"]
 
@@ -77,8 +77,7 @@ def ticks_of_columns(ticks: MessageColumns, given: dict[str, Any]) -> pa.Table:
     is_numbered = not ids.null_count and pc.all(pc.ascii_is_decimal(ids)).as_py()
     if not is_numbered or pc.max(pc.binary_length(ids)).as_py() > 18:
         raise ValueError("expected numeric trade ids")
-    decimals = max(values["price_decimals"].max(), values["amount_decimals"].max())
-    if min(values["price"].min(), values["amount"].min()) <= 0 or decimals > STORED_DECIMALS:
+    if not valid_values(values).all():
         raise ValueError(f"expected prices and amounts above zero, with at most {STORED_DECIMALS} decimals")
     has_quote = ticks.has("quote_amount") & ticks.has("quote_decimals") & (values["quote_decimals"] <= STORED_DECIMALS)
     values |= {

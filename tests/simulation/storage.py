@@ -19,9 +19,10 @@ from relay.protocol.v1 import market_pb2
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.rows.coverage import coverage_row
 from relay.tables.rows.spans import span_row
-from relay.tables.store.overlapping_runs import without_overlaps
-from spark_jobs.fetch.rows.decode import read_fetched, receipt_of, span_rows
-from spark_jobs.fetch.rows.series import fit_to_stored
+from relay.tables.store.rules.id_restarts import fit_to_stored
+from relay.tables.store.rules.overlapping_runs import without_overlaps
+from relay.tables.store.spans import fetched_spans
+from spark_jobs.fetch.rows.decode import read_fetched, receipt_of
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
 from tests.simulation.scheduler import MS, SECOND, Pipe
@@ -219,7 +220,7 @@ class Tables(MemoryTables):
             for number, (time_ns, amount) in enumerate(zip(times, amounts, strict=True), message.first_number):
                 trade = {"trade_id": str(number), "timestamp": time_ns, "amount": amount}
                 self._store_row(market_pb2.Tick(ticker=message.ticker, **trade))
-            self._fetched_spans[feed_name(message.ticker, message.kind)] += span_rows([message])
+            self._fetched_spans[feed_name(message.ticker, message.kind)] += fetched_spans([message])
         self.commit(coverage_row(receipt_of([fetched], refusal=refusal)), with_bars=False)
 
     def _store_evidence(self, message):

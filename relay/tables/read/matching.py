@@ -1,4 +1,4 @@
-"""Whether a row is stored already. The sink, fetches, imports and fills all ask here, and each kind has its rule."""
+"""Matches new rows with stored rows by the keys of their kind. Storing and verification both use it."""
 
 from __future__ import annotations
 
@@ -30,41 +30,41 @@ __all__ = [
     "doubled_trades",
     "is_well_inside",
     "match_rows",
-    "parted_at_edges",
     "places_in",
     "stored_near",
     "unequaled_rows",
+    "without_edge_matches",
 ]
 
 
 class Matches(NamedTuple):
-    """How offered rows pair with stored ones.
+    """The result of matching offered (new) rows with stored rows.
 
     Attributes:
-        twins: for each offered row the index of the stored one, or -1.
+        stored_index: for each offered row the index of the stored one, or -1.
         differs: which offered rows are stored with other values.
-        is_offered: which stored rows have a twin.
-        is_by_id: the rows without a twin have other ids, and so are certain to be other rows.
+        is_offered: which stored rows match an offered row.
+        is_by_id: the rows were matched by id, so an unmatched row is certainly a different row.
     """
 
-    twins: Any
+    stored_index: Any
     differs: Any
     is_offered: Any
     is_by_id: bool = False
 
     @property
     def is_stored(self) -> Any:
-        """Which offered rows have a twin."""
-        return self.twins >= 0
+        """Which offered rows match a stored row."""
+        return self.stored_index >= 0
 
 
 def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table, *, among: Any = None) -> Matches:
     """Pair rows of one ticker by their kind's keys.
 
     Args:
-        among: a mask of the only stored rows that may be twins.
+        among: a mask of the only stored rows that may match.
     """
-    twins = np.full(len(offered), -1)
+    stored_index = np.full(len(offered), -1)
     is_offered = np.zeros(len(stored), bool)
     theirs = np.arange(len(offered))
     ours = np.arange(len(stored)) if among is None else np.flatnonzero(among)
@@ -77,19 +77,19 @@ def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table, *, among: Any = 
         if our_keys is None:
             continue
         places = pc.index_in(their_keys, our_keys).fill_null(-1).to_numpy()
-        twins[theirs[places >= 0]] = ours[places[places >= 0]]
+        stored_index[theirs[places >= 0]] = ours[places[places >= 0]]
         is_offered[ours] = pc.is_in(our_keys, their_keys)
         is_by_id = key.is_id
         theirs = theirs[places < 0]
         ours = ours[~is_offered[ours]]
     differs = np.zeros(len(offered), bool)
-    paired = np.flatnonzero(twins >= 0)
+    paired = np.flatnonzero(stored_index >= 0)
     if len(paired):
         values = list(matching_of(kind).values)
         differs[paired] = differing(
-            kind, offered.select(values).take(paired), stored.select(values).take(twins[paired])
+            kind, offered.select(values).take(paired), stored.select(values).take(stored_index[paired])
         )
-    return Matches(twins, differs, is_offered, is_by_id)
+    return Matches(stored_index, differs, is_offered, is_by_id)
 
 
 def differing(kind: Kind, rows: pa.Table, others: pa.Table) -> Any:
@@ -101,7 +101,7 @@ def differing(kind: Kind, rows: pa.Table, others: pa.Table) -> Any:
 
 
 def stored_near(snapshot: SeriesSnapshot, kind: Kind, rows: pa.Table, columns: pa.Schema | None = None) -> pa.Table:
-    """Read the stored rows among which some rows of one ticker may have twins."""
+    """Read the stored rows that are close enough in time to match the given rows of one ticker."""
     times = pc.min_max(rows["time_ns"]).as_py()
     near_ns = matching_of(kind).near_ns
     near = Range(max(0, times["min"] - near_ns), times["max"] + near_ns + 1)
@@ -109,7 +109,7 @@ def stored_near(snapshot: SeriesSnapshot, kind: Kind, rows: pa.Table, columns: p
 
 
 def contradicting(kind: Kind, offered: pa.Table, matches: Matches, proved: Sequence[Range]) -> Any:
-    """Return which offered rows are not stored, although the tables prove that they lack no such row of that time."""
+    """Return which offered rows are not stored, although they lie in time that is known to be complete."""
     is_exhaustive = matching_of(kind).is_exhaustive
     if is_exhaustive is None or not proved:
         return np.zeros(len(offered), bool)
@@ -117,7 +117,7 @@ def contradicting(kind: Kind, offered: pa.Table, matches: Matches, proved: Seque
 
 
 def doubled_trades(offered: pa.Table, stored: pa.Table, matches: Matches | None, *, disorder_ns: int) -> Any:
-    """Return which stored trades have no twin, and yet may be among the offered ones, with other ids or none.
+    """Return which unmatched stored trades may be among the offered trades, under different ids or none.
 
     Args:
         matches: None if only numbers and times were read.
@@ -144,28 +144,30 @@ def doubled_trades(offered: pa.Table, stored: pa.Table, matches: Matches | None,
     return is_unmatched if is_out_of_order.any() else is_unmatched & ~is_numbered
 
 
-def parted_at_edges(offered: pa.Table, stored: pa.Table, matches: Matches) -> tuple[Matches, Any]:
-    """Allow for a file of trades without ids that begins or ends amid the trades of one millisecond.
+def without_edge_matches(offered: pa.Table, stored: pa.Table, matches: Matches) -> tuple[Matches, Any]:
+    """Correct the matches for a file without ids that begins or ends within the trades of one millisecond.
 
-    Return the matches without the twins that only seem corrected there, and which stored trades lie beyond the cut.
+    Returns:
+        The matches, without pairs of different trades that only share a generated number; and a mask of the stored
+        trades in that millisecond that belong to the adjacent file.
     """
     steps = offered["time_ns"].to_numpy() // TIME_STEP_NS
     is_at_edge = (steps == steps.min()) | (steps == steps.max())
     if matches.is_by_id or is_at_edge.all():
         return matches, np.zeros(len(stored), bool)
-    # A corrected copy, unlike a neighbor, has twins between its edges too.
+    # A corrected copy of a file also matches between its first and last millisecond. An adjacent file does not.
     is_neighbor = not matches.is_stored[~is_at_edge].any()
     if is_neighbor:
         is_offered = matches.is_offered.copy()
-        is_offered[matches.twins[matches.differs]] = False
-        matches = Matches(np.where(matches.differs, -1, matches.twins), np.zeros(len(offered), bool), is_offered)
+        is_offered[matches.stored_index[matches.differs]] = False
+        matches = Matches(np.where(matches.differs, -1, matches.stored_index), np.zeros(len(offered), bool), is_offered)
     cuts = [step for step in (steps.min(), steps.max()) if is_neighbor or matches.is_stored[steps == step].all()]
     is_at_cut = np.isin(stored["time_ns"].to_numpy() // TIME_STEP_NS, cuts)
     return matches, is_at_cut & ~has_exchange_ids(stored["trade_number"].to_numpy())
 
 
 def is_well_inside(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
-    """Return which times lie in one of some ascending ranges, whichever source has dated them."""
+    """Return which times lie so far inside one of the ascending ranges that another source's time would too."""
     inner = [Range(one.start_ns + DISORDER_NS, one.end_ns - DISORDER_NS) for one in ranges]
     return places_in([one for one in inner if one], times) >= 0
 
@@ -212,7 +214,7 @@ def _compared_rows(kind: Kind, rows: pa.Table) -> pa.Table:
 
 
 def contents_of(kind: Kind, rows: pa.Table) -> pa.Array:
-    """Return for each row of a feed a text that only the same message has; null if an equal one may be another."""
+    """Return a text that identifies each row's message, or null if two different messages could give the same text."""
     if kind is TICK:
         names = "time_ns", "exchange_trade_id", *matching_of(TICK).values
         columns = (rows[name].cast(pa.string()) for name in names)

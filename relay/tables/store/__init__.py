@@ -1,1 +1,1 @@
-"""New rows: which of them a table lacks, and their files."""
+"""Stores new rows. :func:`relay.tables.store.write.store` is the entry point, and ``commit.py`` completes it."""

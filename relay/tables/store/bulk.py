@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.expressions import And, BooleanExpression
-from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
-from pyiceberg.table.metadata import TableMetadata
 
 from relay.model.ranges import Range
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
@@ -30,12 +26,11 @@ from relay.tables.filters import (
     trade_numbers_filter,
     union,
 )
-from relay.tables.iceberg.checked_scans import CheckedScan, CheckedTable
-from relay.tables.iceberg.data_files import write_files
-from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.iceberg.checked_scans import CheckedScan
 from relay.tables.schema import NAMESPACE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
+from relay.tables.store.table_version import TableVersion
 
-__all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "DataFile", "SeriesView", "warehouse_properties"]
+__all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "SeriesView", "warehouse_properties"]
 
 BULK_WRITE_PROPERTY = "market-relay.bulk-write"
 """A table property that changes with every bulk write, so that streaming writers drop what they have cached."""
@@ -50,14 +45,11 @@ def warehouse_properties(table: Table) -> dict[str, str]:
 
 
 @dataclass(frozen=True, slots=True)
-class SeriesView:
+class SeriesView(TableVersion):
     """One ticker's records, stated spans or bars of one period, at one table version. Can be sent to an executor."""
 
-    name: str
     ticker: str
     period_seconds: int
-    metadata: TableMetadata
-    properties: dict[str, str]
 
     def matching(self, spans: Sequence[Range]) -> BooleanExpression:
         """Return the filter of the series' rows in some ranges."""
@@ -76,37 +68,16 @@ class SeriesView:
 
     def times_of(self, first: int, last: int) -> pa.ChunkedArray:
         """Return the times of a data kind's rows with a number between two bounds."""
-        number = SERIES_TABLES[self.name].number
-        own = And(tickers_filter([self.ticker]), numbers_filter(number, first, last))
+        own = And(tickers_filter([self.ticker]), numbers_filter(self.number, first, last))
         with storage_errors(f"reading market.{self.name}"):
             return CheckedScan(self.metadata, self._io(), own, ("time_ns",)).to_arrow()["time_ns"]
 
-    def snapshot(self) -> SeriesSnapshot:
-        """Return the reader of a data kind's table at this version."""
-        table = CheckedTable(
-            (NAMESPACE, self.name), self.metadata, self.metadata.location, self._io(), NoopCatalog("view")
-        )
-        return SeriesSnapshot(table, SERIES_TABLES[self.name])
-
-    def write(self, rows: pa.Table) -> list[DataFile]:
-        """Write data files, which no reader sees until they are committed."""
-        with storage_errors(f"writing files of market.{self.name}"):
-            return write_files(self.metadata, rows, self._io())
-
-    def discard(self, files: Sequence[DataFile]) -> None:
-        """Delete files that were never committed; maintenance removes any that this misses."""
-        for file in files:
-            with contextlib.suppress(OSError):
-                self._io().delete(file.file_path)
-
-    def _io(self) -> FileIO:
-        return load_file_io(self.properties, self.metadata.location)
-
 
 class BulkWriter:
-    """Opens the catalog, and creates or upgrades the tables."""
+    """Commits files beside the streaming jobs. Opening it creates or upgrades the tables."""
 
     def __init__(self, settings: TableSettings) -> None:
+        self.settings = settings
         self._catalog = open_catalog(settings)
         with storage_errors("creating the tables"):
             ensure_tables(self._catalog)
@@ -115,7 +86,7 @@ class BulkWriter:
         """Return a series at the table's head."""
         with storage_errors(f"opening market.{name}"):
             table = self._catalog.load_table((NAMESPACE, name))
-        return SeriesView(name, ticker, period_seconds, table.metadata, warehouse_properties(table))
+        return SeriesView(name, table.metadata, warehouse_properties(table), ticker, period_seconds)
 
     def commit(
         self,

@@ -11,6 +11,7 @@ from relay.model.books.fill import runs_within
 from relay.model.books.stored import ReadPage
 from relay.model.evidence import Run, joined, runs_of
 from relay.model.kinds.registry import BOOK
+from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.tables.read.missing import evidence_in, missing
 from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -18,13 +19,13 @@ from relay.tables.read.series_snapshot import SeriesSnapshot
 __all__ = ["FreeNumbers", "book_holes", "filled_books"]
 
 
-_NEAR_NS = 10**9
+_NEAR_NS = SECOND_NS
 _UNSEEN_NUMBERS = 10**7
 """Only the near end of a neighboring run is read. The run is assumed to extend by this many numbers."""
 
 
 class FreeNumbers:
-    """Numbers new runs of one ticker, so that none takes or continues the numbers of another.
+    """Numbers new runs of one ticker, so that no run overlaps or continues the numbers of another.
 
     Args:
         column: the series' column of numbers.

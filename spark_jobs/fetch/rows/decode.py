@@ -1,19 +1,16 @@
-"""A record of fetched rows → rows of its kind's table, of ``market.spans`` and of ``market.coverage``. No I/O."""
+"""A record of fetched rows → rows of its kind's table and of ``market.coverage``. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import groupby
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
 from google.protobuf.message import DecodeError
 
-from relay.model.evidence import Span, SpanSource
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK, series_kind
-from relay.model.ranges import Range, subtract, union
 from relay.model.sources import is_fetched_source
 from relay.model.times import TIME_NS_MAX
 from relay.protocol.codes import RejectReason
@@ -21,12 +18,11 @@ from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.past_rows import row_count
 from relay.protocol.released import current_record
 from relay.protocol.v1.market_pb2 import PastRows
-from relay.tables.rows.spans import span_row
 from spark_jobs.fetch.rows.trades import check_trades, trade_rows
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker
 
-__all__ = ["Fetched", "read_fetched", "receipt_of", "span_rows"]
+__all__ = ["Fetched", "read_fetched", "receipt_of"]
 
 
 class Fetched(NamedTuple):
@@ -78,45 +74,6 @@ def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:
         message.ticker = fetched.ticker
         message.received_at = 0
     return kind.storage.series_table(messages, [record.partition] * len(messages), [record.offset] * len(messages))
-
-
-def span_rows(records: Sequence[PastRows], *, deleted: Sequence[Range] = ()) -> Iterator[dict[str, Any]]:
-    """Yield the ``market.spans`` rows for consecutive records of an attempt, with the source of each part.
-
-    Args:
-        deleted: time whose rows are kept out of the table, because it was deleted after they were fetched.
-    """
-    for source, group in groupby(records, lambda record: record.source):
-        own = list(group)
-        first = own[0]
-        for index, span in enumerate(_joined_spans(own, deleted)):
-            origin = f"{first.job_id}/{first.attempt}/{first.batch_index}/{index}"
-            yield span_row(
-                first.ticker, span, source=SpanSource.FETCH, origin=origin, kind=first.kind, fetched_from=source or None
-            )
-
-
-def _joined_spans(records: Sequence[PastRows], deleted: Sequence[Range]) -> list[Span]:
-    numbered: list[Span] = []
-    whole: list[Range] = []
-    for span in (span for record in records for span in _spans(record)):
-        before = numbered[-1] if numbered else None
-        if span.first is None and span.last is None:
-            whole += subtract(Range(span.start_ns, span.end_ns), deleted)
-        elif before and before.first is None and span.first is None and before.end_ns == span.start_ns:
-            numbered[-1] = span._replace(start_ns=before.start_ns)
-        else:
-            numbered.append(span)
-    return [*numbered, *(Span(one.start_ns, one.end_ns) for one in union(whole))]
-
-
-def _spans(record: PastRows) -> Iterator[Span]:
-    for one in record.spans:
-        first, last = (getattr(one, name) if one.HasField(name) else None for name in ("first_number", "last_number"))
-        yield Span(one.start, one.end, first, last)
-    if record.taker_buys and record.covered.start < record.covered.end:
-        # The ids prove this time. The span only names its source, and has no effect without the trade.
-        yield Span(record.covered.start, record.covered.end, last=record.first_number + len(record.taker_buys) - 1)
 
 
 def receipt_of(records: Sequence[Fetched], *, refusal: tuple[str, str] | None = None) -> dict[str, Any]:

@@ -12,15 +12,17 @@ from relay.model.kinds.registry import KINDS, TICK
 from relay.protocol.topics import outcome_topic
 from relay.protocol.v1 import request_pb2
 from relay.tables.errors import DamagedTableError
+from relay.tables.rows.spans import spans_table
 from relay.tables.schema import (
     COVERAGE_TABLE,
     NAMESPACE,
     QUARANTINE_TABLE,
     SERIES_TABLES,
-    SPANS_TABLE,
     TABLE_COLUMNS,
     TICKS_TABLE,
 )
+from relay.tables.store.commit import recording_spans
+from relay.tables.store.pending import PendingWrite
 from relay.tables.writer import TableWriter
 from spark_jobs.fetch.rows.step import PastParameters, PastResult, past_step
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
@@ -53,13 +55,13 @@ class PastJob(StreamJob[PastParameters, PastResult]):
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[PastParameters]:  # noqa: ARG002
         self.states = [b""] * max(executor_cores, 1)
-        writers = {TICK.name: self._tables.series_writer(TICKS_TABLE)}
+        tables = {TICK.name: self._tables.version(TICKS_TABLE)}
         for kind in KINDS.values():
             if kind.storage.number and kind is not TICK:
                 # A damaged table of books must not stop the fetching of trades.
                 with suppress(DamagedTableError):
-                    writers[kind.name] = self._tables.series_writer(kind.storage.table)
-        return [PastParameters(writers, self.context.clock() // 1000)] * len(self.states)
+                    tables[kind.name] = self._tables.version(kind.storage.table)
+        return [PastParameters(tables, self.context.clock() // 1000)] * len(self.states)
 
     def publish(self, results: Sequence[PastResult], end: BatchEnd) -> None:
         def table(name: str, field: str) -> pa.Table:
@@ -68,17 +70,19 @@ class PastJob(StreamJob[PastParameters, PastResult]):
         counters = self.context.counters
         quarantined = self._sink.append(QUARANTINE_TABLE, table(QUARANTINE_TABLE, "quarantine"), end)
         counters.add(f"{PAST}.records.quarantined", quarantined)
-        for name in SERIES_TABLES:
-            files = [part for result in results for part in result.files.get(name, ())]
-            if not any(part.files for part in files):
-                continue
-            if name == TICKS_TABLE:
-                TICK_WRITERS.note(files)
-            counters.add(f"{PAST}.rows", self._tables.commit_series(name, files))
-        spans = table(SPANS_TABLE, "spans")
-        if len(spans):
-            self._tables.merge_spans(spans)
+        written = {name: [part for one in results for part in one.written.get(name, ())] for name in SERIES_TABLES}
+        spans = spans_table(row for parts in written.values() for part in parts for row in part.spans)
+        with recording_spans(spans, self._tables.merge_spans):
+            for name, parts in written.items():
+                self._commit(name, parts)
         self._sink.append(COVERAGE_TABLE, table(COVERAGE_TABLE, "receipts"), end)
         for job_id, attempt in {(row["job_id"], row["attempt"]) for result in results for row in result.receipts}:
             ready = request_pb2.HistoryReadyNotification(job_id=job_id, attempt=attempt, namespace=NAMESPACE)
             self.context.notifier.send(outcome_topic(job_id).encode(), ready)
+
+    def _commit(self, name: str, written: Sequence[PendingWrite]) -> None:
+        if not any(part.files for part in written):
+            return
+        if name == TICKS_TABLE:
+            TICK_WRITERS.note_fetched(written)
+        self.context.counters.add(f"{PAST}.rows", self._tables.commit_series(name, written))

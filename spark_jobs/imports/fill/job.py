@@ -12,40 +12,34 @@ from contextlib import closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import pyarrow as pa
-
 from relay.errors import RetryableError, SettingsError
 from relay.files.books import losses_in
 from relay.files.reader import DUPLICATES
-from relay.model.evidence import Span, SpanSource
 from relay.model.kinds.registry import BOOK, KINDS
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import Range, intersect, subtract, union
-from relay.model.sources import file_source
+from relay.model.ranges import Range, intersect, subtract, subtract_all, union
 from relay.tables import TableSettings
 from relay.tables.backup.mirror import mirror_tables
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange, SeriesRange, StoredSeries
 from relay.tables.reader import LocalTableReader, open_tables
-from relay.tables.rows.spans import span_row, spans_table
-from relay.tables.schema import OHLC_TABLE, SPANS_TABLE
+from relay.tables.schema import OHLC_TABLE
 from relay.tables.settings import folder_tables
-from relay.tables.store.bulk import BulkWriter, DataFile, SeriesView
-from spark_jobs.imports.fill.bars import BarFill
-from spark_jobs.imports.fill.books import BookFill
+from relay.tables.store.batches import CopyBatch
+from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
+from relay.tables.store.pending import ADDED, IncompatibleRowsError, PendingWrite
+from relay.tables.store.spans import file_at
+from relay.tables.store.write import Policy, store
 from spark_jobs.imports.fill.report import FillOutcome, FillReport
-from spark_jobs.imports.fill.rows import RowFill
-from spark_jobs.imports.fill.task import FillTask, UnfitError, without
-from spark_jobs.imports.job import cover_bars, import_files, uninterrupted
+from spark_jobs.imports.job import import_files
 from spark_jobs.imports.request import ImportRequest, file_name
 
 __all__ = ["fill_from_backups", "fill_from_files"]
 
-_TRIES = 3
 _ARRIVING_NS = 300 * SECOND_NS
-"""A feed's rows of the newest time may be on their way to the tables, and a fill would double them."""
+"""A fill skips this much of the newest time, because a feed's rows for it may still be in the event log."""
 _WATCHED_MAX = 100
-_WRITTEN_BYTES = 64 * 2**20
 
 
 def fill_from_files(
@@ -73,7 +67,7 @@ def fill_from_files(
             warnings += [f"{name}: {count:,}" for name, count in losses_in(counts).items()]
         for report in outcome.reports:
             if request.is_own:
-                # Connections that overlap bring the same trades.
+                # Overlapping connections deliver the same trades, so duplicates deserve no warning.
                 del report.skipped[DUPLICATES]
             warnings += [f"skipped {count} {reason}" for reason, count in report.skipped.items()]
             if report.is_unproved and not request.is_own:
@@ -131,21 +125,25 @@ class _Filler:
 
     def _fill_series(self, source: LocalTableReader, offered: StoredSeries, name: str) -> FillReport:
         if offered.kind == BOOK.name:
-            # The inventory calls unchecked books unknown, and no maintenance checks a backup. A fill rebuilds them.
+            # The inventory reports books as unknown until maintenance has checked them, which it never does in a
+            # backup. So the evidence is read from the rows.
             [proved] = source.proved_of([FeedRange(offered.ticker, offered.kind, offered.span)])
             offered = replace(offered, covered=tuple(proved))
-        for _ in range(_TRIES):
-            task = self._task(source, offered, name)
+        for _ in range(COMMIT_TRIES):
+            batch, report = self._plan(source, offered, name)
             try:
-                if self._is_stored(task, name):
-                    return task.report
-            except UnfitError as error:
-                return replace(task.report, added=0, refusal=str(error))
+                pending = store(batch, Policy.FILL, is_dry_run=self._is_dry_run)
+            except IncompatibleRowsError as error:
+                return replace(report, refusal=str(error))
+            if self._is_dry_run or self._commit(batch, pending):
+                left = subtract_all(report.left, pending.covered)
+                return replace(report, added=pending.counts[ADDED], filled=pending.covered, left=left)
         raise RetryableError(
             f"the platform keeps writing the missing time of {offered.ticker} {offered.kind}; run the fill again later"
         )
 
-    def _task(self, source: LocalTableReader, offered: StoredSeries, name: str) -> FillTask:
+    def _plan(self, source: LocalTableReader, offered: StoredSeries, name: str) -> tuple[CopyBatch, FillReport]:
+        """Find the missing time of a series at the table's current version."""
         ticker = offered.ticker
         period = offered.period_seconds
         known = union([offered.span, *offered.covered])
@@ -162,95 +160,18 @@ class _Filler:
             [proved] = self._tables.proved_of([asked])
         [deleted] = self._tables.deleted_of([asked])
         missing = subtract(within, [*proved, *deleted])
-        report = FillReport(name or _file_at(offered, within), ticker, offered.kind, period)
+        report = FillReport(name or file_at(offered, within), ticker, offered.kind, period)
         report.left = intersect(offered.inner, missing)
         if self._holes is not None:
-            missing = without(intersect(within, self._holes.get(offered.kind, ())), deleted)
+            missing = subtract_all(intersect(within, self._holes.get(offered.kind, ())), deleted)
         elif not period and not KINDS[offered.kind].no_feed:
             newest_ns = max([time.time_ns() - _ARRIVING_NS, *(one.end_ns for one in proved)])
             missing = intersect(Range(0, newest_ns), missing)
-        return FillTask(source, offered, view, within, proved, missing, report)
+        return CopyBatch(view, source, offered, name, within, proved, missing, report.disagree), report
 
-    def _is_stored(self, task: FillTask, name: str) -> bool:
-        """Store a task's rows. Return False, storing nothing, if the platform wrote into the missing time meanwhile."""
-        fill = _fill_of(task)
-        unused: list[DataFile] = []
-        try:
-            for rows in _gathered(fill.tables()):
-                task.report.added += len(rows)
-                if not self._is_dry_run:
-                    unused += task.view.write(_labelled(rows, name))
-            with uninterrupted():
-                written = unused
-                # A commit that raises may still have happened, and its files must then stay.
-                unused = []
-                if written and not self._writer.commit(task.view, written, read=_watched(task.missing)):
-                    unused = written
-                    return False
-                if not self._is_dry_run:
-                    self._vouch(task, fill.filled, name)
-        finally:
-            task.view.discard(unused)
-        task.report.filled = fill.filled
-        task.report.left = without(task.report.left, fill.filled)
-        return True
-
-    def _vouch(self, task: FillTask, filled: Sequence[Range], name: str) -> None:
-        offered = task.offered
-        if offered.period_seconds:
-            cover_bars(self._writer, self._settings, offered.ticker, offered.period_seconds, filled, time.time_ns())
-            return
-        rows = [
-            span_row(
-                offered.ticker,
-                Span(one.start_ns, one.end_ns),
-                source=SpanSource.IMPORT,
-                origin=name or _file_at(offered, one),
-                kind=offered.kind,
-            )
-            for one in filled
-        ]
-        if rows:
-            view: SeriesView = self._writer.view(SPANS_TABLE, offered.ticker)
-            self._writer.commit(view, view.write(spans_table(rows)))
-
-
-def _fill_of(task: FillTask) -> BarFill | BookFill | RowFill:
-    if task.offered.period_seconds:
-        return BarFill(task)
-    return BookFill(task) if task.offered.kind == BOOK.name else RowFill(task, KINDS[task.offered.kind])
-
-
-def _gathered(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
-    """Join small tables, so that a thousand holes do not become a thousand files."""
-    waiting: list[pa.Table] = []
-    size_bytes = 0
-    for rows in filter(len, tables):
-        waiting.append(rows)
-        size_bytes += rows.nbytes
-        if size_bytes >= _WRITTEN_BYTES:
-            yield pa.concat_tables(waiting)
-            waiting = []
-            size_bytes = 0
-    if waiting:
-        yield pa.concat_tables(waiting)
-
-
-def _labelled(rows: pa.Table, name: str) -> pa.Table:
-    """Return the rows with the source's name and without log positions: they were never in this event log."""
-    values: dict[str, object] = {"log_partition": -1, "log_offset": -1}
-    if name:
-        values["imported_from"] = name
-    for column, value in values.items():
-        field = rows.schema.field(column)
-        rows = rows.set_column(rows.schema.get_field_index(column), field, pa.repeat(value, len(rows)).cast(field.type))
-    return rows
-
-
-def _file_at(offered: StoredSeries, span: Range) -> str:
-    """Return the name of the first file that has rows of a range."""
-    touching = [one for one in offered.sources if intersect(span, one.ranges)]
-    return (touching or offered.sources)[0].name.removeprefix(file_source(""))
+    def _commit(self, batch: CopyBatch, pending: PendingWrite) -> bool:
+        read = _watched(batch.missing)
+        return commit_bulk(self._writer, self._tables, batch.table, pending, read=read, now_ns=time.time_ns())
 
 
 def _watched(missing: Sequence[Range]) -> Sequence[Range]:

@@ -10,6 +10,8 @@ from relay.model.kinds.matching import SAME_RECORD_NS
 from relay.model.kinds.registry import FUNDING
 from relay.model.ranges import Range
 from relay.tables.rows.spans import span_row, spans_table
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, bar_file, span
 from tests.integration.spark_jobs.upkeep.test_deletion import between, lake, traded
 from tests.support.stored.lake import FIRST_DAY_NS, ticks
@@ -26,12 +28,12 @@ TRADES = {
 HOUR_NS = 3_600 * 10**9
 
 
-def store(lake, name, rows, **values):
+def add_rows(lake, name, rows, **values):
     for column, value in values.items():
         field = rows.schema.field(column)
         same = pa.repeat(pa.scalar(value, field.type), len(rows))
         rows = rows.set_column(rows.schema.get_field_index(column), field, same)
-    lake.writer.commit_series(name, [lake.writer.series_writer(name).write(rows)])
+    lake.writer.commit_series(name, [store(FeedBatch(lake.writer.version(name), rows), Policy.APPEND)])
 
 
 def sources(lake, kind):
@@ -40,7 +42,7 @@ def sources(lake, kind):
 
 def test_each_source_of_trades_is_listed_and_can_be_deleted_alone(lake):
     for index, values in enumerate(TRADES.values()):
-        store(lake, "ticks", ticks(range(10 * index, 10 * index + 10)), **values)
+        add_rows(lake, "ticks", ticks(range(10 * index, 10 * index + 10)), **values)
     [series] = lake.reader.inventory(BTC, kind="tick")
     assert {one.name: one.ranges for one in series.sources} == {
         name: (traded(10 * index, 10 * index + 9),) for index, name in enumerate(TRADES)
@@ -52,7 +54,7 @@ def test_each_source_of_trades_is_listed_and_can_be_deleted_alone(lake):
         assert sources(lake, "tick") == left
     [proved] = lake.proved()
     assert traded(20, 29).start_ns <= proved.start_ns < proved.end_ns <= traded(20, 29).end_ns
-    store(lake, "ticks", ticks(range(10)))
+    add_rows(lake, "ticks", ticks(range(10)))
     assert sources(lake, "tick")["feed"] == 10, "such a deletion keeps nothing out"
     with pytest.raises(SettingsError, match="expected the source feed, api, archive:NAME"):
         lake.delete("--source", "binance", "--yes")
@@ -67,7 +69,7 @@ def test_a_source_loses_its_evidence_with_its_rows_and_another_keeps_both(lake):
         own = hours(first, first + 4)
         times = range(own.start_ns, own.end_ns, HOUR_NS)
         messages = [FUNDING.message(ticker=BTC, timestamp=at, number=time_number(at), rate="0.1") for at in times]
-        store(lake, "funding", FUNDING.storage.series_table(messages, [0] * 4, [0] * 4), fetched_from=name)
+        add_rows(lake, "funding", FUNDING.storage.series_table(messages, [0] * 4, [0] * 4), fetched_from=name)
         fields = {"origin": str(first), "kind": "funding", "fetched_from": name or "api"}
         row = span_row(BTC, Span(own.start_ns, own.end_ns), source=SpanSource.FETCH, **fields)
         lake.writer.merge_spans(spans_table([row]))

@@ -23,6 +23,8 @@ from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.files import plain_path
 from relay.tables.schema import SPANS_TABLE
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.writer import open_writable_tables
 from tests.support.feeds.books import table_of
 from tests.support.stored.feed_rows import SECOND_NS, feed_spans
@@ -43,7 +45,7 @@ def store_quiet_day(lake: TableSettings, *, resolution_ns: int) -> None:
         logged = rows.set_column(rows.column_names.index("log_offset"), rows.schema.field("log_offset"), offsets)
         name = kind.storage.table
         for part in logged.to_batches(len(rows) // _COMMITS + 1):
-            tables.commit_series(name, [tables.series_writer(name).write(pa.table(part))])
+            tables.commit_series(name, [store(FeedBatch(tables.version(name), pa.table(part)), Policy.APPEND)])
             last = part[kind.storage.number][-1].as_py()
             tables.merge_spans(feed_spans(kind.name, [TICKER], last, part["time_ns"][-1].as_py()))
     compact_all(lake)

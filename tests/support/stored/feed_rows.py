@@ -13,6 +13,8 @@ from relay.model.evidence import Span, SpanSource
 from relay.model.kinds.registry import KINDS
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import OHLC_COLUMNS
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 
 SECOND_NS = 10**9
 FEEDS = ("tick", "quote", "book")
@@ -70,7 +72,7 @@ def feed_spans(kind: str, tickers: Sequence[str], last: int, last_ns: int, origi
 def archive(tables: Any, kind: str, tickers: Sequence[str], times_ns: Sequence[int], first: int) -> int:
     """Commit spans and rows as one micro-batch of the archive does; return the number of data files."""
     name = KINDS[kind].storage.table
-    written = tables.series_writer(name).write(feed_rows(kind, tickers, times_ns, first))
+    written = store(FeedBatch(tables.version(name), feed_rows(kind, tickers, times_ns, first)), Policy.APPEND)
     tables.merge_spans(feed_spans(kind, tickers, first + len(times_ns) - 1, times_ns[-1]))
     tables.commit_series(name, [written])
     return len(written.files)

@@ -6,6 +6,8 @@ import pytest
 
 from relay.errors import SettingsError
 from relay.model.tickers import parse_ticker
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.writer import open_writable_tables
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay
@@ -24,7 +26,7 @@ def world(tmp_path_factory):
         tables = open_writable_tables(running.tables)
         for name, first in (("quotes", 1), ("late_quotes", 11), ("quotes", 21)):
             rows = feed_rows("quote", [TICKER], [START_NS + first, START_NS + first + 1], first)
-            tables.commit_series(name, [tables.series_writer(name).write(rows)])
+            tables.commit_series(name, [store(FeedBatch(tables.version(name), rows), Policy.APPEND)])
         yield running
 
 

@@ -25,10 +25,10 @@ from relay.supervisor.folder.backup import back_up
 from relay.tables.commits import manifests
 from relay.tables.read import inventory
 from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.rules import copy_books, copy_rows
 from relay_client.cli.data import command as data
 from relay_client.stored.tick_flows import read_measured
 from spark_jobs.imports.cli import command
-from spark_jobs.imports.fill import books, rows
 from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, Lake, bar_file, span, trade_file
 from tests.integration.spark_jobs.imports.test_import_kinds import capture
 from tests.support.feeds.books import pager, stored_books, table_of
@@ -157,8 +157,8 @@ def contents(folder):
 
 
 def test_two_installations_with_different_outages_merge_into_one_without_a_hole(ours, theirs, tmp_path, monkeypatch):
-    monkeypatch.setattr(rows, "_PAGE_ROWS", 1)
-    monkeypatch.setattr(books, "_PART_NS", 30 * STEP_NS)
+    monkeypatch.setattr(copy_rows, "_PAGE_ROWS", 1)
+    monkeypatch.setattr(copy_books, "_PART_NS", 30 * STEP_NS)
     record(ours, OURS)
     record(theirs, THEIRS)
     back_up(theirs.data, tmp_path / "made")

@@ -18,6 +18,8 @@ from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.tables.reader import open_tables
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay_client import StoredTicks
 from relay_client.stored.tick_flows import read_measured
 from spark_jobs.imports.cli import command
@@ -133,7 +135,7 @@ def test_an_import_and_the_archive_do_not_double_each_others_trades(lake):
     assert (report["added"], report["unchanged"]) == (5, 2)
     add_ticks(lake.writer, range(5, 12))
     assert lake.ticks("trade_number") == list(range(12))
-    written = lake.writer.series_writer("ticks").write(ticks(range(12, 14)))
+    written = store(FeedBatch(lake.writer.version("ticks"), ticks(range(12, 14))), Policy.APPEND)
     lake.load(trade_file(range(12, 14)))
     assert lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None) == 0
     assert lake.load(trade_file([4], amount="7"), replace=True)["replaced"] == 1

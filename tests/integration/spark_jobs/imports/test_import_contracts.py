@@ -14,7 +14,7 @@ from relay.tables.schema import TICKS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from relay_client.common.files import write_batches
 from relay_client.export.tardis import tardis_batches
-from spark_jobs.imports.resolve import as_ticks
+from spark_jobs.imports.table_rows import as_ticks
 from tests.integration.spark_jobs.imports.test_import_books import HEAD, T0_US, Lake
 
 PERPETUAL, TRADES = "BTC/USDT:USDT.BINANCE", f"{HEAD},id,side,price,amount"

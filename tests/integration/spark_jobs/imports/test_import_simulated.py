@@ -9,6 +9,8 @@ from relay.supervisor.folder.data_source import claim_source
 from relay.supervisor.settings import UpSettings
 from relay.tables.reader import open_tables
 from relay.tables.rows.spans import span_row, spans_table
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, Lake, bar_file, span, trade_file
 from tests.support.stored.empty_tables import copied_tables
 from tests.support.stored.lake import TICKS, add_ticks, bars, contents, ticks
@@ -44,7 +46,7 @@ def test_the_first_import_removes_the_tickers_simulated_rows_and_no_others(tmp_p
 
 def test_simulated_rows_that_were_on_their_way_are_not_stored(tmp_path):
     lake = Folder(tmp_path)
-    written = lake.writer.series_writer("ticks").write(ticks(range(5)))
+    written = store(FeedBatch(lake.writer.version("ticks"), ticks(range(5))), Policy.APPEND)
     lake.load(bar_file([0, 1]))
     assert lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None) == 0
     add_ticks(lake.writer, range(5))

@@ -13,6 +13,8 @@ from relay.protocol.v1.book_pb2 import Quote
 from relay.supervisor.sizing import Sizing
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.scan_cache import files_in
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.upkeep import compaction
 from relay.tables.writer import open_writable_tables
 from spark_jobs.run import STREAMING_JOBS
@@ -65,7 +67,7 @@ def test_a_small_machine_divides_the_running_hour_a_quarter_of_a_million_rows_at
     tables.share_files("quotes")
     for first in range(0, 15_000, 1_500):
         rows = feed_rows("quote", TICKERS, range(BASE_NS + first, BASE_NS + first + 1_500), first)
-        tables.commit_series("quotes", [tables.series_writer("quotes").write(rows)])
+        tables.commit_series("quotes", [store(FeedBatch(tables.version("quotes"), rows), Policy.APPEND)])
     held = []
     monkeypatch.setattr(compaction, "scanned", scanned)
     chosen = {"maintenance_tables": ("quotes",), "maintenance_small_files_min": 10}

@@ -20,6 +20,8 @@ from relay.model.times import format_ns
 from relay.observability import Counters
 from relay.tables.port import FeedRange
 from relay.tables.rows.deleted import Deletion
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.upkeep.rewrites import TableRewriter
 from relay_client.cli.data import command as data
@@ -112,7 +114,7 @@ def test_deleted_trades_are_missing_and_not_quiet(content, lake):
 def test_neither_the_log_nor_the_managers_own_jobs_bring_rows_back_but_a_client_can(lake):
     lake.fetch(range(5))
     add_ticks(lake.writer, range(30))
-    written = lake.writer.series_writer("ticks").write(ticks(range(30, 40)))
+    written = store(FeedBatch(lake.writer.version("ticks"), ticks(range(30, 40))), Policy.APPEND)
     lake.delete("--end", format_ns(FIRST_DAY_NS + DAY_NS), "--yes")
     assert lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None) == 0
     add_ticks(lake.writer, range(40))

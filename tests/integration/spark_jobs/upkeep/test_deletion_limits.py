@@ -15,6 +15,8 @@ from relay.model.times import format_ns
 from relay.protocol.v1.recording_pb2 import Recording
 from relay.tables.port import FeedRange, SeriesRange
 from relay.tables.rows.deleted import Deletion
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.upkeep.rewrites import TableRewriter
 from relay_client.cli.data import command as data
@@ -206,7 +208,7 @@ def test_a_deletion_names_its_tables_and_leaves_the_others_alone(lake):
 def test_a_batch_that_meets_a_deletion_or_an_import_is_stored_without_their_rows(lake):
     add_ticks(lake.writer, range(5))
     batch = pa.concat_tables([ticks(range(5, 10)), ticks(range(3), ticker=ETH), ticks(range(20, 30), day=1)])
-    written = lake.writer.series_writer("ticks").write(batch)
+    written = store(FeedBatch(lake.writer.version("ticks"), batch), Policy.APPEND)
     lake.delete("--end", format_ns(FIRST_DAY_NS + DAY_NS), "--yes")
     lake.load(trade_file(range(86_400_020, 86_400_025), id_offset=-86_400_000))
     assert lake.writer.commit_series("ticks", [written], reached=TICKS, batch_id=1, known=None) == 8

@@ -9,7 +9,9 @@ import pytest
 from relay.model.evidence import Run, Span, joined, proved, runs_of
 from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range, subtract
-from relay.tables.store.overlapping_runs import without_overlaps
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.rules.overlapping_runs import without_overlaps
+from relay.tables.store.write import Policy, store
 from relay.tables.writer import open_writable_tables
 from tests.support.stored.feed_rows import feed_rows
 from tests.support.stored.lake import lake_in
@@ -141,8 +143,10 @@ def test_the_table_remembers_between_commits_that_a_ticker_is_contested(tmp_path
     new = run_of("tick", times, 3)
     tables = open_writable_tables(lake_in(tmp_path))
     for rows in (old.slice(0, 3), new.slice(0, 2), old.slice(3, 3), new.slice(2)):
-        tables.commit_series("ticks", [tables.series_writer("ticks").write(rows, late_before_ns=1)])
-    stored = tables.series_writer("ticks").snapshot(KINDS["tick"].storage).read(TICKER, Range(0, 2 * START))
+        tables.commit_series(
+            "ticks", [store(FeedBatch(tables.version("ticks"), rows, late_before_ns=1), Policy.APPEND)]
+        )
+    stored = tables.version("ticks").snapshot().read(TICKER, Range(0, 2 * START))
     assert stored["sequence"].to_pylist() == list(range(10))
 
 

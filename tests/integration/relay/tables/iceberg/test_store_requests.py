@@ -19,6 +19,8 @@ from relay.tables.commits.scan_cache import files_in
 from relay.tables.commits.transaction import commit
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.upkeep.compaction import CompactionRules, compact
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.writer import open_writable_tables
@@ -35,7 +37,7 @@ DAY = Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY_NS)
 def archive(tables, batch):
     """Store ten quotes of each ticker; return the number of files."""
     times = [FIRST_DAY_NS + n * SECOND_NS for n in range(10 * batch, 10 * batch + 10)]
-    written = tables.series_writer("quotes").write(feed_rows("quote", TICKERS, times, 10 * batch))
+    written = store(FeedBatch(tables.version("quotes"), feed_rows("quote", TICKERS, times, 10 * batch)), Policy.APPEND)
     tables.commit_series("quotes", [written])
     return len(written.files)
 
@@ -106,7 +108,7 @@ def test_on_a_local_disk_only_commits_of_many_tickers_share_a_file_and_an_ended_
     assert compacted(settings, now_ns=FIRST_DAY_NS + 1).commits == 0, "too few for the running hour"
     assert archive(tables, 5) == 1
     two = feed_rows("quote", TICKERS[:2], [FIRST_DAY_NS + 60 * SECOND_NS], 60)
-    assert {file.spec_id for file in tables.series_writer("quotes").write(two).files} == {0}
+    assert {file.spec_id for file in store(FeedBatch(tables.version("quotes"), two), Policy.APPEND).files} == {0}
     assert archive(open_writable_tables(settings), 3) == 0, "repeats are found in shared files"
 
     compacted(settings, now_ns=FIRST_DAY_NS + HOUR_NS)
@@ -121,7 +123,7 @@ def test_a_large_file_is_read_in_ranges(team_tables):
     tables = open_writable_tables(team_tables.settings)
     rng = np.random.default_rng(1)
     times = FIRST_DAY_NS + rng.integers(1, 10**8, 100_000).cumsum()
-    written = tables.series_writer("quotes").write(feed_rows("quote", TICKERS[:1], times, 0))
+    written = store(FeedBatch(tables.version("quotes"), feed_rows("quote", TICKERS[:1], times, 0)), Policy.APPEND)
     tables.commit_series("quotes", [written])
     assert written.files[0].file_size_in_bytes > 512 << 10
     reader = open_tables(replace(team_tables.settings, properties=team_tables.reader_properties))

@@ -20,7 +20,9 @@ from relay.tables.port import FeedRange, SeriesRange
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
 from relay.tables.schema import COVERAGE_COLUMNS, TICKS_COLUMNS
+from relay.tables.store.batches import FeedBatch
 from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.write import Policy, store
 from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
@@ -148,7 +150,7 @@ def test_a_file_whose_numbers_are_all_holes_does_not_swell_its_manifest(lake):
     at = rows.schema.get_field_index("trade_number")
     rows = rows.set_column(at, rows.schema.field(at), pa.array(range(0, 10_000, 2)))
     tables = copied_tables(lake)
-    tables.commit_series("ticks", [tables.series_writer("ticks").write(rows)])
+    tables.commit_series("ticks", [store(FeedBatch(tables.version("ticks"), rows), Policy.APPEND)])
     maintain(lake, day=2)
     table = existing_table(open_catalog(lake), "ticks")
     assert len(table.metadata.snapshots) == 1
@@ -168,7 +170,7 @@ def test_a_books_lost_update_withdraws_its_quiet_time_from_the_inventory(lake, r
     journal.invalidate(reason, FIRST_DAY_NS + 70 * 10**9)
     tables = copied_tables(lake)
     rows = table_of(bodies)
-    tables.commit_series("books", [tables.series_writer("books").write(rows)])
+    tables.commit_series("books", [store(FeedBatch(tables.version("books"), rows), Policy.APPEND)])
     [book] = open_tables(lake).inventory("*")
     assert book.covered == (Range(FIRST_DAY_NS, FIRST_DAY_NS + 60 * 10**9 * is_upheld + 1),)
 

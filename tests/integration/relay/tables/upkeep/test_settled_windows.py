@@ -17,6 +17,8 @@ from relay.tables.commits import windows
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.files import SyncedFileIO, plain_path
+from relay.tables.store.batches import FeedBatch
+from relay.tables.store.write import Policy, store
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.upkeep.maintenance import CompactionRules, TableMaintenance
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
@@ -139,7 +141,7 @@ def test_the_levels_of_a_book_bound_what_is_merged_at_once(tmp_path):
         rows = feed_rows("book", ["BTC/USDT.BINANCE"], [FIRST_DAY_NS + number], number)
         for field in map(rows.field, LEVEL_COLUMNS):
             rows = rows.set_column(rows.column_names.index(field.name), field, pa.array([np.arange(320)], field.type))
-        tables.commit_series("books", [tables.series_writer("books").write(rows)])
+        tables.commit_series("books", [store(FeedBatch(tables.version("books"), rows), Policy.APPEND)])
     with closing(TableMaintenance(lake_in(tmp_path))) as maintenance:
         rules = CompactionRules(small_files_min=2, rows_max=100)
         done = maintenance.compact("books", rules, closed_before_ns=2**62, stopping=NEVER)

@@ -19,11 +19,13 @@ from relay.model.sources import archive_source
 from relay.tables.read.matching import match_rows, stored_near
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["without_twins"]
+__all__ = ["without_file_copies"]
 
 
-def without_twins(rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int) -> pa.Table:
-    """Return the rows that no file has given. Only those before a time are looked up, so prompt rows cost no read."""
+def without_file_copies(
+    rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int
+) -> pa.Table:
+    """Drop the rows that are stored from a file. Only rows before ``before_ns`` are looked up, to save reads."""
     if kind.has_state or kind.no_feed or not len(rows):
         return rows
     is_late = rows["time_ns"].to_numpy() < before_ns
@@ -37,11 +39,11 @@ def without_twins(rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnaps
     is_kept = np.ones(len(rows), bool)
     for ticker in pc.unique(tickers).to_pylist():
         own = places[pc.equal(tickers, ticker).to_numpy()]
-        is_kept[own] = ~_have_twins(rows.take(own), kind, stored)
+        is_kept[own] = ~_is_stored_from_file(rows.take(own), kind, stored)
     return rows if is_kept.all() else rows.filter(is_kept)
 
 
-def _have_twins(rows: pa.Table, kind: Kind, stored: SeriesSnapshot) -> np.ndarray:
+def _is_stored_from_file(rows: pa.Table, kind: Kind, stored: SeriesSnapshot) -> np.ndarray:
     is_archived = pc.starts_with(pc.field("fetched_from"), archive_source(""))
     of_files = stored_near(stored, kind, rows).filter(pc.field("imported_from").is_valid() | is_archived)
     # The log may hold a record twice, and rows without ids are matched one for one.

@@ -10,11 +10,11 @@ import pyarrow as pa
 from relay.model.books.stored import BookCursor, ReadPage, sampled, stretches_of
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import Range, subtract, union
+from relay.model.ranges import Range, common, subtract, union
 from relay.model.scaled import from_scaled
 from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.store.batches import CopyBatch
 from relay.tables.store.hole_fills import FreeNumbers, book_holes, filled_books
-from spark_jobs.imports.fill.task import FillTask, common
 
 __all__ = ["BookFill"]
 
@@ -29,19 +29,19 @@ class BookFill:
     """Fills a ticker's order book. Where both sides have it, their best levels are compared once a minute.
 
     Attributes:
-        filled: the missing time that is proved once :meth:`tables` are stored.
+        filled: the missing ranges that are complete once the rows of :meth:`tables` are stored.
     """
 
-    def __init__(self, task: FillTask) -> None:
-        self._task = task
-        self._ticker = task.offered.ticker
-        self._stored = task.view.snapshot()
-        self._read_source = _reader(task.source.snapshot(BOOK), self._ticker)
+    def __init__(self, batch: CopyBatch) -> None:
+        self._batch = batch
+        self._ticker = batch.offered.ticker
+        self._stored = batch.table.snapshot()
+        self._read_source = _reader(batch.source.snapshot(BOOK), self._ticker)
         self.filled: list[Range] = []
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows to store."""
-        for shared in self._task.shared:
+        for shared in self._batch.shared:
             self._compare(shared)
         numbers = FreeNumbers(self._stored, self._ticker, BOOK.storage.number)
         for missing in self._wanted():
@@ -56,8 +56,8 @@ class BookFill:
 
     def _wanted(self) -> list[Range]:
         """Return the missing time that the source covers, including the instants at both ends of its runs."""
-        offered = union(Range(one.start_ns - 1, one.end_ns + 1) for one in self._task.offered.covered)
-        return common(self._task.missing, offered)
+        offered = union(Range(one.start_ns - 1, one.end_ns + 1) for one in self._batch.offered.covered)
+        return common(self._batch.missing, offered)
 
     def _compare(self, shared: Range) -> None:
         first_ns = min(shared.start_ns + _SAMPLE_NS, (shared.start_ns + shared.end_ns) // 2)
@@ -66,7 +66,7 @@ class BookFill:
         ours, theirs = (sampled(stretches_of(read, shared), times) for read in readers)
         differing = [time_ns for time_ns, *books in zip(times, ours, theirs, strict=True) if _differ(*books)]
         if differing:
-            self._task.report.disagree(len(differing), differing[0], "sampled books with other best levels")
+            self._batch.on_disagreement(len(differing), differing[0], "sampled books with other best levels")
 
 
 def _reader(snapshot: SeriesSnapshot, ticker: str) -> ReadPage:

@@ -1,4 +1,4 @@
-"""Fills trades, quotes and the other kinds whose rows each stand on their own."""
+"""Fills trades, quotes and the other kinds whose rows do not depend on earlier rows."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ from relay.model.kinds.tick.matching import has_exchange_ids, is_local
 from relay.model.ranges import Range, union
 from relay.model.times import format_ns
 from relay.tables.read.matching import Matches, match_rows, places_in
+from relay.tables.store.batches import CopyBatch
 from relay.tables.store.hole_fills import FreeNumbers
-from spark_jobs.imports.fill.task import FillTask, UnfitError
+from relay.tables.store.pending import IncompatibleRowsError
+from relay.tables.store.rules.id_restarts import neighbor_trades
 
 __all__ = ["RowFill"]
 
@@ -29,38 +31,41 @@ class RowFill:
     """Fills a series of independent rows, comparing source and tables one page at a time.
 
     Attributes:
-        filled: the missing time that is proved once :meth:`tables` are stored.
+        filled: the missing ranges that are complete once the rows of :meth:`tables` are stored.
     """
 
-    def __init__(self, task: FillTask, kind: Kind) -> None:
-        self._task = task
+    def __init__(self, batch: CopyBatch, kind: Kind) -> None:
+        self._batch = batch
         self._kind = kind
-        self._ticker = task.offered.ticker
+        self._ticker = batch.offered.ticker
         self._number = kind.storage.number
-        self._source = task.source.snapshot(kind)
-        self._stored = task.view.snapshot()
+        self._source = batch.source.snapshot(kind)
+        self._stored = batch.table.snapshot()
         self._free = FreeNumbers(self._stored, self._ticker, self._number)
         self._bases: dict[int, int] = {}
-        self._shared = task.shared
-        self._widened = union(Range(one.start_ns - DISORDER_NS, one.end_ns + DISORDER_NS) for one in task.missing)
+        self._shared = batch.shared
+        self._widened = union(Range(one.start_ns - DISORDER_NS, one.end_ns + DISORDER_NS) for one in batch.missing)
         self._agreed = 0
-        self.filled = task.fillable
+        self._has_disagreed = False
+        self.filled = batch.fillable
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows to store.
 
         Raises:
-            UnfitError: the source does not fit the stored rows. Some rows may have been yielded already.
+            IncompatibleRowsError: the source does not fit the stored rows. Some rows may have been yielded already.
         """
-        left = self._task.within
+        left = self._batch.within
         columns = self._kind.storage.number_columns
         while left:
             ends_ns = [one.page(self._ticker, left, _PAGE_ROWS, columns)[1] for one in (self._source, self._stored)]
             page = Range(left.start_ns, min(ends_ns))
             left = Range(page.end_ns, left.end_ns)
             yield self._lacking(page)
-        if self._kind is TICK and self._task.report.disagreements and not self._agreed:
-            raise UnfitError(f"expected some trades in common in the time that both claim, found none, {_OTHER_IDS}")
+        if self._kind is TICK and self._has_disagreed and not self._agreed:
+            raise IncompatibleRowsError(
+                f"expected some trades in common in the time that both claim, found none, {_OTHER_IDS}"
+            )
 
     def _lacking(self, page: Range) -> pa.Table:
         near = Range(max(0, page.start_ns - SAME_RECORD_NS), page.end_ns + SAME_RECORD_NS)
@@ -73,8 +78,10 @@ class RowFill:
         matches = match_rows(self._kind, offered, stored)
         times = offered["time_ns"].to_numpy()
         is_in_page = places_in([page], times) == 0
-        holes = places_in(self._task.missing, times)
-        is_near_hole = is_numbered & (places_in(self._widened, times) >= 0) & (places_in(self._task.proved, times) >= 0)
+        holes = places_in(self._batch.missing, times)
+        is_near_hole = (
+            is_numbered & (places_in(self._widened, times) >= 0) & (places_in(self._batch.proved, times) >= 0)
+        )
         is_taken = is_in_page & ~matches.is_stored & ((holes >= 0) | is_near_hole)
         self._compare(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
         return self._numbered(offered, holes, is_taken)
@@ -84,13 +91,14 @@ class RowFill:
             return (places_in([page], some) == 0) & (places_in(self._shared, some) >= 0)
 
         found = {"rows with other values": times[matches.differs & (places_in([page], times) == 0)]}
-        # Two connections need not get the same updates of a state.
+        # Two connections may receive different updates of a state, so a missing update is no disagreement.
         if not self._kind.has_state:
             found["rows that only the source has"] = times[is_shared(times) & ~matches.is_stored & ~is_taken]
             found["rows that only the tables have"] = stored_times[is_shared(stored_times) & ~matches.is_offered]
         for what, some in found.items():
             if len(some):
-                self._task.report.disagree(len(some), int(some.min()), what)
+                self._has_disagreed = True
+                self._batch.on_disagreement(len(some), int(some.min()), what)
         self._agreed += int((matches.is_stored & ~matches.differs).sum())
 
     def _numbered(self, offered: pa.Table, holes: Any, is_taken: Any) -> pa.Table:
@@ -110,7 +118,7 @@ class RowFill:
         times = trades["time_ns"].to_numpy()
         is_numbered = has_exchange_ids(numbers)
         if not is_numbered.all() and any(self._neighbors(int(times[~is_numbered][0]))):
-            raise UnfitError("expected trades with the exchange's ids, as the stored ones have, found none")
+            raise IncompatibleRowsError("expected trades with the exchange's ids, as the stored ones have, found none")
         bases = numbers - numbers % SERIES_STEP
         for base in np.unique(bases[is_numbered]).tolist():
             is_of_series = is_numbered & (bases == base)
@@ -127,14 +135,8 @@ class RowFill:
         seen = [series_base(one[0]) for one in (before, after) if one is not None]
         if base is None or (base > max(seen, default=0) and not series_base(number)):
             found = f"{exchange_id(number)} at {format_ns(time_ns)}"
-            raise UnfitError(f"expected ids that fit between the stored ones, found {found}, {_OTHER_IDS}")
+            raise IncompatibleRowsError(f"expected ids that fit between the stored ones, found {found}, {_OTHER_IDS}")
         return max([base, *(one + SERIES_STEP for one in self._bases.values())])
 
     def _neighbors(self, time_ns: int) -> tuple[tuple[int, int] | None, tuple[int, int] | None]:
-        """Return number and time of the stored trades with the exchange's ids that are next to a time."""
-        rows = self._stored.neighbors(self._ticker, Range(time_ns + 1, time_ns + 1))
-        rows = rows.filter(has_exchange_ids(rows[self._number].to_numpy()))
-        trades = sorted(zip(rows["time_ns"].to_pylist(), rows[self._number].to_pylist(), strict=True))
-        earlier = [(number, at_ns) for at_ns, number in trades if at_ns <= time_ns]
-        later = [(number, at_ns) for at_ns, number in trades if at_ns > time_ns]
-        return earlier[-1] if earlier else None, later[0] if later else None
+        return neighbor_trades(self._stored, self._ticker, time_ns, has_exchange_ids)

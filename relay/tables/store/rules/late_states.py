@@ -9,12 +9,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.kinds.matching import RECEIPT_LAG_NS
+from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range
-from relay.tables.store.overlapping_runs import DeduplicatedRows, interrupted_tickers
+from relay.tables.store.rules.overlapping_runs import DeduplicatedRows, interrupted_tickers
 
 __all__ = ["without_timely_copies"]
 
-_LATE_MAX_NS = 900 * 10**9
+_LATE_MAX_NS = 15 * MINUTE_NS
 """Exchanges close a connection that has not answered their pings for ten minutes."""
 _READ = ("ticker", "number", "time_ns", "sequence")
 
@@ -31,7 +32,7 @@ def without_timely_copies(
 
     Args:
         timely: the rows of the same micro-batch.
-        highest, contested: of the late rows' table; see :func:`~relay.tables.store.overlapping_runs.without_overlaps`.
+        highest, contested: of the late rows' table; see :class:`~relay.tables.store.table_version.TableVersion`.
     """
     if "sequence" not in late.column_names or late["sequence"].null_count == len(late):
         return DeduplicatedRows(late, {})

@@ -1,27 +1,27 @@
-"""Fits fetched trades into what is stored of a market whose ids have started again (decision 0073)."""
+"""Numbers the new trades of a market whose ids have restarted, so that they fit the stored ones (decision 0073)."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import numpy as np
-import pyarrow as pa
 
 from relay.model.id_series import SERIES_STEP, series_base_between
 from relay.model.ranges import Range
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["fit_to_stored"]
+__all__ = ["fit_to_stored", "neighbor_trades"]
 
 _Trade = tuple[int, int]
 
 
 def fit_to_stored(records: Sequence[PastRows], stored: SeriesSnapshot) -> int | None:
-    """Give an attempt's records the numbers of their series, and drop the claims that stored trades refute.
+    """Renumber an attempt's records in place, and clip their spans if trades of an earlier listing are stored.
 
     Returns:
-        What was added to the ids. None if the trades belong to a series before the first stored one, for which no
+        The offset added to the ids. None if the trades belong to a series before the first stored one, for which no
         numbers are left.
     """
     ticker = records[0].ticker
@@ -32,7 +32,8 @@ def fit_to_stored(records: Sequence[PastRows], stored: SeriesSnapshot) -> int | 
     trade = next(filter(None, map(_first_trade, records)), None)
     if trade is None or trade[0] >= SERIES_STEP:
         return 0
-    base = series_base_between(trade, *_neighbors(stored, ticker, trade[1]))
+    before, after = neighbor_trades(stored, ticker, trade[1], lambda numbers: numbers >= 0)
+    base = series_base_between(trade, before, after)
     if base:
         for record in records:
             _renumber(record, base)
@@ -45,9 +46,17 @@ def _first_trade(record: PastRows) -> _Trade | None:
     return next(((span.last_number, span.start) for span in record.spans if span.HasField("last_number")), None)
 
 
-def _neighbors(stored: SeriesSnapshot, ticker: str, time_ns: int) -> tuple[_Trade | None, _Trade | None]:
-    rows: pa.Table = stored.neighbors(ticker, Range(time_ns + 1, time_ns + 1))
-    trades = [(row["trade_number"], row["time_ns"]) for row in rows.to_pylist() if row["trade_number"] >= 0]
+def neighbor_trades(
+    stored: SeriesSnapshot, ticker: str, time_ns: int, is_eligible: Callable[[Any], Any]
+) -> tuple[_Trade | None, _Trade | None]:
+    """Return the number and time of the last stored trade up to a time, and of the first one after it.
+
+    Args:
+        is_eligible: returns a mask of the trade numbers to consider.
+    """
+    rows = stored.neighbors(ticker, Range(time_ns + 1, time_ns + 1))
+    rows = rows.filter(is_eligible(rows["trade_number"].to_numpy()))
+    trades = [(row["trade_number"], row["time_ns"]) for row in rows.to_pylist()]
     before = max((one for one in trades if one[1] <= time_ns), key=_by_time, default=None)
     after = min((one for one in trades if one[1] > time_ns), key=_by_time, default=None)
     return before, after

@@ -1,4 +1,4 @@
-"""Finds imported rows that the stored ones show to be at the wrong time. No I/O."""
+"""Detects imported rows with wrong times by comparing them with stored rows. No I/O."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _ROWS_MIN = 10
 """Fewer rows may equal others by chance."""
 _SAMPLE_ROWS = 2_000
 _CHANCE_SHARE = 0.75
-"""Where fewer rows agree as they are, a part of the file may be shifted, as by daylight saving time."""
+"""If a smaller share agrees without a shift, a part of the file may be shifted, as by daylight saving time."""
 _REMEDY = "pass --replace to store the file's rows instead, or --fill for only the missing time. Nothing was stored"
 
 
 def unexpected_error(noun: str, times_ns: Any, stored_ns: Any) -> SettingsError:
-    """Return the refusal of rows at times when the tables prove that there was none."""
+    """Return the error for new rows in time that is known to be complete without them."""
     first_ns = int(times_ns.min())
     cause = "check --timezone and --ticker"
     if len(stored_ns):
@@ -51,25 +51,25 @@ def check_zone(new: tuple[Any, pa.ChunkedArray], stored: tuple[Any, pa.ChunkedAr
         """Return which rows have a stored one after the shift, and which of them equal it."""
         wanted_ns = new[0][at] - shift_ns
         places = stored_ns.searchsorted(wanted_ns).clip(max=len(stored_ns) - 1)
-        has_twin = stored_ns[places] == wanted_ns
-        return has_twin, has_twin & (stored_values[places] == values[at])
+        has_match = stored_ns[places] == wanted_ns
+        return has_match, has_match & (stored_values[places] == values[at])
 
     if len(stored_ns) < _ROWS_MIN:
         return
-    has_twin, is_equal = compared(slice(None), 0)
-    differing = np.flatnonzero(has_twin & ~is_equal)[:_SAMPLE_ROWS]
+    has_match, is_equal = compared(slice(None), 0)
+    differing = np.flatnonzero(has_match & ~is_equal)[:_SAMPLE_ROWS]
     if len(differing) < _ROWS_MIN:
         return
-    equal_share = is_equal.sum() / has_twin.sum()
+    equal_share = is_equal.sum() / has_match.sum()
 
     def is_chance(shift_ns: int) -> bool:
-        """A stablecoin's rows equal most others, whatever the shift."""
-        has_twin, is_equal = compared(slice(None), shift_ns)
-        return bool(equal_share > _CHANCE_SHARE and is_equal.sum() <= equal_share * has_twin.sum())
+        """Return whether the shift improves nothing. A stablecoin's prices are mostly equal under any shift."""
+        has_match, is_equal = compared(slice(None), shift_ns)
+        return bool(equal_share > _CHANCE_SHARE and is_equal.sum() <= equal_share * has_match.sum())
 
     for quarters in _ZONE_QUARTERS:
-        has_twin, is_equal = compared(differing, quarters * _QUARTER_NS)
-        if is_equal.sum() >= max(_ROWS_MIN, 0.9 * has_twin.sum()) and not is_chance(quarters * _QUARTER_NS):
+        has_match, is_equal = compared(differing, quarters * _QUARTER_NS)
+        if is_equal.sum() >= max(_ROWS_MIN, 0.9 * has_match.sum()) and not is_chance(quarters * _QUARTER_NS):
             hours, minutes = divmod(abs(quarters) * 15, 60)
             side = "earlier" if quarters > 0 else "later"
             raise SettingsError(

@@ -17,15 +17,16 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK
 from relay.model.kinds.tick.matching import is_local
+from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.tables.read.matching import contents_of
 
 __all__ = ["DeduplicatedRows", "interrupted_tickers", "without_overlaps"]
 
-_AHEAD_NS = 2 * 10**9
+_AHEAD_NS = 2 * SECOND_NS
 """How far the older attempt may be ahead of the newer one in the log."""
-_LATE_NS = 60 * 10**9
-"""A row that is older on receipt is the state with which a subscription begins, and widens no search."""
+_LATE_NS = MINUTE_NS
+"""A row that is older than this on receipt is a subscription's initial state, and does not widen the lookup."""
 
 
 class DeduplicatedRows(NamedTuple):
@@ -68,9 +69,9 @@ def without_overlaps(
     is_kept = np.ones(len(rows), bool)
     reach = {}
     for ticker, own in _places(offered).items():
-        sides = _Sides(kind, stored, stored_places.get(ticker, own[:0]), offered, own)
-        is_kept[places[own]] = sides.resolve()
-        if contested_ns := sides.contested_ns(highest.get(ticker, 0)):
+        runs = _TickerRuns(kind, stored, stored_places.get(ticker, own[:0]), offered, own)
+        is_kept[places[own]] = runs.resolve()
+        if contested_ns := runs.contested_ns(highest.get(ticker, 0)):
             reach[ticker] = contested_ns
     return DeduplicatedRows(rows if is_kept.all() else rows.filter(is_kept), reach)
 
@@ -103,7 +104,7 @@ def _places(rows: pa.Table) -> dict[str, Any]:
     return dict(zip(names.dictionary.to_pylist(), parts, strict=True))
 
 
-class _Sides:
+class _TickerRuns:
     """One ticker's stored and offered rows, each number once, ascending. Stored rows always stay."""
 
     def __init__(self, kind: Kind, stored: pa.Table, old: Any, offered: pa.Table, new: Any) -> None:
@@ -117,19 +118,19 @@ class _Sides:
         self._received = self._column("received_ns")[self._firsts]
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
-        # One attempt skips a single number where its times step back. Those two runs are no rivals.
+        # One attempt skips a single number where its times step back. That does not start another run.
         starts = [0, *(np.flatnonzero(np.diff(numbers) > 2) + 1).tolist()]
         self._runs = [slice(*ends) for ends in zip(starts, [*starts[1:], len(numbers)], strict=True)]
 
     def resolve(self) -> Any:
-        """Return which offered rows are stored. The highest run goes first, so that it stays whole."""
+        """Return which offered rows to keep. The newest run is decided first, so that it gets no gaps."""
         for run in reversed(self._runs):
             if not self._is_stored[run].all():
-                self._is_kept[run] = self._is_stored[run] | ~self._is_rivaled(run)
+                self._is_kept[run] = self._is_stored[run] | ~self._is_in_other_run(run)
         return self._is_kept[self._inverse[len(self._sides[0][1]) :]]
 
     def contested_ns(self, highest: int) -> int:
-        """Return until when rows of the highest run may have twins in the table; 0 if no other run reaches its rows."""
+        """Return the time up to which other runs may duplicate rows of the newest run; 0 if none overlaps it."""
         if self._numbers[-1] < highest:
             return int(self._times.max()) + RECEIPT_LAG_NS
         lower = slice(0, self._runs[-1].start)
@@ -138,9 +139,9 @@ class _Sides:
             return 0
         return int(times.max()) + RECEIPT_LAG_NS
 
-    def _is_rivaled(self, run: slice) -> Any:
+    def _is_in_other_run(self, run: slice) -> Any:
         times = self._times[run]
-        is_rivaled = np.zeros(len(times), bool)
+        is_in_other_run = np.zeros(len(times), bool)
         for other in self._runs:
             theirs = np.flatnonzero(self._is_kept[other]) + other.start
             if other == run or not len(theirs):
@@ -150,24 +151,24 @@ class _Sides:
             if other.start > run.start:
                 # Otherwise the older attempt would store a fragment at the end of each micro-batch.
                 is_just_ahead = first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS
-                is_rivaled |= (times > first_ns) & ((times < last_ns) | is_just_ahead)
-            is_rivaled |= self._has_twins(run, theirs, is_later=other.start < run.start)
-        return is_rivaled
+                is_in_other_run |= (times > first_ns) & ((times < last_ns) | is_just_ahead)
+            is_in_other_run |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
+        return is_in_other_run
 
-    def _has_twins(self, run: slice, theirs: Any, *, is_later: bool) -> Any:
-        has_twins = np.zeros(run.stop - run.start, bool)
+    def _has_duplicates(self, run: slice, theirs: Any, *, is_later: bool) -> Any:
+        has_duplicates = np.zeros(run.stop - run.start, bool)
         ours = self._near(np.arange(run.start, run.stop), theirs)
         if not len(ours):
-            return has_twins
+            return has_duplicates
         their_contents = self._contents(self._near(theirs, ours))
         our_contents = self._contents(ours)
-        has_twins[ours - run.start] = pc.is_in(our_contents, their_contents, skip_nulls=True)
-        # Only a run's first number is the clock's microsecond.
+        has_duplicates[ours - run.start] = pc.is_in(our_contents, their_contents, skip_nulls=True)
+        # A run's first number is its start time in microseconds. Later numbers fall behind the clock.
         is_first = is_later and ours[0] == run.start and self._numbers[run.start] >= self._received[run.start] // 1_000
         if self._kind.has_state and is_first and our_contents[0] == their_contents[-1]:
             # Any subscription may begin with the state at which the last one has ended.
-            has_twins[0] = False
-        return has_twins
+            has_duplicates[0] = False
+        return has_duplicates
 
     def _near(self, places: Any, others: Any) -> Any:
         times = self._times[places]

@@ -1,0 +1,176 @@
+"""Commits what :func:`~relay.tables.store.write.store` has written, in an order that is safe at any crash.
+
+Rows and their evidence are in different tables, and so in different commits. No time may count as complete while
+its rows are not stored.
+"""
+
+from __future__ import annotations
+
+import signal
+import threading
+import uuid
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from typing import Any
+
+import pyarrow as pa
+
+from relay.model.evidence import Span, SpanSource
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range, subtract, subtract_all, union
+from relay.tables.port import TableReader
+from relay.tables.rows.deleted import KIND_OF_TABLE
+from relay.tables.rows.spans import spans_table
+from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE, TICKS_TABLE
+from relay.tables.store.bulk import BulkWriter, SeriesView
+from relay.tables.store.pending import REPLACED, PendingWrite
+from relay.tables.store.spans import imported_span
+from relay.tables.verify.stored import VerdictWriter
+
+__all__ = ["COMMIT_TRIES", "commit_bulk", "recording_spans"]
+
+COMMIT_TRIES = 3
+"""How often an import or a fill stores a series before it gives up because of other writers."""
+_RANGES_PER_ROW = 1_000
+
+
+class _WriteConflictError(Exception):
+    """Another writer has changed the stored rows with which the new ones were matched."""
+
+
+@contextmanager
+def recording_spans(spans: pa.Table, commit_spans: Callable[[pa.Table], None]) -> Iterator[None]:
+    """Commit the spans of one source before or after the block, which commits their rows.
+
+    A feed's spans go first. Each has no effect until the row that it names is stored, and the commit of the rows moves
+    the log offsets, after which a crash would lose the spans. Other spans may prove time by themselves, so they go
+    last, and only if the block succeeds.
+    """
+    if not len(spans):
+        yield
+    elif spans["source"][0].as_py() == SpanSource.FEED:
+        commit_spans(spans)
+        yield
+    else:
+        yield
+        commit_spans(spans)
+
+
+def commit_bulk(
+    writer: BulkWriter,
+    reader: TableReader,
+    series: SeriesView,
+    pending: PendingWrite,
+    *,
+    read: Sequence[Range],
+    now_ns: int,
+    file_names: Sequence[str] = (),
+    file_ranges: Sequence[Range] = (),
+) -> bool:
+    """Commit one series of an import or a fill, then its evidence. Files that are not committed are deleted.
+
+    Args:
+        read: the ranges whose stored rows were matched.
+        file_names, file_ranges: of the imported files. They are needed only if stored rows are replaced.
+
+    Returns:
+        False if another writer has changed the rows in ``read``. The caller must then store its batches again.
+    """
+
+    def commit_spans(spans: pa.Table) -> None:
+        view = writer.view(SPANS_TABLE, series.ticker)
+        writer.commit(view, view.write(spans))
+
+    try:
+        with _uninterrupted(), recording_spans(spans_table(pending.spans), commit_spans):
+            if pending.files:
+                if pending.replaced and series.name == TICKS_TABLE:
+                    _withdraw_spans(writer, series.ticker, union(file_ranges))
+                _commit_rows(writer, series, pending, read, file_names)
+            if series.period_seconds and pending.covered:
+                _commit_coverage(writer, reader, series, pending.covered, now_ns)
+    except _WriteConflictError:
+        return False
+    finally:
+        series.discard(pending.files)
+        pending.files = []
+    return True
+
+
+def _commit_rows(
+    writer: BulkWriter, series: SeriesView, pending: PendingWrite, read: Sequence[Range], file_names: Sequence[str]
+) -> None:
+    """Commit the data files, and leave in ``pending`` only those that are certain to be uncommitted."""
+    replaced = union(pending.replaced)
+    replacing = file_names if pending.counts[REPLACED] else ()
+    _withdraw_verdicts(writer, series, replaced)
+    files = pending.files
+    # A commit that raises may still have succeeded, so its files must not be deleted.
+    pending.files = []
+    is_committed = writer.commit(series, files, read=read, replaced=replaced, replacing=replacing)
+    if not is_committed:
+        pending.files = files
+    # A verification may have stored a verdict on the old rows since the first withdrawal.
+    _withdraw_verdicts(writer, series, replaced)
+    if not is_committed:
+        raise _WriteConflictError
+
+
+def _withdraw_verdicts(writer: BulkWriter, series: SeriesView, replaced: list[Range]) -> None:
+    if replaced and not series.period_seconds:
+        with closing(VerdictWriter(writer.settings)) as verdicts:
+            verdicts.withdraw(series.ticker, KIND_OF_TABLE[series.name], replaced)
+
+
+def _withdraw_spans(writer: BulkWriter, ticker: str, ranges: Sequence[Range]) -> None:
+    """Remove ascending ranges from the spans of earlier imports, before the trades in them are replaced."""
+    view = writer.view(SPANS_TABLE, ticker)
+    hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
+    if stated := view.read(hull).to_pylist():
+        rows = [
+            imported_span(ticker, TICK.name, Span(part.start_ns, part.end_ns), row["origin"])
+            for row in stated
+            for part in subtract(Range(row["start_ns"], row["end_ns"]), ranges)
+        ]
+        writer.commit(view, view.write(spans_table(rows)), replaced=[hull])
+
+
+def _commit_coverage(
+    writer: BulkWriter, reader: TableReader, series: SeriesView, covered: Sequence[Range], now_ns: int
+) -> None:
+    """Add the newly covered ranges to ``market.coverage``, which is to bars what ``market.spans`` is to other kinds."""
+    hull = Range(covered[0].start_ns, covered[-1].end_ns)
+    fresh = subtract_all(covered, reader.coverage(series.ticker, series.period_seconds, within=hull))
+    parts = [fresh[at : at + _RANGES_PER_ROW] for at in range(0, len(fresh), _RANGES_PER_ROW)]
+    shared: dict[str, Any] = {
+        "job_id": f"import-{uuid.uuid4()}",
+        "status": "OK",
+        "ticker": series.ticker,
+        "period_seconds": series.period_seconds,
+        "source": "IMPORT",
+        "fetched_at_ns": now_ns,
+        **dict.fromkeys(("attempt", "rows", "total_rows", "settling_seconds"), 0),
+        **dict.fromkeys(("log_partition", "log_offset"), -1),
+    }
+    rows = [
+        shared
+        | {"batch_index": index, "is_last": part is parts[-1]}
+        | {"covered_from": part[0].start_ns // 1_000, "covered_to": part[-1].end_ns // 1_000}
+        | {"covered": [{"start_ns": span.start_ns, "end_ns": span.end_ns} for span in part]}
+        for index, part in enumerate(parts)
+    ]
+    if rows:
+        view = writer.view(COVERAGE_TABLE, series.ticker)
+        writer.commit(view, view.write(pa.Table.from_pylist(rows, schema=COVERAGE_COLUMNS)))
+
+
+@contextmanager
+def _uninterrupted() -> Iterator[None]:
+    """Ignore SIGINT and SIGTERM in the block, so that the commits of rows and of their evidence are not separated."""
+    numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
+    handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)

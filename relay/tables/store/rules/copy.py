@@ -1,0 +1,67 @@
+"""Selects the rows of another set of tables that lie in missing time, and the spans that they prove."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+import pyarrow as pa
+
+from relay.model.evidence import Span
+from relay.model.kinds.registry import BOOK, KINDS
+from relay.tables.store.batches import CopyBatch
+from relay.tables.store.pending import ADDED, MatchedRows, PendingWrite
+from relay.tables.store.rules.copy_bars import BarFill
+from relay.tables.store.rules.copy_books import BookFill
+from relay.tables.store.rules.copy_rows import RowFill
+from relay.tables.store.spans import file_at, imported_span
+
+__all__ = ["fill_copied"]
+
+_WRITTEN_BYTES = 64 * 2**20
+
+
+def fill_copied(batch: CopyBatch) -> Iterator[MatchedRows]:
+    """Yield the rows in parts. The last part has only the evidence, which is known once all rows are compared."""
+    fill = _fill_of(batch)
+    for rows in _gathered(fill.tables()):
+        yield MatchedRows(_labelled(rows, batch.name), PendingWrite(counts=Counter({ADDED: len(rows)})))
+    offered = batch.offered
+    evidence = PendingWrite(covered=fill.filled)
+    if not offered.period_seconds:
+        for one in fill.filled:
+            name = batch.name or file_at(offered, one)
+            evidence.spans.append(imported_span(offered.ticker, offered.kind, Span(one.start_ns, one.end_ns), name))
+    yield MatchedRows(pa.table({}), evidence)
+
+
+def _fill_of(batch: CopyBatch) -> BarFill | BookFill | RowFill:
+    if batch.offered.period_seconds:
+        return BarFill(batch)
+    return BookFill(batch) if batch.offered.kind == BOOK.name else RowFill(batch, KINDS[batch.offered.kind])
+
+
+def _gathered(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
+    """Join small tables, so that a thousand holes do not become a thousand files."""
+    waiting: list[pa.Table] = []
+    size_bytes = 0
+    for rows in filter(len, tables):
+        waiting.append(rows)
+        size_bytes += rows.nbytes
+        if size_bytes >= _WRITTEN_BYTES:
+            yield pa.concat_tables(waiting)
+            waiting = []
+            size_bytes = 0
+    if waiting:
+        yield pa.concat_tables(waiting)
+
+
+def _labelled(rows: pa.Table, name: str) -> pa.Table:
+    """Return the rows with the source's name and without log positions: they were never in this event log."""
+    values: dict[str, object] = {"log_partition": -1, "log_offset": -1}
+    if name:
+        values["imported_from"] = name
+    for column, value in values.items():
+        field = rows.schema.field(column)
+        rows = rows.set_column(rows.schema.get_field_index(column), field, pa.repeat(value, len(rows)).cast(field.type))
+    return rows

@@ -1,0 +1,138 @@
+"""Selects the new rows of live feeds.
+
+A number above its ticker's highest stored one is new without a lookup, so rows that arrive in order cost no read.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import MINUTE_NS
+from relay.model.ranges import Range
+from relay.model.scaled import INT64_MAX
+from relay.model.times import TIME_NS_MAX
+from relay.tables.catalog import storage_errors
+from relay.tables.rows.deleted import KIND_OF_TABLE, admitted
+from relay.tables.schema import SERIES_TABLES
+from relay.tables.store.batches import FeedBatch, LateStateBatch, StaleBatch
+from relay.tables.store.pending import MatchedRows, PendingWrite
+from relay.tables.store.rules.late_rows import without_file_copies
+from relay.tables.store.rules.late_states import without_timely_copies
+from relay.tables.store.rules.overlapping_runs import without_overlaps
+from relay.tables.store.table_version import TableVersion
+
+__all__ = ["append_again", "append_feed", "append_late_states", "deduplicate_fetched"]
+
+_DISORDER_NS = MINUTE_NS
+"""How far trade times may be out of the order of their ids."""
+
+
+def append_feed(batch: FeedBatch) -> MatchedRows:
+    """Select the rows that are not deleted, and not stored from a file, by another ingestor or under their number."""
+    table = batch.table
+    kind = KINDS[KIND_OF_TABLE[table.name]]
+    rows = admitted(table.name, batch.rows, table.metadata.properties)
+    # The table of late states is exempt, because their times do not show which runs overlap.
+    if not batch.late_before_ns or kind.storage.table != table.name:
+        return _deduplicated(table, rows, PendingWrite())
+
+    def read(tickers: list[str], within: Range) -> pa.Table:
+        return table.snapshot().read_many(tickers, within)
+
+    rows = without_file_copies(rows, kind, table.snapshot, before_ns=batch.late_before_ns)
+    rows, contested = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested)
+    return _deduplicated(table, rows, PendingWrite(contested=contested))
+
+
+def append_late_states(batch: LateStateBatch) -> MatchedRows:
+    """Select the late states that are not stored, and that no other ingestor has received on time."""
+    table = batch.table
+    read_timely = batch.timely.table.snapshot().read_many
+    rows, contested = without_timely_copies(
+        batch.rows, batch.timely.rows, read_timely, highest=table.highest, contested=table.contested
+    )
+    rows = admitted(table.name, rows, table.metadata.properties)
+    return _deduplicated(table, rows, PendingWrite(contested=contested))
+
+
+def append_again(batch: StaleBatch) -> MatchedRows:
+    """Select the rows of stale files that the table still lacks. Maintenance removes the stale files as orphans."""
+    rows = batch.table.read_files(batch.written.files)
+    if batch.written.fetched_ns:
+        return deduplicate_fetched(batch.table, rows, PendingWrite(fetched_ns=batch.written.fetched_ns))
+    return append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, late_before_ns=TIME_NS_MAX))
+
+
+def deduplicate_fetched(table: TableVersion, rows: pa.Table, pending: PendingWrite) -> MatchedRows:
+    """Select the fetched rows that were not deleted after their fetch, and whose numbers are not stored."""
+    rows = admitted(table.name, rows, table.metadata.properties, fetched_ns=pending.fetched_ns)
+    return _deduplicated(_with_full_lookup(table, rows), rows, pending)
+
+
+def _with_full_lookup(table: TableVersion, rows: pa.Table) -> TableVersion:
+    """Return a version in which every row is looked up, but only among the stored rows near its own time."""
+    return replace(table, highest=dict.fromkeys(pc.unique(rows["ticker"]).to_pylist(), INT64_MAX))
+
+
+def _deduplicated(table: TableVersion, rows: pa.Table, pending: PendingWrite) -> MatchedRows:
+    """Select the first row of each number that is not stored, and note each ticker's highest number in ``pending``."""
+    if not len(rows):
+        return MatchedRows(rows, pending)
+    key = "ticker", table.number
+    rows = rows.combine_chunks()
+    new = _first_rows(rows, key)
+    with storage_errors(f"reading market.{table.name}"):
+        stored = _stored_keys(table, rows).cast(new.select(key).schema)
+    if len(stored):
+        new = new.join(stored, keys=list(key), join_type="left anti")
+        new = new.sort_by([(name, "ascending") for name in key])
+    # The join has made the columns nullable.
+    keys = pa.concat_tables([new.select(key), stored], promote_options="default")
+    highest = keys.group_by("ticker").aggregate([(table.number, "max")])
+    pending.highest = {row["ticker"]: row[f"{table.number}_max"] for row in highest.to_pylist()}
+    return MatchedRows(rows, pending, new["row"], may_share=True)
+
+
+def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
+    """Return the stored keys that the rows may repeat.
+
+    Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan.
+    """
+    tickers = pc.unique(rows["ticker"])
+    highest = pa.array([table.highest.get(ticker, INT64_MAX) for ticker in tickers.to_pylist()], pa.int64())
+    uncertain = rows.filter(pc.less_equal(rows[table.number], highest.take(pc.index_in(rows["ticker"], tickers))))
+    if len(uncertain) == 0:
+        return uncertain.select(["ticker", table.number])
+    names = pc.unique(uncertain["ticker"]).to_pylist()
+    times = pc.min_max(uncertain["time_ns"]).as_py()
+    # To learn a new ticker's highest id, the later rows are needed as well.
+    end_ns = times["max"] + _DISORDER_NS if all(name in table.highest for name in names) else TIME_NS_MAX
+    within = Range(max(0, times["min"] - _DISORDER_NS), end_ns)
+    storage = SERIES_TABLES[table.name]
+    columns = storage.number_columns.append(storage.columns.field("ticker"))
+    return table.snapshot().read_many(names, within, columns).select(["ticker", table.number])
+
+
+def _first_rows(rows: pa.Table, key: tuple[str, str]) -> pa.Table:
+    """Return the key and the index (``row``) of each number's first row in the log, sorted by key."""
+    names = rows["ticker"].chunk(0).dictionary_encode()
+    rank = pc.rank(names.dictionary).take(names.indices)
+    # A stable sort of small integers takes linear time, and live ids ascend within each ticker.
+    order = pc.array_sort_indices(rank)
+    ranks = rank.take(order)
+    numbers = rows[key[1]].take(order)
+    is_sorted = pc.all(pc.or_(pc.less(ranks[:-1], ranks[1:]), pc.less(numbers[:-1], numbers[1:]))).as_py()
+    if not is_sorted:
+        by = rows.select([*key, "log_partition", "log_offset"]).set_column(0, "ticker", rank)
+        order = pc.sort_indices(by, [(name, "ascending") for name in by.column_names])
+    ordered = rows.select(key).take(order).append_column("row", order)
+    if is_sorted:
+        return ordered
+    later = ordered.slice(1)
+    earlier = ordered.slice(0, len(ordered) - 1)
+    differs = pc.or_(*(pc.not_equal(later[name], earlier[name]) for name in key))
+    return ordered.filter(pa.concat_arrays([pa.array([True]), *differs.chunks]))

@@ -1,0 +1,157 @@
+"""Selects the fetched rows that the table lacks, and the spans that they prove."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.books.fill import reader_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import DISORDER_NS, matching_of
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.ranges import Range, subtract_all
+from relay.tables.read.matching import doubled_trades, is_well_inside, match_rows, stored_near
+from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.rows.deleted import deletions, is_being_deleted
+from relay.tables.store.batches import FetchBatch
+from relay.tables.store.hole_fills import FreeNumbers, book_holes, filled_books
+from relay.tables.store.pending import IncompatibleRowsError, MatchedRows, PendingWrite
+from relay.tables.store.rules.feed import deduplicate_fetched
+from relay.tables.store.rules.id_restarts import fit_to_stored
+from relay.tables.store.spans import fetched_spans
+from relay.tables.store.table_version import TableVersion
+
+__all__ = ["append_fetched", "fill_fetched"]
+
+_OTHER_IDS = (
+    "the table holds trades of this time with another kind of id, or without ids, and fetched ones would double them; "
+    "remove them with `relay data delete` or `relay import --undo`, or ask for another range"
+)
+_BEING_DELETED = (
+    "a deletion of rows of this time has not finished, and would take fetched ones too; ask again when "
+    "`relay data deletions` shows it as done"
+)
+_EARLIER_IDS = (
+    "the ids of these trades do not fit between those of the stored ones, so they are of another kind or of another "
+    "listing; ask for another range. To replace the stored trades, export them first, since the exchange may no longer "
+    "serve them; then remove them with `relay data delete` and fetch the oldest first"
+)
+
+
+def append_fetched(batch: FetchBatch) -> MatchedRows:
+    """Select among rows that have numbers of their own, such as trades with the exchange's consecutive ids."""
+    _check_no_running_deletion(batch)
+    table = batch.table
+    kind = KINDS[batch.records[0].kind]
+    rows = _in_stored_series(batch) if kind is TICK else _without_imported(batch.rows, kind, table)
+    if batch.uncommitted.numbers:
+        rows = rows.filter(pc.invert(pc.is_in(rows[table.number], pa.concat_arrays(batch.uncommitted.numbers))))
+    batch.uncommitted.numbers += rows[table.number].chunks
+    return _with_spans(batch, rows, _deleted_after_fetch(batch))
+
+
+def fill_fetched(batch: FetchBatch) -> MatchedRows:
+    """Select among books, or trades without consecutive ids, and give the selected rows free numbers."""
+    _check_no_running_deletion(batch)
+    first = batch.records[0]
+    stored = batch.table.snapshot()
+    uncommitted = batch.uncommitted
+    uncommitted.free = uncommitted.free or FreeNumbers(stored, first.ticker, batch.table.number)
+    deleted = _deleted_after_fetch(batch)
+    claims = (Range(span.start, span.end) for record in batch.records for span in record.spans)
+    claimed = subtract_all(claims, [*uncommitted.claimed, *deleted])
+    unproved: list[Range] = []
+    if first.kind == BOOK.name:
+        rows, unproved = _lacking_books(batch.rows, claimed, stored, uncommitted.free)
+    else:
+        rows = _lacking_trades(batch.rows, claimed, stored, uncommitted.free)
+    uncommitted.claimed += subtract_all(claimed, unproved)
+    return _with_spans(batch, rows, [*deleted, *unproved])
+
+
+def _with_spans(batch: FetchBatch, rows: pa.Table, excluded: Sequence[Range]) -> MatchedRows:
+    spans = list(fetched_spans(batch.records, excluded=excluded))
+    return deduplicate_fetched(batch.table, rows, PendingWrite(spans=spans, fetched_ns=batch.records[0].fetched_at))
+
+
+def _check_no_running_deletion(batch: FetchBatch) -> None:
+    table = batch.table
+    if is_being_deleted(table.name, batch.rows, table.metadata.properties, fetched_ns=batch.records[0].fetched_at):
+        raise IncompatibleRowsError(_BEING_DELETED)
+
+
+def _deleted_after_fetch(batch: FetchBatch) -> list[Range]:
+    record = batch.records[0]
+    later = (one for one in deletions(batch.table.metadata.properties).values() if record.fetched_at <= one.at_ns)
+    return [one.range_of(0) for one in later if not one.of_source and one.concerns(record.ticker, record.kind)]
+
+
+def _in_stored_series(batch: FetchBatch) -> pa.Table:
+    """Return the trades with the numbers of their id series. Raise if their ids do not fit the stored ones."""
+    stored = batch.table.snapshot()
+    base = fit_to_stored(batch.records, stored)
+    if base is None:
+        raise IncompatibleRowsError(_EARLIER_IDS)
+    at = batch.rows.schema.get_field_index(batch.table.number)
+    trades = batch.rows.set_column(at, batch.rows.schema.field(at), pc.add(batch.rows[at], base))
+    if len(trades):
+        near = stored_near(stored, TICK, trades, TICK.storage.number_columns)
+        if doubled_trades(trades, near, None, disorder_ns=DISORDER_NS).any():
+            raise IncompatibleRowsError(_OTHER_IDS)
+    return trades
+
+
+def _without_imported(rows: pa.Table, kind: Kind, table: TableVersion) -> pa.Table:
+    """Drop the rows that were imported with slightly different times, and therefore have different numbers."""
+    if not (kind.no_feed and matching_of(kind).near_ns and len(rows)):
+        return rows
+    imported = stored_near(table.snapshot(), kind, rows).filter(pc.field("imported_from").is_valid())
+    return rows.filter(~match_rows(kind, rows, imported).is_stored)
+
+
+def _lacking_books(
+    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: FreeNumbers
+) -> tuple[pa.Table, list[Range]]:
+    """Return the rows for the holes in the claimed time, and the time that stays missing although it was claimed."""
+    if not len(rows):
+        return rows, list(claimed)
+    # Each record ends with the snapshot with which the next one begins, so that row is here twice.
+    _, firsts = np.unique(rows["number"].to_numpy(), return_index=True)
+    order = firsts[np.argsort(rows["time_ns"].to_numpy()[firsts], kind="stable")]
+    holes = book_holes(stored, rows["ticker"][0].as_py(), claimed)
+    # Slicing, unlike take(), does not copy the books' levels.
+    parts = np.split(order, np.flatnonzero(np.diff(order) != 1) + 1)
+    ordered = pa.concat_tables(rows.slice(part[0], len(part)) for part in parts)
+    runs = list(filled_books(reader_of(ordered), holes, numbers))
+    filled = [Range(run["time_ns"][0].as_py(), run["time_ns"][-1].as_py() + 1) for run in runs]
+    return pa.concat_tables([rows[:0], *runs]), subtract_all(holes, filled)
+
+
+def _lacking_trades(rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: FreeNumbers) -> pa.Table:
+    """Return the trades of the claimed time that are not stored, as one run for each range.
+
+    Raises:
+        IncompatibleRowsError: a stored trade in that time matches no fetched trade, so it might be stored twice.
+    """
+    if not len(rows):
+        return rows
+    rows = rows.sort_by("time_ns")
+    times = rows["time_ns"].to_numpy()
+    runs = []
+    for within in claimed:
+        start, end = times.searchsorted([within.start_ns, within.end_ns]).tolist()
+        if start == end:
+            continue
+        own = rows.slice(start, end - start)
+        ticker = own["ticker"][0].as_py()
+        near = stored.read(ticker, Range(within.start_ns - DISORDER_NS, within.end_ns + DISORDER_NS))
+        matches = match_rows(TICK, own, near)
+        if (~matches.is_offered & is_well_inside([within], near["time_ns"])).any():
+            raise IncompatibleRowsError(_OTHER_IDS)
+        new = own.filter(~matches.is_stored)
+        if len(new):
+            runs.append(numbers.numbered(new))
+    return pa.concat_tables([rows[:0], *runs])

@@ -1,0 +1,249 @@
+"""Selects the imported bars, trades and rows of kinds without a feed, which are matched with stored rows one by one."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.errors import SettingsError
+from relay.model.kinds.form import forms_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import SAME_RECORD_NS, every_row, matching_of
+from relay.model.kinds.registry import TICK
+from relay.model.kinds.tick.matching import has_exchange_ids
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import format_ns
+from relay.tables.read.matching import (
+    Matches,
+    contradicting,
+    doubled_trades,
+    match_rows,
+    places_in,
+    without_edge_matches,
+)
+from relay.tables.rows.merge import differing_bars, fetched_mask
+from relay.tables.store.batches import FileBatch
+from relay.tables.store.pending import ADDED, KEPT, REPLACED, UNCHANGED, MatchedRows, PendingWrite
+from relay.tables.store.rules.contradictions import check_zone, unexpected_error
+from relay.tables.store.spans import bar_spans, bar_starts_ns
+
+__all__ = ["match_file"]
+
+
+def match_file(batch: FileBatch, *, replace: bool) -> MatchedRows:
+    """Select the rows that the table lacks, and with ``replace`` also those that differ from the stored ones."""
+    if batch.kind is None:
+        return _match_bars(batch, replace=replace)
+    if batch.kind is TICK:
+        return _match_trades(batch, replace=replace)
+    return _match_by_time(batch, batch.kind, replace=replace)
+
+
+def _read_stored(batch: FileBatch, within: Range, *, or_numbers: tuple[int, int] | None = None) -> pa.Table:
+    return batch.rows[:0] if batch.table is None else batch.table.read(within, or_numbers=or_numbers)
+
+
+def _match_bars(batch: FileBatch, *, replace: bool) -> MatchedRows:
+    """Match bars by their start.
+
+    Stored bars stay, except incomplete bars made from ticks and, with ``replace``, provisional or differing bars.
+
+    Raises:
+        SettingsError: the bars contradict the stored ones, and ``replace`` is off.
+    """
+    new = batch.rows
+    stored = _read_stored(batch, batch.span)
+    new_ns, stored_ns, differing_ns = map(bar_starts_ns, (new, stored, differing_bars(new, stored)))
+    stored_index = pc.index_in(new_ns, pa.array(stored_ns)).fill_null(-1).to_numpy()
+    matches = Matches(stored_index, np.isin(new_ns, differing_ns), np.isin(stored_ns, new_ns))
+    if not replace:
+        check_zone((new_ns, new["close"]), (stored_ns, stored["close"]))
+        # Some sources have a bar without volume for each period without trades.
+        is_traded = pc.greater(pc.sign(pc.coalesce(new["volume"], new["quote_volume"])), 0).fill_null(False).to_numpy()
+        is_unexpected = is_traded & ~matches.is_stored & (places_in(batch.proved, new_ns) >= 0)
+        if is_unexpected.any():
+            raise unexpected_error("bars", new_ns[is_unexpected], stored_ns)
+    is_provisional = stored["is_provisional"].fill_null(False).to_numpy()
+    is_partial = pc.and_not(stored["incomplete"], fetched_mask(stored)).to_numpy()
+    is_replaced = matches.is_offered & is_partial
+    if replace:
+        is_replaced |= matches.is_offered & (_stored_mask(matches, matches.differs) | is_provisional)
+    selected = _selected(batch.span, new, stored, matches, is_replaced, order="start")
+    doubtful_ns = stored_ns[(is_provisional | is_partial) & ~is_replaced]
+    selected.pending.unsettled.extend(bar_spans(pa.chunked_array([doubtful_ns]), batch.period_seconds))
+    return selected
+
+
+def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
+    """Match trades with the stored ones of the chunk's time, and with those of any time that have their numbers.
+
+    Raises:
+        SettingsError: the trades would double stored ones or contradict them.
+    """
+    new = batch.rows
+    if not len(new):
+        return MatchedRows(new, PendingWrite())
+    numbers = new["trade_number"].to_numpy()
+    stored = _read_stored(batch, batch.span, or_numbers=(int(numbers.min()), int(numbers.max())))
+    stored_numbers = stored["trade_number"].to_numpy()
+    # Trades with the exchange's ids and trades without never share a period, because a later fetch would double these.
+    is_alike = has_exchange_ids(stored_numbers) == has_exchange_ids(numbers[0])
+    matches = match_rows(TICK, new, stored, among=is_alike)
+    is_beyond = np.zeros(len(stored), bool)
+    if not has_exchange_ids(numbers[0]):
+        matches, is_beyond = without_edge_matches(new, stored, matches)
+    _check_times(new, stored, matches)
+    disorder_ns = SAME_RECORD_NS if matches.is_stored.any() else 0
+    is_inside = places_in([batch.span], stored["time_ns"]) == 0
+    is_doubled = is_inside & ~is_beyond & doubled_trades(new, stored, matches, disorder_ns=disorder_ns)
+    is_replaced = np.zeros(len(stored), bool)
+    if replace:
+        is_renumbered = _stored_mask(matches, numbers != np.append(stored_numbers, 0)[matches.stored_index])
+        is_replaced = is_inside & (is_doubled | is_renumbered | _stored_mask(matches, matches.differs))
+    elif is_doubled.any():
+        first_ns = int(stored["time_ns"].to_numpy()[is_doubled].min())
+        raise SettingsError(
+            f"expected the file's trade ids to match the stored ones, found trades with other ids from "
+            f"{format_ns(first_ns)} on, which the import would double; pass --replace to store the file's instead, "
+            "or --fill for only the missing time"
+        )
+    elif (is_unexpected := contradicting(TICK, new, matches, batch.proved)).any():
+        raise unexpected_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
+    new = _with_free_numbers(new, stored_numbers[~is_replaced], _is_taken(matches, is_replaced), batch.starts_ns)
+    return _selected(batch.span, new, stored, matches, is_replaced, is_inside, order="trade_number")
+
+
+def _check_times(new: pa.Table, stored: pa.Table, matches: Matches) -> None:
+    paired = np.flatnonzero(matches.is_stored)
+    stored_ns = stored["time_ns"].to_numpy()[matches.stored_index[paired]]
+    far = np.flatnonzero(np.abs(new["time_ns"].to_numpy()[paired] - stored_ns) > SAME_RECORD_NS)
+    if len(far):
+        row = new.slice(paired[far[0]], 1).to_pylist()[0]
+        trade_id = row["trade_number"] if has_exchange_ids(row["trade_number"]) else row["exchange_trade_id"]
+        raise SettingsError(
+            f"expected the id {trade_id} to be the stored trade of {format_ns(int(stored_ns[far[0]]))}, found it at "
+            "another time; check --timezone, or pass --columns id=none if the file has ids of another kind"
+        )
+
+
+def _with_free_numbers(new: pa.Table, used: Any, is_taken: Any, starts_ns: Sequence[int]) -> pa.Table:
+    """Change generated numbers that stored trades already use, as when two files share one timestamp's trades.
+
+    A file that begins at that timestamp has its later trades. Any other file has its earlier trades.
+
+    Raises:
+        SettingsError: another installation assigned the numbers. They are evidence, so they cannot be changed.
+    """
+    numbers = new["trade_number"].to_numpy().copy()
+    clashing = np.flatnonzero(is_taken & np.isin(numbers, used))
+    if not len(clashing):
+        return new
+    if numbers[clashing[-1]] >= 0:
+        raise SettingsError(
+            f"expected the number {numbers[clashing[-1]]} to be the stored trade's, found it on another trade; "
+            "pass --fill, which gives the file's trades new numbers"
+        )
+    times_ns = new["time_ns"].to_numpy()
+    is_moved = is_taken & np.isin(times_ns, times_ns[clashing])
+    occupied = {*used.tolist(), *numbers[is_taken & ~is_moved].tolist()}
+    for time_ns in np.unique(times_ns[clashing]).tolist():
+        moment = np.flatnonzero(times_ns == time_ns)
+        free = int(numbers[moment[0]])
+        if time_ns not in starts_ns:
+            free -= int(np.logical_and.accumulate(is_taken[moment]).sum())
+        for at in moment[is_taken[moment]].tolist():
+            while free in occupied:
+                free += 1
+            occupied.add(free)
+            numbers[at] = free
+    place = new.schema.get_field_index("trade_number")
+    return new.set_column(place, new.schema.field(place), pa.array(numbers))
+
+
+def _match_by_time(batch: FileBatch, kind: Kind, *, replace: bool) -> MatchedRows:
+    """Match the rows of a kind without a feed, which are identified by their time.
+
+    Raises:
+        SettingsError: the rows contradict the stored ones, and ``replace`` is off.
+    """
+    new = batch.rows
+    near_ns = matching_of(kind).near_ns
+    stored = _read_stored(batch, Range(batch.span.start_ns - near_ns, batch.span.end_ns + near_ns))
+    matches = match_rows(kind, new, stored)
+    is_inside = places_in([batch.span], stored["time_ns"]) == 0
+    is_unexpected = contradicting(kind, new, matches, batch.proved)
+    is_replaced = np.zeros(len(stored), bool)
+    if replace:
+        is_replaced = _stored_mask(matches, matches.differs)
+        if is_unexpected.any():
+            is_replaced |= _displaced(kind, new, stored, matches)
+    elif is_unexpected.any():
+        times_ns = new["time_ns"].to_numpy()[is_unexpected]
+        raise unexpected_error(forms_of(kind)[0].noun, times_ns, stored["time_ns"].to_numpy())
+    elif matches.differs.any():
+        check_zone(*(_series_of(kind, rows) for rows in (new, stored)))
+    return _selected(batch.span, new, stored, matches, is_replaced & is_inside, is_inside, order="number")
+
+
+def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, matches: Matches) -> Any:
+    """Return which unmatched stored rows are replaced: each that is the only one between two unmatched new rows.
+
+    Any other stored row is kept. The file just lacks it, and its time would still count as complete if it were deleted.
+    """
+    times_ns = new["time_ns"].to_numpy()
+    order = np.argsort(times_ns)
+    is_new = np.concatenate(([False], ~matches.is_stored[order], [False]))
+    places = times_ns[order].searchsorted(stored["time_ns"].to_numpy())
+    is_unmatched = (matching_of(kind).is_exhaustive or every_row)(stored) & ~matches.is_offered
+    is_alone = np.bincount(places[is_unmatched], minlength=len(is_new))[places] == 1
+    return is_unmatched & is_alone & is_new[places] & is_new[places + 1]
+
+
+def _series_of(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]:
+    """Return the rows' times in whole seconds, on which all sources agree, and their first value column."""
+    return rows["time_ns"].to_numpy() // SECOND_NS * SECOND_NS, rows[matching_of(kind).values[0]]
+
+
+def _selected(
+    span: Range,
+    new: pa.Table,
+    stored: pa.Table,
+    matches: Matches,
+    is_replaced: Any,
+    is_inside: Any = True,
+    *,
+    order: str,
+) -> MatchedRows:
+    """Select the new rows that match no stored row, or whose match is replaced."""
+    is_taken = _is_taken(matches, is_replaced)
+    masks = {
+        ADDED: ~matches.is_stored,
+        UNCHANGED: ~is_taken & ~matches.differs,
+        REPLACED: is_replaced,
+        KEPT: ~is_taken & matches.differs,
+    }
+    taken = new if is_taken.all() else new.filter(is_taken)
+    pending = PendingWrite(counts=Counter({name: int(mask.sum()) for name, mask in masks.items()}))
+    if is_replaced.any():
+        # The commit deletes all stored rows of the chunk's range, so those that stay are written again.
+        pending.replaced = [span]
+        taken = pa.concat_tables([stored.filter(~is_replaced & is_inside), taken]).sort_by(order)
+    return MatchedRows(taken, pending)
+
+
+def _is_taken(matches: Matches, is_replaced: Any) -> Any:
+    # The index -1, of a row without a match, selects the appended value.
+    return np.append(is_replaced, True)[matches.stored_index]
+
+
+def _stored_mask(matches: Matches, mask: Any) -> Any:
+    """Return a mask of the stored rows that match the new rows in ``mask``."""
+    found = np.zeros(len(matches.is_offered), bool)
+    found[matches.stored_index[mask & matches.is_stored]] = True
+    return found

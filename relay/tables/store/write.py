@@ -1,0 +1,87 @@
+"""The one function through which the sink, fetches, imports and fills store rows (decision 0020).
+
+It needs no catalog, so it runs in the driver or in a Spark task. The driver then commits its result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import StrEnum
+
+from relay.tables.store.batches import (
+    CopyBatch,
+    FeedBatch,
+    FetchBatch,
+    FileBatch,
+    FileRunBatch,
+    LateStateBatch,
+    RowBatch,
+    StaleBatch,
+)
+from relay.tables.store.pending import MatchedRows, PendingWrite
+from relay.tables.store.rules.copy import fill_copied
+from relay.tables.store.rules.feed import append_again, append_feed, append_late_states
+from relay.tables.store.rules.fetch import append_fetched, fill_fetched
+from relay.tables.store.rules.file import match_file
+from relay.tables.store.rules.file_runs import match_runs
+
+__all__ = ["Policy", "store"]
+
+
+class Policy(StrEnum):
+    """How new rows are combined with stored ones."""
+
+    APPEND = "append"
+    """Add the rows that the table lacks, under their own numbers. Stored rows never change."""
+    FILL = "fill"
+    """Add rows only in missing time, and give new numbers to those without an exchange id. Stored rows never change."""
+    REPLACE = "replace"
+    """Like ``APPEND``, but overwrite the stored rows that differ from the new ones."""
+
+
+def store(batch: RowBatch, policy: Policy, *, is_dry_run: bool = False) -> PendingWrite:
+    """Match a batch with the stored rows, and write the selected rows to data files.
+
+    Returns:
+        The files, and the spans that they prove. Readers see neither before the commit.
+
+    Raises:
+        IncompatibleRowsError: fetched or copied rows cannot be combined with the stored ones.
+        SettingsError: a file's rows contradict the stored ones.
+        RetryableError: the warehouse is unavailable.
+    """
+    table = None if is_dry_run else batch.table
+    pending = PendingWrite()
+    try:
+        for selection in _select(batch, policy):
+            pending.add(selection.pending)
+            if table is not None and len(selection.rows):
+                pending.files += table.write(selection.rows, order=selection.order, may_share=selection.may_share)
+    except BaseException:
+        if table is not None:
+            table.discard(pending.files)
+        raise
+    return pending
+
+
+def _select(batch: RowBatch, policy: Policy) -> Iterator[MatchedRows]:
+    """Yield the rows to write, in parts that fit in memory."""
+    match policy, batch:
+        case Policy.APPEND, FeedBatch() as feed:
+            yield append_feed(feed)
+        case Policy.APPEND, LateStateBatch() as late:
+            yield append_late_states(late)
+        case Policy.APPEND, StaleBatch() as stale:
+            yield append_again(stale)
+        case Policy.APPEND, FetchBatch() as fetched:
+            yield append_fetched(fetched)
+        case Policy.FILL, FetchBatch() as fetched:
+            yield fill_fetched(fetched)
+        case Policy.FILL, CopyBatch() as copied:
+            yield from fill_copied(copied)
+        case Policy.APPEND | Policy.REPLACE, FileBatch() as chunk:
+            yield match_file(chunk, replace=policy is Policy.REPLACE)
+        case Policy.APPEND | Policy.REPLACE, FileRunBatch() as runs:
+            yield match_runs(runs, replace=policy is Policy.REPLACE)
+        case _:
+            raise ValueError(f"expected a policy that applies to a {type(batch).__name__}, got {policy}")
