@@ -86,7 +86,7 @@ def test_the_reader_checks_key_role_tickers_and_quota(tmp_path):
         for read in (
             lambda t: t.read_gaps("ETH/USDT.BINANCE"),
             lambda t: t.markets(),
-            lambda t: t._read("PREMATURE_RANGES", BTC),
+            lambda t: t.send(ReadRequest(kind="PREMATURE_RANGES", ticker=BTC), is_one_page=False),
         ):
             assert "outside the ticker list" in outcome("alice", read)
         assert "key" in outcome(None)
