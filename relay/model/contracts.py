@@ -32,7 +32,7 @@ class AmountUnit:
         return f"{plain_text(self.size)} {self.asset}".rstrip()
 
     def named(self, ticker: str) -> AmountUnit:
-        """Return it with the name of its asset in a market."""
+        """Return this unit with ``asset`` set from a ticker."""
         base, quote = _assets(ticker)
         return replace(self, asset=quote if self.is_inverse else base)
 
@@ -68,8 +68,8 @@ class AmountUnit:
     def scaled_quote(self, price: int, price_decimals: int, amount: int, amount_decimals: int) -> tuple[int, int]:
         """Return units and decimals of a trade's quote amount.
 
-        One that needs over 63 bits or 18 decimals is rounded half to even: readers take price x amount for an absent
-        one, which is far off for these markets.
+        An amount that needs over 63 bits or 18 decimals is rounded half to even. It cannot be omitted, because readers
+        would then use price x amount, which is far off for these markets.
         """
         size, size_decimals = self.scaled_size
         exact = amount * size

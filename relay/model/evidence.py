@@ -1,6 +1,6 @@
 """The evidence rule for trades: which time is proved to be stored in full (decision 0073).
 
-Time is proved between two stored trades with consecutive ids, and where a feed or an import vouches for a span. The
+Time is proved between two stored trades with consecutive ids, and where a feed or an import has recorded a span. The
 absence of a gap message proves nothing.
 """
 
@@ -39,7 +39,7 @@ LOCAL_NUMBERS = range(10**15, 10**16)
 REACH_NS = 32 * 86_400 * 10**9
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
 WITNESSED = "/witnessed"
-"""Ends the origin of such a span."""
+"""The suffix of a span's ``origin`` if a second source has confirmed the span."""
 _UNNOTICED = ("SILENCE", "SEQUENCE")
 
 
@@ -53,7 +53,7 @@ class Run(NamedTuple):
 
 
 class SpanSource(StrEnum):
-    """Who vouches for a span."""
+    """What recorded a span."""
 
     FEED = "FEED"
     IMPORT = "IMPORT"
@@ -87,7 +87,7 @@ def source_of(span: Mapping[str, Any]) -> str:
 
 
 def runs_of(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> list[Run]:
-    """Return the runs among rows with the columns ``number`` names and ``time_ns``, ascending."""
+    """Return the runs of consecutive values in the column ``number``, ascending. The rows also need ``time_ns``."""
     import numpy as np
 
     numbers, times = (np.asarray(rows[name]) for name in (number, "time_ns"))
@@ -129,7 +129,7 @@ def joined(runs: Iterable[Run]) -> list[Run]:
 def spans_of(spans: pa.Table, gaps: pa.Table) -> list[Span]:
     """Return the rows of one ticker in ``market.spans`` that its rows in ``market.gaps`` do not refute.
 
-    A feed that missed a trade without noticing has called that time quiet.
+    A feed that missed a trade without noticing has wrongly recorded that time as having no trades.
     """
     return spans_of_rows(spans.to_pylist(), gaps.select(["first_number", "cause"]).to_pylist())
 
@@ -154,7 +154,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
 
     Args:
         runs: from :func:`joined`. They must include the neighbors of the range in question, or its edges are unknown.
-        spans: those that touch that range.
+        spans: the spans that touch the range in question.
     """
     spans = list(spans)
     whole, starts, ends = _claims(spans)
@@ -162,7 +162,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
     is_local = all(run.first in LOCAL_NUMBERS for run in runs)
     known = IntervalSet(() if is_local else ((one.start_ns, one.end_ns - 1) for one in whole))
     if is_local:
-        # They come from clocks, so a run that fills a hole need not have numbers between those of its neighbors.
+        # Sort by time: local numbers derive from clocks, so a run that fills a hole may be numbered out of order.
         runs = sorted(runs, key=lambda run: (run.first_ns, run.first))
     holes = []
     for index, run in enumerate(runs):
@@ -171,7 +171,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         end_ns = run.last_ns
         before = runs[index - 1] if index else None
         after = runs[index + 1] if index + 1 < len(runs) else None
-        # A claim that leaves no time for the missing ids is false.
+        # Ignore a span that reaches the neighboring run, because it leaves no time for the missing ids.
         if run.first in starts and (before is None or starts[run.first] > before.last_ns):
             start_ns = min(start_ns, starts[run.first])
         if run.last in ends and (after is None or ends[run.last] <= after.first_ns):
@@ -187,12 +187,12 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         if not known.absent(first_ns, last_ns):
             known.remove_span(min(first_ns, last_ns), max(first_ns, last_ns))
     found = [Range(first, last + 1) for first, last in known.spans]
-    # The numbers between two local runs stand for no rows, and so refute no span.
+    # A jump between local numbers does not imply missing rows, so it refutes no span.
     return union([*found, *whole]) if is_local else found
 
 
 def _claims(spans: Iterable[Span]) -> tuple[list[Range], dict[int, int], dict[int, int]]:
-    """Return the time that spans claim whole, and how far they extend runs that begin, or end, with an id."""
+    """Return the ranges of spans without ids, the earliest start by first id, and the latest end by last id."""
     whole = []
     starts: dict[int, int] = {}
     ends: dict[int, int] = {}

@@ -12,9 +12,9 @@ __all__ = ["FEEDS_MAX", "QUOTES_FROM_BOOKS", "RecordedFeeds", "limit_warnings"]
 
 FEEDS_MAX = {"HYPERLIQUID": 1_000}
 QUOTES_FROM_BOOKS = frozenset({"COINBASE"})
-"""Their quotes are made from the book, and so repeat its faults."""
+"""The exchanges whose quotes are derived from the book, and so repeat its errors."""
 _REPLACED_MAX = 200
-"""The feeds of one connection by default. They are subscribed twice while it is replaced."""
+"""The default number of feeds on one connection. They are subscribed twice while the connection is replaced."""
 
 
 class RecordedFeeds(NamedTuple):
@@ -26,7 +26,7 @@ class RecordedFeeds(NamedTuple):
 
 
 def limit_warnings(recordings: Iterable[RecordedFeeds]) -> dict[str, str]:
-    """Return, by exchange, why its recordings cannot all be whole from one address, and what would fit."""
+    """Return a warning for each exchange whose subscription limit per IP address the recordings would exceed."""
     copies: dict[tuple[str, str], int] = {}
     for one in recordings:
         kinds = [kind for kind in one.kinds if kind not in KINDS or not KINDS[kind].no_feed]

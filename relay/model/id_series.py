@@ -16,7 +16,7 @@ _ROUNDING_NS = 1_000_000
 """An exchange's API and its socket may give one trade's time with different precision."""
 
 _Trade = tuple[int, int]
-"""A number or an id, and its time."""
+"""A trade's number or exchange id, and its time."""
 
 
 def series_base(number: int) -> int:
@@ -55,7 +55,7 @@ def series_base_between(trade: _Trade, before: _Trade | None, after: _Trade | No
         highest -= SERIES_STEP
     if highest < lowest:
         return None
-    # The ids of a new series can pass the last of the old one, so the earlier neighbor alone says too little. A trade
-    # at its time, however, is of its series.
+    # Prefer the later neighbor's series, because a new series' ids can exceed the old one's last id. Only a trade at
+    # the earlier neighbor's time certainly belongs to that neighbor's series.
     is_at_before = before is not None and trade[1] <= before[1]
     return lowest if is_at_before else highest

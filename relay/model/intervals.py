@@ -70,11 +70,11 @@ class IntervalSet:
             del firsts[0], lasts[0]
 
     def remove(self, number: int) -> bool:
-        """Take a number out; return whether it was there."""
+        """Remove a number; return whether it was a member."""
         return bool(self._firsts) and self.remove_span(number, number) == 1
 
     def remove_span(self, first: int, last: int) -> int:
-        """Take all numbers from first to last out; return how many were there."""
+        """Remove all numbers from first to last; return how many were members."""
         gone = self.present(first, last)
         for low, high in gone:
             self._cut(low, high)

@@ -1,4 +1,4 @@
-"""When a ticker was a market, by the stored states of its listing. An exchange may give a symbol several lives."""
+"""Derives a ticker's lives, the periods from listing to delisting, from its stored states. It may have several."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from relay.protocol.v1.market_pb2 import Market
 __all__ = ["OUTSIDE_LIFE", "Absence", "absences_of"]
 
 OUTSIDE_LIFE: Final = "OUTSIDE_LIFE"
-"""The first word of a result's warning about such time."""
+"""The first word of a result's warning about time in which the market was not listed."""
 _LIST_LAG_NS = 3_600 * 10**9
 """An exchange's list may show a market as active for so long after its end."""
 
 
 class Absence(NamedTuple):
-    """Time in which a ticker was no market. Before its first known life, ``span`` begins at 0.
+    """Time in which a ticker was not listed. Before its first known listing, ``span`` begins at 0.
 
     Attributes:
-        is_stated: the exchange has stated the end before it, and the beginning of any life after it.
+        is_stated: the exchange itself has stated the time of the delisting, and of any relisting.
     """
 
     span: Range
@@ -39,7 +39,7 @@ class Absence(NamedTuple):
 
 
 def absences_of(states: Sequence[Market]) -> list[Absence]:
-    """Return the time outside a ticker's lives, ascending, given its states from the oldest on."""
+    """Return the times in which a ticker was not listed, ascending, given its states from the oldest on."""
     lives = _lives(states)
     found = []
     if lives and lives[0][-1].listed_at:
@@ -52,13 +52,13 @@ def absences_of(states: Sequence[Market]) -> list[Absence]:
         elif following[-1].listed_at >= end_ns:
             found.append(Absence(Range(end_ns, following[-1].listed_at), is_stated))
         elif is_stated:
-            # Without any stated time, one list may just have lacked the market.
+            # Require a stated delisting time, because otherwise one market list may just have omitted the market.
             found.append(Absence(Range(end_ns, following[0].valid_from)))
     return [one for one in found if one.span]
 
 
 def _lives(states: Sequence[Market]) -> list[list[Market]]:
-    """Group states by life. The last of each counts, because an announced end may be moved or withdrawn."""
+    """Group states by listing period. A group's last state is authoritative, as a delisting may be rescheduled."""
     lives: list[list[Market]] = []
     for state in states:
         if not lives or _is_new_life(lives[-1][-1], state):
@@ -74,7 +74,10 @@ def _is_new_life(before: Market, state: Market) -> bool:
 
 
 def _stated_end_ns(state: Market) -> int:
-    """An end before the beginning is that of an earlier life, and so is one after which the market is active."""
+    """Return the delisting or expiry time that the exchange states, or ``TIME_NS_MAX``.
+
+    A time before the listing, or after which the market is still active, belongs to an earlier listing and is ignored.
+    """
     is_outdated = state.status == Market.ACTIVE and state.valid_from > state.delisted_at + _LIST_LAG_NS
     ends = [state.expires_at] if is_outdated else [state.delisted_at, state.expires_at]
     return min((one for one in ends if one > state.listed_at), default=TIME_NS_MAX)

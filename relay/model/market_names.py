@@ -72,6 +72,6 @@ def _pairs(base: str, quote: str) -> tuple[str, ...]:
 
 
 def _runs_of_words(native_symbol: str) -> set[str]:
-    """``a_b`` gives A, B and AB. The ``t`` of Bitfinex's ``tBTCUSD`` is left out."""
+    """Return all joins of adjacent words: ``a_b`` gives A, B and AB. The ``t`` of Bitfinex's ``tBTCUSD`` is dropped."""
     words = re.split(r"[\W_]+", re.sub(r"^t(?=[A-Z])", "", native_symbol[:TICKER_BYTES_MAX]).upper())
     return {"".join(words[start:end]) for start, end in combinations(range(len(words) + 1), 2)}

@@ -33,11 +33,11 @@ _LIMITS = {
     FieldDescriptor.TYPE_UINT64: INT64_MAX,
 }
 _EPOCH = "stamp.publisher_epoch"
-"""It uses all 64 bits, so its column wraps around."""
+"""The one field that uses all 64 bits, so its int64 column wraps around."""
 
 
 class MessageColumns(Protocol):
-    """A field of a nested message is named like ``stamp.published_at``.
+    """Many messages as one column per field. A nested field is named like ``stamp.published_at``.
 
     Each method raises ``ValueError`` or ``OverflowError`` if a value does not fit.
     """
@@ -85,7 +85,7 @@ class OfMessages:
 
     @cached_property
     def _merged(self) -> Any:
-        """Merging joins the lists, so that no item becomes a Python object."""
+        """All messages merged into one, which concatenates repeated fields without a Python object per item."""
         merged = type(self._messages[0])()
         for one in self._messages:
             merged.MergeFrom(one)
@@ -127,7 +127,7 @@ class _OfBuffers:
 def columns_of_records(
     message: type[Message], type_id: int, keys: Sequence[bytes], values: Sequence[bytes]
 ) -> tuple[Numbers, MessageColumns]:
-    """Return how many messages each log record has given, and their columns but for ``ticker``.
+    """Return the number of messages decoded from each log record, and all their columns except ``ticker``.
 
     A record gives none unless it is a record batch whose messages all have its key as their ticker.
 

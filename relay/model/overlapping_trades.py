@@ -1,4 +1,4 @@
-"""Tells trades apart that two ingestors have published under different local numbers (decision 0085)."""
+"""Deduplicates trades that two ingestors have published under different local numbers (decision 0085)."""
 
 from __future__ import annotations
 
@@ -10,12 +10,15 @@ __all__ = ["OverlappingTrades"]
 
 _RUNS_MAX = 32
 _NEAR = 10**6
-"""Numbers this close are of one run, of which some were lost. Runs begin at a time in microseconds."""
+"""Trade numbers this close belong to one run, even if trades between them were lost.
+
+Different runs are far apart, because each is numbered from its start time in microseconds.
+"""
 
 
 @dataclass(slots=True)
 class _Run:
-    """A run's numbers, and the times of the first and the last of its trades that counted; 0 if none did."""
+    """A run's first and last number, and the times of its first and last accepted trade; 0 if none was accepted."""
 
     first: int
     last: int
@@ -25,12 +28,12 @@ class _Run:
 
 @dataclass(slots=True)
 class OverlappingTrades:
-    """The recent runs of one ticker. The trades of any moment count from the run that reaches it first."""
+    """The recent runs of one ticker. For each moment, only the trades of the first run to reach it are accepted."""
 
     runs: list[_Run] = field(default_factory=list)
 
     def take(self, number: int, time_ns: int) -> bool:
-        """Take a trade; return whether it counts."""
+        """Record a trade; return False if another run has already delivered the trades of its time."""
         if number not in LOCAL_NUMBERS:
             return True
         own = self._run_of(number)
@@ -41,7 +44,10 @@ class OverlappingTrades:
         return True
 
     def is_clear(self, number: int, time_ns: int) -> bool:
-        """Return whether all trades of a run count from this one on. It is then enough to take the first and last."""
+        """Return whether a trade is later than all other runs, so that the rest of its run has no duplicates.
+
+        The caller then needs to record only the first and the last trade of a batch.
+        """
         if number not in LOCAL_NUMBERS:
             return True
         own = self._run_of(number)

@@ -59,13 +59,13 @@ WEEK_SECONDS = 604_800
 WEEK_ORIGIN_SECONDS = 345_600
 PERIOD_SECONDS_MAX = 52 * WEEK_SECONDS
 BARS_MAX = 100_000_000
-"""Of one ticker in a read or a recording: three years of 1 s bars, or two centuries of 1 min bars."""
+"""The most bars of one ticker in a read or a recording: three years of 1 s bars, or two centuries of 1 min bars."""
 WANTED_PERIODS_MAX = 64
 """The most periods of one ticker's bars that can be subscribed at once (0010). Each costs work at every trade."""
 
 _UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": WEEK_SECONDS}
 _TEXT = re.compile(r"([1-9][0-9]{0,8})(s|m|min|[hH]|[dD]|[wW])", re.ASCII)
-"""As ccxt and pandas write them. ``M`` is a month to both."""
+"""A period as ccxt and pandas write it. ``M`` is excluded, because both use it for a month."""
 
 
 def check_period(period_seconds: int) -> int:

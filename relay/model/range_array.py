@@ -17,7 +17,7 @@ _ALL_TIME = Range(INT64_MIN, INT64_MAX)
 
 
 class RangeArray(Sequence[Range]):
-    """An immutable sequence of ranges, which equals the tuple of them. Its methods return united ranges."""
+    """An immutable sequence of ranges that compares equal to a tuple. Set operations return sorted, merged ranges."""
 
     __slots__ = ("ends", "starts")
 
@@ -27,7 +27,7 @@ class RangeArray(Sequence[Range]):
 
     @classmethod
     def of(cls, *parts: Sequence[Range]) -> RangeArray:
-        """Return the ranges of all parts as they are."""
+        """Concatenate sequences of ranges, without sorting or merging them."""
         arrays = [part if isinstance(part, RangeArray) else cls._of_list(part) for part in parts if part]
         if len(arrays) <= 1:
             return arrays[0] if arrays else cls()
@@ -65,11 +65,11 @@ class RangeArray(Sequence[Range]):
 
     @property
     def length_ns(self) -> int:
-        """The sum of their lengths."""
+        """The sum of the ranges' lengths."""
         return int((self.ends - self.starts).sum())
 
     def united(self) -> RangeArray:
-        """Return what :func:`~relay.model.ranges.union` does."""
+        """Return the ranges sorted and merged, like :func:`~relay.model.ranges.union`."""
         is_filled = self.ends > self.starts
         filled = self if is_filled.all() else self[is_filled]
         if (filled.starts[1:] > filled.ends[:-1]).all():
@@ -80,25 +80,25 @@ class RangeArray(Sequence[Range]):
         return RangeArray(ordered.starts[np.append(True, is_apart)], reach[np.append(is_apart, True)])
 
     def inside(self, whole: Range) -> RangeArray:
-        """Return their parts in a range."""
+        """Return the parts of these ranges that lie within ``whole``."""
         starts = np.maximum(self.starts, whole.start_ns)
         return RangeArray(starts, np.minimum(self.ends, min(whole.end_ns, INT64_MAX))).united()
 
     def holes(self, whole: Range) -> RangeArray:
-        """Return what of a range they do not cover."""
+        """Return the parts of ``whole`` that these ranges do not cover."""
         covered = self.inside(whole)
         return RangeArray(np.append(whole.start_ns, covered.ends), np.append(covered.starts, whole.end_ns)).united()
 
     def without(self, others: Sequence[Range]) -> RangeArray:
-        """Return their parts that other ranges do not cover."""
+        """Return the parts of these ranges that ``others`` do not cover."""
         return RangeArray.of(self.holes(_ALL_TIME), others).holes(_ALL_TIME) if others else self.united()
 
     def overlap(self, others: RangeArray) -> npt.NDArray[np.bool_]:
-        """Return for each whether it shares time with one of some ascending, disjoint ranges."""
+        """Return a mask of the ranges that overlap any of ``others``, which must be ascending and disjoint."""
         return others.starts.searchsorted(self.ends) > others.ends.searchsorted(self.starts, "right")
 
     def cut_at(self, others: RangeArray) -> RangeArray:
-        """Return united ranges in pieces, which are not united: one ends wherever another range starts or ends."""
+        """Split these ranges, which must be sorted and merged, wherever one of ``others`` starts or ends."""
         edges = np.sort(np.concatenate([self.starts, self.ends, others.starts, others.ends]), kind="stable")
         pieces = RangeArray(edges[:-1], edges[1:])
         return pieces[(pieces.ends > pieces.starts) & pieces.overlap(self)]

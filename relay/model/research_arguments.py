@@ -1,4 +1,4 @@
-"""The sizes and markouts that the SDK's calls and the batch jobs both take."""
+"""Validates the size and markout arguments that the SDK and the batch jobs share."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _MARKOUTS_MAX = 32
 
 
 def checked_size(name: str, size: object, *, is_whole: bool = False) -> Decimal:
-    """Return the size of a bar or an order exactly. A float counts as the digits that it prints."""
+    """Return the size of a bar or an order as a decimal. A float is converted through its printed digits."""
     try:
         exact = Decimal(str(size))
         is_valid = exact > 0 and is_storable(exact) and not (is_whole and exact % 1)
@@ -30,14 +30,14 @@ def checked_size(name: str, size: object, *, is_whole: bool = False) -> Decimal:
 
 
 def checked_markouts(given: Sequence[SpanLike]) -> dict[str, int]:
-    """Return, by the name of its column, the nanoseconds of each markout."""
+    """Return each markout's offset in nanoseconds, keyed by its column name."""
     if len(given) > _MARKOUTS_MAX:
         raise SettingsError(f"expected at most {_MARKOUTS_MAX} markouts, got {len(given)}; ask for the others later")
     return dict(map(_markout, given))
 
 
 def _markout(given: SpanLike) -> tuple[str, int]:
-    """Return its column and its offset."""
+    """Return a markout's column name and its offset in nanoseconds."""
     if isinstance(given, timedelta) and not given % timedelta(milliseconds=1):
         milliseconds = given // timedelta(milliseconds=1)
         given = f"{milliseconds}ms" if milliseconds % 1_000 else f"{milliseconds // 1_000}s"

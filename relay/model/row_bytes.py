@@ -1,4 +1,4 @@
-"""The memory that rows take. A count says little about it: an update of a book has one level or ten thousand."""
+"""Estimates the memory of rows. A row count is not enough: a book update may have one level or ten thousand."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ import pyarrow.compute as pc
 __all__ = ["RowBytes", "bounded_parts", "value_bytes"]
 
 _TEXT_BYTES = 16
-"""The mean of a series' texts, with their offsets: a ticker, a short word, or null."""
+"""The assumed mean size of a string cell, with its offset. It holds a ticker, a short word, or null."""
 _OFFSET_BYTES = 4
 
 
 def value_bytes(kind: pa.DataType) -> int:
-    """Return about what one value takes; of a list, without its items."""
+    """Return the approximate size of one value in bytes; for a list, without its items."""
     if pa.types.is_primitive(kind) or pa.types.is_decimal(kind):
         return max(1, int(kind.bit_width) // 8)
     return _OFFSET_BYTES if pa.types.is_nested(kind) else _TEXT_BYTES
@@ -31,7 +31,7 @@ def bounded_parts(pages: Iterable[pa.Table], *, rows_max: int, bytes_max: int) -
 
 
 class RowBytes:
-    """Tells how many consecutive rows of a table fit into some bytes."""
+    """Computes how many consecutive rows of a table fit into a byte limit."""
 
     def __init__(self, rows: pa.Table) -> None:
         sizes = np.zeros(len(rows), np.int64)
@@ -46,12 +46,12 @@ class RowBytes:
         self._before: npt.NDArray[np.int64] = np.append(0, sizes.cumsum())
 
     def end_of(self, start: int, *, rows_max: int, bytes_max: int) -> int:
-        """Return the end of the rows from an index on that keep to both bounds. The first row always counts."""
+        """Return the end index of the longest slice from ``start`` within both limits. It has at least one row."""
         fitting = int(self._before.searchsorted(self._before[start] + bytes_max, "right")) - 1
         return max(start + 1, min(start + rows_max, fitting))
 
     def slices(self, *, rows_max: int, bytes_max: int) -> Iterator[slice]:
-        """Divide all rows by :meth:`end_of`."""
+        """Yield consecutive slices of all rows, each within both limits."""
         start = 0
         while start < len(self._before) - 1:
             end = self.end_of(start, rows_max=rows_max, bytes_max=bytes_max)

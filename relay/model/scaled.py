@@ -58,7 +58,7 @@ def decimals_needed(numbers: Iterable[Decimal]) -> int:
     """Return the smallest count of decimals at which every number is exact."""
     needed = 0
     for number in numbers:
-        # Several times as fast as `as_tuple`, and every fetched number comes through here.
+        # Parsing the text is several times as fast as `as_tuple`, and this runs for every fetched number.
         if "E" not in (text := _EXACT.to_sci_string(number)):
             needed = max(needed, len(text.partition(".")[2].rstrip("0")))
         else:

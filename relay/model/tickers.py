@@ -36,7 +36,7 @@ ASSET_ALIASES = {"XBT": "BTC", "XDG": "DOGE"}
 
 
 def _letters_and(signs: str) -> str:
-    """Return a class of capitals, digits, these signs and all beyond ASCII. As a range, that is slow to compile."""
+    """Return a regex class of capitals, digits, ``signs`` and all non-ASCII. It is negated to compile faster."""
     others = (code for code in range(128) if chr(code) not in ascii_uppercase + digits + signs)
     return "[^" + "".join(f"\\x{code:02x}" for code in others) + "]"
 

@@ -24,7 +24,7 @@ _SPAN = re.compile(r"([0-9]{1,9})(s|m|min|[hH]|[dD]|[wW])", re.ASCII)
 _COMPACT_DATE = re.compile(r"((?:19|20)[0-9]{2})([01][0-9])([0-3][0-9])", re.ASCII)
 _SPAN_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
 _SPAN_SECONDS_MAX = 36_525 * 86_400
-"""A hundred years. An exchange's own history may be much shorter."""
+"""The longest duration that is accepted: a hundred years. An exchange's history may be much shorter."""
 _SHOWN_MAX = 80
 _DIGITS = re.compile(r"[+-]?([0-9]+)(?:\.([0-9]*))?", re.ASCII)
 

@@ -33,10 +33,10 @@ _VENUES = {
     "bybit": ("BYBIT", True),
 }
 _SPOT_SYMBOLS = {"deribit": r"[A-Z0-9]+[_/][A-Z0-9]+", "hyperliquid": r"[^:]*[@/][^:]*"}
-"""These have one name, so the symbol decides."""
+"""Patterns of spot symbols, for exchanges whose spot markets and contracts share one Tardis name."""
 EXCHANGES_WITH_VENUES = {exchange for exchange, _ in _VENUES.values()} | set(map(str.upper, _SPOT_SYMBOLS))
 _WITHOUT_TIME = {("BINANCE", False, "quote"), ("KRAKEN", False, "quote"), ("HYPERLIQUID", True, "derivative")}
-"""The exchange, whether the market is a contract, and the kind."""
+"""The feeds whose messages have no exchange time, as (exchange, is a contract, data kind)."""
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
 _MONTH_CODES = "FGHJKMNQUVXZ"
 _FRIDAY = 4
@@ -62,7 +62,7 @@ def market_of_venue(venue: str, symbol: str) -> tuple[str, bool] | None:
 
 
 def usual_unit(ticker: Ticker) -> AmountUnit | None:
-    """Return what the amounts of a contract count in its exchange's files; None where each has a size of its own."""
+    """Return the unit of a contract's amounts in its exchange's files; None if it differs between contracts."""
     is_inverse = ticker.settle_asset == ticker.base
     if ticker.exchange == "OKX" or (is_inverse and ticker.exchange not in ("BYBIT", "DERIBIT")):
         return None
@@ -76,7 +76,7 @@ def is_inverse_future(ticker: Ticker) -> bool:
 
 
 def venue_of(ticker: Ticker) -> str:
-    """Return what the column ``exchange`` has for a market."""
+    """Return Tardis's name for a market's exchange, as in the column ``exchange``."""
     names = [name for name, market in _VENUES.items() if market == (ticker.exchange, bool(ticker.settle))]
     is_second = "-" in (ticker.settle or "") if ticker.exchange == "OKX" else ticker.settle_asset == ticker.base
     return names[-1 if is_second else 0] if names else ticker.exchange.lower()
@@ -100,7 +100,7 @@ def expiry_of(ticker: Ticker) -> date | None:
 
 
 def own_symbols(ticker: Ticker) -> tuple[str, ...]:
-    """Return what its exchange's rules of naming may call a market, the usual name first; nothing if none is known."""
+    """Return a market's possible native symbols, the usual one first; empty if the naming rules are unknown."""
     expiry = expiry_of(ticker)
     has_other_terms = expiry is None and "-" in (ticker.settle or "")
     if has_other_terms or ticker.settle_asset not in (None, ticker.base, ticker.quote):
@@ -120,13 +120,13 @@ def _bybit_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
     is_usdc = ticker.settle_asset == "USDC"
     settles_in = ticker.base if ticker.quote == "USD" else ticker.quote
     if ticker.settle and (ticker.quote not in ("USD", "USDT", "USDC") or ticker.settle_asset != settles_in):
-        # It would get another contract's name, whose amounts have another unit.
+        # The rules below would give this market the name of another contract, whose amounts have another unit.
         return ()
     if expiry is None:
         return (f"{ticker.base}PERP" if is_usdc else pair,)
     if not is_inverse_future(ticker):
         return (f"{ticker.base if is_usdc else pair}-{expiry:%d}{_MONTHS[expiry.month - 1]}{expiry:%y}",)
-    # The name has only the month, on whose last Friday it expires.
+    # An inverse future's name has only the month, and implies expiry on that month's last Friday.
     is_last_friday = expiry.weekday() == _FRIDAY and (expiry + timedelta(days=7)).month != expiry.month
     return (f"{pair}{_MONTH_CODES[expiry.month - 1]}{expiry:%y}",) if is_last_friday else ()
 

@@ -124,5 +124,5 @@ def _measured(cursor: BookCursor) -> _State | None:
 
 
 def _mean(total: int, weight: int) -> Decimal | None:
-    """Rounded half up to 18 decimals."""
+    """Return ``total / weight``, rounded half up to 18 decimals; None if the weight is 0."""
     return from_scaled((2 * total + weight) // (2 * weight), STORED_DECIMALS) if weight else None

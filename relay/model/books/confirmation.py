@@ -1,4 +1,4 @@
-"""Confirms a best level beyond a book's known range by the market's stored quotes. It reads through a function."""
+"""Uses a market's stored quotes to confirm a best level that lies outside the book's known price range. No I/O."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class _Ordered:
         self._is_followed = np.append(np.diff(self.rows["number"].to_numpy()) == 1, False)
 
     def index_at(self, key: int) -> int | None:
-        """Return the quote that held then; None if a later one may be missing."""
+        """Return the index of the last quote at or before ``key``; None if a later quote may be missing."""
         index = int(self._keys.searchsorted(key, "right")) - 1
         is_proved = index >= 0 and (self._is_followed[index] or self._keys[index] == key)
         return index if is_proved else None
@@ -51,9 +51,9 @@ class StoredQuotes:
         self._around = lru_cache(1)(self._read_around)
 
     def confirmed(self, levels: PriceLevels, bounds: Bounds, time_ns: int, sequence: int | None) -> Bounds:
-        """Return the bounds, moved out to each best level whose price and amount the quote of that moment has.
+        """Return the bounds, extended to each best level that equals the quote of that moment in price and amount.
 
-        The moment is found by the exchange's sequence if both have one, and otherwise by the exchange's time.
+        The quote is found by sequence number if both the book and the quotes have one, and otherwise by exchange time.
         """
         by_sequence, by_time = self._around(time_ns // MINUTE_NS)
         if sequence is not None and len(by_sequence.rows):

@@ -46,7 +46,7 @@ class Cost:
 
 
 def order_cost(levels: PriceLevels, bounds: Bounds, unit: AmountUnit, size: OrderSize, *, is_buy: bool) -> Cost | None:
-    """Return None if the levels within the bounds do not fill the order."""
+    """Return the cost of a market order, or None if the levels within the bounds cannot fill it."""
     with localcontext(_WIDE):
         price_step = from_scaled(1, levels.decimals[0])
         amount_step = from_scaled(1, levels.decimals[1])
@@ -78,7 +78,10 @@ def order_cost(levels: PriceLevels, bounds: Bounds, unit: AmountUnit, size: Orde
 def _take(
     levels: Iterator[tuple[int, int]], wanted: Decimal, *, is_inverse: bool, is_by_priced: bool
 ) -> tuple[Decimal, Decimal, int] | None:
-    """Return the sum of the amounts, that of the amounts times or over their prices, and the last price."""
+    """Fill an order from the levels; return None if they do not suffice.
+
+    The result is the filled amount, the sum of amount x price (amount / price if inverse), and the worst price.
+    """
     amounts = 0
     priced: Decimal | int = 0
     for price, amount in levels:

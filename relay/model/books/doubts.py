@@ -1,9 +1,10 @@
-"""Finds in the rows of one file the times at which a book may be unknown although its numbers have no hole.
+"""Finds a file's uncertain ranges: times at which a book may be unknown although its row numbers are consecutive.
 
-Each stretch that :mod:`~relay.model.books.stored` leaves out of a run touches one of these doubts, so a report needs
-to rebuild the book only there. A doubt too many costs time, and changes no answer.
+All time that :mod:`~relay.model.books.stored` leaves out of a run touches an uncertain range, so a report needs to
+rebuild the book only there. A needless range costs time, but changes no result.
 
-What the file alone settles is noted too, under the ticker with a suffix, so that an ordinary hole needs no rebuilding.
+Ranges that the file alone determines are returned too, keyed by the ticker plus a suffix, so that an ordinary hole
+needs no rebuilding.
 """
 
 from __future__ import annotations
@@ -31,13 +32,16 @@ __all__ = ["MAYBE_OUTSIDE", "OUTSIDE", "WHOLE", "WITHDRAWN", "doubts_of", "is_fr
 
 T = TypeVar("T")
 WITHDRAWN = "|withdrawn"
-"""The quiet time between a run's last update and the loss that ends it. The loss stays a doubt, for older readers."""
+"""Key suffix for the time between a run's last update and the row that ends the run because updates were lost.
+
+That row is also listed as an uncertain range, for readers of older releases.
+"""
 WHOLE = "|whole"
-"""Not times but numbers: of the whole books that begin a run of the file, where :func:`is_fresh` does not tell."""
+"""Key suffix for the row numbers (not times) of whole books that begin a run, where :func:`is_fresh` is false."""
 OUTSIDE = "|outside"
-"""The time in which a best level lies beyond the known range."""
+"""Key suffix for the time in which a best level lies outside the known price range."""
 MAYBE_OUTSIDE = "|maybe-outside"
-"""Time at the ends of a file in which only the rows of other files tell whether it does."""
+"""Key suffix for time at a file's ends in which only other files show if a best level is outside the known range."""
 _FRESH_MICROSECONDS = 500_000
 _REACH_NS = CROSSED_NS + 2 * SECOND_NS
 """Missing time begins at most this long after the row that shows its cause."""
@@ -48,17 +52,22 @@ _PLAYED_COLUMNS = [
     *("bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
 ]
 _Second = tuple[int, int, int, bool, bool]
-"""Of a run's rows in one second: the run, the first and last time, whether one is a whole book, and whether the book
-is crossed after them."""
+"""A summary of one second of a run's rows.
+
+It holds the run, the first and last time, whether a row is a whole book, and whether the book ends up crossed.
+"""
 
 
 def is_fresh(number: Any, time_ns: Any) -> Any:
-    """Return whether a row may begin its run, which is numbered from the time in microseconds and then falls behind."""
+    """Return whether a row may be the first of its run.
+
+    A run's first number is its start time in microseconds. Later numbers grow more slowly than the time.
+    """
     return abs(number - time_ns // 1_000) <= _FRESH_MICROSECONDS
 
 
 def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
-    """Return the doubts of each ticker that has any, and its notes.
+    """Return each ticker's uncertain ranges, and further ranges under keys with a suffix such as :data:`WITHDRAWN`.
 
     Raises:
         ValueError: the levels of a row are not those of a book.
@@ -94,7 +103,7 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     found.update({ticker: union(doubts) for ticker, doubts in found.items()})
     for index, withdrawn in losses.items():
         if withdrawn:
-            # Not united with the others, so that it can be taken out again.
+            # This range is not merged with the others, so that `without_settled` can remove it again.
             found[names[codes[index]]].append(_doubt(withdrawn.end_ns - 1, withdrawn.end_ns - 1))
             found[names[codes[index]] + WITHDRAWN].append(withdrawn)
     is_unexpected = np.append(True, ~is_linked) & ~is_fresh(numbers, times)
@@ -104,13 +113,16 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
 
 
 def without_settled(noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Sequence[T]]]:
-    """Yield a file's notes without the doubts that its withdrawn time stands for, which are each ticker's last."""
+    """Yield a file's ranges by key, without each ticker's last ones, which duplicate its :data:`WITHDRAWN` ranges."""
     for key, ranges in noted.items():
         yield key, ranges[: len(ranges) - len(noted.get(key + WITHDRAWN, ()))]
 
 
 def _settled_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
-    """Return by index the time that a loss withdraws, often none, if it ends a run whose last update is here."""
+    """Return, by row index, the time that each report of lost updates invalidates; it is often empty.
+
+    Only rows that end a run whose last update is in this file are included.
+    """
     is_end = pc.equal(rows["kind"], "INVALID").to_numpy()
     if not is_end.any():
         return {}
@@ -141,12 +153,12 @@ def _doubt(first_ns: int, last_ns: int) -> Range:
 
 
 def _is_doubtful(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
-    """Return the rows that raise a doubt without a look at their levels."""
+    """Return a mask of the rows at which the book may be unknown, judged without reading their levels."""
     times = rows["time_ns"].to_numpy()
     is_last = np.append(~is_linked, True)
     is_headless = np.append(True, ~is_linked)
     is_headless[wholes] = False
-    # Readers check the beginning of a run themselves, unless its number says that nothing came before.
+    # Flag a run without an initial whole book only if its number suggests no earlier row. Readers check the other runs.
     found = is_headless & is_fresh(rows["number"].to_numpy(), times)
     found |= is_last & rows["more"].to_numpy()
     found |= is_raised(rows, is_linked, is_update(rows))
@@ -169,9 +181,10 @@ def _outside(times: Any, is_linked: Any, is_outside: Any) -> Iterator[tuple[int,
 
 
 def _maybe_outside(rows: pa.Table, codes: Any, runs: Any, wholes: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
-    """Yield the time before a run's first whole book and after its last row, if the rows next to it are suspect.
+    """Yield the time before a run's first whole book and after its last row in which a best level may be unknown.
 
-    They are if they leave the range. So is a snapshot within a run, with which feeds and imports renew a range.
+    That is assumed if the adjacent rows leave the known price range. It is also assumed before a snapshot within a run,
+    because feeds and imports renew the range with a snapshot.
     """
     times = rows["time_ns"].to_numpy()
     numbers = rows["number"].to_numpy()
@@ -203,7 +216,9 @@ def _played_outside(levels: PriceLevels, bounds: Bounds, rows: LevelRows, start:
 
 
 def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any, is_outside: Any) -> Iterator[_Second]:
-    """Play the rows that follow a whole book of their run. All runs share the pages, as a sink's file has hundreds.
+    """Apply each run's rows from its first whole book on, and yield a summary of each second.
+
+    All runs are processed in shared pages, because a file of the sink has hundreds of runs.
 
     Args:
         is_outside: is set for the rows after which a best level is beyond the known range.
@@ -241,10 +256,10 @@ def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any, is_outside: An
 
 
 def _crossings(seconds: Iterable[_Second]) -> Iterator[tuple[int, Range]]:
-    """Yield the crossings that last long, or may reach beyond the file, each with its run.
+    """Yield the run and time range of each crossed book that lasts long, or may continue beyond the file.
 
-    The rows before a file's first whole book cannot be played. A long crossing there has a whole book of its own from
-    the journal, so a crossed one is a doubt however little of the crossing follows it.
+    The rows before a file's first whole book cannot be applied. The journal stores a whole book during each long
+    crossing, so a crossed whole book is always reported, however soon the crossing ends.
     """
     for run, own in groupby(seconds, itemgetter(0)):
         since_ns = crossed_ns = 0

@@ -28,7 +28,7 @@ def reader_of(rows: pa.Table) -> ReadPage:
 
 
 def runs_within(read: ReadPage, hole: Range) -> Iterator[pa.Table]:
-    """Yield the runs that prove parts of a hole, by the rules of any read. They still need numbers.
+    """Yield the runs of rows that fill parts of a hole and that a read accepts. The caller must renumber them.
 
     Each begins with a whole book. One that is cut short ends with an empty delta at its last known moment.
     """

@@ -30,14 +30,14 @@ _REASON_LENGTH_MAX = 500
 
 
 class RunState(NamedTuple):
-    """Where a run stands, for a writer of deltas that need nothing but their own row.
+    """The state of a run that the accelerator needs to write ordinary deltas without calling the journal.
 
     Attributes:
-        sequence: the exchange's.
-        number, row_ns: of the last row.
-        time_ns: of the last update. The next one is at most a step before it, and after ``quiet_ns``.
-        checkpoint_ns: from this time on, a checkpoint comes first.
-        room_bytes: a checkpoint follows the delta that exceeds them.
+        sequence: the exchange's last sequence number.
+        number, row_ns: the number and time of the last row.
+        time_ns: the time of the last update. The next must be at most ``STEP_NS`` earlier, and after ``quiet_ns``.
+        checkpoint_ns: from this time on, a checkpoint must be stored before the next delta.
+        room_bytes: how many more bytes of deltas may be stored before a checkpoint is due.
         leads: see :attr:`~relay.model.books.validity.TimestampCheck.leads`.
     """
 
@@ -63,12 +63,12 @@ class BookJournal:
     Attributes:
         levels: None while the book is unavailable, for ``reason``.
         bounds, depth: the ends of a snapshot that was cut short, and the depth to which the whole feed is cut.
-        doubt: why the book is not published although it is followed and stored; see :meth:`withhold`.
-        may_cross: the market is not trading.
+        doubt: why the book is not published although it is updated and stored; see :meth:`withhold`.
+        may_cross: a crossed book is accepted, because the market is not trading.
         crossed_ns: since when, by the local clock, the book has been crossed; 0 if it is not.
         published: the number of the last published message.
-        runs: how many have begun.
-        misdated: how often an update was dropped for its timestamp. Its owner may reset it.
+        runs: how many runs have begun.
+        misdated: how many updates were dropped for a wrong timestamp. The caller may reset the count.
     """
 
     def __init__(
@@ -134,7 +134,7 @@ class BookJournal:
         return RunState(self.depth, self.sequence, self._number, *times, self._room_bytes, leads)
 
     def follow(self, state: RunState, received_ns: int) -> None:
-        """Account for deltas after :attr:`run_state` that were applied to :attr:`levels`, published and stored."""
+        """Adopt the state after the accelerator has applied, published and stored deltas since :attr:`run_state`."""
         self.sequence = state.sequence
         self._number = self.published = state.number
         self._row_ns = self.time_ns = state.row_ns
@@ -171,7 +171,7 @@ class BookJournal:
         self._replace(levels, time_ns, received_ns, sequence, bounds)
 
     def advance(self, time_ns: int, received_ns: int = 0) -> None:
-        """Say that the book has not changed before this time. Call it with a delta's times before it is applied."""
+        """Record that the book was unchanged until ``time_ns``. Call it with a delta's times before applying it."""
         if received_ns and time_ns:
             self._check_time(time_ns, received_ns, earliest_ns=max(self.time_ns - STEP_NS, self._quiet_ns + 1))
         if self.crossed_ns or self._crossed_second:
@@ -219,7 +219,7 @@ class BookJournal:
             self.checkpoint()
 
     def quiet(self, time_ns: int, *, age_ns: int = 0) -> None:
-        """Store that the book has not changed up to this exchange time, unless a row says nearly as much.
+        """Store an empty delta to show that the book is unchanged up to ``time_ns``, unless the last row is recent.
 
         Args:
             age_ns: how long before that time the last update was received. It lets an undated snapshot be dated.
@@ -231,7 +231,7 @@ class BookJournal:
                 self._write(body)
             self._held = None
         if self._held is not None:
-            # No message has decided on the last timestamp, but by now that update has happened either way.
+            # No message has confirmed the suspect timestamp. Start a new run once that update is certainly in the past.
             if time_ns >= max(self._row_ns, self._timestamps.latest_ns(self.received_ns)):
                 self._held = None
                 self._restart(time_ns)
@@ -240,7 +240,8 @@ class BookJournal:
         if not is_due or time_ns < self._row_ns:
             return
         if not self._undated:
-            # Equal steps compress to almost nothing. The jitter of exact times would be a third of a quiet market.
+            # Round the step to whole seconds, which compress well. Exact times would be a third of a quiet market's
+            # bytes.
             time_ns -= (time_ns - self._row_ns) % SECOND_NS
         self.advance(time_ns)
         self._row_ns = self._quiet_ns = time_ns
@@ -252,7 +253,7 @@ class BookJournal:
         self._timestamps.shown_lead_ns = lead_ns
 
     def has_stayed_crossed(self, now_ns: int) -> bool:
-        """Return whether the book must end although no further message has come."""
+        """Return whether the book has been crossed for too long, and must be invalidated without a new message."""
         return self.levels is not None and self._stays_crossed(self.levels, now_ns)
 
     def withhold(self, doubt: str) -> None:
@@ -269,7 +270,7 @@ class BookJournal:
                 self._send(body)
 
     def renumber(self, offset: int) -> None:
-        """Move the numbers of all further rows, while it :attr:`is_settled`."""
+        """Add an offset to the numbers of all further rows. Call it only while :attr:`is_settled` is true."""
         self._number += offset
 
     def announce(self) -> None:
@@ -301,7 +302,7 @@ class BookJournal:
         self._held = None
 
     def state(self, depth: int = 0) -> list[bytes]:
-        """Return the messages that give a joiner the book's best levels, or the reason why there is none."""
+        """Return the messages that give a new subscriber a snapshot, or the reason why the book is unavailable."""
         levels = None if self.doubt else self.levels
         head = self._head(
             BookUpdate.INVALID if levels is None else BookUpdate.SNAPSHOT, self.time_ns or self.received_ns
@@ -351,7 +352,7 @@ class BookJournal:
         return not self.may_cross and now_ns - self.crossed_ns >= CROSSED_NS
 
     def _mark_crossing(self, time_ns: int) -> None:
-        """Store the whole book before reads find that it has stayed crossed, so that a single file shows the crossing.
+        """Store a checkpoint when the book has been crossed for long, so that a single file shows the crossing.
 
         Like reads, this judges the book at the end of each second.
         """

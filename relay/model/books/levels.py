@@ -33,13 +33,13 @@ __all__ = [
 ]
 
 Bounds = tuple[int | None, int | None]
-"""The lowest bid price and the highest ask price up to which no level is missing; None where none is."""
+"""The lowest bid price and highest ask price up to which all levels are known; None if the whole side is known."""
 UNBOUNDED: Bounds = (None, None)
 _USUAL_DEPTHS = (5, 10, 20, 25, 50, 100, 200, 400, 500, 1_000)
 
 
 def is_within(best: tuple[int, int, int, int], bounds: Bounds) -> bool:
-    """Return whether the best levels are certainly the exchange's."""
+    """Return whether the best bid and ask lie within the known price range, so that no better level can be missing."""
     (bid, bid_amount, ask, ask_amount) = best
     (low, high) = bounds
     return (low is None or (bid_amount > 0 and bid >= low)) and (high is None or (ask_amount > 0 and ask <= high))
@@ -58,7 +58,7 @@ def narrowed(levels: PriceLevels, bounds: Bounds, depth: int) -> Bounds:
 
 
 def widened(best: tuple[int, int, int, int], bounds: Bounds) -> Bounds:
-    """Return the bounds of a book whose deltas cover all prices, after it has had these best levels.
+    """Return the known price range, extended by these best levels. The feed's deltas must cover all prices.
 
     No unseen bid can rest at or above an ask, so the bids are known from that price up, and the asks likewise.
     """

@@ -1,6 +1,6 @@
-"""Finds the rows that another run repeats, as after a takeover. It reads through a function.
+"""Finds the book rows that an overlapping run duplicates, as after a takeover. No I/O.
 
-Like a read of the book, it keeps the run that goes on longer, or else the one with the higher numbers.
+Like a read of the book, it keeps the run that ends later, or else the one with the higher numbers.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ __all__ = ["overlapping", "repeated_numbers", "without_numbers"]
 
 
 def overlapping(runs: Iterable[Run]) -> Iterator[tuple[Run, Run]]:
-    """Yield each pair of runs that share more than an instant. The second is the one that counts."""
+    """Yield each pair of runs that overlap for more than an instant: the run to drop, then the run to keep."""
     running: list[Run] = []
     for run in sorted(runs, key=lambda run: run.first_ns):
         running = [one for one in running if one.last_ns > run.first_ns]
@@ -31,7 +31,7 @@ def overlapping(runs: Iterable[Run]) -> Iterator[tuple[Run, Run]]:
 
 
 def repeated_numbers(read: ReadPage, runs: Iterable[Run], within: Range) -> list[Range]:
-    """Return the numbers of a range's rows whose time another run has too."""
+    """Return the numbers of the rows in a time range that an overlapping run duplicates."""
     found: list[Range] = []
     for repeated, kept in overlapping(runs):
         shared = Range(max(repeated.first_ns, kept.first_ns), repeated.last_ns + 1)
@@ -50,9 +50,9 @@ def without_numbers(rows: pa.Table, numbers: Sequence[Range]) -> pa.Table:
 
 
 def _updated_time(read: ReadPage, run: Run, near: Range) -> Range:
-    """Return a run's time up to its last update near a range. A loss may withdraw its quiet time after that.
+    """Return a run's time up to its last update near a range. Later time may be invalidated by lost updates.
 
-    Its first instant counts only with a delta, because a whole book does not repeat the update that has led to it.
+    The first instant is included only if it has a delta, because a whole book does not repeat the preceding update.
     """
     start_ns = run.first_ns + 1
     end_ns = start_ns

@@ -14,7 +14,7 @@ from relay.model.ranges import Range
 __all__ = ["OFFSET_MAX_NS", "sampled_by_receipt"]
 
 OFFSET_MAX_NS = 300 * 10**9
-"""A message whose two times lie further apart says nothing about the way of others."""
+"""The largest difference between exchange time and time of receipt that is used to estimate other messages' delay."""
 
 
 def sampled_by_receipt(

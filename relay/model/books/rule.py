@@ -1,4 +1,7 @@
-"""A book is known where it can be rebuilt. Runs may overlap, because a read takes one at a time; spans add nothing."""
+"""The completeness rule for books: a book is known wherever it can be rebuilt.
+
+Runs may overlap, because a read uses one at a time. Spans are ignored.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from relay.model.ranges import Range, intersect, union
 __all__ = ["RULE"]
 
 _NEAR_NS = 60 * 10**9
-"""To play on for this long costs less than to begin again at a whole book."""
+"""Ranges this close are joined, because applying the rows between them is cheaper than restarting at a whole book."""
 _GROWTH = 8
 
 
@@ -24,7 +27,10 @@ def _spanned(runs: Sequence[Run], _spans: Iterable[Span] = ()) -> list[Range]:
 
 
 def _missing(read: ReadPage, within: Range, runs: Sequence[Run], doubts: Sequence[Range]) -> list[Range]:
-    """Return what the runs span and do not prove. The book is rebuilt only around doubts, overlaps and lost heads."""
+    """Return the time within the runs at which the book cannot be rebuilt.
+
+    Rows are read only around uncertain ranges, overlapping runs, and runs that may have lost their first rows.
+    """
     suspects = [*doubts, *_overlaps(runs), *_lost_heads(read, within, runs)]
     times = IntervalSet((one.start_ns, one.end_ns - 1) for one in suspects if one)
     found = []
@@ -52,7 +58,7 @@ def _overlaps(runs: Sequence[Run]) -> Iterator[Range]:
 
 
 def _lost_heads(read: ReadPage, within: Range, runs: Sequence[Run]) -> Iterator[Range]:
-    """Yield the first moment of each wait for a checkpoint, where a run may have lost its first rows."""
+    """Yield the first instant of each run that may have lost its first rows, and so is unknown until a checkpoint."""
     for run in runs:
         for head in intersect(within, [Range(run.first_ns, min(run.last_ns + 1, run.first_ns + CHECKPOINT_NS))]):
             if not is_fresh(run.first, run.first_ns) and not begins_whole(read, run.first, run.first_ns):
@@ -60,7 +66,7 @@ def _lost_heads(read: ReadPage, within: Range, runs: Sequence[Run]) -> Iterator[
 
 
 def _missing_around(read: ReadPage, window: Range, limits: Range) -> tuple[list[Range], int]:
-    """Return what is missing in a window that grows until the book is known at both its ends, and where it ends."""
+    """Widen a window until the book is known at both ends. Return the holes in the window, and its new end."""
     found = _missing_in(read, window)
     step_ns = QUIET_NS
     while found and found[0].start_ns == window.start_ns > limits.start_ns:
@@ -78,7 +84,7 @@ def _missing_around(read: ReadPage, window: Range, limits: Range) -> tuple[list[
 
 
 def _missing_in(read: ReadPage, window: Range) -> list[Range]:
-    """Return what is missing in a window. So is the time around a row whose levels are not those of a book."""
+    """Return the holes in a window, including the time around any row with invalid levels."""
     try:
         return missing_of(read, window)
     except ValueError:

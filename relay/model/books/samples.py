@@ -26,7 +26,7 @@ from relay.model.ranges import Range
 __all__ = ["PricedOrder", "best_levels", "grid_of", "in_base_asset", "levels_of", "sample_table", "sample_tables"]
 
 _JUMP_NS = 2 * CHECKPOINT_NS
-"""Between times that lie further apart, starting at a checkpoint reads less than playing on."""
+"""Between sample times further apart than this, restarting at a checkpoint reads less than applying every row."""
 _WIDE_NUMBER = pa.decimal256(37, STORED_NUMBER.scale)
 """The widest type whose products and quotients Arrow computes."""
 
@@ -80,7 +80,7 @@ def sample_tables(
     beyond_range: bool = False,
     by_receipt: bool = False,
 ) -> Iterator[pa.Table]:
-    """Yield the rows of :func:`sample_table`, so many at a time."""
+    """Yield the result of :func:`sample_table` in tables of ``rows`` rows."""
     cursors = _cursors(read, times, quotes, by_receipt=by_receipt)
     for start in range(0, len(times), rows):
         yield _table(cursors, ticker, times[start : start + rows], depth, order, beyond_range=beyond_range)
@@ -92,7 +92,7 @@ def best_levels(read: ReadPage, times: Sequence[int]) -> pa.Table:
 
 
 def levels_of(cursors: Iterable[BookCursor | None]) -> pa.Table:
-    """Return the same as :func:`best_levels`, of each book as it comes."""
+    """Return the columns of :func:`best_levels`, with one row for each cursor."""
     cells = array("q")
     unknown = (0,) * 7
     for cursor in cursors:
@@ -142,7 +142,7 @@ def _cursors(
 
 
 def _jumps(times: Sequence[int]) -> Sequence[int]:
-    """Return 0, the indexes of the times that lie far after the one before, and the count."""
+    """Return the indexes that split the times into groups more than ``_JUMP_NS`` apart, including 0 and the length."""
     if isinstance(times, range):
         return range(len(times) + 1) if times.step > _JUMP_NS else (0, len(times))
     return [0, *(np.flatnonzero(np.diff(times) > _JUMP_NS) + 1).tolist(), len(times)]

@@ -1,7 +1,7 @@
 """Rebuilds books from rows of ``market.books``, a page at a time. It reads through a function, and does no I/O.
 
-A book is known from a run's first whole book up to and including its last row. Of overlapping runs, the newer counts.
-Quiet time that a later row disproves, and the time in which a book stays crossed, are not known.
+A book is known from a run's first whole book up to and including its last row. Where runs overlap, the newer is used.
+The book is unknown while it stays crossed, and in time without updates if a later row shows that some were lost.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ __all__ = [
 HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
 _BOUND_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("time_ns", "complete_from", "complete_to")))
 _STEPS_BACK_MAX = 4
-"""Through so many crossed whole books, so that a read in a long halt does not play all of it."""
+"""The most crossed whole books that a read steps back over, so that it does not replay all of a long trading halt."""
 _WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
 
@@ -100,7 +100,7 @@ class Stretch:
     """Consecutive rows of a page, which prove the book up to and including ``until_ns``.
 
     Attributes:
-        is_continued: they follow the stretch before, and prove the time since. Otherwise the first is a whole book.
+        is_continued: the rows continue the previous stretch without a hole. Otherwise the first row is a whole book.
     """
 
     page: BookPage
@@ -120,11 +120,11 @@ class Stretch:
 
 
 class BookCursor:
-    """The book after the rows that were played.
+    """A book that is rebuilt by applying stored rows in order.
 
     Attributes:
         limits: the bounds and the depth of the last whole book.
-        quotes: they can confirm a best level beyond those bounds.
+        quotes: stored quotes, which can confirm a best level outside the bounds.
     """
 
     def __init__(self, quotes: StoredQuotes | None = None) -> None:
@@ -140,7 +140,7 @@ class BookCursor:
 
     @property
     def is_complete(self) -> bool:
-        """Whether its best levels are certainly the exchange's."""
+        """Whether the best bid and ask are certain: within the known price range, or confirmed by a quote."""
         best = self.levels.best()
         return is_within(best, self.limits[0]) or is_within(best, self._confirmed_bounds())
 
@@ -205,7 +205,7 @@ class _Crossings:
         self._is_cut = False
 
     def uncrossed(self, stretch: Stretch) -> Iterator[Stretch]:
-        """Yield what is left of the next stretch."""
+        """Yield the parts of the next stretch in which the book does not stay crossed."""
         page = stretch.page
         if not stretch.is_continued:
             self._since_ns = None
@@ -232,7 +232,7 @@ class _Crossings:
 
 
 def _begins_in_a_crossing(stretch: Stretch) -> bool:
-    """Return whether it begins with a checkpoint that stays crossed. The rows that tell since when may be lost."""
+    """Return whether a stretch begins with a checkpoint that stays crossed. The crossing's start may be lost."""
     page = stretch.page
     if page.value("kind", stretch.start) != "CHECKPOINT":
         return False
@@ -242,7 +242,7 @@ def _begins_in_a_crossing(stretch: Stretch) -> bool:
 
 
 def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]:
-    """Yield the stretches of each page and the time that it reaches.
+    """Yield each page's stretches of valid rows, and the time up to which the page was read.
 
     They begin at a whole book early enough to show whether the book has stayed crossed until the range's start, and
     end with the first row from its end on.
@@ -259,7 +259,7 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
             rows, start_ns = ahead.pop() if ahead else read(Range(start_ns, limit_ns), None)
             rows = pa.concat_tables([held.pop(), rows]) if held else rows
             if start_ns == limit_ns < limits_ns[-1] and len(rows) and rows["time_ns"][-1].as_py() < span.end_ns - 1:
-                # Which of two overlapping runs goes on shows only in the next rows.
+                # Defer this page, because only the next rows show which of two overlapping runs continues.
                 held.append(rows)
                 continue
             rows = withdrawals.upheld(rows, start_ns) if len(rows) else rows
@@ -271,7 +271,10 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
 
 
 def _first_page(read: ReadPage, time_ns: int, limit_ns: int) -> tuple[int, list[tuple[pa.Table, int]]]:
-    """Return from when a read must play, and its first page. A crossed whole book does not tell since when it is."""
+    """Return the time from which a read must apply rows, and its first page.
+
+    It steps back past crossed whole books, because they do not show when the crossing began.
+    """
     for _ in range(_STEPS_BACK_MAX):
         time_ns = _whole_book_before(read, max(0, time_ns - CROSSED_NS - SECOND_NS))
         if time_ns >= limit_ns:
@@ -294,7 +297,7 @@ def _ends_crossed(rows: pa.Table, second: int) -> bool:
 
 
 def _whole_book_before(read: ReadPage, time_ns: int) -> int:
-    """Return the time of the whole book from which the book at a time is played; without one, that time."""
+    """Return the time of the whole book from which to rebuild the book at ``time_ns``; ``time_ns`` if there is none."""
     heads = Range(max(0, time_ns - CHECKPOINT_NS), time_ns + 1)
     wholes: list[tuple[int, int]] = []
     while heads:
@@ -303,7 +306,8 @@ def _whole_book_before(read: ReadPage, time_ns: int) -> int:
         if len(found):
             wholes += zip(*(rows[name].to_numpy()[found].tolist() for name in ("number", "time_ns")), strict=True)
         heads = Range(end_ns, heads.end_ns)
-    # Not the last one: where runs overlap, that may be of the older run, which ends first.
+    # Choose by number, not time: where runs overlap, the latest whole book may belong to the older run, which ends
+    # first.
     return max(wholes)[1] if wholes else time_ns
 
 
@@ -334,7 +338,7 @@ def incomplete_of(read: ReadPage, span: Range, quotes: StoredQuotes | None = Non
     if all(rows["complete_from"].null_count == rows["complete_to"].null_count == len(rows) for rows in heads):
         return []
     found: list[Range] = []
-    # The time of a row whose levels are not those of a book is missing anyway.
+    # Ignore a row with invalid levels, because its time is reported as missing anyway.
     with suppress(ValueError):
         found.extend(_incomplete(read, span, BookCursor(quotes)))
     return intersect(span, union(found))
@@ -360,7 +364,7 @@ def _incomplete(read: ReadPage, span: Range, cursor: BookCursor) -> Iterator[Ran
 
 
 def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
-    """Return the time of the update that the cursor's book is after. Its last row may only repeat that book."""
+    """Return the time of the last update to the cursor's book, ignoring checkpoints and empty deltas."""
     row_ns: int = cursor.value("time_ns")
     if cursor.is_at_update:
         return row_ns
@@ -387,7 +391,7 @@ def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
 def sampled(
     stretches: Iterable[Stretch], times: Iterable[int], quotes: StoredQuotes | None = None
 ) -> Iterator[BookCursor | None]:
-    """Yield the book at each of the ascending times, None where it is not known. The cursor moves on afterwards."""
+    """Yield the book at each ascending time, or None where it is unknown. The same cursor is reused for all."""
     cursor = BookCursor(quotes)
     wanted = iter(times)
     time_ns = next(wanted, None)
@@ -409,7 +413,7 @@ def sampled(
 
 
 def _followed(page: BookPage, following: int | None) -> list[Stretch]:
-    """Return the stretches of a page by time, without overlaps. ``following`` continues the page before."""
+    """Return a page's stretches by time, without overlaps. ``following`` is the row number expected next."""
     ends = (np.diff(page.numbers) != 1) | pc.equal(page.rows["kind"], "INVALID").to_numpy()[:-1]
     cuts = [0, *(np.flatnonzero(ends) + 1).tolist(), len(page.numbers)]
     runs = (_stretch(page, start, end, following) for start, end in pairwise(cuts))

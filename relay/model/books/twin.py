@@ -18,7 +18,7 @@ from relay.protocol.v1.book_pb2 import BookUpdate
 __all__ = ["LEVELS_MAX", "LevelRows", "PriceLevels"]
 
 LEVELS_MAX = 500_000
-"""On one side of a book, counting the levels of the update that is being applied."""
+"""The most levels on one side of a book, including those of the update that is being applied."""
 _PART_LEVELS_MAX = 3_000
 _INSERTS_MAX = 256
 _NUMBER = re.compile(r"([0-9]+)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]{1,2}))?", re.ASCII)
@@ -144,7 +144,8 @@ class PriceLevels:
         return self._encoded(*(self.side(is_ask, 0, depth or LEVELS_MAX) for is_ask in (False, True)))
 
     def take_changes(self) -> list[bytes]:
-        """Return what :meth:`apply_json` has last changed in the same form, with the levels that it cut."""
+        """Return and clear the last changes of :meth:`apply_json`, including cut levels, encoded as by :meth:`encode`.
+        """
         (bids, asks) = self._changes
         self._changes = [{}, {}]
         return self._encoded(sorted(bids.items(), reverse=True), sorted(asks.items()))
@@ -152,7 +153,10 @@ class PriceLevels:
     def take_delta(
         self, start: bytes, time_ns: int, received_ns: int, sequence: int | None, number: int
     ) -> bytes | None:
-        """Return :meth:`take_changes` as a whole delta after ``start``. If it needs parts, keep it and return None."""
+        """Return :meth:`take_changes` as one serialized delta with the prefix ``start``.
+
+        If the changes need several messages, keep them and return None.
+        """
         if sum(map(len, self._changes)) > _PART_LEVELS_MAX:
             return None
         head = BookUpdate(timestamp=time_ns, received_at=received_ns, sequence=sequence, number=number)

@@ -22,7 +22,7 @@ _COLUMNS = BOOK.storage.columns
 
 
 def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[Range], int]]:
-    """Yield each page's updates in a range, the time that it proves, and the time that it reaches.
+    """Yield for each page its updates, the ranges in which the book is known, and the time up to which it was read.
 
     Each update is one row, with the bounds and the depth that are in force. Checkpoints and empty deltas are left out.
     """
@@ -44,7 +44,7 @@ def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[R
                     tables.append(snapshot_row(cursor, span.start_ns))
             rows, limits = _with_limits(stretch, limits)
             tables += _updates(stretch, rows, start, stretch.index_at(span.end_ns))
-        # The first snapshot may follow pages that reach beyond its time.
+        # Report no progress until the first snapshot is yielded, because it may be dated before this page's end.
         yield pa.concat_tables(tables), proved, end_ns if has_begun else min(end_ns, span.start_ns)
 
 
@@ -120,7 +120,7 @@ def _updates(stretch: Stretch, rows: pa.Table, start: int, end: int) -> list[pa.
 
 
 def _joined(rows: pa.Table) -> pa.Table:
-    """Return one row for the parts of each update."""
+    """Merge the rows of each multi-part update into one row."""
     is_first = rows["part"].to_numpy() == 0
     if is_first.all():
         return rows

@@ -31,12 +31,12 @@ _LOSSES = (
     MISDATED,
     DELISTED,
 )
-"""The prefixes of the reasons that leave open when the book went wrong. They are stored, so do not reword them."""
+"""Prefixes of the invalidation reasons that mean updates were lost at an unknown time. Stored: do not reword."""
 _FIRST_MESSAGES = 8
 
 
 def shows_loss(reason: str) -> bool:
-    """Return whether the reason for which a book ended withdraws the quiet time since its last update."""
+    """Return whether an invalidation reason means that the book is unknown since its last update."""
     return reason.startswith(_LOSSES)
 
 
@@ -53,7 +53,7 @@ class TimestampCheck:
     has the same lead if a clock was set, and the old one if the timestamp was wrong.
 
     Attributes:
-        is_suspect: the last timestamp waits for that decision.
+        is_suspect: the last timestamp is suspect until the next message confirms or refutes it.
         shown_lead_ns: the present lead of the whole connection, if it shows one. Up to it no timestamp is suspect,
             which matters in a quiet market, whose next message may be far away.
     """
@@ -82,7 +82,7 @@ class TimestampCheck:
         return received_ns + self._with_shown(max(self._lead_ns, self._previous_ns))
 
     def take(self, time_ns: int, received_ns: int) -> bool:
-        """Take the next message's times; return False if they show that the timestamp before was wrong."""
+        """Check the next message's times; return False if they show that the previous timestamp was wrong."""
         lead_ns = time_ns - received_ns
         is_refuted = self.is_suspect and lead_ns < self._previous_ns - STEP_NS
         if self._count == 1 and not is_refuted:
@@ -99,7 +99,7 @@ class TimestampCheck:
         return not is_refuted
 
     def confirm_by_connection(self) -> bool:
-        """End the suspicion if the whole connection has come to show the last lead; return whether it has."""
+        """Accept the suspect timestamp if the whole connection now has the same lead; return whether it does."""
         if self.shown_lead_ns is None or self._previous_ns > self.shown_lead_ns + STEP_NS:
             return False
         self.is_suspect = False

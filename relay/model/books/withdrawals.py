@@ -19,7 +19,7 @@ from relay.model.ranges import Range
 __all__ = ["ReadPage", "Withdrawals", "by_number", "is_raised", "is_update", "tables_of"]
 
 ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
-"""Returns a range's first rows by time and number, in some columns or all, and the time up to which they reach."""
+"""A function that reads a range's first page, by time and number. It returns the rows and the page's end time."""
 _FROZEN_NS = 2 * STEP_NS
 
 
@@ -45,9 +45,10 @@ def is_update(rows: pa.Table) -> Any:
 
 
 class Withdrawals:
-    """Filters the pages of one read, in their order.
+    """Removes the rows that a later row disproves from the consecutive pages of one read.
 
-    Quiet rows are kept or withdrawn according to the next non-quiet row of their run, however much later it is.
+    Quiet rows (checkpoints and empty deltas) are removed if the next other row of their run shows that updates were
+    lost, however much later that row is.
     """
 
     def __init__(self, read: ReadPage) -> None:
@@ -66,7 +67,8 @@ class Withdrawals:
         return page.rows.filter(~is_withdrawn) if is_withdrawn.any() else page.rows
 
     def _ends_in_fault(self, page: _Verdicts, index: int, start_ns: int) -> bool:
-        """Follow quiet rows beyond their page."""
+        """Read beyond the page, and return whether its last quiet rows are followed by a row that shows lost updates.
+        """
         first = last = int(page.numbers[index])
         for numbers, is_fault in self._settled:
             if first in numbers:
@@ -94,7 +96,7 @@ class Withdrawals:
 
 
 class _Verdicts:
-    """A page by number.
+    """A page's rows in the order of their numbers, with flags for rows that change nothing or show lost updates.
 
     Attributes:
         is_fault: the row shows that the book may have changed unseen since the update before it.
@@ -127,7 +129,7 @@ class _Verdicts:
 
 
 def is_raised(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
-    """Return the deltas that share their time with a row which was received seconds apart.
+    """Return a mask of the deltas that have the same timestamp as a row that was received seconds apart.
 
     Up to release 0.3.0, a delta got the time of the row before it if that was later than its own.
 

@@ -1,4 +1,4 @@
-"""Tells whether the differences between trades and candles cancel over neighboring minutes.
+"""Checks whether the differences between trades and candles cancel out over neighboring minutes.
 
 They do if the exchange counts some trades in another minute than that of their time. Lost or altered trades do not.
 """
@@ -18,22 +18,25 @@ from relay.model.periods import MINUTE_NS
 __all__ = ["Cancellation", "cancellation_of"]
 
 _EQUAL_MINUTES_MAX = 2
-"""Between two differences that cancel. A minute looks equal if it passes on as much as it has taken over."""
+"""The most matching minutes between two differences that cancel out.
+
+A minute matches by chance if it loses as much volume to the next as it gains from the previous one.
+"""
 _GROUPS_MAX = 8
 _TREND_MINUTES_MIN = 12
 _CHANCE_TREND_EVERY = 7
-"""Holes cut a day into many runs. One in so many may show a trend by chance."""
+"""One in this many series of differing minutes may show a trend by chance, since holes cut a day into many."""
 _UNSEEN_MOVE = Decimal("0.01")
 """How far the price may have moved in a neighboring minute that could not be compared."""
 _SHIFTS = (-3, -2, -1, 1, 2, 3)
 
 
 class Cancellation(NamedTuple):
-    """The differences of one market, none of which contradicts a convention.
+    """The finding that a market's differences can all be explained by trades counted in a neighboring minute.
 
     Attributes:
-        share: of the volume, which the candles count in a neighboring minute.
-        is_proved: some were seen to cancel. Otherwise all lie next to time that could not be compared.
+        share: the fraction of the volume that the candles count in a neighboring minute.
+        is_proved: some differences were seen to cancel. Otherwise all lie next to time that could not be compared.
     """
 
     share: Decimal
@@ -41,7 +44,7 @@ class Cancellation(NamedTuple):
 
 
 def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Cancellation | None:
-    """Return None unless all mismatches of some ascending minutes can cancel."""
+    """Return how the mismatches of ascending minutes cancel out, or None if any of them cannot."""
     minutes = {pair.start_ns: pair for pair in pairs}
     unexplained = {one.start_ns for one in found}
     with localcontext(prec=DIGITS):
@@ -107,7 +110,7 @@ def _shared_volumes(run: Sequence[BarPair]) -> list[str]:
 
 
 def _may_cross_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> bool:
-    """Return whether what is left of a run may cancel in a minute that could not be compared."""
+    """Return whether a run's net volume difference may cancel in an adjacent minute that could not be compared."""
     if run[0].start_ns - MINUTE_NS in minutes and run[-1].start_ns + MINUTE_NS in minutes:
         return False
     busiest = max(min(_volume(pair.made), _volume(pair.candle)) for pair in minutes.values())
@@ -115,7 +118,7 @@ def _may_cross_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> b
 
 
 def _has_trend(run: Sequence[BarPair]) -> bool:
-    """Test a run whose sum is not known, as in a market so busy that every minute differs.
+    """Return whether the volume differences accumulate. This suits markets so busy that every minute differs.
 
     The running sum of moved volume stays about as large as one difference, while that of a loss keeps growing.
     """
@@ -130,14 +133,14 @@ def _has_trend(run: Sequence[BarPair]) -> bool:
         imbalance = sum(one.compare(0) for one in excesses)
         if trend > 2 * usual or imbalance**2 > 4 * len(run):
             return True
-        # Only what crosses the run's two ends has no counterpart of its own size.
+        # Moved volume cancels within the run, so only the volume that crosses its two ends may remain in the sum.
         if abs(sums[-1]) > sizes[0] + sizes[-1] + 2 * sorted(sizes)[-2]:
             return True
     return False
 
 
 def _has_near_prices(minutes: dict[int, BarPair], start_ns: int) -> bool:
-    """Return whether each side's extremes lie within those that the other has in this minute and its neighbors."""
+    """Return whether the highs and lows of trades and candle each lie in the other's range over three minutes."""
     near = [minutes[at] for at in (start_ns - MINUTE_NS, start_ns, start_ns + MINUTE_NS) if at in minutes]
     slack = _UNSEEN_MOVE if len(near) < 3 else Decimal(0)
     _, made, candle = minutes[start_ns]

@@ -15,9 +15,9 @@ from relay.model.candles.conventions import CandleConventions
 __all__ = ["DIGITS", "FLOAT_ERROR", "Bar", "BarPair", "ClosingTrade", "Mismatch", "TradeDetails", "mismatches"]
 
 Bar = Mapping[str, Any]
-"""Values by their columns in ``market.ohlc``. One that is absent or None contradicts nothing."""
+"""A bar's values by column of ``market.ohlc``. A value that is absent or None is not compared."""
 DIGITS = 80
-"""Enough for exact sums and products of stored numbers."""
+"""The decimal precision at which sums and products of stored numbers are exact."""
 FLOAT_ERROR = Decimal("1e-12")
 _VALUE_STEP = Decimal("1e-8")
 _ZERO = Decimal(0)
@@ -26,7 +26,7 @@ _VOLUMES = ("volume", "buy_volume", "quote_volume")
 
 
 class BarPair(NamedTuple):
-    """A period that both sides know: the bar of its trades, and its candle. None means that nothing was traded."""
+    """One period's bar made from trades, and the exchange's candle. None means that nothing was traded."""
 
     start_ns: int
     made: Bar | None
@@ -47,7 +47,7 @@ class TradeDetails:
     """What the conventions need to know beyond the bars, by the start of the period.
 
     Attributes:
-        closing: also of the period before the first.
+        closing: the last trades of each period, including the period before the first.
         without_blocks: of periods with block trades, the bar of the other trades.
     """
 
@@ -75,7 +75,7 @@ def mismatches(
             if comparison is None or comparison.next_ns != pair.start_ns:
                 comparison = _Comparison(pair.start_ns, period_ns, conventions, details)
             found += comparison.take(pair)
-    # Any other wrong value changes the quote volume too.
+    # Report the quote volume only if nothing else differs, because any other wrong value changes it too.
     told = {one.start_ns for one in found if one.name != "quote_volume"}
     found = [one for one in found if one.name != "quote_volume" or one.start_ns not in told]
     return sorted(found, key=lambda one: one.start_ns)
@@ -90,7 +90,7 @@ class _Carry:
         self._uncancelled: list[Mismatch] = []
 
     def take(self, values: Mismatch, limit: Decimal, tolerance: Decimal) -> list[Mismatch]:
-        """Advance by a period that can pass on at most ``limit``. Return the differences that have not cancelled."""
+        """Add a period that can carry at most ``limit`` into the next. Return the differences that cannot cancel."""
         excess = values.made - values.stated
         if abs(excess) > tolerance:
             self._uncancelled.append(values)
@@ -170,7 +170,7 @@ class _Comparison:
         return [one for one in closing if one.time_ns >= edge_ns - self._conventions.aggregate_ns]
 
     def _limit(self, name: str, edge_ns: int) -> Decimal:
-        """Return the most of a volume that can cross a period's end. The total volume must have been advanced."""
+        """Return how much of a volume can cross a period's end. Update the carry of ``volume`` before the others."""
         trades = self._spanning(edge_ns)
         if name == "volume" or not trades:
             return sum((one.amount for one in trades), _ZERO)

@@ -13,12 +13,13 @@ __all__ = ["CandleConventions", "conventions_of"]
 
 
 class CandleConventions(NamedTuple):
-    """The ways in which a sound candle may differ from the sum of the published trades.
+    """The ways in which a correct candle may differ from the sum of the published trades.
 
     Attributes:
-        aggregate_ns: a trade joins the fills of so long, and has the time of the first. Candles count single fills.
+        aggregate_ns: a published trade aggregates fills over this time, and has the first fill's time. Candles count
+            single fills.
         omits_blocks: block trades may be left out.
-        opens_at: where it is not known, the open is not compared.
+        opens_at: which price a candle opens at. If it is unknown, the open is not compared.
         has_float_volumes: volumes may have the rounding errors of binary floats.
         has_exact_quote_volume: it is the sum of the trades' values. Other exchanges round or estimate it.
     """

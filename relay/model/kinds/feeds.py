@@ -23,5 +23,5 @@ def feed_fault(ticker: str, kind: str) -> str:
 
 
 def unserved_text(ticker: str, kind: str, reason: str) -> str:
-    """Return the refusal of a kind that the exchange does not serve for a market."""
+    """Return the error text for a data kind that the exchange does not serve for a market."""
     return f"expected a kind that the exchange serves for {ticker}, got {kind_word(kind)}: {reason}"

@@ -46,7 +46,7 @@ class CellType(Enum):
     """Nanoseconds since 1970; 0 is no time."""
     TEXT = auto()
     LIST = auto()
-    """Of integers."""
+    """A list of integers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,9 +80,9 @@ class FileForm:
 
     Attributes:
         noun: what the rows are, in the plural.
-        marks: column names, written like aliases, of which one shows that a file is of this kind.
-        words: cell values, written like aliases, that hint at the same in a column such as ``type``.
-        names, folders: patterns that show the same, within a file's name and as the whole name of a folder.
+        marks: column names, written like aliases, any of which identifies a file as this kind.
+        words: cell values, written like aliases, that suggest this kind in a column such as ``type``.
+        names, folders: patterns that identify this kind, within a file's name and as the whole name of a folder.
         time_aliases: names of the time column that take precedence.
         finish: returns the kind's own columns, given the values by role; None if the roles are those columns.
         suspects: returns which finished rows may not fit the kind's message; None if any may.
@@ -90,7 +90,7 @@ class FileForm:
         is_levels: the rows are levels of a book, which pass through its journal.
         role_in_open: the role that some programs keep in the ``open`` of otherwise empty candles.
         silence_ns: of a kind with a feed, the longest time without a row that still counts as complete; 0 for any.
-        distance_ns, if_denser: rows that are mostly closer than this are probably of that other kind.
+        distance_ns, if_denser: rows that are mostly closer than ``distance_ns`` are probably of the kind ``if_denser``.
         number: of a kind without a feed, returns the numbers of table rows.
         proved: returns the starts and ends of the time that ascending table rows prove. Its second argument is
             whether the user states that no row is missing between them.

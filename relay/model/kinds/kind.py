@@ -80,7 +80,7 @@ class Record:
 
 @dataclass(frozen=True)
 class Kind:
-    """The ``KIND`` of a data kind's package, whose module ``storage`` has its ``STORAGE``.
+    """The declaration of a data kind. Each kind's package has one as ``KIND``.
 
     Attributes:
         name: the suffix of its topic, ``TICKER|name``.
@@ -88,15 +88,15 @@ class Kind:
             ``received_at`` and ``number``, and a ``stamp`` as field 15.
         log_topic: where it is logged, keyed by ticker, with the heartbeats of its feed.
         package: the package's ``__name__``.
-        published_by: only of gaps, which the feed of ticks publishes, and of late states.
+        published_by: the kind whose feed publishes this one. Only gaps and late states have it.
         is_repaired: whether a client that missed messages asks for them from the log, or only reports the loss.
         has_state: whether a late joiner can ask for the current value, on ``TICKER|snapshot:name:UUID``.
         value: the class of what the SDK yields.
         of_contracts: whether only perpetuals and futures have it.
-        no_feed: of a kind that is only fetched or imported, what to tell a user who asks for it live.
-        row_seconds: in a request for its past, so much time counts as one row.
+        no_feed: if the kind is only fetched or imported, the hint for a user who subscribes to it.
+        row_seconds: the time per row that is assumed to estimate the size of a history request.
         may_be_undated: some exchanges send it without a time, and its ``timestamp`` is then its ``received_at``.
-        rule_module: the module with its ``RULE``, if consecutive numbers and spans are not all that proves its time.
+        rule_module: the module with its completeness ``RULE``, if consecutive numbers and spans do not suffice.
         is_late: it is another kind's :attr:`late`.
     """
 
@@ -123,13 +123,13 @@ class Kind:
 
     @cached_property
     def storage(self) -> Storage:
-        """Its table. It is loaded on demand, because the gateway and the ingestor have no pyarrow."""
+        """The kind's table definition, loaded on demand because the gateway and the ingestor have no pyarrow."""
         found: Storage = import_module(f"{self.package}.storage").STORAGE
         return replace(found, table=f"late_{found.table}") if self.is_late else found
 
     @cached_property
     def late(self) -> Kind | None:
-        """The kind of its states that came late and have no exchange time. They have a table of their own."""
+        """The companion kind that stores states which arrived late and have no exchange time; None if there is none."""
         if self.is_late or not (self.may_be_undated and self.has_state):
             return None
         return replace(
@@ -143,7 +143,7 @@ class Kind:
 
     @cached_property
     def rule(self) -> Rule:
-        """How its stored rows prove time."""
+        """The rule that decides in which time the kind's stored rows are complete."""
         from relay.model.kinds.rule import Rule
 
         found: Rule = import_module(self.rule_module).RULE if self.rule_module else Rule()

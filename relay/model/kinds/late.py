@@ -1,4 +1,4 @@
-"""The rule of late states (decision 0091)."""
+"""The completeness rule for states that arrived late and have no exchange time (decision 0091)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["RULE"]
 
 
 def _no_time(_runs: Sequence[Run], _spans: Iterable[Span]) -> list[Range]:
-    """Their order is known, but not when they held."""
+    """Return no complete time, because late states have a known order but unknown times."""
     return []
 
 

@@ -1,6 +1,6 @@
 """What makes the rows of two sources the same row. :mod:`relay.tables.read.matching` applies it.
 
-A kind's module ``matching`` has its ``MATCHING``. Without one, a feed's rows are known by time and values, and other
+A kind's module ``matching`` has its ``MATCHING``. Without one, a feed's rows are matched by time and values, and other
 rows by their number.
 """
 
@@ -36,8 +36,10 @@ __all__ = [
 TIME_STEP_NS = 10**6
 """Times are compared to the millisecond, because an exchange's socket, API and files differ in finer digits."""
 DISORDER_NS = SECOND_NS
-"""Sources disagree by this much on which side of an edge a row lies: some round to seconds, and ids are not in the
-exact order of times."""
+"""How far sources may disagree on a row's time at the edge of a range.
+
+Some round to seconds, and ids are not in exact time order.
+"""
 RECEIPT_LAG_NS = 5 * SECOND_NS
 """Two connections may receive a message this much apart. Files that are cut by receipt overlap by as much."""
 SAME_RECORD_NS = 60 * SECOND_NS
@@ -46,7 +48,7 @@ SAME_RECORD_NS = 60 * SECOND_NS
 
 @dataclass(frozen=True, slots=True)
 class MatchKey:
-    """One way to tell a row.
+    """A key by which the rows of two sources are paired.
 
     Attributes:
         of: returns the key of each table row; None if a row lacks it.
@@ -61,14 +63,14 @@ class MatchKey:
 
 @dataclass(frozen=True, slots=True)
 class Matching:
-    """A kind's rule.
+    """How the rows of a data kind from two sources are paired and compared.
 
     Attributes:
-        keys: are tried in turn on the rows that are still unpaired. One that a side lacks is passed over.
+        keys: tried in order on the rows that are still unpaired. A key that either source lacks is skipped.
         values: the columns in which two sources of a row must agree.
-        near_ns: how far from a row's time its twin is looked for.
-        is_exhaustive: returns which table rows are of a sort that proved time has all of, so that a further one
-            contradicts it. None if a source may have more: finer samples, or other updates of a state.
+        near_ns: how far from a row's time its counterpart is looked for.
+        is_exhaustive: returns a mask of the rows that must already be stored if their time is complete. None if another
+            source may have more rows: finer samples, or other updates of a state.
     """
 
     keys: tuple[MatchKey, ...]
@@ -104,7 +106,7 @@ def matching_of(kind: Kind) -> Matching:
 
 
 def _sequences(rows: pa.Table) -> pa.ChunkedArray | None:
-    """A new connection repeats the present state with its old sequence number, so the time counts too."""
+    """Return keys of time and sequence number. A new connection repeats the current state with its old number."""
     if "sequence" not in rows.column_names or rows["sequence"].null_count:
         return None
     return _text_of(["sequence"], rows)

@@ -95,7 +95,7 @@ TICK, GAP, BOOK, QUOTE = (KINDS[name] for name in ("tick", "gap", "book", "quote
 DERIVATIVE, LIQUIDATION, FUNDING = (KINDS[name] for name in ("derivative", "liquidation", "funding"))
 OPEN_INTEREST, MARK, INDEX = (KINDS[name] for name in ("openinterest", "mark", "index"))
 LATE_KINDS = MappingProxyType({kind.late.name: kind.late for kind in KINDS.values() if kind.late is not None})
-"""Only a read that names one of these gets its rows."""
+"""The kinds that store late states, by name. Their rows are returned only to a read that names them."""
 STORED_KINDS = MappingProxyType({**KINDS, **LATE_KINDS})
 LOG_TOPICS = tuple(dict.fromkeys(kind.log_topic for kind in KINDS.values() if not kind.no_feed))
 
@@ -128,7 +128,7 @@ def series_kind(name: object) -> Kind:
     """
     series = {kind.name: kind for kind in KINDS.values() if kind is not GAP}
     if not isinstance(name, str) or name not in series:
-        # A request on the wire must have the name itself.
+        # List the exact names too, because the wire protocol accepts no synonyms.
         names = [one if kind_word(one) == one else f"{one} ({kind_word(one)})" for one in series]
         found = "bars" if name == "ohlc" else f"{name!r:.80}"
         text = f"expected the kind {' or '.join(names)}, got {found}"

@@ -1,4 +1,4 @@
-"""How a data kind's stored rows prove time. :mod:`relay.tables.read.missing` applies it."""
+"""The rule that decides when a data kind's rows are complete. :mod:`relay.tables.read.missing` applies it."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _ReadPage = Callable[[Range, "pa.Schema | None"], tuple["pa.Table", int]]
 
 @dataclass(frozen=True, slots=True)
 class Rebuilding:
-    """Of a kind whose rows build on each other, so that only reading them tells which time is known.
+    """How holes are found for a kind whose rows build on each other, so that the rows themselves must be read.
 
     Attributes:
-        doubts: returns for the rows of a file where each ticker may be unknown within a run.
-        missing: returns what of a range the runs span and do not prove. It reads only around the doubts that it gets.
-        lasting_ns: how long the time after a doubt can stay unknown.
+        doubts: returns, for a file's rows, the ranges within runs in which each ticker's state may be unknown.
+        missing: returns the holes within the runs in a range. It reads only around the given uncertain ranges.
+        lasting_ns: how long the state can stay unknown after an uncertain range.
     """
 
     doubts: Callable[[pa.Table], dict[str, list[Range]]]
@@ -34,7 +34,7 @@ class Rebuilding:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """The ``RULE`` in a kind's ``rule_module``. A kind without one has the defaults.
+    """Decides in which time a kind's rows are complete. A kind without a ``rule_module`` uses the defaults.
 
     Attributes:
         proved: returns the time that runs of consecutive numbers and spans prove.

@@ -36,7 +36,7 @@ LOG_POSITION = (required("log_partition", pa.int32()), required("log_offset", pa
 SOURCE_COLUMNS = (pa.field("imported_from", pa.string()), pa.field("fetched_from", pa.string()))
 """The name of an imported row's file; ``api`` or ``archive:NAME`` for a fetched row. A feed's rows have neither."""
 PROVENANCE = tuple(column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS))
-"""The columns that say how a row came, which a live message does not have."""
+"""The columns that record a row's origin. A live message does not have them."""
 
 
 def stored_numbers(units: Any, decimals: Any, is_null: Any) -> pa.Array:

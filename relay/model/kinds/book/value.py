@@ -35,7 +35,7 @@ class BookUpdate(Record):
 
     @property
     def sequence(self) -> int | None:
-        """The exchange's number, if it has one."""
+        """The exchange's sequence number, if it has one."""
         return int(self.message.sequence) if self.message.HasField("sequence") else None
 
     @property
@@ -45,7 +45,7 @@ class BookUpdate(Record):
 
     @property
     def complete_range(self) -> tuple[Decimal | None, Decimal | None]:
-        """The prices between which the book after it lacks no level. None is no limit other than :attr:`depth`."""
+        """The price range in which all levels are known after this update. None means no limit but :attr:`depth`."""
         message = self.message
         low, high = (
             from_scaled(getattr(message, name), message.price_decimals) if message.HasField(name) else None
@@ -60,12 +60,12 @@ class BookUpdate(Record):
 
     @property
     def bids(self) -> list[Level]:
-        """Best first. The amount 0 removes a level."""
+        """The bid levels, best first. The amount 0 removes a level."""
         return self._levels(self.message.bid_prices, self.message.bid_amounts)
 
     @property
     def asks(self) -> list[Level]:
-        """Best first."""
+        """The ask levels, best first."""
         return self._levels(self.message.ask_prices, self.message.ask_amounts)
 
     def as_dict(self) -> dict[str, Any]:

@@ -13,7 +13,7 @@ __all__ = ["CANDLE_PRICES", "FETCHED_SECONDS", "PERIOD_SECONDS_MAX", "PriceCandl
 
 CANDLE_PRICES = ("open", "high", "low", "close")
 FETCHED_SECONDS = 60
-"""The period that is fetched. Spans vouch only for it; imported candles of other periods have none."""
+"""The candle period that is fetched. Spans apply only to this period, not to imported candles of others."""
 PERIOD_SECONDS_MAX = 2**25 - 1
 
 
@@ -36,7 +36,7 @@ class PriceCandle(Record):
 
     @property
     def period_seconds(self) -> int:
-        """Its length."""
+        """The candle's length."""
         return int(self.message.period_seconds)
 
     @property

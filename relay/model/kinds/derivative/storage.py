@@ -40,7 +40,7 @@ STORAGE = series(
         *(pa.field(name, STORED_NUMBER) for name in DERIVATIVE_NUMBERS),
         pa.field("funding_interval_seconds", pa.int64()),
         pa.field("funding_time_ns", pa.int64()),
-        # Deribit's rates have up to 22 decimals.
+        # The rate is also stored as text, because Deribit's rates have up to 22 decimals.
         pa.field("funding_rate_text", pa.string()),
     ],
     to_row=_to_row,

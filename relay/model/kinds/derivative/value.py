@@ -45,7 +45,7 @@ class DerivativeTicker(Record):
 
     @property
     def funding_time_ns(self) -> int | None:
-        """The coming settlement, at every exchange."""
+        """The time of the next funding settlement, whatever the exchange."""
         return int(self.message.funding_time) or None
 
     def as_dict(self) -> dict[str, Any]:

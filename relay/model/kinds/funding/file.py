@@ -25,7 +25,7 @@ def _finish(values: Columns) -> Columns:
     if "interval_hours" in values:
         rows["interval_seconds"] = pc.multiply(values["interval_hours"], 3_600)
     elif "funding_interval" in values and "interval_seconds" not in values:
-        # A number without a unit counts hours in some sources and minutes in others.
+        # Require a unit, because a bare number means hours in some sources and minutes in others.
         found = pc.extract_regex(values["funding_interval"], r"(?i)^(?P<hours>\d\d?) ?h(?:ours?)?$")
         rows["interval_seconds"] = pc.multiply(pc.struct_field(found, "hours").cast(pa.int64()), 3_600)
     rows["is_special"] = values.get("is_special", pa.nulls(len(texts), pa.bool_())).fill_null(False)
@@ -56,7 +56,7 @@ FORMS = (
             ColumnRole(
                 "rate",
                 CellType.RATE,
-                # Kraken's fundingRate is in dollars for each contract.
+                # Prefer relativeFundingRate, because Kraken's fundingRate is in dollars per contract.
                 "ratetext relativefundingrate realizedrate realfundingrate fundingrate lastfundingrate interest1h",
                 is_needed=True,
             ),

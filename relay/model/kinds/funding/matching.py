@@ -1,4 +1,4 @@
-"""A settlement is known by its nearest minute: some sources give the hour, and others a few milliseconds later."""
+"""Matches settlements by their nearest minute: some sources give the hour, and others a few milliseconds later."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ _IS_LONG = (("sell", "s", "long"), ("buy", "b", "short"))
 
 
 def _finish(values: Columns) -> Columns:
-    # Without evidence that a file has every liquidation, sums of them may be too low.
+    # Treat the rows as a sample unless the file states otherwise, because it may lack liquidations.
     is_sample = values.get("is_sample", pa.nulls(len(values["side"]), pa.bool_())).fill_null(True)
     return values | {"position_side": pc.if_else(values["side"], "long", "short"), "is_sample": is_sample}
 

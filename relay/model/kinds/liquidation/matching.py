@@ -1,4 +1,4 @@
-"""A liquidation is known by its millisecond and values. ``is_sample`` describes its source, and is not compared."""
+"""Matches liquidations by millisecond and values. ``is_sample`` describes the source, and is not compared."""
 
 from relay.model.kinds.matching import Matching, by_time_and, every_row
 

@@ -23,7 +23,7 @@ class Liquidation(Record):
 
     @property
     def amount(self) -> Decimal:
-        """In the market's unit of amount."""
+        """The liquidated amount, in the market's unit."""
         return parse_number(self.message.amount)
 
     @property

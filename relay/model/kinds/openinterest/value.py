@@ -21,7 +21,7 @@ class OpenInterest(Record):
 
     @property
     def amount(self) -> Decimal:
-        """Of one side, in the market's unit."""
+        """The open positions of one side, in the market's unit."""
         return parse_number(self.message.amount)
 
     @property

@@ -22,7 +22,7 @@ def mid_price(bid: int, ask: int, decimals: int) -> Decimal:
 
 
 class Quote(Record):
-    """The best bid and ask. What depends on an empty side is None."""
+    """The best bid and ask. Values that depend on an empty side are None."""
 
     __slots__ = ()
 
@@ -49,7 +49,7 @@ class Quote(Record):
 
     @property
     def bid_amount(self) -> Decimal | None:
-        """The amount at that price."""
+        """The amount at the best bid."""
         one = self.message
         return from_scaled(one.bid_amount, one.amount_decimals) if one.bid_amount else None
 
@@ -61,7 +61,7 @@ class Quote(Record):
 
     @property
     def ask_amount(self) -> Decimal | None:
-        """The amount at that price."""
+        """The amount at the best ask."""
         one = self.message
         return from_scaled(one.ask_amount, one.amount_decimals) if one.ask_amount else None
 
@@ -82,7 +82,7 @@ class Quote(Record):
 
     @property
     def sequence(self) -> int | None:
-        """The exchange's number, if it has one."""
+        """The exchange's sequence number, if it has one."""
         return int(self.message.sequence) if self.message.HasField("sequence") else None
 
     def as_dict(self) -> dict[str, Any]:

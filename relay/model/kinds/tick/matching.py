@@ -1,4 +1,4 @@
-"""A trade is known by the exchange's id. Without one on both sides, it is known by its millisecond and values."""
+"""Matches trades by the exchange's id or, if a source has none, by millisecond and values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Trades prove the time between consecutive ids, and a gap can refute a feed's quiet time."""
+"""The completeness rule for trades: time between consecutive ids is complete, and a gap can refute a feed's span."""
 
 from relay.model.kinds.rule import Rule
 
