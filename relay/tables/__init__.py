@@ -1,4 +1,4 @@
-"""The Iceberg tables: columns, reads and small commits; PyIceberg has its one home here."""
+"""The Iceberg tables: columns, reads and small commits. All use of PyIceberg belongs in this package."""
 
 from relay.tables.port import CoverageRow, TableReader
 from relay.tables.settings import TableSettings

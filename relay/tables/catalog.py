@@ -63,7 +63,7 @@ __all__ = [
 
 _VERSIONS_KEPT = "write.metadata.previous-versions-max"
 _TABLE_PROPERTIES = {
-    # Each version lists every snapshot.
+    # Keep few metadata files, because each lists every snapshot.
     _VERSIONS_KEPT: "5",
     # Thousands of small commits: without merging every reader would open a manifest for each of them.
     "commit.manifest-merge.enabled": "true",
@@ -104,7 +104,7 @@ def open_catalog(settings: TableSettings) -> Catalog:
 def _file_access(warehouse: str) -> dict[str, str]:
     if warehouse.startswith(("s3:", "s3a:", "s3n:")):
         return {"py-io-impl": "relay.tables.iceberg.object_store.ObjectStoreIO"}
-    # For these, PyIceberg prefers fsspec to pyarrow.
+    # Keep PyIceberg's default for these schemes, which is fsspec instead of pyarrow.
     if warehouse.startswith(("abfs", "wasb", "hf:")):
         return {}
     return {"py-io-impl": "relay.tables.iceberg.files.SyncedFileIO"}
@@ -148,7 +148,7 @@ def ensure_tables(catalog: Catalog) -> None:
                 table = _create(catalog, name, columns)
             else:
                 _add_missing_columns(table, columns)
-                if table.properties.get(_VERSIONS_KEPT) == "20":  # of formats 1 to 3
+                if table.properties.get(_VERSIONS_KEPT) == "20":  # the value in formats 1 to 3
                     table.transaction().set_properties({_VERSIONS_KEPT: "5"}).commit_transaction()
             if name in SERIES_TABLES and not is_local(table.location()):
                 add_shared_spec(table)
@@ -175,7 +175,8 @@ def _check_not_lost(catalog: Catalog, name: str) -> None:
     if not isinstance(catalog, SqlCatalog):
         return
     location = table_location(catalog.properties["warehouse"], name)
-    # Version 0 is all that an interrupted creation leaves. Another process may have got further since we looked.
+    # Ignore version 0, which an interrupted creation leaves. Ask the catalog again, because another process may just
+    # have created the table.
     has_commits = any(version.number > 0 for version in stored_versions(location, catalog.properties))
     if has_commits and not catalog.table_exists((NAMESPACE, name)):
         raise SettingsError(
@@ -200,12 +201,12 @@ def _outdated(columns: pa.Schema, table: Table) -> list[pa.Field]:
 
 
 def add_shared_spec(table: Table) -> None:
-    """Give a series its second partitioning, under which one file holds all ticker buckets."""
+    """Add a second partition spec, by day only, so that one file can hold all ticker buckets."""
     if shared_spec(table.metadata) is not None:
         return
     days = [field for field in table.spec().fields if isinstance(field.transform, DayTransform)]
     spec = PartitionSpec(*days, spec_id=max(table.specs()) + 1)
-    # The error says that another process has just added it.
+    # A ValueError means that another process has just added the spec.
     with suppress(ValueError), LeanTransaction(table) as change:
         change.stage((AddPartitionSpecUpdate(spec=spec),))
 

@@ -103,7 +103,7 @@ class CheckResult:
 
     @property
     def difference_count(self) -> int:
-        """The listed differences and the others."""
+        """The number of differences, listed or not."""
         return len(self.differences) + self.unlisted
 
     @property

@@ -35,7 +35,7 @@ class DamagedFileError(DamagedTableError):
         super().__init__(f"the data file {location} is damaged ({self.problem}); {SET_ASIDE_ADVICE}")
 
     def __reduce__(self) -> tuple[type[DamagedFileError], tuple[str, str]]:
-        """Let it travel from another process."""
+        """Support pickling, so that the error can be sent between processes."""
         return type(self), (self.location, self.problem)
 
 
@@ -50,7 +50,7 @@ def unreadable_file(error: BaseException) -> str | None:
 
 
 def file_named_by(error: RelayError) -> str | None:
-    """Return the same as :func:`unreadable_file`, also for an error of which a reader has sent only the text."""
+    """Like :func:`unreadable_file`, but also finds the location in the error text from a reader process."""
     named = _NAMED_FILE.search(str(error))
     return unreadable_file(error) or (named[1] if named else None)
 

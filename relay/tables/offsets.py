@@ -1,4 +1,4 @@
-"""How far a table has come in the event log: kept in the table's own commits.
+"""The event log offsets up to which a table is stored. They are kept in the table's own commits.
 
 Each table compares a replay with its own stored offsets, so a lost checkpoint or a crash between two commits changes
 nothing. Offsets count only for the log they came from: another cluster or topic id trims nothing.
@@ -48,8 +48,8 @@ class SourceOffsets:
         cluster_id, topic_id: which log these offsets belong to.
         end_offsets: by partition.
         before_ms: see :class:`relay.eventlog.cursor.LogCursor`.
-        idle: the job's other tables that have nothing to store between their own offsets and these, each with the
-            :attr:`digest` of its own. That spares them a commit, and stops counting if one of them is rolled back.
+        idle: the job's other tables that have nothing to store up to these offsets, and so need no commit. Each has the
+            :attr:`digest` of its own offsets, which invalidates the entry if that table is rolled back.
     """
 
     job: str
@@ -61,7 +61,8 @@ class SourceOffsets:
 
     @property
     def digest(self) -> str:
-        """A short hash of the offsets. Every snapshot repeats it, and every commit rewrites all snapshots."""
+        """A hash of the offsets, kept short because every snapshot repeats it and every commit rewrites all snapshots.
+        """
         return hashlib.sha256(_text_of(self.end_offsets).encode()).hexdigest()[:16]
 
     def summary(self, *, batch_id: int, covered: SourceOffsets | None = None) -> dict[str, str]:
@@ -88,7 +89,7 @@ class SourceOffsets:
         return SourceOffsets(self.job, self.cluster_id, self.topic_id, merged, before_ms)
 
     def behind(self, end_offsets: Mapping[int, int]) -> int:
-        """Return how many records before other offsets come after these."""
+        """Return by how many records these offsets lag behind ``end_offsets``."""
         return sum(max(0, offset - self.end_offsets.get(p, 0)) for p, offset in end_offsets.items())
 
     def fresh(self, rows: pa.Table, *, partition: str = "log_partition", offset: str = "log_offset") -> pa.Table:
@@ -112,7 +113,7 @@ def stored_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) ->
 
 
 def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
-    """Return before which offsets every batch had its coverage row when the newest commit of a job was made.
+    """Return the offsets up to which every batch had its coverage row at a job's newest commit.
 
     Only commits of ``market.tick_bars`` carry these offsets, for records that add no coverage rows.
     """
@@ -147,10 +148,9 @@ def snapshots_with_offsets(table: Table) -> set[int]:
 
 
 def carried_offsets(table: Table) -> dict[str, str]:
-    """Return the snapshot properties with which a commit that changes no row carries the newest offsets forward.
+    """Return the snapshot properties that hold the newest offsets, for a commit that changes no row to copy.
 
-    With them no older snapshot, and none of the files that it names, has to stay for the sake of its offsets. Those of
-    other jobs and logs stay where they are.
+    Older snapshots and their files can then expire. The offsets of other jobs and logs are not copied.
     """
     for snapshot in _lineage(table):
         kept = _properties(snapshot)

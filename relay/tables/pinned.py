@@ -40,11 +40,11 @@ class PinnedTables:
         return _Catalog(self)
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, because pinned tables hold no connection."""
 
 
 def pin_tables(settings: TableSettings) -> PinnedTables:
-    """Return the present versions. The evidence is taken first, so that it speaks of no later rows."""
+    """Return the tables' current versions. Spans and coverage are read first, so that they refer to no later rows."""
     versions = {}
     with closing(FollowedCatalog(settings)) as catalog:
         for name in dict.fromkeys([SPANS_TABLE, COVERAGE_TABLE, *TABLE_COLUMNS]):
@@ -55,7 +55,7 @@ def pin_tables(settings: TableSettings) -> PinnedTables:
 
 
 def open_pinned(pinned: PinnedTables) -> LocalTableReader:
-    """Open them for reading."""
+    """Open pinned tables for reading."""
     return LocalTableReader(cast("FollowedCatalog", pinned))
 
 

@@ -52,7 +52,9 @@ _LIMIT_OR_ZERO = ArgumentCodec(lambda limit: {"limit": limit}, lambda request: r
 
 
 class TableReader(ReadSender):
-    """Reads the tables, directly or through a reader process. Read coverage before bars: covered implies visible.
+    """Reads the tables, directly or through a reader process.
+
+    Read coverage before bars: the bars of a covered range are then certain to be visible.
 
     Every method raises ``RetryableError`` while the catalog or the store is unavailable.
     """
@@ -153,13 +155,13 @@ class TableReader(ReadSender):
 
     @served(ReadRequest.RECORDS, results.AsTable(), page_by=PageBy.ROWS)
     def _all_pages(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
-        """Return a ticker's rows, in the columns of the reader's release."""
+        """Return all of a ticker's rows in a range, with the columns that the reader process's release has."""
 
     @served(ReadRequest.RECORDS, results.AsPage(), page_by=PageBy.ROWS)
     def _first_page(
         self, kind: Kind, ticker: str, *, within: Range, rows: int, names: Sequence[str]
     ) -> tuple[pa.Table, int]:
-        """Return :meth:`read_page`, in the columns of the reader's release."""
+        """Like :meth:`read_page`, but with the columns that the reader process's release has."""
 
     @served(ReadRequest.TICK_NUMBERS, results.AsTable(), page_by=PageBy.ROW_NUMBERS)
     def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
@@ -175,7 +177,7 @@ class TableReader(ReadSender):
 
     @served(ReadRequest.NEIGHBORS, results.AsCheckedRanges())
     def read_checked(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
-        """Return the parts of a range that are not in :meth:`read_doubts`."""
+        """Return the parts of a range in which a book's holes are known without rebuilding it."""
 
     @served(ReadRequest.SPANS, results.AsTable())
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
@@ -279,7 +281,7 @@ class TableReader(ReadSender):
         return _fitted(page, columns or kind.storage.columns), end_ns
 
     def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
-        """Return where a book must be rebuilt to tell which time is missing."""
+        """Return the ranges in which a book must be rebuilt to find its holes."""
         return subtract(within, self.read_checked(kind, ticker, within=within))
 
     def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
@@ -298,17 +300,17 @@ class TableReader(ReadSender):
         return 0
 
     def snapshot(self, kind: Kind) -> SeriesSnapshot | None:
-        """Return the newest version of a kind's table. A reader process keeps none for its clients."""
+        """Return the newest version of a kind's table, or None if the tables are read through a reader process."""
 
     def prepare(self, kind: Kind, ticker: str, *, within: Range) -> None:
         """Prefetch what a report on a range needs. A reader process does so by itself."""
 
     def deleted_of(self, wanted: Sequence[SeriesRange | FeedRange]) -> Sequence[Sequence[Range]]:
-        """Return what of each range of bars or of a data kind was deleted or has expired."""
+        """Return the parts of each range that were deleted or have expired."""
         return [() for _ in wanted]
 
     def proved_of(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
-        """Return what of each range the evidence rule proves to be stored in full."""
+        """Return the parts of each range that are proved to be complete."""
         return [() for _ in wanted]
 
     def follow_proved(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
@@ -316,7 +318,7 @@ class TableReader(ReadSender):
         return self.proved_of(wanted)
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:  # noqa: ARG002
-        """Return the ranges that hold a row, or held a deleted one. A reader that cannot tell vouches for none."""
+        """Return the ranges that hold a row, or held a deleted one. A remote reader returns none."""
         return []
 
     def imported_markets(self) -> frozenset[str]:

@@ -114,7 +114,7 @@ class LocalTableReader(FeedReads, TableReader):
         return [coverage_row(row) for row in found.to_pylist()]
 
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
-        """See the port.
+        """Return the offset of each partition up to which every batch is in ``market.coverage``.
 
         Quarantine is committed after coverage, so what it has reached is covered, too; and the bars made from ticks,
         which add no coverage rows, record with each commit how far coverage is complete.

@@ -1,1 +1,1 @@
-"""Copies of the tables, and tables that have moved or lost their catalog."""
+"""Backup and restore of the tables, and repair of tables that were moved or have lost their catalog."""

@@ -1,4 +1,4 @@
-"""Copies tables into a folder as they are at one moment, while jobs and maintenance go on.
+"""Copies a consistent version of the tables into a folder, while jobs and maintenance keep running.
 
 A table's files never change, and their names are never used again. So a file that the target has is not copied twice,
 and damage to the original cannot reach it. A new data file is checked before it gets its name.
@@ -53,7 +53,7 @@ class _Head:
 
 
 class TableCopy:
-    """Copies an SQL catalog and its warehouse to ``catalog.db`` and ``warehouse``: of each table the current snapshot.
+    """Copies an SQL catalog and each table's current snapshot to ``catalog.db`` and ``warehouse`` in a folder.
 
     The copy names the original's paths until :func:`~relay.tables.backup.relocation.relocate_tables` has run on it.
     """
@@ -123,7 +123,7 @@ class TableCopy:
         with open_sql_catalog(self._source, what="back up") as catalog, storage_errors("reading the catalog"):
             check_catalog_name(catalog)
             rows = catalog_rows(catalog)
-        # All are read at once, because a busy table keeps its metadata files for half a minute only.
+        # Read the metadata files in parallel, because a busy table keeps them for only half a minute.
         with ThreadPoolExecutor(FILES_AT_ONCE) as pool:
             return list(pool.map(self._head, rows))
 
@@ -162,7 +162,7 @@ class TableCopy:
 
     def _copy(self, location: str, path: Path, size: int) -> Path:
         if is_local(location):
-            # Costs no request, so damage is noticed also where the target has the file already.
+            # A local size check needs no request, so do it even if the target already has the file.
             _check_size(location, size, Path(location).stat().st_size)
         return self._add(path, size, partial(self._write_copy, location, size))
 
@@ -178,7 +178,10 @@ class TableCopy:
                 raise DamagedFileError(location, error.problem) from error
 
     def _keep_set_aside(self, named: set[Path]) -> set[Path]:
-        """Keep the copies of the files that the original has set aside, which may be the only sound ones."""
+        """Keep the backup's copies of files that the original has set aside as damaged.
+
+        They may be the only intact ones.
+        """
         kept = set()
         for folder, original in self._originals.items():
             aside = Path(set_aside_folder(str(folder)))
@@ -187,7 +190,7 @@ class TableCopy:
             for copy in copies:
                 target = aside / copy.name
                 if copy.name in names:
-                    # The earlier catalog names the file until it is replaced.
+                    # Copy instead of moving, because the backup's old catalog refers to the file until it is replaced.
                     kept.add(self._add(target, copy.stat().st_size, partial(shutil.copyfile, copy)))
         return kept
 
@@ -256,7 +259,7 @@ def current_only(text: bytes) -> dict[str, Any]:
 
 
 def _in_warehouse(warehouse: Path, location: str) -> Path:
-    """Return a metadata file's place in a folder. In one that is a copy, the catalog names the original's."""
+    """Return a metadata file's path within a warehouse folder. A copied catalog still has the original's paths."""
     path = Path(plain_path(location))
     return path if path.is_relative_to(warehouse) else warehouse.joinpath(*path.parts[-4:])  # namespace/table/…
 

@@ -60,8 +60,8 @@ def rebuild_catalog(
         if dry_run:
             return repairs
         if any(repair.was for repair in repairs):
-            # A commit writes its file before it moves the catalog's entry. One that is under way must get there
-            # first: it would take our move for a lost race, and store its rows again.
+            # Wait for commits in progress, which write their file before they update the catalog. Such a commit would
+            # mistake this repair for a conflict, and store its rows again.
             wait(catalog_timeout_s(settings.properties))
         with suppress(NamespaceAlreadyExistsError):
             catalog.create_namespace(NAMESPACE)
@@ -74,7 +74,7 @@ def _needed(settings: TableSettings, name: str, row: CatalogRow | None) -> Repai
     versions = stored_versions(location, settings.properties)
     if not versions:
         return None
-    # The catalog knows which of two commits with one number has won.
+    # Among versions with the same number, prefer the one in the catalog, whose commit won.
     versions.sort(key=lambda one: (-one.number, not _is_same(one.location, named)))
     if _is_same(versions[0].location, named):
         return None
@@ -129,7 +129,7 @@ def _apply(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
     """Point the catalog at a repair's version. Return False if a writer has moved the table's entry meanwhile."""
     found = repair.version.location
     metadata = FromInputFile.table_metadata(load_file_io(catalog.properties, found).new_input(found))
-    # Where the table says that it is. If its folder was moved, `relay up` notices that, and relocates it.
+    # Use the location recorded in the metadata. If the folder was moved, `relay up` notices that and relocates it.
     location = f"{metadata.location}/metadata/{_file_name(found)}"
     if row is not None:
         return point_to(catalog, row, location)

@@ -95,7 +95,7 @@ class MetadataRewriter:
         """Write the metadata file, with a number above the original's and the given one; return its location."""
         metadata = self._metadata
         metadata["location"] = self._location
-        # Commits delete the oldest files of this list, which are those of the old location.
+        # Clear the list of earlier metadata files, or later commits would delete files at the old location.
         metadata["metadata-log"] = []
         for statistics in (*metadata.get("statistics", ()), *metadata.get("partition-statistics", ())):
             statistics["statistics-path"] = self._moved(statistics["statistics-path"])

@@ -53,10 +53,10 @@ def upload_tables(lake: Path, target: TableSettings, *, replace: bool) -> int:
             copied += _upload(io, head.parents[1], files[name], location, stored_files(location, target.properties))
             rewriters[name] = MetadataRewriter(head, current_only(head.read_bytes()), location, io)
             rewriters[name].write_manifests()
-        # Numbered above the versions that they replace, so that a rebuilt catalog chooses them too.
+        # Number the restored versions above those that they replace, so that a rebuilt catalog chooses them too.
         named = {name: one.write_metadata(above=_highest(present.get(name, []))) for name, one in rewriters.items()}
         set_tables(catalog, NAMESPACE, named)
-        # An older backup lacks some tables. They start empty: their evidence would be for rows that are gone.
+        # Empty the tables that an older backup lacks, because their evidence would refer to rows that are gone.
         for name in present.keys() - named.keys():
             for version in present[name]:
                 io.delete(version.location)

@@ -61,8 +61,8 @@ class FileChange:
         added, removed: data files. Without any, the snapshot only carries its properties.
         keeps_rows: whether the table has the same rows afterwards.
         regrouped: manifests to write again, by window.
-        summaries: of files that had none, in the columns of ``FILE_SUMMARIES``.
-        doubts: of files that were unchecked, by name.
+        summaries: new summaries for existing files, in the columns of ``FILE_SUMMARIES``.
+        doubts: by file name, the uncertain ranges of existing book files that have now been checked.
     """
 
     def __init__(
@@ -133,7 +133,8 @@ class FileChange:
         number = table.metadata.next_sequence_number()
         self._list = table.location_provider().new_metadata_location(f"snap-{self._snapshot_id}-{uuid.uuid4()}.avro")
         with ListWriter(table.io.new_output(self._list), self._snapshot_id, parent_id, number, "deflate") as out:
-            # The writer gives new manifests its sequence number, which a later try must not find there.
+            # Pass copies, because the writer sets its sequence number on new manifests, which would be wrong in a
+            # retry.
             out.add_manifests([*(ManifestFile(*fields_of(one)) for one in self._written), *kept])
         snapshot = Snapshot(
             snapshot_id=self._snapshot_id,
@@ -248,18 +249,21 @@ class FileChange:
         counted = update_snapshot_summaries(
             Summary(operation=operation, **self._counts, **properties), head.summary if head else None
         )
-        # PyIceberg does not count the totals of a snapshot of this kind.
+        # Set the operation afterwards, because PyIceberg does not compute totals for a REPLACE snapshot.
         return Summary(operation=Operation.REPLACE, **counted.additional_properties) if self._keeps_rows else counted
 
 
 def last_removal(table: Table) -> str:
-    """Return the id of the last snapshot that may have removed rows, or "". Each commit copies it, as that expires."""
+    """Return the id of the last snapshot that may have removed rows, or "".
+
+    Each commit copies the id into its own summary, because that snapshot will expire.
+    """
     head = table.current_snapshot()
     if head is None or head.summary is None:
         return ""
     if noted := head.summary.additional_properties.get(_LAST_REMOVAL):
         return noted
-    # The snapshot may be another engine's.
+    # Fall back to the operation, because another engine's snapshot lacks the property.
     return str(head.snapshot_id) if head.summary.operation in (Operation.OVERWRITE, Operation.DELETE) else ""
 
 
@@ -295,6 +299,6 @@ def _by_manifest(entries: Iterable[ManifestEntry], calendars: Mapping[int, Windo
 
 def _delete(table: Table, locations: Iterable[str]) -> None:
     for location in locations:
-        # What cannot be removed now is an orphan later.
+        # Ignore a failure, because maintenance later removes the file as an orphan.
         with suppress(OSError):
             table.io.delete(location)

@@ -1,4 +1,4 @@
-"""Writes data files again without some of their rows. The commit is the caller's."""
+"""Rewrites data files without some of their rows. The caller commits the change."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def file_rows(table: Table, tasks: Sequence[FileScanTask], names: Sequence[str] 
 
 
 def scanned(table: Table, tasks: Sequence[FileScanTask], schema: Schema) -> pa.Table:
-    """Return all rows of some files, each of which is checked now."""
+    """Return all rows of some files, verifying their checksums even if that was done recently."""
     forget_checks(plain_path(task.file.file_path) for task in tasks)
     prefetch(table.io, [task.file.file_path for task in tasks])
     return ArrowScan(table.metadata, table.io, schema, AlwaysTrue()).to_table(tasks)
@@ -49,7 +49,10 @@ def rewritten(
     keep: Callable[[pa.Table], pa.Table],
     is_gone: Callable[[DataFile], bool],
 ) -> tuple[list[DataFile], list[DataFile]]:
-    """Return the files that ``keep`` changes, and those that replace them. One that ``is_gone`` is dropped unread."""
+    """Filter each file's rows with ``keep``; return the changed files and their replacements.
+
+    A file for which ``is_gone`` is true is dropped without being read.
+    """
 
     def rewrite(task: FileScanTask) -> list[DataFile] | None:
         if is_gone(task.file):
@@ -69,7 +72,7 @@ def rewritten(
 
 
 def without(table: Table, matching: BooleanExpression) -> tuple[list[DataFile], list[DataFile]]:
-    """Return what :func:`rewritten` does, for the rows that match a filter."""
+    """Rewrite files without the rows that match a filter; return the changed files and their replacements."""
     schema = table.schema()
     found = expression_to_pyarrow(bind(schema, matching, case_sensitive=True), schema)
     stays = ~found | found.is_null()

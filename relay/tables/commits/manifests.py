@@ -53,12 +53,15 @@ __all__ = [
 ]
 
 FILE_SUMMARIES = SUMMARY_COLUMNS.append(pa.field("file", pa.string()))
-"""The summaries of several files. A file that is too scattered for one has a single row, with a null ticker."""
+"""The columns of several files' summaries. A file with too many runs to summarize has one row, with a null ticker."""
 _FILES_KEY = "market-relay.summaries"
 _TOTALS_KEY = "market-relay.totals"
-"""Only in a manifest whose files all have a summary."""
+"""The header key of a manifest's totals. It is present only if all its files have a summary."""
 _DOUBTS_KEY = "market-relay.doubts"
-"""JSON by file and ticker, with null for an unchecked file. One that is not named is checked, and has no doubt."""
+"""The header key of the books' uncertain ranges, as JSON by file and ticker.
+
+An unchecked file has null. A file that is not listed was checked and has no uncertain range.
+"""
 _DOUBTS_MAX = 100_000
 _WINDOW_DAYS = 16
 _TOTALS_BYTES_MAX = 16 << 20
@@ -69,8 +72,8 @@ class WindowScheme(NamedTuple):
     """How a partitioning divides time. The files of a manifest lie in one window, so old manifests stay untouched.
 
     Attributes:
-        place: of the day or month among the partition's values; None if it has neither.
-        width: of a window, in those days or months.
+        place: the index of the day or month among the partition's values; None if there is neither.
+        width: the length of a window, in days or months.
     """
 
     place: int | None = None
@@ -143,7 +146,7 @@ def write_manifest(
     summaries: pa.Table,
     doubts: Mapping[str, FileDoubts | None],
 ) -> ManifestFile:
-    """Write entries of one partitioning, with the :data:`FILE_SUMMARIES` and the doubts of their live files."""
+    """Write a manifest of one partition spec, with its live files' summaries and uncertain ranges in the header."""
     location = table.location_provider().new_metadata_location(f"{uuid.uuid4()}-m0.avro")
     spec_id = entries[0].data_file.spec_id
     writer = HeaderManifestWriter(table.metadata, spec_id, table.io.new_output(location), snapshot_id)
@@ -187,7 +190,10 @@ def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
 
 @cached(FileCache(_DOUBTS_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
 def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | None] | None:
-    """Return by file name the doubts of those that have any, and None for the unchecked; None if all are unchecked."""
+    """Return a manifest's uncertain ranges by file name; None if none of its files was checked.
+
+    An unchecked file maps to None, and a file without uncertain ranges is omitted.
+    """
     note = doubt_edges_in(manifest, io)
     if note is None:
         return None
@@ -199,13 +205,13 @@ def _with_ranges(edges: Mapping[str, list[int]]) -> FileDoubts:
 
 
 def doubt_edges_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[int]] | None] | None:
-    """Return :func:`doubts_in` with starts and ends in turn, instead of ranges. It is not cached."""
+    """Like :func:`doubts_in`, but uncached, and with flat lists of alternating starts and ends instead of ranges."""
     text = _header(manifest, io).get(_DOUBTS_KEY)
     return None if text is None else dict(json.loads(text, object_hook=_flattened))
 
 
 def _flattened(note: dict[str, Any]) -> dict[str, Any]:
-    """Drop a file's pairs as soon as they are parsed. Those of a whole manifest keep the garbage collector busy."""
+    """Flatten a file's (start, end) pairs during parsing, because many small lists slow the garbage collector."""
     return {key: list(chain.from_iterable(own)) if isinstance(own, list) else own for key, own in note.items()}
 
 

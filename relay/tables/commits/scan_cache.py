@@ -142,7 +142,7 @@ def _file_rows(table: Table, task: FileScanTask) -> pa.Table:
     rows = _plain_rows(table.io, task.file, columns)
     if rows is None:
         rows = ArrowScan(table.metadata, table.io, table.schema(), AlwaysTrue()).to_table([task])
-    # Writers differ in whether they store large strings and lists.
+    # Cast to one schema, because only some writers use large strings and lists.
     return rows.cast(columns)
 
 

@@ -1,4 +1,4 @@
-"""The one commit loop: decide on the table's head, commit, and after a lost race decide again."""
+"""The commit loop: prepare a change on the table's current version, commit it, and start over after a conflict."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def commit(catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
     """Call ``attempt`` with the table at its head until it does not lose a race; return its result.
 
     Raises:
-        RetryableError: the table is unavailable, or a committer that takes no turns kept winning.
+        RetryableError: the table is unavailable, or a writer that ignores the priority lock kept winning.
     """
     with storage_errors(f"committing to market.{name}"), ExitStack() as turn:
         give_way(catalog, name)

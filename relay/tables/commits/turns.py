@@ -1,6 +1,6 @@
-"""Lets a committer that has lost a race go first. Commits stay optimistic, so a turn is never needed for safety.
+"""A priority lock that lets a writer go first after a commit conflict. It gives fairness, not safety.
 
-Without it, a table's busiest writer could win every race. Nobody waits for long: the holder may hang.
+Without it, a table's busiest writer could win every race. Waits have a timeout, because the holder may hang.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ __all__ = ["give_way", "one_thread_at_a_time", "take_turn"]
 _WAIT_S = 10.0
 _POLL_S = 0.02
 _OWN_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
-"""A REST catalog has no locks, so there only the jobs of one driver take turns."""
+"""In-process locks by table, for a REST catalog, which has none. They coordinate only the jobs of one driver."""
 _QUEUES = defaultdict[str, threading.Lock](threading.Lock)
 _TAKEN = ContextVar[frozenset[str]]("turns", default=frozenset())
-"""The tables whose turn this thread holds, so that it does not wait for itself."""
+"""The tables whose priority lock this thread holds, so that it does not wait for itself."""
 
 
 @contextmanager
 def take_turn(catalog: Catalog, name: str) -> Iterator[None]:
-    """Make the other committers of a table wait before they start."""
+    """Hold a table's priority lock, so that other writers wait before they start a commit."""
     with ExitStack() as held:
         if name not in _TAKEN.get():
             _wait_for(_lock(catalog, name, held, is_taking=True))
@@ -43,7 +43,7 @@ def take_turn(catalog: Catalog, name: str) -> Iterator[None]:
 
 
 def give_way(catalog: Catalog, name: str) -> None:
-    """Wait while another committer of a table has the turn."""
+    """Wait while another writer holds a table's priority lock."""
     if name in _TAKEN.get():
         return
     with ExitStack() as held:
@@ -52,7 +52,7 @@ def give_way(catalog: Catalog, name: str) -> None:
 
 @contextmanager
 def one_thread_at_a_time(name: str) -> Iterator[None]:
-    """Queue the regular writers of a table in this process. If they took the turn, nobody else might ever get it."""
+    """Serialize this process's regular writers of a table. With the priority lock, they could starve other writers."""
     with ExitStack() as held:
         lock = _QUEUES[name]
         if lock.acquire(timeout=_WAIT_S):

@@ -1,4 +1,7 @@
-"""Goes through a table's files a part at a time. A decoded entry takes 5 kB, and a year has hundreds of thousands."""
+"""Iterates over a table's files by time window, to bound memory.
+
+A decoded manifest entry takes 5 kB, and a year has hundreds of thousands.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ __all__ = ["Window", "each_file", "matching_windows", "still_listed", "windows_o
 
 
 class Window(NamedTuple):
-    """The manifests of some days of a table, and whether those have ended. Without a number, it is the whole table."""
+    """A table's manifests for a range of days, and whether it has ended. If ``number`` is None, the whole table."""
 
     table: str
     number: int | None
@@ -78,7 +81,7 @@ def still_listed(table: Table, files: Collection[DataFile]) -> list[DataFile]:
 
 
 def _in_batches(manifests: Iterable[ManifestFile]) -> Iterator[list[ManifestFile]]:
-    """Yield manifests that together list no more files than a full one, to be fetched side by side."""
+    """Yield batches of manifests to fetch in parallel, each with at most ``FULL_ENTRIES`` files if possible."""
     batch: list[ManifestFile] = []
     count = 0
     for manifest in manifests:

@@ -42,23 +42,23 @@ _BLOCK_BYTES = 8 << 20
 _DECODED_VALUES = 1 << 20
 _CHECKED_AGAIN_BYTES_MAX = 1 << 20
 _CHECKED = TTLCache[str, tuple[int, int]](10_000, ttl=600)
-"""The size and time of change of the larger local files that were found sound."""
+"""By path, the size and ctime of the large local files that recently passed their checksums."""
 _CHECKED_LOCK = threading.Lock()
 _DECODER_WORDS = ("thrift", "page", "decompress", "corrupt", "parquet file", "unexpected end of stream")
-"""pyarrow raises an OSError without a number both for bytes that it cannot decode and for a failed request."""
+"""Words that identify a decoding error. pyarrow raises an OSError without errno for failed requests too."""
 
 
 class Protection(StrEnum):
-    """What the checksums of a file that passes them prove."""
+    """How much of a file's integrity its checksums guarantee."""
 
     FULL = "full"
-    """It is as it was written, and its rows have had checksums since they were first stored."""
+    """The file is unchanged, and its rows have had checksums since they were first stored."""
     SINCE_REWRITE = "since_rewrite"
-    """It is as it was written, but some of its rows were copied from a file with less protection."""
+    """The file is unchanged, but some of its rows were copied from a file with less protection."""
     PAGES = "pages"
-    """Another engine wrote it. Its pages are as they were written; its footer has no checksum."""
+    """Another engine wrote the file. Its pages are unchanged; its footer has no checksum."""
     NONE = "none"
-    """It has no checksums."""
+    """The file has no checksums."""
 
 
 class FileTail(NamedTuple):
@@ -71,7 +71,7 @@ class FileTail(NamedTuple):
 
 @contextmanager
 def naming(location: str) -> Iterator[None]:
-    """Make the errors of reading a file name it.
+    """Add a file's location to the errors that reading it raises.
 
     Raises:
         DamagedFileError: it cannot be decoded, or the disk cannot read it.
@@ -91,7 +91,7 @@ def naming(location: str) -> Iterator[None]:
 
 
 def unchecked(file: InputFile) -> Any:
-    """Return a file whose bytes are read as they are."""
+    """Return the underlying file, whose reads do not verify checksums."""
     return file.unchecked if isinstance(file, CheckedFile) else file
 
 
@@ -135,7 +135,7 @@ def check_file(file: InputFile, *, is_thorough: bool = False) -> Protection:
 
 
 def check_local_file(path: str) -> None:
-    """Check a file before a reader opens it that checks nothing. A large one is not checked again for ten minutes."""
+    """Verify a file's checksums for a reader that does not. A large file is not verified again for ten minutes."""
     with naming(path), pa.OSFile(path) as source:
         _check_once(source, path)
 
@@ -148,10 +148,10 @@ def forget_checks(paths: Iterable[str]) -> None:
 
 
 class CheckedStream(io.RawIOBase):
-    """Reads whole extents, and returns what was asked of them once they match their checksums.
+    """A stream that verifies each read, by reading the whole extents (checksummed byte ranges) around it.
 
     Args:
-        tail: answers a request for the footer. With it pyarrow asks for bytes of row groups that it does not use.
+        tail: serves reads of the footer, in which pyarrow also requests row group bytes that it does not use.
     """
 
     def __init__(

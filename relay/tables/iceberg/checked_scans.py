@@ -30,7 +30,7 @@ class CheckedTable(Table):
 
     @classmethod
     def of(cls, table: Table) -> CheckedTable:
-        """Return the same version of a table."""
+        """Wrap a table, at the same version."""
         return cls(table.name(), table.metadata, table.metadata_location, table.io, table.catalog, table.config)
 
     def scan(self, *arguments: Any, **options: Any) -> DataScan:
@@ -72,7 +72,7 @@ def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
 def check_all_listed(snapshot: Snapshot, manifests: Iterable[ManifestFile]) -> None:
     """Refuse a list with fewer files than its snapshot counts. Spark writes a long list in several blocks.
 
-    Reads do not ask this: the count is a running total, so one writer's mistake would make a table unreadable.
+    Reads skip this check: the count is a running total, so one writer's mistake would make a table unreadable.
     """
     data = [one for one in manifests if one.content == ManifestContent.DATA]
     counts = [count for one in data for count in (one.added_files_count, one.existing_files_count)]

@@ -5,7 +5,7 @@ So a block of our own stands before the footer, where Parquet allows any bytes. 
 
     row groups | (end: u64, CRC-32: u32) of each extent | extents: u32 | flags: u32 | CRC-32 | "MRC1" | footer
 
-The extents follow each other from the file's first byte. The last CRC-32 is of all other bytes behind them.
+Extents are consecutive byte ranges from the file's start. The last CRC-32 covers all other bytes after them.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ TAIL_BYTES = 64 << 10
 _EXTENT = struct.Struct("<QI")
 _HEAD = struct.Struct("<II")
 _END = struct.Struct("<I4s")
-"""Of the block, its CRC and mark. Of the file, the footer's length and Parquet's mark."""
+"""The layout of both trailers: the checksum block's CRC and magic bytes, and Parquet's footer length and magic."""
 _MARK = b"MRC1"
 _PARQUET_MARK = b"PAR1"
 _WAS_UNCHECKED = 1
@@ -34,7 +34,7 @@ _OWN_EXTENT_BYTES = 4 << 10
 
 
 class Checksums(NamedTuple):
-    """The extents of a file.
+    """A file's extents (consecutive byte ranges) and the CRC-32 of each.
 
     Attributes:
         bounds: the start of each extent, and the end of the last.
@@ -47,7 +47,7 @@ class Checksums(NamedTuple):
 
 
 def with_checksums(file: memoryview, footer: pq.FileMetaData, *, was_unchecked: bool) -> tuple[memoryview, bytes]:
-    """Return a Parquet file's row groups, and what is to follow them."""
+    """Return the two parts of a Parquet file to write: its row groups, and the checksum block with the footer."""
     end = len(file) - _footer_size(file)
     bounds = sorted({0, *(_cuts(footer) if len(file) > TAIL_BYTES else ()), end})
     block = b"".join(_EXTENT.pack(stop, zlib.crc32(file[start:stop])) for start, stop in pairwise(bounds))
@@ -57,7 +57,7 @@ def with_checksums(file: memoryview, footer: pq.FileMetaData, *, was_unchecked: 
 
 
 def tail_size(tail: memoryview) -> int:
-    """Return how many of a file's last bytes are its checksums and footer, as far as the given ones show.
+    """Return the size of a file's checksum block and footer; only a lower bound if ``tail`` is too short.
 
     Raises:
         ValueError: it does not end as a Parquet file.

@@ -47,25 +47,28 @@ ORDERED_KEY = b"market-relay.ordered"
 """A footer key. It says that each ticker's rows ascend by number, and that their times never go back."""
 
 _COMPACT_PREFIX = "compact-"
-"""Of a file's name, so that the manifests tell which files are as small as they get."""
+"""The name prefix of fully compressed files, so that they can be recognized from the manifests alone."""
 _COMPACT_LEVEL = 9
 _GROUP_ROWS = 32_768
 _GROUP_BYTES = 8 << 20
-"""A replay holds one row group of each ticker in memory."""
+"""The target size of a row group. It is small, because a replay holds one of each ticker in memory."""
 _OWN_GROUP_ROWS = 2_048
 """Tickers with fewer rows share row groups, each of which costs more than a kilobyte in the footer."""
 _SHARED_BYTES_MAX = 32 << 20
-"""In memory, which is a few megabytes in a file."""
+"""The largest in-memory size of rows for which ticker buckets share a file. On disk that is a few megabytes."""
 SHARED_PARTS_MIN = 4
 _SHARED_ROWS_MAX = 32_768
-"""On a local disk, sharing saves the writer's time for each file, and readers pay by decoding other tickers' rows."""
+"""The most rows for which ticker buckets share a local file.
+
+Fewer files save the writer time, but readers must decode other tickers' rows.
+"""
 _NUMBERS = {storage.number for storage in SERIES_TABLES.values()}
 
 
 def shared_spec(metadata: TableMetadata) -> PartitionSpec | None:
     """Return a series' second partitioning, by day alone.
 
-    It has one in an object store, where files cost money, and once a sink has stored many tickers at a time.
+    A table has this spec in an object store, where files cost money, or once a sink has stored many tickers at a time.
     """
     for spec in metadata.partition_specs:
         is_by_day = [type(field.transform) for field in spec.fields] == [DayTransform]
@@ -131,7 +134,7 @@ def _was_unchecked(io: FileIO, file: DataFile) -> bool:
 
 
 def _taken(rows: pa.Table, indices: pa.Array | pa.ChunkedArray) -> pa.Table:
-    """Return some rows. Consecutive ones, as those of a fetch are, need no copy."""
+    """Return the rows at some indices, without a copy if they are consecutive, as in a fetch."""
     numbers = indices.to_numpy()
     return rows.slice(int(numbers[0]), len(numbers)) if (np.diff(numbers) == 1).all() else rows.take(indices)
 
@@ -256,7 +259,10 @@ def _layout(rows: pa.Table) -> tuple[list[int], bool]:
 
 
 def _cuts(starts: list[int], times: np.ndarray, sizes: RowBytes) -> Iterator[int]:
-    """Go by each row's own bytes. By their mean, a busy book among quiet ones would get row groups of any size."""
+    """Yield the indexes at which row groups begin and end.
+
+    Each row's own size is used, because by the mean size a busy book among quiet ones would get huge row groups.
+    """
     full_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS, bytes_max=_GROUP_BYTES))
     overfull_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS * 5 // 4, bytes_max=_GROUP_BYTES * 5 // 4))
     cut = 0
@@ -266,7 +272,8 @@ def _cuts(starts: list[int], times: np.ndarray, sizes: RowBytes) -> Iterator[int
         yield cut
         while end > overfull_at(cut):
             full = full_at(cut)
-            # Pages end between timestamps, so a timestamp in two row groups would have one of them read twice.
+            # Cut where the timestamp changes. Pages end between timestamps, so otherwise a row group would be read
+            # twice.
             cut = full + int(np.argmax(times[full : overfull_at(cut) + 1] != times[full - 1]))
             yield cut
     yield starts[-1]

@@ -26,7 +26,7 @@ _NEXT_INT32 = 0x15
 """Thrift's compact protocol: the field after the previous one, of the type i32."""
 _DATA_PAGE_V1 = 0
 PAGE_HEAD_BYTES = 24
-"""The fields of :class:`PageHead`, each a field header and up to five bytes."""
+"""The largest encoded size of a :class:`PageHead`: each field has a header byte and up to five more."""
 
 
 class PageHead(NamedTuple):
@@ -45,7 +45,9 @@ def read_decimal_page(
     *,
     is_checked: bool = False,
 ) -> pa.Array | None:
-    """Return the numbers of all rows, or of these, of a chunk that :func:`may_be_one_page`; None if it is not.
+    """Decode a decimal column chunk, or only ``rows`` of it; return None unless it is a single page.
+
+    The chunk must have passed :func:`may_be_one_page`.
 
     Args:
         is_checked: the source checks what it returns, so the page's checksum need not be computed.
@@ -94,7 +96,7 @@ def may_be_one_page(chunk: pq.ColumnChunkMetaData) -> bool:
 
 
 def page_head(head: bytes) -> PageHead | None:
-    """Return what the first :data:`PAGE_HEAD_BYTES` of a page say; None if they are not a page's."""
+    """Parse the first :data:`PAGE_HEAD_BYTES` of a page; return None if they are not a page header."""
     fields: list[int] = []
     remaining = iter(head)
     while len(fields) < len(PageHead._fields) and next(remaining, None) == _NEXT_INT32:

@@ -36,7 +36,7 @@ _PARTITIONED_BY = {
     TICK_BARS_TABLE: [_PERIOD, _START_MONTH],
     COVERAGE_TABLE: [_PERIOD],
     SPANS_TABLE: [_SOURCE, _END_DAY],
-    # Every read asks for the days that differ, and should open no file while there are none.
+    # Partition by verdict, so that each read's query for differing days opens no file while there are none.
     VERDICTS_TABLE: [_Partitioning("verdict", IdentityTransform(), "verdict")],
     **{name: [_TIME_DAY, _TICKER_BUCKET] for name in SERIES_TABLES},
 }

@@ -23,7 +23,7 @@ from pyiceberg.types import (
 __all__ = ["Candidates", "candidates_of", "encoding_options", "smallest_encodings", "usual_encodings"]
 
 Candidates = Mapping[str, Mapping[str, float]]
-"""By a column's path, its encodings, the usual one first. Each has a factor on its size, for what it costs a reader."""
+"""The encodings to try for each column path, the default first. Each has a size penalty for its decoding cost."""
 
 _PLAIN = "PLAIN"
 _DELTA = "DELTA_BINARY_PACKED"
@@ -74,7 +74,7 @@ def encoding_options(encodings: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _sample(rows: pa.Table) -> pa.Table:
-    """Return a few stretches of consecutive rows, since all encodings live on the likeness of neighbors."""
+    """Return a few blocks of consecutive rows, because all encodings exploit the similarity of adjacent values."""
     count = min(_SAMPLE_ROWS, _SAMPLE_BYTES * len(rows) // max(1, rows.nbytes))
     if len(rows) <= count:
         return rows

@@ -21,13 +21,15 @@ _CACHES: WeakValueDictionary[int, FileCache[Any]] = WeakValueDictionary()
 
 
 def clear_file_caches() -> None:
-    """Empty all of them, for a process that moves on to other files. No other thread may be reading."""
+    """Clear every :class:`FileCache`, for a process that moves on to other files. No other thread may be reading."""
     for cache in _CACHES.values():
         cache.clear()
 
 
 class FileCache(LRUCache[_Key, _Value]):
-    """A key is a file's location, or a tuple that begins with it. Not thread-safe.
+    """An LRU cache that also evicts idle local files. Not thread-safe.
+
+    A key is a file's location, or a tuple that begins with it.
 
     A recording replaces its files all the time, so a bound on the size alone would fill the cache with dead ones.
     Files of an object store stay until there is no room, because reading one again costs a request.

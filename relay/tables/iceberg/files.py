@@ -49,7 +49,7 @@ def list_folder(files: FileSystem, path: str, *, is_recursive: bool = False) -> 
     """Return a folder's entries; none if it does not exist."""
     selector = FileSelector(path, allow_not_found=True, recursive=is_recursive)
     for _ in range(_RELISTINGS_MAX):
-        # Arrow excuses a missing folder only if it is still missing afterwards, and a writer may just have created it.
+        # Retry, because Arrow raises despite `allow_not_found` if a writer creates the folder during the listing.
         with suppress(FileNotFoundError):
             return list(files.get_file_info(selector))
     return list(files.get_file_info(selector))

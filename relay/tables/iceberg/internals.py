@@ -103,7 +103,7 @@ class LeanTransaction(Transaction):
         return self._built[2]
 
     def stage(self, updates: tuple[TableUpdate, ...], requirements: tuple[TableRequirement, ...] = ()) -> None:
-        """Add updates, and what the table must still be like at the commit."""
+        """Stage updates, and the requirements that the table must meet at the commit."""
         self._stage(updates, requirements)
 
     def _rebuild_snapshot_updates(self) -> None:
@@ -168,12 +168,12 @@ class _OneBlock:
 
 
 def listed_manifests(data: bytes) -> list[ManifestFile]:
-    """Return what ``read_manifest_list`` does, from a file's content."""
+    """Decode a manifest list from bytes, like PyIceberg's ``read_manifest_list``."""
     return list(_LISTS.records(data))
 
 
 def live_entries(manifest: ManifestFile, data: bytes) -> list[ManifestEntry]:
-    """Return what ``fetch_manifest_entry`` does, from a file's content."""
+    """Decode a manifest's live entries from bytes, like PyIceberg's ``fetch_manifest_entry``."""
     entries = (one for one in _MANIFESTS.records(data) if one.status != ManifestEntryStatus.DELETED)
     return [_inherit_from_manifest(one, manifest) for one in entries]
 

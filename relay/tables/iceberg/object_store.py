@@ -24,7 +24,7 @@ from relay.tables.iceberg.files import SyncedFileIO, is_local
 __all__ = ["ObjectStoreIO"]
 
 _SMALL_BYTES = 512 << 10
-"""Transferring this much takes about as long as one more round trip."""
+"""Files up to this size are read whole and cached. Transferring this much takes about as long as a round trip."""
 _KEPT_BYTES_MAX = 32 << 20
 _HANDLE_BYTES = 4 << 10
 _TABLE_PREFIXES = ("market-relay.", "write.", "commit.")
@@ -71,7 +71,7 @@ class ObjectStoreIO(SyncedFileIO):
 
     def __init__(self, properties: Properties = EMPTY_DICT) -> None:
         super().__init__(properties)
-        # A table's own properties change with deletions and imports, and say nothing about the store.
+        # Leave table properties out of the store's cache key, because they change with deletions and imports.
         own = ((name, str(value)) for name, value in properties.items() if not name.startswith(_TABLE_PREFIXES))
         self._access = tuple(sorted(own))
 

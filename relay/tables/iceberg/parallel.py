@@ -29,7 +29,7 @@ _THREAD = threading.local()
 
 
 def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
-    """Return the result for each item. On a local disk threads would only compete for the interpreter.
+    """Map a function over items: in threads for an object store, serially for a local disk, where the GIL limits it.
 
     Every call has ended before an error is raised, so that the caller can clean up.
     """
@@ -49,7 +49,7 @@ def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) 
 
 
 def prefetch(io: FileIO, locations: Sequence[str]) -> None:
-    """Open files of an object store at once, for a reader that opens few at a time. The store keeps small ones."""
+    """Open files of an object store in parallel, which caches the small ones for a later serial reader."""
     if len(locations) > 1 and isinstance(io, ObjectStoreIO):
         in_parallel(lambda one: _open(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
 

@@ -1,7 +1,7 @@
 """Rolls a local table back when its newest commit did not reach the disk.
 
-A job's commit holds its log offsets, so the job reads the missing records again. Nothing would bring back the rows of
-an import or a fetch, while their evidence would stay. So such a commit stays too, unless its metadata are damaged.
+A job's commit holds its log offsets, so the job reads the missing records again. The commit of an import or a fetch is
+rolled back only if its metadata are damaged, because nothing would restore its rows, while their evidence would stay.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def local_tables(catalog: SqlCatalog) -> list[CatalogRow]:
 
 
 def add_table(catalog: SqlCatalog, namespace: str, name: str, metadata_location: str) -> bool:
-    """Enter a table without opening it; return False if another process has done so meanwhile."""
+    """Register a table in the catalog without opening it; return False if another process has done so meanwhile."""
     place = {"catalog_name": catalog.name, "table_namespace": namespace, "table_name": name}
     try:
         with catalog.engine.begin() as connection:
@@ -115,7 +115,7 @@ def _has_only_copy(name: str, head: Path) -> bool:
 
 
 def _uncover(catalog: SqlCatalog, after_ms: int) -> bool:
-    """Take back the coverage committed after a time, so that lost bars are fetched again if the log lacks them."""
+    """Roll back the coverage committed after a time, so that lost bars are fetched again if the log lacks them."""
     for row in local_tables(catalog):
         if (row.table_namespace, row.table_name) == (NAMESPACE, COVERAGE_TABLE):
             head = _path(str(row.metadata_location))

@@ -42,7 +42,7 @@ _CONSTANT_TYPES = frozenset(kind.id for kind in (pa.string(), pa.int32(), pa.int
 
 @dataclass(frozen=True, slots=True)
 class Width:
-    """What some columns take in memory: for each row, and by name for each item of a list."""
+    """The memory that some columns need: bytes per row, and for each list column the bytes per item."""
 
     row_bytes: int
     item_bytes: Mapping[str, int]
@@ -56,12 +56,12 @@ class Width:
 
 @dataclass(frozen=True, slots=True)
 class RowGroup:
-    """Bounds are inclusive. Without a ``footer`` it is a whole file that only PyIceberg can read.
+    """A Parquet row group with its inclusive bounds. Without a ``footer``, a whole file that only PyIceberg can read.
 
     Attributes:
         run: all its rows, if the statistics prove that they are one run of one ticker.
-        numbers: the places of the columns that the file holds as stored numbers.
-        lists: the places of the items of the columns that are lists.
+        numbers: by name, the Parquet column index of each decimal column.
+        lists: by name, the Parquet column index of each list column's items.
     """
 
     path: str
@@ -85,7 +85,7 @@ class RowGroup:
         return self.tickers[0] if self.tickers and self.tickers[0] == self.tickers[1] else None
 
     def decoded_bytes(self, width: Width) -> int:
-        """Return about what some of its columns take in memory."""
+        """Return the approximate memory that the columns of ``width`` need once decoded."""
         size = self.rows * width.row_bytes
         if self.footer is None or not self.lists or not width.item_bytes:
             return size
@@ -95,7 +95,7 @@ class RowGroup:
         return size
 
     def batches(self, io: FileIO, columns: pa.Schema, rows: int) -> Iterator[pa.Table]:
-        """Yield all rows, decoding so many at a time."""
+        """Yield all rows, decoding ``rows`` at a time."""
         names = [name for name in columns.names if name in (self.places or ())]
         with naming(self.path), self._open(io) as stored:
             source = self._checked(stored, columns)
@@ -123,7 +123,7 @@ class RowGroup:
                 found[name] = read_decimal_page(source, chunk, rows, is_checked=is_checked)
                 if found[name] is None:
                     found[name] = _taken(file.read_row_group(self.index, [name], use_threads=False)[0], rows)
-        # This casts the arrays of other types.
+        # Passing the schema casts any array that has another type.
         return pa.Table.from_arrays([found[name] for name in columns.names], schema=columns)
 
     def _open(self, io: FileIO) -> pa.NativeFile:
@@ -134,7 +134,7 @@ class RowGroup:
             return stored
         if not is_local(self.path) or 2 * len(columns) < len(self.places or ()):
             return CheckedStream(stored, self.path, self.checksums)
-        # To check all of the group first costs less than pyarrow's calls into Python for each of its columns.
+        # Verify the whole row group first, which costs less than pyarrow's calls into Python for each column.
         group = self.footer.row_group(self.index)
         last = group.column(group.num_columns - 1)
         end = chunk_start(last) + last.total_compressed_size
@@ -142,13 +142,13 @@ class RowGroup:
         return stored
 
     def _plan(self, columns: pa.Schema) -> tuple[dict[str, pa.Array], dict[str, pq.ColumnChunkMetaData]]:
-        """Return the columns of one value, and the chunks of numbers that may be single pages."""
+        """Return the constant columns, and the decimal column chunks that may be single pages."""
         places = self.places or {}
         constants = {one.name: _repeated(None, one.type, self.rows) for one in columns if one.name not in places}
         pages: dict[str, pq.ColumnChunkMetaData] = {}
         if self.footer is None or self.rows < _LARGE_ROWS_MIN:
             return constants, pages
-        # In an object store, pyarrow's one request for all columns saves more.
+        # Decode decimal pages directly only in local files. In an object store, pyarrow's single request saves more.
         numbers = (self.numbers or {}) if is_local(self.path) else {}
         group = self.footer.row_group(self.index)
         for name in columns.names:

@@ -23,13 +23,14 @@ from relay.tables.settings import catalog_timeout_s
 
 __all__ = ["TimedSqlCatalog"]
 
-# Every read and commit asks these. PyIceberg builds an ORM query each time, which costs far more than running it.
+# Prebuilt queries that every read and commit runs. PyIceberg builds an ORM query each time, which costs far more than
+# running it.
 _LOCATION = text(
     "SELECT metadata_location FROM iceberg_tables "
     "WHERE catalog_name = :catalog AND table_namespace = :namespace AND table_name = :name"
 )
 _LOCATION_OF_TABLE = text(f"{_LOCATION.text} AND (iceberg_type = 'TABLE' OR iceberg_type IS NULL)")
-"""For the catalog's second schema, which can hold views too."""
+"""The same query for the catalog's newer schema, which can hold views too."""
 _HAS_PROPERTIES = text(
     "SELECT 1 FROM iceberg_namespace_properties WHERE catalog_name = :catalog AND namespace = :namespace LIMIT 1"
 )
@@ -49,11 +50,11 @@ class TimedSqlCatalog(SqlCatalog):
         if table is None or table.metadata_location != location:
             table = self._read_table(namespace, name, location)
             self._loaded[namespace, name] = table
-        # A commit or a refresh changes the object that it is called on.
+        # Return a copy, because a commit or a refresh mutates the table object.
         return copy(table)
 
     def namespace_exists(self, identifier: str | Identifier) -> bool:
-        """Answer the usual case cheaply. PyIceberg asks twice for each new table."""
+        """Return whether a namespace exists, trying a cheap query first. PyIceberg asks twice for each new table."""
         namespace = self.namespace_to_string(identifier, NoSuchNamespaceError)
         return bool(self._value(_HAS_PROPERTIES, namespace=namespace)) or super().namespace_exists(identifier)
 
@@ -88,12 +89,13 @@ class TimedSqlCatalog(SqlCatalog):
         self._loaded: dict[tuple[str, str], Table] = {}
         if self.engine.dialect.name == "postgresql":
             event.listen(self.engine, "do_connect", self._set_timeouts)
-            # PyIceberg takes a failed connection for missing tables, and would wait again to create them.
+            # Fail early: PyIceberg mistakes a failed connection for missing tables, and would wait again to create
+            # them.
             self.engine.connect().close()
         super()._init_catalog()
 
     def create_tables(self) -> None:
-        # The race against another process can be lost once for each of the catalog's two tables.
+        # Retry twice, because another process may create each of the catalog's two tables first.
         for _ in range(2):
             with suppress(DatabaseError):
                 return super().create_tables()

@@ -1,7 +1,7 @@
-"""The time in which a stored book has all its rows, but no known best level. Every report gets it here.
+"""Finds the time in which a stored book has all its rows, but no known best level. All reports use this.
 
-Fills and fetches do not ask, so they never replace such rows. The notes of the files give the answer. A book is rebuilt
-only where they are in doubt, where runs overlap, or where quotes may confirm it, and once in each process.
+Fills and fetches do not, so they never replace such rows. The ranges recorded in the manifests usually suffice. A book
+is rebuilt, once per process, only where those are uncertain, where runs overlap, or where quotes may confirm it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from relay.tables.read.series_snapshot import SeriesSnapshot
 __all__ = ["incomplete_time"]
 
 _NEAR_NS = 60 * 10**9
-"""To play on for this long costs less than to begin again at a whole book."""
+"""Ranges this close are joined, because applying the rows between them is cheaper than restarting at a whole book."""
 
 
 def incomplete_time(
@@ -37,10 +37,10 @@ def incomplete_time(
     others: Sequence[Range],
     list_runs: Callable[[], Sequence[Run]],
 ) -> list[Range]:
-    """Return when, in the range of the doubts, a best level lies beyond the known range and no quote confirms it.
+    """Return the time in which a best level lies outside the known price range and no quote confirms it.
 
     Args:
-        others: time to rebuild beside the noted doubts.
+        others: ranges to rebuild in addition to those recorded in the manifests.
         list_runs: returns the ticker's runs in and around the range.
     """
     outside = doubts.outside(ticker)
@@ -49,7 +49,7 @@ def incomplete_time(
         return []
     quotes = open_quotes()
     runs = joined(list_runs())
-    # A file cannot tell whether its first snapshot renews a range or begins a run.
+    # Drop the ranges just before a run's start. One file alone does not show whether its first snapshot begins a run.
     maybe = maybe[~np.isin(maybe.ends, [run.first_ns for run in runs])]
     suspects = RangeArray.of(outside, maybe, others).inside(doubts.within)
     shared = [Range(max(one.first_ns, kept.first_ns), one.last_ns + 1) for one, kept in overlapping(runs)]

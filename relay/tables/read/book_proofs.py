@@ -1,7 +1,7 @@
 """The proved time of a book with thousands of runs, by the rule of :mod:`~relay.tables.read.missing`.
 
-A run that begins with a whole book, overlaps no other and has no doubt proves its time, less what its writer has
-noted as withdrawn. Only the others are rebuilt, once in each process.
+A run that begins with a whole book, overlaps no other and has no uncertain range is complete, except for the time that
+lost updates have invalidated. Only the other runs are rebuilt, once per process.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ RUN_COLUMNS = (*Run._fields, "size_bytes")
 Runs = npt.NDArray[np.int64]
 """A row for each of the :data:`RUN_COLUMNS`, and a column for each run."""
 _REBUILT = LRUCache[Hashable, list[Range]](50_000, lambda proved: len(proved) + 1)
-"""What overlapping runs prove. A change of their rows changes their numbers, times, doubts or bytes, and so the key."""
+"""Cached results of rebuilding books. Any change of the rows changes the key: their numbers, times, ranges or size."""
 _REBUILT_LOCK = threading.Lock()
 
 
 def proved_book(
     snapshot: SeriesSnapshot, ticker: str, runs: Runs, doubts: Doubts, *, others: Sequence[Range], within: Range
 ) -> RangeArray:
-    """Return what :func:`~relay.tables.read.missing.proved_time` does.
+    """Return the time in which a book is complete, like :func:`~relay.tables.read.missing.proved_time`.
 
     Args:
-        others: doubts beside the noted ones.
+        others: uncertain ranges in addition to those recorded in the manifests.
     """
     runs = _joined(runs)
     firsts, _, first_ns, last_ns, _ = runs
@@ -74,7 +74,7 @@ def repeats_in(snapshot: SeriesSnapshot, ticker: str | None, within: Range) -> d
 
 
 def rebuilt_once(key: Hashable, rebuild: Callable[[], list[Range]]) -> list[Range]:
-    """Return the ranges that rebuilding a book finds. The key must change with the rows that it reads."""
+    """Return the cached result of ``rebuild``. The key must change whenever the rows that it reads change."""
     with _REBUILT_LOCK:
         proved = _REBUILT.get(key)
     if proved is None:
@@ -86,7 +86,7 @@ def rebuilt_once(key: Hashable, rebuild: Callable[[], list[Range]]) -> list[Rang
 
 
 def _joined(runs: Runs) -> Runs:
-    """Return what :func:`~relay.model.evidence.joined` does, by time, without runs whose times fall."""
+    """Merge runs whose numbers touch or overlap, sort them by time, and drop those that end before they begin."""
     if not runs.size:
         return runs
     firsts, lasts, first_ns, last_ns, _ = runs

@@ -36,7 +36,7 @@ def catalog_file(catalog_uri: str) -> Path | None:
 
 
 class FollowedCatalog:
-    """The catalog as it is now. One thread at a time.
+    """A catalog connection that is reopened when its SQLite file is replaced. Not thread-safe.
 
     A missing file holds no tables. Only the writer creates it.
 
@@ -85,7 +85,7 @@ class FollowedCatalog:
             catalog.close()
 
     def _open(self) -> None:
-        # The identity is taken first: a file that is replaced in between is opened once more at the next use.
+        # Read the file's identity first, so that a file replaced during opening is reopened at the next use.
         self._identity = self._file_identity()
         try:
             self._catalog = open_catalog(self._settings)

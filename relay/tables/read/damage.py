@@ -43,7 +43,7 @@ class FileVerdict:
     Attributes:
         span: from its first row to its last, of whatever ticker.
         problem: why it is damaged or lost; empty if nothing was found.
-        protection: how much it proves that nothing was found; None if something was.
+        protection: how much the passed checksums guarantee; None if the file has a problem.
     """
 
     location: str
@@ -59,7 +59,7 @@ def check_range(table: Table, tickers: Sequence[str], within: Range) -> list[Fil
     if any(one.problem for one in verdicts):
         listed = {file.file_path for file in _files_of(table.refresh(), tickers, within)}
         if any(one.problem and one.location not in listed for one in verdicts):
-            # Maintenance has replaced it meanwhile.
+            # Check again, because maintenance has replaced a failed file meanwhile.
             return check_range(table, tickers, within)
     return sorted(verdicts, key=lambda one: (one.span.start_ns, one.location))
 
@@ -73,7 +73,7 @@ def has_come_back(table_location: str, location: str) -> bool:
 
 
 def require_sound(table: Table, tickers: Sequence[str], within: Range) -> None:
-    """Check the files of a range, and of some tickers or all, before Spark reads them, which checks none.
+    """Verify the checksums of a range's files before Spark, which does not, reads them. No tickers means all.
 
     Raises:
         DamagedFileError, FileNotFoundError: of the first that fails.
@@ -88,12 +88,12 @@ def set_aside_folder(table_location: str) -> str:
 
 
 def still_damaged(table: Table, files: Collection[DataFile]) -> list[FileVerdict]:
-    """Return the verdicts on those of some files that are in the table, and damaged or lost."""
+    """Check files again, and return the results of those that are still in the table and damaged or lost."""
     return [one for one in verdicts_of(table, still_listed(table, files)) if one.problem]
 
 
 def verdicts_of(table: Table, files: Sequence[DataFile]) -> list[FileVerdict]:
-    """Check some files side by side."""
+    """Check files in parallel."""
     return read_each(lambda file: verdict_of(table, file), files, location=table.location())
 
 
@@ -113,7 +113,7 @@ def verdict_of(table: Table, file: DataFile) -> FileVerdict:
 
 
 def time_of(table: Table, file: DataFile) -> Range:
-    """Return the time of a file's rows by its manifest, of bars their starts; all time if that does not tell."""
+    """Return a file's time range (for bars, of their starts) from its manifest entry; all time if it has no bounds."""
     schema = table.schema()
     for column, unit_ns in _UNITS_NS.items():
         if column not in schema.column_names:

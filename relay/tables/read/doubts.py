@@ -1,6 +1,6 @@
-"""Where a series whose rows build on each other must be rebuilt to tell what it lacks (decision 0084).
+"""Reads the uncertain ranges of stored books: where a book must be rebuilt to find its holes (decision 0084).
 
-The writer of a file notes its doubts, and they are kept beside its summary. A file without that note is unchecked.
+The writer of a file records these ranges in the manifest, beside its summary. A file without that record is unchecked.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ _KEY_BYTES = 400
 
 @dataclass(frozen=True, slots=True)
 class Doubts:
-    """What the files around a range say.
+    """The ranges in which stored books may be unknown, as the manifests around ``within`` record them.
 
     Attributes:
-        around: the time whose doubts can reach the range. A loss withdraws time long before it.
-        noted: the notes of each manifest.
+        around: the time whose uncertain ranges can affect ``within``. Lost updates may be noticed much later.
+        noted: each manifest's recorded ranges, by ticker and key suffix.
     """
 
     within: Range
@@ -50,12 +50,12 @@ class Doubts:
     unchecked: Sequence[IndexedFile] = ()
 
     def of(self, ticker: str) -> list[Range]:
-        """Return the parts of the range in which a ticker is in doubt, or unchecked."""
+        """Return the parts of ``within`` in which a ticker's book is uncertain, or its files are unchecked."""
         unsettled = self.unsettled(ticker, self.unchecked_time(ticker))
         return union([*unsettled, *self.withdrawn(ticker).inside(self.within)])
 
     def withdrawn(self, ticker: str) -> RangeArray:
-        """Return the quiet time that a loss has taken from its run. Only another run can still prove it."""
+        """Return the time at the end of runs that lost updates have invalidated. Another run may still cover it."""
         return self._noted(ticker + WITHDRAWN)
 
     def outside(self, ticker: str) -> RangeArray:
@@ -63,7 +63,7 @@ class Doubts:
         return self._noted(ticker + OUTSIDE).united()
 
     def maybe_outside(self, ticker: str) -> RangeArray:
-        """Return the time in which only rebuilding the book tells that."""
+        """Return the time in which only rebuilding the book shows whether a best level is outside the known range."""
         return self._noted(ticker + MAYBE_OUTSIDE)
 
     def whole_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
@@ -71,12 +71,12 @@ class Doubts:
         return self._noted(ticker + WHOLE).starts
 
     def unchecked_time(self, ticker: str, lasting_ns: int = 0) -> list[Range]:
-        """Return the time of the unchecked files that may hold a ticker, and so long after each."""
+        """Return the time ranges of the unchecked files that may hold a ticker, each extended by ``lasting_ns``."""
         files = [file for file in self.unchecked if file.may_hold(ticker, self.around)]
         return [Range(file.first_ns - 1, min(file.last_ns + 2 + lasting_ns, INT64_MAX)) for file in files]
 
     def unsettled(self, ticker: str, others: Iterable[Range]) -> list[Range]:
-        """Return a ticker's noted doubts and others. One outside the range becomes the range's nearest moment."""
+        """Return a ticker's uncertain ranges and ``others``, clamped to ``within``. One outside it becomes its edge."""
         found = []
         for doubt in (*self._noted(ticker), *others):
             if doubt.end_ns > self.around.start_ns and doubt.start_ns < self.around.end_ns:
@@ -89,7 +89,7 @@ class Doubts:
 
 
 def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
-    """Return the doubts that concern a range. No data file is opened."""
+    """Return the uncertain ranges that can affect a range. No data file is opened."""
     around = Range(max(0, within.start_ns - lasting_ns), min(within.end_ns + REACH_NS, INT64_MAX))
     if table is None or not within:
         return Doubts(within, around)
@@ -97,14 +97,14 @@ def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
     manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, around)]
     notes = in_parallel(partial(_notes_of, table), manifests, location=table.location())
     noted = [one.ranges for one in notes if one.ranges]
-    # Another engine's delete files change what a data file holds.
+    # Treat all files as unchecked if another engine has written delete files, which change their rows.
     listed = unchecked_files if all(one.content == ManifestContent.DATA for one in head) else files_of
     unchecked = in_parallel(partial(listed, table), manifests, location=table.location())
     return Doubts(within, around, noted, [file for files in unchecked for file in files if file.may_hold(None, around)])
 
 
 def unchecked_files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
-    """Return the files of a manifest that have no note of their doubts."""
+    """Return the files of a manifest whose uncertain ranges have not been recorded."""
     names = _notes_of(table, manifest).unchecked
     if names is None:
         return files_of(table, manifest)
@@ -112,7 +112,7 @@ def unchecked_files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
 
 
 class _Notes(NamedTuple):
-    """Those of all files of a manifest, and the names of the unchecked; None if all are."""
+    """The recorded ranges of a manifest's files, and the names of its unchecked files (None if all are unchecked)."""
 
     ranges: Mapping[str, RangeArray]
     unchecked: set[str] | None

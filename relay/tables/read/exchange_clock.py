@@ -1,8 +1,8 @@
 """Estimates the exchange time of rows that came without one, such as Binance's spot quotes (decision 0077).
 
-Such a row is taken to have travelled as fast as the market's fastest trade or book update around it. It cannot have
-been much faster, so the estimate errs towards late, and the offset of the host's clock cancels out.
-It cancels only on one host, so messages count only if they are of the quotes' source or their prices show one clock.
+Such a row is assumed to have the latency of the market's fastest trade or book update around it. It cannot have been
+much faster, so the estimate tends to be late, and the offset of the host's clock cancels out. That holds only on one
+host, so messages are used only if they have the quotes' source, or their prices show that they share its clock.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ __all__ = ["ESTIMATED", "EXCHANGE", "OFFSET_MAX_NS", "UNKNOWN", "ExchangeClock",
 EXCHANGE = "exchange"
 ESTIMATED = "estimated"
 UNKNOWN = -1
-"""Stands for a time that cannot be estimated."""
+"""The result for a time that cannot be estimated."""
 _REACH_NS = 3 * OFFSET_MAX_NS + MINUTE_NS
-"""No minute further from a time can change its conversion."""
+"""Messages further than this from a time cannot affect its conversion."""
 _BUSY_SECONDS = 30
-"""With messages in so many seconds of three minutes, one of them was nearly as fast as any can be."""
+"""If this many seconds of three minutes have a message, their smallest delay is close to the true minimum."""
 _BUSY_MARGIN_NS = 10**6
 _QUIET_MARGIN_NS = 5 * 10**6
-"""The fastest of few messages may be a trade that its own quote has overtaken."""
+"""Subtracted from a quiet market's smallest delay, because even its fastest trade may be slower than a quote."""
 _HOURS_AT_ONCE = 24
 _NONE = 2**62
 _BOOK_COLUMNS = ("number", "time_ns", "received_ns", "kind", "fetched_from", "imported_from")
@@ -52,7 +52,7 @@ _Source = str | None
 
 @dataclass(frozen=True, slots=True)
 class _Hour:
-    """What each source has in one hour.
+    """The message delays and the quoted time of each source in one hour.
 
     Attributes:
         delays: the smallest delay of its messages in each minute, and how many of the minute's seconds have one.
@@ -100,19 +100,20 @@ class ExchangeClock:
         return np.where(is_followed[at] | (times < ends), np.minimum(times, ends - 1), UNKNOWN)
 
     def times_of(self, rows: pa.Table | pa.RecordBatch, times: Times | None = None) -> Times:
-        """Return each row's exchange time, stated or estimated; or convert other times that are on each row's clock."""
+        """Return each row's exchange time, stated or estimated. ``times``, if given, replaces the rows' ``time_ns``."""
         found = np.asarray(rows["time_ns"] if times is None else times, np.int64).copy()
         if (undated := is_undated(rows)).any():
             found[undated] = self.to_exchange(found[undated])
         return found
 
     def _minutes_near(self, times: Times) -> tuple[Times, Times, Times]:
-        """Return the starts of the minutes that have a delay, their delays, and the earliest receipt of a later one.
+        """Return, for each nearby minute with a known delay, its start, its delay and the earliest receipt of later
+        ones.
 
         They begin with a minute before all times, so that every time has one that starts no later.
         """
         minutes = times // MINUTE_NS
-        # Most times share the minute of the one before, and to drop those costs less than to sort them.
+        # Drop consecutive duplicates first, which costs less than sorting them.
         minutes = np.unique(minutes[np.diff(minutes, prepend=-_NONE) != 0]) * MINUTE_NS
         hours = np.unique(np.concatenate([minutes - _REACH_NS, minutes + _REACH_NS]) // HOUR_NS)
         self._measure({hour + step for hour in hours.tolist() for step in (-1, 0, 1)})
@@ -136,7 +137,7 @@ class ExchangeClock:
         middles = hour * HOUR_NS + np.arange(60) * MINUTE_NS + MINUTE_NS // 2
         distances = np.stack([np.abs(middles - middles.clip(span.start_ns, span.end_ns)) for _, span in quoted])
         is_near = distances <= distances.min(axis=0) + MINUTE_NS
-        # Where two sources meet, the smaller delay dates the quotes of neither too early.
+        # Where two sources meet, use the smaller delay, so that no quote is dated too early.
         smallest = np.where(is_near, delays, _NONE).min(axis=0)
         return np.where((is_near & (delays == _NONE)).any(axis=0), _NONE, smallest)
 
@@ -175,7 +176,10 @@ class ExchangeClock:
 
     @staticmethod
     def _delays_of(near: Sequence[_Hour], senders: set[_Source]) -> Times:
-        """Return the middle hour's delays: from the minutes next to each if they are busy, else from all hours."""
+        """Return the smallest delay for each minute of the middle hour.
+
+        It is taken from the adjacent minutes if they are busy, and otherwise from all three hours.
+        """
         smallest = np.full(180, _NONE)
         seconds = np.zeros(180, np.int64)
         for index, hour in enumerate(near):
@@ -183,7 +187,7 @@ class ExchangeClock:
             for sender in senders & hour.delays.keys():
                 smallest[minutes] = np.minimum(smallest[minutes], hour.delays[sender][0])
                 seconds[minutes] = np.maximum(seconds[minutes], hour.delays[sender][1])
-        # A backlog is read at once, so its delay falls by about a minute from each minute to the next.
+        # Ignore backlogs. One is received all at once, so its delay falls by about a minute per minute.
         falls = np.append(-np.diff(smallest), 0)
         is_backlog = (falls > MINUTE_NS // 2) & (falls < 2 * MINUTE_NS)
         is_backlog |= np.roll(is_backlog, 1)
@@ -252,13 +256,13 @@ def _by_source(rows: pa.Table) -> Iterator[tuple[_Source, pa.Table]]:
 
 
 def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:
-    """Yield the rows of a book that are messages. One that repeats the book has the receipt of the row before it."""
+    """Yield a book's deltas that came from the exchange. Generated rows repeat the previous time of receipt."""
     last: list[pa.Table] = []
     for page in _pages(read, BOOK, _BOOK_COLUMNS, within):
         rows = pa.concat_tables([*last, page])
         last = [page[-1:]]
         is_new = (np.diff(rows["number"].to_numpy()) == 1) & (np.diff(rows["received_ns"].to_numpy()) != 0)
-        # An hour's first row never counts, so that the estimate does not depend on which hours are read together.
+        # Skip each hour's first row, so that the estimate does not depend on which hours are read together.
         is_new &= np.diff(rows["time_ns"].to_numpy() // HOUR_NS) == 0
         updates = rows[1:].filter(is_new & pc.equal(rows["kind"], "DELTA").to_numpy()[1:])
         if len(updates):

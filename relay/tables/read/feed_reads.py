@@ -94,7 +94,7 @@ class FeedReads:
         return [list(one) for one in proved_of(self._catalog.current(), wanted)]
 
     def follow_proved(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
-        """Return the same in arrays, for a caller that keeps asking about ranges that grow."""
+        """Like :meth:`proved_of`, but cached, for a caller that keeps asking about growing ranges."""
         return self._proofs.proved_of(self._catalog.current(), wanted)
 
     def missing(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
@@ -113,7 +113,7 @@ class FeedReads:
             return SeriesSnapshot(open_table(self._catalog.current(), kind.storage.table), kind.storage)
 
     def prepare(self, kind: Kind, ticker: str, *, within: Range) -> None:
-        """Fetch side by side what a report on a range needs from an object store.
+        """Prefetch in parallel what a report on a range needs from an object store.
 
         Its spans, gaps and rows must be read in this order, and each of them takes several round trips.
         """

@@ -53,8 +53,11 @@ from relay.tables.values import FeedRange, StoredSeries, StoredSource
 __all__ = ["inventory", "proved_of"]
 
 _UNCHECKED_ROWS_MAX = 100_000
-"""More rows of books are not rebuilt until maintenance has checked their files. The inventory calls their time
-unknown. Recordings go by their numbers and losses meanwhile, or an upgrade would fetch all stored books again."""
+"""The most rows of unchecked book files that are rebuilt. Beyond that, maintenance must check the files first.
+
+Until then the inventory reports their time as unknown. Recordings judge them by their row numbers and recorded losses,
+or an upgrade would fetch all stored books again.
+"""
 _REFUTING = parse("cause IN ('SILENCE', 'SEQUENCE')")
 _LEAD_NS = DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
@@ -106,8 +109,8 @@ class _Proof(NamedTuple):
     """A ticker's rows and proved time.
 
     Attributes:
-        unchecked: what of that time only the numbers of a kind that is rebuilt vouch for.
-        end_ns: of its imported files, if a book is lost before it.
+        unchecked: the time that was judged by row numbers alone, without rebuilding the book.
+        end_ns: the end of a book's imported files, which may be after its last known state.
         incomplete: returns when a book has its rows, but no known best level.
     """
 
@@ -128,7 +131,7 @@ def inventory(
         pattern: a ticker, or a pattern with ``*``.
         kind: only this data kind, or "ohlc" for bars.
         since_ns: only what lies at or after this time. Unless it is a midnight in UTC, the files that reach across it
-            are read, to count their rows. Otherwise only books are read, where they are in doubt.
+            are read, to count their rows. Otherwise only books are read, in their uncertain ranges.
         allowed: a user's ticker list.
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
@@ -147,7 +150,7 @@ def inventory(
 
 
 def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[RangeArray]:
-    """Return what of each range the evidence rule proves to be stored in full, from summaries and spans."""
+    """Return the parts of each range that file summaries and spans prove to be complete."""
     known: dict[tuple[str, str], RangeArray] = {}
     for name in {one.kind for one in wanted}:
         own = [one for one in wanted if one.kind == name]
@@ -169,10 +172,10 @@ class _Tables:
     ticker: str | None
     is_wanted: Callable[[str], bool]
     with_sources: bool = True
-    """The ranges of sources need whole runs, and so all summaries at once."""
+    """Whether to compute each source's ranges. That needs whole runs, and so all summaries in memory at once."""
 
     def open(self, name: str) -> None:
-        """Fetch the newest version of a table ahead of its turn."""
+        """Prefetch a table's metadata and manifest list."""
         with storage_errors(f"reading market.{name}"):
             if (table := open_table(self.catalog, name)) is not None:
                 head_manifests(table)
@@ -227,7 +230,7 @@ class _Tables:
 
 
 def _by_series(totals: pa.Table) -> Iterator[tuple[str, int, str, _Columns]]:
-    """Yield each ticker, period and source with its numbers. In totals, its rows are neighbors."""
+    """Yield each ticker, period and source with its numeric columns. Its rows must be adjacent in ``totals``."""
     if not len(totals):
         return
     keys = totals.select(["ticker", "period_seconds", "source"])
@@ -240,7 +243,7 @@ def _by_series(totals: pa.Table) -> Iterator[tuple[str, int, str, _Columns]]:
 
 
 def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
-    # Coverage is read first, because covered implies visible.
+    # Read coverage first, so that the bars of every covered range are visible to the read that follows.
     rows = tables.rows(COVERAGE_TABLE, since_filter("covered_to", since_ns), ("period_seconds", *SERIES_FIELDS))
     coverage = coverage_by_series(rows, Range(since_ns, 2**63 - 1))
     for (ticker, period), tally in tables.tallies(OHLC_TABLE, since_ns).items():

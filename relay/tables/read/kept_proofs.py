@@ -1,7 +1,7 @@
-"""The proved time of long ranges that are asked for again and again. Of books, only what may have changed is read.
+"""Caches the complete time of books over long ranges, and rereads only what may have changed.
 
-A book is proved by its own table alone, and a manifest never changes. So an answer holds up to the reach of the
-earliest manifest that has come or gone since.
+A book's completeness depends on its own table alone, and a manifest never changes. So a result stays valid until
+``REACH_NS`` before the earliest manifest that was added or removed since.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = ["KeptProofs"]
 _KEPT_BYTES_MAX = 32 << 20
 _ENTRY_BYTES = 1_000
 _Manifests = frozenset[tuple[str, int]]
-"""The path of each, and the start of its first day."""
+"""The path of each manifest, and the start of its first day."""
 
 
 class _Kept(NamedTuple):
@@ -43,16 +43,16 @@ class _Kept(NamedTuple):
 
 
 class KeptProofs:
-    """Keeps the last answer for each ticker and start. One thread at a time."""
+    """Caches a book's complete time by ticker and start of the range. Not thread-safe."""
 
     def __init__(self) -> None:
         self._kept = LRUCache[tuple[str, int], _Kept](_KEPT_BYTES_MAX, _Kept.size_bytes)
 
     def proved_of(self, catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[RangeArray]:
-        """Return what :func:`~relay.tables.read.inventory.proved_of` does."""
+        """Like :func:`~relay.tables.read.inventory.proved_of`, but reuses cached results."""
         if not any(map(_is_worth_keeping, wanted)):
             return proved_of(catalog, wanted)
-        # They are listed first, so that a commit during the read counts as a change next time.
+        # List the manifests first, so that a commit during the read is seen as a change next time.
         manifests = _manifests_of(catalog)
         parts = [self._split(one, manifests) for one in wanted]
         unknown = [rest for _, rest in parts if rest.within]
@@ -66,7 +66,7 @@ class KeptProofs:
         return found
 
     def _split(self, wanted: FeedRange, manifests: _Manifests) -> tuple[RangeArray, FeedRange]:
-        """Return the proved time that still holds, and what is to be read after it."""
+        """Return the cached complete time that is still valid, and the remaining range that must be read."""
         within = wanted.within
         kept = self._kept.pop((wanted.ticker, within.start_ns), None) if _is_worth_keeping(wanted) else None
         if kept is None:

@@ -167,7 +167,7 @@ def without_edge_matches(offered: pa.Table, stored: pa.Table, matches: Matches) 
 
 
 def is_well_inside(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
-    """Return which times lie so far inside one of the ascending ranges that another source's time would too."""
+    """Return a mask of the times that lie at least ``DISORDER_NS`` inside one of the ascending ranges."""
     inner = [Range(one.start_ns + DISORDER_NS, one.end_ns - DISORDER_NS) for one in ranges]
     return places_in([one for one in inner if one], times) >= 0
 

@@ -22,14 +22,14 @@ __all__ = ["Evidence", "evidence_in", "missing", "proved_time"]
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What is stored about a range of one ticker and kind.
+    """The stored runs and spans that decide whether a range of one ticker and data kind is complete.
 
     Attributes:
         runs: those in the range and next to it, in any order.
         spans: those that touch it and that no gap refutes. Read them before the rows: what is committed in between can
             then only leave the answer too cautious.
-        read: reads its rows. Without it, a kind that is rebuilt is judged by its numbers alone.
-        doubts: of such a kind, where it must be rebuilt; see :mod:`relay.tables.read.doubts`. By default everywhere.
+        read: reads the rows. Without it, a book is judged by its row numbers alone.
+        doubts: where a book must be rebuilt; see :mod:`relay.tables.read.doubts`. By default everywhere.
     """
 
     runs: Sequence[Run]
@@ -44,7 +44,7 @@ def missing(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
 
 
 def proved_time(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
-    """Return the time that :func:`missing` leaves. It may reach beyond the range, where it is not checked."""
+    """Return the time that is proved to be complete. Parts of the result outside ``within`` are not checked."""
     runs = joined(evidence.runs)
     rebuilding = kind.rule.rebuilding
     proved = kind.rule.proved(runs, evidence.spans)

@@ -38,17 +38,17 @@ __all__ = [
 ]
 
 ReadQuotes = Callable[[Range, Times, Sequence[str]], tuple[pa.Table, int]]
-"""Does what :meth:`SeriesSnapshot.before` does, for a range, ascending times and the names of columns."""
+"""A function like :meth:`SeriesSnapshot.before` that takes a range, ascending times and column names."""
 _EachPage = Callable[[Range, Sequence[str]], Iterable[pa.Table]]
 """Yields the pages of a range that have rows, with the named columns."""
 
 QUOTE_REACH_NS = 86_400 * 10**9
-"""The oldest quote that is joined."""
+"""The maximum age of a quote that is joined."""
 _FIRST_LOOK_BACK_NS = 10**9
 _JUMP_NS = 300 * 10**9
 """For times further apart than this, looking back from the later one reads less than reading forward."""
 _PART_ROWS = 1_000_000
-"""Of the trades that are joined at once. The row group of quotes at the edge of two parts is read by both."""
+"""The most trades that are joined at once. The quotes' row group at the edge of two parts is read twice."""
 _NO_TIMES = np.empty(0, np.int64)
 _TIMES = ("time_ns", "received_ns")
 _SAMPLED = (*_TIMES, *QUOTE_NUMBERS)
@@ -67,11 +67,11 @@ class ProvedTime:
         self._ends = np.array([-1, *(one.end_ns for one in ranges)], np.int64)
 
     def end_after(self, times: Times) -> Times:
-        """Return up to when no row is missing after each time; the time itself where nothing is proved."""
+        """Return the end of the complete range that follows each time; the time itself if there is none."""
         return np.maximum(times, self._ends[self._starts.searchsorted(times + 1, "right") - 1])
 
     def start_before(self, time_ns: int) -> int:
-        """Return the time of the earliest row that can still be the valid one at a time."""
+        """Return how far back from a time the latest row may be searched for without crossing a hole."""
         index = int(self._starts.searchsorted(time_ns, "right")) - 1
         return int(self._starts[index]) - 1 if self._ends[index] >= time_ns else time_ns
 
@@ -89,7 +89,10 @@ class QuoteLookup:
         self.is_empty = not proved
 
     def before(self, times: Times, names: Sequence[str]) -> pa.Table:
-        """Return one row for each time, in any order of times: these columns, ``time_ns`` and ``received_ns``."""
+        """Return the last quote before each time, with ``names``, ``time_ns`` and ``received_ns``.
+
+        Any order will do.
+        """
         columns = list(dict.fromkeys([*_TIMES, *names]))
         order = None if (times[1:] >= times[:-1]).all() else np.argsort(times, kind="stable")
         ascending = times if order is None else times[order]
@@ -192,7 +195,7 @@ class QuoteSources:
 
 @dataclass(frozen=True, slots=True)
 class _Found:
-    """A row for each exchange time, and its index in ``_CLOCKS``."""
+    """The quote found so far for each exchange time, and how it was found, as an index into ``_CLOCKS``."""
 
     times: Times
     rows: pa.Table
@@ -204,7 +207,8 @@ class _Found:
         return self.times[np.flatnonzero(self.clocks == _NOTHING)]
 
     def filled(self, rows: pa.Table, places: Times, clock: int) -> _Found:
-        """Give each open time the row at its place, unless that is negative."""
+        """Return a copy in which each unresolved time has the row at its index in ``places``, unless that is negative.
+        """
         if not (is_given := places >= 0).any():
             return self
         given = np.flatnonzero(self.clocks == _NOTHING)[is_given]
@@ -219,7 +223,7 @@ class _Found:
 
 @dataclass(frozen=True, slots=True)
 class QuoteJoin:
-    """What is added to trades.
+    """Adds quote and markout columns to trades.
 
     Attributes:
         markouts: by the name of its column, how long after the trade a mid price is taken.
@@ -314,14 +318,14 @@ def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _
 
 
 def _with_book(found: list[_Found], read: ReadPage) -> list[_Found]:
-    """Fill what the quotes have left open with the book strictly before it. The book is played once for all."""
+    """Fill the times that have no quote from the book strictly before them. The book is replayed only once."""
     times = np.unique(np.concatenate([_NO_TIMES, *(one.open_times for one in found)]))
     times = times[times > 0]
     if not len(times) or not _has_rows(read, Range(max(0, int(times[0]) - CHECKPOINT_NS - 1), int(times[-1]))):
         return found
     levels = best_levels(read, (times - 1).tolist())
     places = np.where(levels["is_valid"].to_numpy(), np.arange(len(times)), -1)
-    # A time that is not positive sorts before all, and so takes the added place.
+    # Prepend "no row" for the times that are not positive, which sort before all others.
     places = np.append(-1, places)
     return [one.filled(levels, places[times.searchsorted(one.open_times, "right")], _BY_BOOK) for one in found]
 

@@ -20,12 +20,12 @@ _MERGE_RATIO = 6
 
 
 def times_until(times: Times, end_ns: int) -> Times:
-    """Return the times that a page up to ``end_ns`` answers, and that end, whose row answers the next page's first."""
+    """Return the times up to ``end_ns``, and ``end_ns`` itself, whose row is carried over to the next page."""
     return np.append(times[: times.searchsorted(end_ns, "right")], end_ns)
 
 
 def places_before(row_times: Times, *, times: Times, start_ns: int = 0) -> Times:
-    """Return the index of the last row before each ascending time, without those that have none from a start on."""
+    """Return the index of the last row before each ascending time. Times with no row since ``start_ns`` are omitted."""
     if _MERGE_RATIO * len(times) < len(row_times):
         places = row_times.searchsorted(times) - 1
     else:
@@ -36,12 +36,12 @@ def places_before(row_times: Times, *, times: Times, start_ns: int = 0) -> Times
 
 
 def page_before(page: pa.Table, times: Times, end_ns: int) -> pa.Table:
-    """Return what :meth:`SeriesSnapshot.before` does, from all the rows of a page."""
+    """Return a page's last row before each time, like :meth:`SeriesSnapshot.before`."""
     return page.take(places_before(page["time_ns"].to_numpy(), times=times_until(times, end_ns)))
 
 
 def lone_groups(groups: Iterable[RowGroup], ticker: str, within: Range) -> tuple[list[RowGroup], int]:
-    """Return the first groups that hold only a ticker's rows, in order, and overlap no other; and their reach."""
+    """Return the leading row groups that are sorted, hold only this ticker and do not overlap, and their end time."""
     lone: list[RowGroup] = []
     for group in groups:
         if lone and group.first_ns <= lone[-1].last_ns:

@@ -29,7 +29,7 @@ from relay.tables.iceberg.parallel import in_parallel
 __all__ = ["IndexedFile", "days_of", "files_in_turn", "files_of", "indexed_files", "may_touch"]
 
 _FILES_MAX = 20_000
-"""About 12 MiB."""
+"""The most file entries to cache, which take about 12 MiB."""
 _FILES_AT_ONCE = 4_000
 
 
@@ -47,7 +47,7 @@ class IndexedFile(NamedTuple):
     bucket: int
 
     def may_hold(self, ticker: str | None, within: Range) -> bool:
-        """Return whether it may hold rows of a range, and of a ticker or any."""
+        """Return whether the file may hold rows of a ticker in a range. None means any ticker."""
         if self.last_ns < within.start_ns or self.first_ns >= within.end_ns:
             return False
         if not ticker:
@@ -56,14 +56,14 @@ class IndexedFile(NamedTuple):
 
 
 def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
-    """Return the files that may hold rows of a range, and of a ticker or any, ascending by their first time."""
+    """Return the files that may hold rows of a ticker (None for any) in a range, ascending by their first time."""
     return sorted(files_in_turn(table, ticker, within))
 
 
 def files_in_turn(table: Table, ticker: str | None, within: Range, sign: int = 1) -> Iterator[IndexedFile]:
-    """Yield the same files by first time, or for ``sign`` -1 back from the last.
+    """Yield the files that may hold a ticker's rows in a range, oldest first, or newest first if ``sign`` is -1.
 
-    A manifest is read when its days come, so the first page of a year costs what that of a day does.
+    Manifests are read lazily, so the first page of a year costs no more than that of a day.
     """
 
     def distance(manifest: ManifestFile) -> int:

@@ -1,4 +1,4 @@
-"""Answers for many tickers, periods and ranges from one scan."""
+"""Reads coverage and bar counts for many tickers, periods and ranges in one scan."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _SERIES = ["ticker", "period_seconds"]
 _KEY_COLUMNS = pa.schema([OHLC_COLUMNS.field(name) for name in OHLC_KEY])
 _COVERED_COLUMNS = pa.schema([COVERAGE_COLUMNS.field(name) for name in (*_SERIES, *COVERED_FIELDS)])
 _SPANS_MAX = 8
-"""Each term of a filter is evaluated in Python for each file, so more ranges than this are read as their hull."""
+"""More ranges than this are read as one enclosing range, because each filter term runs in Python for each file."""
 
 
 def coverage_of(table: Table | None, wanted: Sequence[SeriesRange]) -> list[list[Range]]:

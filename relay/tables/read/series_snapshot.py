@@ -39,18 +39,21 @@ __all__ = ["SeriesSnapshot"]
 
 T = TypeVar("T")
 _NEIGHBORS = 16
-"""More than one, because trade times can be slightly out of the order of their ids."""
+"""How many rows to return on each side of a range. One is not enough, as trade times may be out of id order."""
 _PAGE_ROWS = 32_768
 _PAGE_BYTES = 48 << 20
 _LIST_PAGE_BYTES = 12 << 20
-"""Of a page with levels, which its reader copies and still holds while it reads the next."""
+"""The byte limit of a page of book levels. It is lower, because the caller holds a copy while it reads the next."""
 _BATCHES_A_PAGE = 8
 _GROUPS_AT_ONCE = 64
 _ROWS_AHEAD = 8_000_000
 
 
 class SeriesSnapshot:
-    """Needs no catalog, and may be used by several threads. A read fails once maintenance has removed its files."""
+    """Reads one version of a data kind's table. It needs no catalog and is thread-safe.
+
+    A read fails once maintenance has removed that version's files.
+    """
 
     def __init__(self, table: Table | None, storage: Storage) -> None:
         self._table = table
@@ -65,7 +68,7 @@ class SeriesSnapshot:
 
     @property
     def table_id(self) -> str:
-        """The same for all versions of a table, and for no other table."""
+        """An id that identifies the table across all its versions."""
         return f"{self._table.location()} {self._table.metadata.table_uuid}" if self._table else ""
 
     @property
@@ -81,8 +84,8 @@ class SeriesSnapshot:
     def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
         """Return the paths of the files that may hold rows of some ranges, each of a ticker or of any.
 
-        There are none unless a reader of plain Parquet on this machine gets the table's rows from them. They have
-        passed their checksums, which such a reader may ignore.
+        The list is empty unless all are local Parquet files without delete files. Their checksums are verified here,
+        because a plain Parquet reader may ignore them.
         """
         table = self._table
         with storage_errors(self._what):
@@ -142,7 +145,7 @@ class SeriesSnapshot:
                     fitting = group.rows * bytes_max // own_size
                     end_ns = self._reach(group, ticker, Range(within.start_ns, end_ns), fitting)
                     batch_rows[group.path, group.index] = max(1, fitting // _BATCHES_A_PAGE)
-                # A group that spans many pages must not keep them all small.
+                # Count only row groups that begin in this page, or one that spans many pages would keep them all small.
                 if group.first_ns >= within.start_ns:
                     count += group.rows
                     size += own_size
@@ -153,9 +156,9 @@ class SeriesSnapshot:
         return lambda within, columns: self.page(ticker, within, _PAGE_ROWS * (8 if columns else 1), columns)
 
     def before(self, ticker: str, within: Range, times: Times, rows: int, columns: pa.Schema) -> tuple[pa.Table, int]:
-        """Return for a range's first page the last row before each time, and the time up to which it reaches.
+        """Return the last row before each time within a range's first page, and the page's end time.
 
-        The last returned row is the one before that end. The first times get none if the range has no row before them.
+        One more row is appended: the last before that end. Times before the range's first row get no row.
         """
         with storage_errors(self._what):
             lone, end_ns = lone_groups(self.groups(ticker, within), ticker, within)
@@ -219,14 +222,17 @@ class SeriesSnapshot:
             return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
 
     def doubts(self, kind: Kind, within: Range) -> Doubts:
-        """Return where a range must be rebuilt; nowhere for a kind whose rows stand alone."""
+        """Return where a book must be rebuilt to find its holes.
+
+        The result is empty for kinds with independent rows.
+        """
         if kind.rule.rebuilding is None:
             return Doubts(within, within)
         with storage_errors(self._what):
             return doubts_near(self._table, within, kind.rule.rebuilding.lasting_ns)
 
     def prepare(self, ticker: str, within: Range) -> None:
-        """Open at once the first files of a range in an object store, and those next to it."""
+        """Prefetch from an object store the first files of a range, and the file on either side of it."""
         if self._table is None:
             return
         around = Range(max(0, within.start_ns - REACH_NS), min(2**63 - 1, within.end_ns + REACH_NS))
@@ -238,7 +244,7 @@ class SeriesSnapshot:
             self._open(self._table, [*before[-1:], *inside[: _at_once(inside)], *after[:1]])
 
     def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
-        """Return the tickers and ranges that hold a row. A file is opened only if it may settle a remaining one."""
+        """Return the (ticker, range) pairs that hold a row. A file is opened only if it may match an undecided pair."""
         waiting = set(wanted)
         if self._table is None:
             return set()
@@ -256,8 +262,8 @@ class SeriesSnapshot:
     ) -> Iterator[RowGroup]:
         """Yield the row groups that may hold rows, by first time, or for ``sign`` -1 back from the last.
 
-        A local file is opened when its turn comes. In an object store many are opened at once; with
-        ``is_searching`` one at first, then twice as many each time.
+        Local files are opened lazily. In an object store many are opened at once; with ``is_searching`` one at first,
+        then twice as many each time.
         """
         if self._table is None:
             return
@@ -297,12 +303,12 @@ class SeriesSnapshot:
         return rows.filter((times >= within.start_ns) & (times < within.end_ns))
 
     def _reach(self, group: RowGroup, ticker: str, within: Range, rows: int) -> int:
-        """Return the time up to which a group has about so many of a range's rows."""
+        """Return the time at which about the first ``rows`` rows of a row group within a range end."""
         times = self.rows_of(group, ticker, within, self._storage.number_columns)["time_ns"].to_numpy()
         return int(np.partition(times, rows)[rows]) + 1 if len(times) > rows else within.end_ns
 
     def _part_of(self, group: RowGroup, ticker: str, within: Range, columns: pa.Schema, batch_rows: int) -> pa.Table:
-        """Return what :meth:`rows_of` does, without ever holding the group's other rows."""
+        """Like :meth:`rows_of`, but decodes in batches, so that the whole row group is never in memory."""
         if self._table is None:
             return columns.empty_table()
         read = columns if "ticker" in columns.names else columns.append(self._storage.columns.field("ticker"))
@@ -440,7 +446,7 @@ class SeriesSnapshot:
 
 
 def _check_if_present(path: str) -> None:
-    # The reader must expect anyway that maintenance removes a file.
+    # Ignore a missing file, because the caller must handle removal by maintenance anyway.
     with suppress(FileNotFoundError):
         check_local_file(path)
 

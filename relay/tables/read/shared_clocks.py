@@ -15,10 +15,10 @@ __all__ = ["is_one_clock", "price_matches"]
 
 _EARLIER_MS = (-10, -20, -50, -100, -200, -500, -1_000, -2_000, -5_000, -20_000, -60_000, -300_000)
 _LATER_MS = (500, 1_000, 2_000, 5_000, 20_000, 60_000, 300_000)
-"""These begin further out, because an estimate errs towards late on purpose."""
+"""The positive clock shifts to try. They start larger than the negative ones, as estimates are deliberately late."""
 _SHIFTS_NS = np.array([0, *_EARLIER_MS, *_LATER_MS]) * 10**6
 _TOLERANCE = 0.02
-"""By this share of the distance between the best and the worst shift, one may fit better by chance."""
+"""How much better a shifted clock may fit by chance, as a share of the difference between best and worst shift."""
 
 
 def price_matches(trades: pa.Table, quotes: pa.Table, delay_ns: int) -> Times:
@@ -39,7 +39,7 @@ def price_matches(trades: pa.Table, quotes: pa.Table, delay_ns: int) -> Times:
 
 
 def is_one_clock(matches: Times) -> bool:
-    """Judge a sum of :func:`price_matches`. Prices that fit at every shift prove nothing."""
+    """Return whether summed :func:`price_matches` fit best without a shift. An equal fit at all shifts is no proof."""
     count, unshifted, *shifted = matches.tolist()
     is_best = unshifted >= max(shifted) - _TOLERANCE * (max(shifted) - min(shifted))
     return bool(is_best and unshifted > min(shifted) and unshifted > count / 2)

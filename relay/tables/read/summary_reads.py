@@ -33,7 +33,7 @@ _ENTRY_BYTES = 600
 _RUNS_AT_ONCE = 65_536
 _BATCH_RUNS = 16_384
 _KEPT = LRUCache[tuple[str, int], bytes](_KEPT_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
-"""Summaries that were made from rows, by file and cut, until maintenance has put them into the manifests.
+"""Cached summaries computed from rows, by file and split time, for files whose manifest has none yet.
 
 They are encoded, because a table of a few rows takes many times their size.
 """
@@ -41,12 +41,12 @@ _KEPT_LOCK = threading.Lock()
 
 
 class SummaryQuery(NamedTuple):
-    """What is asked of a table.
+    """Selects the tickers and the time whose file summaries are read.
 
     Attributes:
         ticker: the only one that is wanted, if there is just one.
         wanted: returns the rows of the wanted tickers.
-        since_ns: rows count from this time.
+        since_ns: rows are counted from this time on.
         lead_ns, until_ns: runs are wanted from this time, and at least up to that one.
     """
 
@@ -65,19 +65,19 @@ class _Found(NamedTuple):
 
 
 def summary_of(table: Table, question: SummaryQuery) -> tuple[pa.Table, pa.Table]:
-    """Return the totals of the rows that count, and of earlier ones."""
+    """Return the totals of the rows from ``since_ns`` on, and the totals of earlier rows."""
     counted, earlier = zip(*summary_parts(table, question), strict=True)
     return pa.concat_tables(counted), pa.concat_tables(earlier)
 
 
 def summary_parts(table: Table, question: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
-    """Yield the same for some tickers at a time, because to join runs takes several times their memory."""
+    """Yield :func:`summary_of` for a few tickers at a time, because joining runs needs several times their memory."""
     for part in _by_tickers(pa.concat_tables([SUMMARY_COLUMNS.empty_table(), *_summaries(table, question)])):
         yield _totals(part, question)
 
 
 def summary_batches(table: Table, question: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
-    """Yield the same for some manifests at a time, which bounds the memory. A run may come in several pieces."""
+    """Yield :func:`summary_of` for a few manifests at a time, to bound memory. A run may be split across batches."""
     batch = []
     runs = 0
     for summary in _summaries(table, question):
@@ -157,7 +157,10 @@ def _each_manifest(table: Table, manifests: Sequence[ManifestFile], read: Callab
 
 
 def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int = 0) -> Iterator[pa.Table]:
-    """Yield the summary of each file. Its rows are read once, and again only for a cut that divides one of its runs."""
+    """Yield each file's summary, computed from its rows and cached.
+
+    It is reread if ``cut_ns`` splits one of its runs.
+    """
     for at in range(0, len(tasks), REQUESTS_MAX):
         some = tasks[at : at + REQUESTS_MAX]
         kept = [_kept(task, cut_ns) for task in some]
@@ -190,7 +193,7 @@ def _from_rows(table: Table, task: FileScanTask, cut_ns: int) -> pa.Table:
 
 
 def _keep(task: FileScanTask, cut_ns: int, summary: pa.Table) -> None:
-    # Another engine's delete files change what a data file holds.
+    # Do not cache a file with delete files, by which another engine can change its rows.
     if task.delete_files or not len(summary):
         return
     data = summary.combine_chunks().to_batches()[0].serialize().to_pybytes()

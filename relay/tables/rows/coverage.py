@@ -43,8 +43,11 @@ SERIES_FIELDS = (*COVERED_FIELDS, "provisional", "fetched_at_ns", "settling_seco
 UNPROVEN_FIELDS = (*COVERED_FIELDS, "ticker", "period_seconds", "job_id", "attempt")
 PREMATURE_FIELDS = ("ticker", "period_seconds", "covered", "covered_to", "fetched_at_ns", "settling_seconds", "job_id")
 MERGED_JOB = "merged"
-"""The ``job_id`` of a row that stands for many. It has their earliest ``fetched_at_ns``, and as ``settling_seconds``
-the shortest time between the end of a range and its fetch."""
+"""The ``job_id`` of a coverage row that was merged from many.
+
+The row has their earliest ``fetched_at_ns``, and as ``settling_seconds`` the shortest time between the end of a range
+and its fetch.
+"""
 _SERIES = ["ticker", "period_seconds"]
 
 
@@ -53,7 +56,7 @@ class ProvisionalFetch:
     """A provisional range that no settled fetch has covered yet.
 
     Attributes:
-        has_every_bar: no bucket of the fetch was without a row.
+        has_every_bar: the fetch returned a bar for every period.
     """
 
     span: Range
