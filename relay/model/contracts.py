@@ -12,7 +12,7 @@ from relay.protocol.v1 import market_pb2
 
 __all__ = ["BASE_UNIT", "AmountUnit", "is_contract", "matches_market", "parse_unit"]
 
-_WIDE = Context(prec=130, rounding=ROUND_HALF_EVEN)
+_HIGH_PRECISION = Context(prec=130, rounding=ROUND_HALF_EVEN)
 _STEP = Decimal(1).scaleb(-STORED_DECIMALS)
 
 
@@ -48,15 +48,15 @@ class AmountUnit:
 
     def quote_amount(self, amount: Decimal, price: Decimal) -> Decimal:
         """Return an amount in the quote asset, exactly."""
-        sized = _WIDE.multiply(amount, self.size)
-        return sized if self.is_inverse else _WIDE.multiply(sized, price)
+        sized = _HIGH_PRECISION.multiply(amount, self.size)
+        return sized if self.is_inverse else _HIGH_PRECISION.multiply(sized, price)
 
     def base_amount(self, amount: Decimal, price: Decimal) -> Decimal:
         """Return an amount in the base asset; of an inverse contract rounded half to even to 18 decimals."""
-        sized = _WIDE.multiply(amount, self.size)
+        sized = _HIGH_PRECISION.multiply(amount, self.size)
         if not self.is_inverse:
             return sized
-        return _WIDE.divide(sized, price).quantize(_STEP, context=_WIDE)
+        return _HIGH_PRECISION.divide(sized, price).quantize(_STEP, context=_HIGH_PRECISION)
 
     @property
     def scaled_size(self) -> tuple[int, int]:

@@ -40,7 +40,7 @@ REACH_NS = 32 * 86_400 * 10**9
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
 WITNESSED = "/witnessed"
 """The suffix of a span's ``origin`` if a second source has confirmed the span."""
-_UNNOTICED = ("SILENCE", "SEQUENCE")
+_UNNOTICED_GAP_CAUSES = ("SILENCE", "SEQUENCE")
 
 
 class Run(NamedTuple):
@@ -136,7 +136,7 @@ def spans_of(spans: pa.Table, gaps: pa.Table) -> list[Span]:
 
 def spans_of_rows(spans: Iterable[Mapping[str, Any]], gaps: Iterable[Mapping[str, Any]]) -> list[Span]:
     """Return the same as :func:`spans_of`, for rows that are dictionaries."""
-    unnoticed = (gap["first_number"] for gap in gaps if gap["cause"] in _UNNOTICED)
+    unnoticed = (gap["first_number"] for gap in gaps if gap["cause"] in _UNNOTICED_GAP_CAUSES)
     refuted = {first - 1 for first in unnoticed if first is not None}
     return [
         Span(row["start_ns"], row["end_ns"], row["first_number"], row["last_number"], _is_witnessed(row))
@@ -157,8 +157,8 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         spans: the spans that touch the range in question.
     """
     spans = list(spans)
-    whole, starts, ends = _claims(spans)
-    _, _, witnessed = _claims(span for span in spans if span.is_witnessed)
+    whole, starts, ends = _index_spans(spans)
+    _, _, witnessed = _index_spans(span for span in spans if span.is_witnessed)
     is_local = all(run.first in LOCAL_NUMBERS for run in runs)
     known = IntervalSet(() if is_local else ((one.start_ns, one.end_ns - 1) for one in whole))
     if is_local:
@@ -191,7 +191,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
     return union([*found, *whole]) if is_local else found
 
 
-def _claims(spans: Iterable[Span]) -> tuple[list[Range], dict[int, int], dict[int, int]]:
+def _index_spans(spans: Iterable[Span]) -> tuple[list[Range], dict[int, int], dict[int, int]]:
     """Return the ranges of spans without ids, the earliest start by first id, and the latest end by last id."""
     whole = []
     starts: dict[int, int] = {}

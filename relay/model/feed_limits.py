@@ -13,7 +13,7 @@ __all__ = ["FEEDS_MAX", "QUOTES_FROM_BOOKS", "RecordedFeeds", "limit_warnings"]
 FEEDS_MAX = {"HYPERLIQUID": 1_000}
 QUOTES_FROM_BOOKS = frozenset({"COINBASE"})
 """The exchanges whose quotes are derived from the book, and so repeat its errors."""
-_REPLACED_MAX = 200
+_FEEDS_PER_CONNECTION = 200
 """The default number of feeds on one connection. They are subscribed twice while the connection is replaced."""
 
 
@@ -42,11 +42,11 @@ def limit_warnings(recordings: Iterable[RecordedFeeds]) -> dict[str, str]:
 
 def _warning(exchange: str, most: int, copies: dict[tuple[str, str], int]) -> str:
     needed = sum(copies.values())
-    replaced = min(_REPLACED_MAX, max(Counter(kind for _, kind in copies).values(), default=0))
+    replaced = min(_FEEDS_PER_CONNECTION, max(Counter(kind for _, kind in copies).values(), default=0))
     if needed + replaced <= most:
         return ""
     markets = len({ticker for ticker, _ in copies})
-    fitting = max((most - _REPLACED_MAX) * markets // needed, most * markets // (needed + markets))
+    fitting = max((most - _FEEDS_PER_CONNECTION) * markets // needed, most * markets // (needed + markets))
     effect = "the rest is refused" if needed > most else "no room is left to replace a connection without a gap"
     return (
         f"{exchange} allows one address {most:,} subscriptions, and its recordings need {needed:,}, so {effect}. "

@@ -40,7 +40,7 @@ class Absence(NamedTuple):
 
 def absences_of(states: Sequence[Market]) -> list[Absence]:
     """Return the times in which a ticker was not listed, ascending, given its states from the oldest on."""
-    lives = _lives(states)
+    lives = _listing_periods(states)
     found = []
     if lives and lives[0][-1].listed_at:
         found.append(Absence(Range(0, lives[0][-1].listed_at)))
@@ -57,17 +57,17 @@ def absences_of(states: Sequence[Market]) -> list[Absence]:
     return [one for one in found if one.span]
 
 
-def _lives(states: Sequence[Market]) -> list[list[Market]]:
+def _listing_periods(states: Sequence[Market]) -> list[list[Market]]:
     """Group states by listing period. A group's last state is authoritative, as a delisting may be rescheduled."""
     lives: list[list[Market]] = []
     for state in states:
-        if not lives or _is_new_life(lives[-1][-1], state):
+        if not lives or _is_relisting(lives[-1][-1], state):
             lives.append([])
         lives[-1].append(state)
     return lives
 
 
-def _is_new_life(before: Market, state: Market) -> bool:
+def _is_relisting(before: Market, state: Market) -> bool:
     end_ns = _end_ns(before)
     is_back = before.status == Market.DELISTED and state.status != Market.DELISTED
     return end_ns < _end_ns(state) and (state.listed_at >= end_ns or (is_back and end_ns < state.valid_from))

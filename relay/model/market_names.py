@@ -11,13 +11,13 @@ from relay.model.tickers import ASSET_ALIASES, TICKER_BYTES_MAX, Ticker
 
 __all__ = ["is_name_of", "is_respelling", "is_telling", "matches_search", "suggestion"]
 
-_OWN_NAMES = {usual: own for own, usual in ASSET_ALIASES.items()}
+_NATIVE_ASSET_NAMES = {usual: own for own, usual in ASSET_ALIASES.items()}
 
 
 def is_name_of(name: str, ticker: Ticker) -> bool:
     """Return whether a name means a ticker's market; it may name the ticker's exchange, but no other."""
-    return _plain(name).removesuffix(_plain(ticker.exchange)).removeprefix(_plain(ticker.exchange)) in {
-        pair + settle for pair in _pairs(ticker.base, ticker.quote) for settle in ("", ticker.settle or "")
+    return _normalized(name).removesuffix(_normalized(ticker.exchange)).removeprefix(_normalized(ticker.exchange)) in {
+        pair + settle for pair in _pair_spellings(ticker.base, ticker.quote) for settle in ("", ticker.settle or "")
     }
 
 
@@ -35,8 +35,8 @@ def is_respelling(old: str, new: str, ticker: str) -> bool:
     if ":" in symbol:
         return False
     base, _, quote = symbol.partition("/")
-    pairs = {*_pairs(base, quote), *_pairs(quote, base)}
-    return all(not pairs.isdisjoint(_runs_of_words(native)) for native in (old, new))
+    pairs = {*_pair_spellings(base, quote), *_pair_spellings(quote, base)}
+    return all(not pairs.isdisjoint(_adjacent_word_joins(native)) for native in (old, new))
 
 
 def matches_search(text: str, ticker: str, native_symbol: str) -> bool:
@@ -45,8 +45,8 @@ def matches_search(text: str, ticker: str, native_symbol: str) -> bool:
         return True
     symbol, _, exchange = ticker.rpartition(".")
     base, _, quote = symbol.partition("/")
-    plain = _plain(text)
-    is_native = bool(plain) and plain == _plain(native_symbol)
+    plain = _normalized(text)
+    is_native = bool(plain) and plain == _normalized(native_symbol)
     return is_native or ASSET_ALIASES.get(plain) in (base, quote) or is_name_of(text, Ticker(base, quote, exchange))
 
 
@@ -55,23 +55,23 @@ def suggestion(text: str, tickers: Iterable[str]) -> str:
     usual = re.sub("|".join(ASSET_ALIASES), lambda found: ASSET_ALIASES[found[0]], text[:TICKER_BYTES_MAX].upper())
     by_symbol: dict[str, list[str]] = {}
     for ticker in sorted(tickers):
-        by_symbol.setdefault(_plain(ticker.rpartition(".")[0]), []).append(ticker)
-    symbol = _plain(usual.rpartition(".")[0] or usual)
+        by_symbol.setdefault(_normalized(ticker.rpartition(".")[0]), []).append(ticker)
+    symbol = _normalized(usual.rpartition(".")[0] or usual)
     nearest = [symbol] if symbol in by_symbol else get_close_matches(symbol, by_symbol, cutoff=0.7)
     found = [ticker for name in nearest for ticker in by_symbol[name]][:3]
     return f"; did you mean {' or '.join(found)}?" if found else ""
 
 
-def _plain(name: str) -> str:
+def _normalized(name: str) -> str:
     return re.sub(r"[\W_]", "", name[: 2 * TICKER_BYTES_MAX].upper())
 
 
-def _pairs(base: str, quote: str) -> tuple[str, ...]:
-    own_base, own_quote = (_plain(_OWN_NAMES.get(asset, asset)) for asset in (base, quote))
-    return _plain(base + quote), own_base + own_quote, f"X{own_base}Z{own_quote}", f"X{own_base}X{own_quote}"
+def _pair_spellings(base: str, quote: str) -> tuple[str, ...]:
+    own_base, own_quote = (_normalized(_NATIVE_ASSET_NAMES.get(asset, asset)) for asset in (base, quote))
+    return _normalized(base + quote), own_base + own_quote, f"X{own_base}Z{own_quote}", f"X{own_base}X{own_quote}"
 
 
-def _runs_of_words(native_symbol: str) -> set[str]:
+def _adjacent_word_joins(native_symbol: str) -> set[str]:
     """Return all joins of adjacent words: ``a_b`` gives A, B and AB. The ``t`` of Bitfinex's ``tBTCUSD`` is dropped."""
     words = re.split(r"[\W_]+", re.sub(r"^t(?=[A-Z])", "", native_symbol[:TICKER_BYTES_MAX]).upper())
     return {"".join(words[start:end]) for start, end in combinations(range(len(words) + 1), 2)}

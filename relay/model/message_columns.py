@@ -101,7 +101,7 @@ class _Field(NamedTuple):
     limit: int
 
 
-class _OfBuffers:
+class _BufferColumns:
     def __init__(self, names: Sequence[str], buffers: Sequence[Sequence[bytes]]) -> None:
         self._buffers = dict(zip(names, buffers, strict=True))
 
@@ -138,7 +138,7 @@ def columns_of_records(
 
     fields = _fields_of(message.DESCRIPTOR, "key")
     counts, buffers = record_fields(list(fields.values()), type_id, keys, values)
-    return np.array(counts, np.int64), _OfBuffers(list(fields), buffers)
+    return np.array(counts, np.int64), _BufferColumns(list(fields), buffers)
 
 
 def columns_of_runs(message: type[Message], runs: Sequence[Batch]) -> MessageColumns:
@@ -147,7 +147,7 @@ def columns_of_runs(message: type[Message], runs: Sequence[Batch]) -> MessageCol
 
     fields = _fields_of(message.DESCRIPTOR, "text")
     if (buffers := run_fields(list(fields.values()), runs)) is not None:
-        return _OfBuffers(list(fields), buffers)
+        return _BufferColumns(list(fields), buffers)
     return OfMessages([message.FromString(body) for run in runs for body in run.payloads()])
 
 

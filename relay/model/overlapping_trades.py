@@ -9,7 +9,7 @@ from relay.model.evidence import LOCAL_NUMBERS
 __all__ = ["OverlappingTrades"]
 
 _RUNS_MAX = 32
-_NEAR = 10**6
+_SAME_RUN_DISTANCE_MAX = 10**6
 """Trade numbers this close belong to one run, even if trades between them were lost.
 
 Different runs are far apart, because each is numbered from its start time in microseconds.
@@ -55,7 +55,7 @@ class OverlappingTrades:
 
     def _run_of(self, number: int) -> _Run:
         for run in reversed(self.runs):
-            if run.first - _NEAR <= number <= run.last + _NEAR:
+            if run.first - _SAME_RUN_DISTANCE_MAX <= number <= run.last + _SAME_RUN_DISTANCE_MAX:
                 run.first = min(run.first, number)
                 run.last = max(run.last, number)
                 return run

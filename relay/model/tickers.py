@@ -35,19 +35,19 @@ ASSET_ALIASES = {"XBT": "BTC", "XDG": "DOGE"}
 """Kraken's own asset names, and the usual ones that tickers have."""
 
 
-def _letters_and(signs: str) -> str:
+def _character_class(signs: str) -> str:
     """Return a regex class of capitals, digits, ``signs`` and all non-ASCII. It is negated to compile faster."""
     others = (code for code in range(128) if chr(code) not in ascii_uppercase + digits + signs)
     return "[^" + "".join(f"\\x{code:02x}" for code in others) + "]"
 
 
-_ASSET = f"{_letters_and('')}{_letters_and('_-$')}*"
+_ASSET = f"{_character_class('')}{_character_class('_-$')}*"
 _SYMBOL = re.compile(rf"(?P<base>{_ASSET}(?:\.{_ASSET})*)/(?P<quote>{_ASSET})(?::(?P<settle>{_ASSET}))?", re.ASCII)
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
-_PATTERN = re.compile(f"{_letters_and('_-$./:*')}+", re.ASCII)
+_PATTERN = re.compile(f"{_character_class('_-$./:*')}+", re.ASCII)
 _STARS_MAX = 4
 _UPPER = str.maketrans(ascii_lowercase, ascii_uppercase)
-_OLD = re.compile(rf"(?P<exchange>[A-Z0-9_]+):(?P<symbol>{_ASSET}/{_ASSET})", re.ASCII)
+_LEGACY_TICKER = re.compile(rf"(?P<exchange>[A-Z0-9_]+):(?P<symbol>{_ASSET}/{_ASSET})", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ def parse_ticker(text: str) -> Ticker:
         PeerError: INVALID_TICKER, with the expected form and an example.
     """
     if len(text) <= TICKER_BYTES_MAX:
-        old = _OLD.fullmatch(text)
+        old = _LEGACY_TICKER.fullmatch(text)
         if old is not None and "." not in text:
             text = f"{old['symbol']}.{old['exchange']}"
         symbol_text, dot, exchange = text.rpartition(".")

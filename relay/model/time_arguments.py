@@ -43,12 +43,12 @@ def parse_time_ns(value: TimeLike, *, unit: TimeUnit | None = None, what: str = 
     """
     try:
         if isinstance(value, str):
-            return _of_text(value, what)
+            return _parse_text(value, what)
         if isinstance(value, datetime):
-            return _of_datetime(value, what)
+            return _datetime_to_ns(value, what)
         if isinstance(value, date):
             return parse_iso_ns(value.isoformat())
-        return _of_integer(value, unit, what)
+        return _integer_to_ns(value, unit, what)
     except PeerError as error:
         raise SettingsError(f"{what}: {error}", code=ErrorCode.INVALID_TIME) from error
 
@@ -64,7 +64,7 @@ def parse_span_ns(text: SpanLike, *, what: str = "last") -> int:
     found = _SPAN.fullmatch(text.strip()) if isinstance(text, str) else None
     span_s = int(found[1]) * _SPAN_SECONDS[found[2][0].lower()] if found else 0
     if not 1 <= span_s <= _SPAN_SECONDS_MAX:
-        raise _refused(
+        raise _invalid_time_error(
             f"{what}: expected a span such as 15m, 1h, 7d, of 1s to {_SPAN_SECONDS_MAX // 86_400}d, got {text!a:.80}"
         )
     return span_s * SECOND_NS
@@ -79,15 +79,17 @@ def checked_every(every: SpanLike) -> int:
     return parse_span_ns(every, what="every")
 
 
-def _of_text(text: str, what: str) -> int:
+def _parse_text(text: str, what: str) -> int:
     if day := _COMPACT_DATE.fullmatch(text.strip()):
         return parse_iso_ns("-".join(day.groups()))
     if number := _DIGITS.fullmatch(text.strip()):
-        raise _refused(f"{what}: {text[:_SHOWN_MAX]!a} has no unit; {_with_unit(*number.groups())}, or ISO text")
+        raise _invalid_time_error(
+            f"{what}: {text[:_SHOWN_MAX]!a} has no unit; {_unit_hint(*number.groups())}, or ISO text"
+        )
     return parse_iso_ns(text)
 
 
-def _with_unit(whole: str, fraction: str | None) -> str:
+def _unit_hint(whole: str, fraction: str | None) -> str:
     """Show how to pass a number, with an example."""
     digits = (fraction or "").rstrip("0")
     if not digits:
@@ -96,12 +98,14 @@ def _with_unit(whole: str, fraction: str | None) -> str:
     return f"pass {(whole + digits[:width].ljust(width, '0'))[:_SHOWN_MAX]} as an integer with unit={unit!r}"
 
 
-def _of_datetime(value: datetime, what: str) -> int:
+def _datetime_to_ns(value: datetime, what: str) -> int:
     # pandas' NaT is the only datetime that does not equal itself.
     if value != value:  # noqa: PLR0124
-        raise _refused(f"{what}: expected a time, got NaT")
+        raise _invalid_time_error(f"{what}: expected a time, got NaT")
     if value.tzinfo is None or value.utcoffset() is None:
-        raise _refused(f"{what}: {value} has no zone; make it aware, such as {type(value).__name__}(…, tzinfo=UTC)")
+        raise _invalid_time_error(
+            f"{what}: {value} has no zone; make it aware, such as {type(value).__name__}(…, tzinfo=UTC)"
+        )
     nanosecond = int(getattr(value, "nanosecond", 0))
     if hasattr(value, "to_pydatetime"):
         value = value.to_pydatetime(warn=False)
@@ -109,22 +113,22 @@ def _of_datetime(value: datetime, what: str) -> int:
     return check_time_ns(microseconds * 1000 + nanosecond, what=what)
 
 
-def _of_integer(value: object, unit: TimeUnit | None, what: str) -> int:
+def _integer_to_ns(value: object, unit: TimeUnit | None, what: str) -> int:
     if isinstance(value, bool) or not isinstance(value, SupportsIndex):
-        raise _refused(
+        raise _invalid_time_error(
             f"{what}: expected an aware datetime, ISO text such as 2026-01-31T12:00:00Z, or an integer with its unit, "
             f"got {type(value).__name__} {value!r}"
         )
     if unit is None:
-        raise _refused(f"{what}: the integer {value!r} has no unit; add unit='s', 'ms', 'us' or 'ns'")
+        raise _invalid_time_error(f"{what}: the integer {value!r} has no unit; add unit='s', 'ms', 'us' or 'ns'")
     if not isinstance(unit, str) or unit not in _UNITS:
-        raise _refused(f"expected unit 's', 'ms', 'us' or 'ns', got {unit!r}")
+        raise _invalid_time_error(f"expected unit 's', 'ms', 'us' or 'ns', got {unit!r}")
     try:
         number = operator.index(value)
     except Exception as error:
-        raise _refused(f"{what}: expected an integer, got an invalid {type(value).__name__}") from error
+        raise _invalid_time_error(f"{what}: expected an integer, got an invalid {type(value).__name__}") from error
     return from_unit(number, unit)
 
 
-def _refused(text: str) -> SettingsError:
+def _invalid_time_error(text: str) -> SettingsError:
     return SettingsError(text, code=ErrorCode.INVALID_TIME)

@@ -187,7 +187,7 @@ def _check_not_lost(catalog: Catalog, name: str) -> None:
 
 def _add_missing_columns(table: Table, columns: pa.Schema) -> None:
     """Add columns, and allow null in columns that need it. Neither rewrites a row."""
-    while missing := _outdated(columns, table):
+    while missing := _columns_to_upgrade(columns, table):
         try:
             with table.update_schema() as change:
                 change.union_by_name(pa.schema(missing))
@@ -195,7 +195,7 @@ def _add_missing_columns(table: Table, columns: pa.Schema) -> None:
             table.refresh()  # another process is adding the same columns
 
 
-def _outdated(columns: pa.Schema, table: Table) -> list[pa.Field]:
+def _columns_to_upgrade(columns: pa.Schema, table: Table) -> list[pa.Field]:
     is_required = {field.name: field.required for field in table.schema().fields}
     return [one for one in columns if one.name not in is_required or (one.nullable and is_required[one.name])]
 

@@ -32,10 +32,10 @@ HISTORY_JOB = "history"
 _JOB = "market-relay.job"
 _SOURCE = "market-relay.source"
 _OFFSETS = "market-relay.offsets"
-_COVERED = "market-relay.covered-offsets"
+_COVERED_OFFSETS_KEY = "market-relay.covered-offsets"
 _BATCH = "market-relay.batch-id"
-_BEFORE = "market-relay.appended-before-ms"
-_IDLE = "market-relay.idle-tables"
+_APPENDED_BEFORE_KEY = "market-relay.appended-before-ms"
+_IDLE_TABLES_KEY = "market-relay.idle-tables"
 _SOURCES_MAX = 4
 
 
@@ -61,8 +61,7 @@ class SourceOffsets:
 
     @property
     def digest(self) -> str:
-        """A hash of the offsets, kept short because every snapshot repeats it and every commit rewrites all snapshots.
-        """
+        """A hash of the offsets, kept short because every snapshot repeats it and every commit rewrites all snapshots."""
         return hashlib.sha256(_text_of(self.end_offsets).encode()).hexdigest()[:16]
 
     def summary(self, *, batch_id: int, covered: SourceOffsets | None = None) -> dict[str, str]:
@@ -77,11 +76,11 @@ class SourceOffsets:
             _SOURCE: f"{self.cluster_id}/{self.topic_id}",
             _OFFSETS: _text_of(self.end_offsets),
             _BATCH: str(batch_id),
-            _BEFORE: str(self.before_ms),
+            _APPENDED_BEFORE_KEY: str(self.before_ms),
         }
         if self.idle:
-            kept[_IDLE] = json.dumps(dict(self.idle))
-        return kept if covered is None else kept | {_COVERED: _text_of(covered.end_offsets)}
+            kept[_IDLE_TABLES_KEY] = json.dumps(dict(self.idle))
+        return kept if covered is None else kept | {_COVERED_OFFSETS_KEY: _text_of(covered.end_offsets)}
 
     def advanced(self, end_offsets: Mapping[int, int], before_ms: int = 0) -> SourceOffsets:
         """Return these offsets moved forward; never back."""
@@ -109,7 +108,7 @@ class SourceOffsets:
 
 def stored_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
     """Return the offsets that the newest commit of a job has kept; empty when it has none for this log."""
-    return _newest(table, _OFFSETS, job, cluster_id, topic_id)
+    return _newest_offsets(table, _OFFSETS, job, cluster_id, topic_id)
 
 
 def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
@@ -117,7 +116,7 @@ def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -
 
     Only commits of ``market.tick_bars`` carry these offsets, for records that add no coverage rows.
     """
-    return _newest(table, _COVERED, job, cluster_id, topic_id)
+    return _newest_offsets(table, _COVERED_OFFSETS_KEY, job, cluster_id, topic_id)
 
 
 def has_offsets(snapshot: Snapshot) -> bool:
@@ -141,7 +140,7 @@ def snapshots_with_offsets(table: Table) -> set[int]:
         known = sources.setdefault(job, [])
         if source not in known and len(known) < _SOURCES_MAX:
             known.append(source)
-        for name in (_OFFSETS, _COVERED):
+        for name in (_OFFSETS, _COVERED_OFFSETS_KEY):
             if name in kept and source in known:
                 found.setdefault((name, job, source), snapshot.snapshot_id)
     return set(found.values())
@@ -159,13 +158,13 @@ def carried_offsets(table: Table) -> dict[str, str]:
     return {}
 
 
-def _newest(table: Table, name: str, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
+def _newest_offsets(table: Table, name: str, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
     for snapshot in _lineage(table):
         kept = _properties(snapshot)
         if name in kept and kept.get(_JOB) == job and kept.get(_SOURCE) == f"{cluster_id}/{topic_id}":
             offsets = {int(p): int(o) for p, o in json.loads(kept[name]).items()}
-            idle = json.loads(kept.get(_IDLE, "{}")) if name == _OFFSETS else {}
-            return SourceOffsets(job, cluster_id, topic_id, offsets, int(kept.get(_BEFORE, 0)), idle)
+            idle = json.loads(kept.get(_IDLE_TABLES_KEY, "{}")) if name == _OFFSETS else {}
+            return SourceOffsets(job, cluster_id, topic_id, offsets, int(kept.get(_APPENDED_BEFORE_KEY, 0)), idle)
     return SourceOffsets(job, cluster_id, topic_id)
 
 

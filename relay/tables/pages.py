@@ -15,7 +15,7 @@ from relay.tables.schema import OHLC_TABLE
 
 __all__ = ["PagedTables"]
 
-_BLIND_PAGES_MAX = 16
+_PAGES_WITHOUT_SCAN_MAX = 16
 """A range of up to this many full pages is cut by arithmetic. A longer one is probably mostly empty."""
 
 
@@ -24,7 +24,7 @@ class PagedTables(LocalTableReader):
 
     def bars_page(self, ticker: str, period_seconds: int, within: Range, rows: int) -> Range:
         page_ns = rows * period_seconds * SECOND_NS
-        if within.end_ns - within.start_ns <= _BLIND_PAGES_MAX * page_ns:
+        if within.end_ns - within.start_ns <= _PAGES_WITHOUT_SCAN_MAX * page_ns:
             return Range(within.start_ns, min(within.end_ns, within.start_ns + page_ns))
         return self._page(bars_filter(ticker, period_seconds, within), within, rows)
 

@@ -90,9 +90,12 @@ OHLC_COLUMNS = pa.schema(
         *SOURCE_COLUMNS,
     ]
 )
-"""One row a bar. ``is_fetched``: it came in a batch that was fetched from the exchange, so it stands before a bar made
-from live ticks, whose ``fetched_at_ns`` is when it was made. Null, in rows older than the column, means fetched.
-``is_provisional``: it was fetched within the exchange's settling time; null means false."""
+"""One row per bar.
+
+``is_fetched``: the bar was fetched from the exchange, and so takes precedence over a bar made from live ticks, whose
+``fetched_at_ns`` is when it was made. Null, in rows older than the column, means fetched. ``is_provisional``: the bar
+was fetched within the exchange's settling time; null means false.
+"""
 COVERAGE_COLUMNS = pa.schema(
     [
         required("job_id", pa.string()),
@@ -158,8 +161,10 @@ SYMBOL_COLUMNS = pa.schema(
         pa.field("delisted_at_ns", pa.int64()),
     ]
 )
-"""One row a market: what is known of it now. ``valid_from_ns``: since when its facts are these; null in rows older than
-the column. The same columns are those of ``market.symbol_changes``: one row for each change of a market's facts."""
+"""One row per market, with its current metadata. ``market.symbol_changes`` has one such row per change.
+
+``valid_from_ns`` is when these values began to apply; it is null in rows older than the column.
+"""
 QUARANTINE_COLUMNS = pa.schema(
     [
         required("topic", pa.string()),
@@ -189,8 +194,11 @@ SPANS_COLUMNS = pa.schema(
         pa.field("fetched_from", pa.string()),
     ]
 )
-"""What feeds, fetches and imports vouch for; see :class:`relay.model.evidence.Span`. ``origin`` is the imported
-file, a part of a fetch, or a stretch of a feed without a gap. ``evidence.source_of`` names the source."""
+"""The time that feeds, fetches and imports have recorded as complete; see :class:`relay.model.evidence.Span`.
+
+``origin`` is the imported file, a part of a fetch, or a gapless part of a feed. ``evidence.source_of`` names the
+source.
+"""
 TICK_BARS_COLUMNS = pa.schema(
     [
         *(OHLC_COLUMNS.field(name) for name in OHLC_COLUMNS.names[: OHLC_COLUMNS.get_field_index("source") + 1]),

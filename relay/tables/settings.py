@@ -1,4 +1,4 @@
-"""Where the tables are; imports nothing heavy, so that every process may name it."""
+"""The location of the tables. This module has no slow imports, so that every process can use it."""
 
 from __future__ import annotations
 

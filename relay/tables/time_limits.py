@@ -1,6 +1,6 @@
 """The time that a caller allows for all reads of one call (decision 0067).
 
-A read looks at it before each row group and manifest, and while it waits for a reader.
+A read checks the limit before each row group and manifest, and while it waits for a reader.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _LIMIT: ContextVar[_Limit | None] = ContextVar("time_limit", default=None)
 
 @contextmanager
 def time_limit(seconds: float) -> Iterator[None]:
-    """Allow the reads inside so long together, unless an outer limit ends sooner."""
+    """Limit the total time of the reads in the block, unless an outer limit ends sooner."""
     if seconds >= time_left_s():
         yield
         return
@@ -43,14 +43,14 @@ def time_limit(seconds: float) -> Iterator[None]:
     try:
         yield
     finally:
-        # A task that a callback has started inherits the limit, and may outlive the call.
+        # Disable the limit, because a task that a callback has started inherits it, and may outlive the call.
         limit.seconds = limit.until_s = inf
         _LIMIT.set(outer)
 
 
 @contextmanager
 def uncounted() -> Iterator[None]:
-    """Extend the limit by the time that is spent inside."""
+    """Exclude the time spent in the block from the time limit."""
     began_s = time.monotonic()
     yield
     if (limit := _LIMIT.get()) is not None:
@@ -64,13 +64,13 @@ def allowed_s() -> float:
 
 
 def time_left_s() -> float:
-    """Return what is left of it."""
+    """Return the seconds until the time limit expires; infinite without one."""
     limit = _LIMIT.get()
     return inf if limit is None else max(0.0, limit.until_s - time.monotonic())
 
 
 def check_time() -> None:
-    """Raise ``RetryableError`` with the code TIMEOUT if nothing is left."""
+    """Raise ``RetryableError`` with the code TIMEOUT if the time limit has expired."""
     if not time_left_s():
         raise RetryableError(
             f"reading the tables has not ended, and the {allowed_s():g} s of this call are over; allow more time, or "
@@ -80,7 +80,7 @@ def check_time() -> None:
 
 
 def under_this_limit(function: Callable[P, T]) -> Callable[P, T]:
-    """Return a function that has the present limit in whichever thread it runs."""
+    """Wrap a function so that the caller's time limit applies in whichever thread it runs."""
     if _LIMIT.get() is None:
         return function
     context = copy_context()

@@ -57,7 +57,7 @@ class PrematureRange:
 
 @dataclass(frozen=True, slots=True)
 class StoredSource:
-    """What one source has given of a series.
+    """The rows of a series that came from one source.
 
     Attributes:
         name: ``feed``, ``api``, ``archive:NAME``, ``file:NAME``, or ``unknown`` for some rows from before 0.4.0.

@@ -1,4 +1,4 @@
-"""Small commits from one process by PyIceberg: no job, no executor, no shuffle (numbers: benchmarks/components.md).
+"""Commits small batches with PyIceberg in one process, without a Spark job (timings: benchmarks/components.md).
 
 Every commit carries the log offsets that the table has reached. A conflict with another committer (maintenance)
 means: do the whole replacement again on the new head. Offsets that another process has moved mean that a second

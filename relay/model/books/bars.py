@@ -95,18 +95,18 @@ def _states(read: ReadPage, span: Range, quotes: StoredQuotes | None) -> Iterato
         state = state if stretch.is_continued else None
         if start > stretch.start:
             cursor.play(stretch.page, stretch.start, start)
-            state = _measured(cursor)
+            state = _mid_spread_and_depths(cursor)
             since_ns = span.start_ns
         for time_ns in cursor.each(stretch, start, stretch.end):
             if state is not None:
                 yield state, since_ns, time_ns
             if time_ns >= span.end_ns:
                 return
-            state = _measured(cursor)
+            state = _mid_spread_and_depths(cursor)
             since_ns = time_ns
 
 
-def _measured(cursor: BookCursor) -> _State | None:
+def _mid_spread_and_depths(cursor: BookCursor) -> _State | None:
     levels = cursor.levels
     low, high = cursor.bounds
     bid, bid_amount, ask, ask_amount = best = levels.best()

@@ -13,7 +13,7 @@ from relay.model.scaled import STORED_DECIMALS, from_scaled, plain_text
 
 __all__ = ["Cost", "OrderSize", "order_cost"]
 
-_WIDE = Context(prec=100)
+_HIGH_PRECISION = Context(prec=100)
 _STEP = Decimal(1).scaleb(-STORED_DECIMALS)
 _FIRST_LEVELS = 16
 
@@ -47,7 +47,7 @@ class Cost:
 
 def order_cost(levels: PriceLevels, bounds: Bounds, unit: AmountUnit, size: OrderSize, *, is_buy: bool) -> Cost | None:
     """Return the cost of a market order, or None if the levels within the bounds cannot fill it."""
-    with localcontext(_WIDE):
+    with localcontext(_HIGH_PRECISION):
         price_step = from_scaled(1, levels.decimals[0])
         amount_step = from_scaled(1, levels.decimals[1])
         # A contract is a fixed quantity of one asset, and the price gives that of the other one.
@@ -55,11 +55,11 @@ def order_cost(levels: PriceLevels, bounds: Bounds, unit: AmountUnit, size: Orde
         priced_step = fixed_step / price_step if unit.is_inverse else fixed_step * price_step
         is_by_priced = size.measure == ("base" if unit.is_inverse else "value")
         if is_by_priced:
-            wanted = size.number / priced_step
+            order_units = size.number / priced_step
         else:
-            wanted = size.number / (amount_step if size.measure == "amount" else fixed_step)
-        known = _known(levels, bounds[is_buy], is_ask=is_buy)
-        taken = _take(known, wanted, is_inverse=unit.is_inverse, is_by_priced=is_by_priced)
+            order_units = size.number / (amount_step if size.measure == "amount" else fixed_step)
+        known = _levels_within_bound(levels, bounds[is_buy], is_ask=is_buy)
+        taken = _fill_order(known, order_units, is_inverse=unit.is_inverse, is_by_priced=is_by_priced)
         if taken is None:
             return None
         amounts, priced, worst = taken
@@ -75,8 +75,8 @@ def order_cost(levels: PriceLevels, bounds: Bounds, unit: AmountUnit, size: Orde
         return Cost(_rounded(price), worst_price, _rounded(amounts * amount_step), _rounded(value), slippage)
 
 
-def _take(
-    levels: Iterator[tuple[int, int]], wanted: Decimal, *, is_inverse: bool, is_by_priced: bool
+def _fill_order(
+    levels: Iterator[tuple[int, int]], order_units: Decimal, *, is_inverse: bool, is_by_priced: bool
 ) -> tuple[Decimal, Decimal, int] | None:
     """Fill an order from the levels; return None if they do not suffice.
 
@@ -90,15 +90,15 @@ def _take(
         weight = Decimal(amount) / price if is_inverse else amount * price
         before = priced if is_by_priced else amounts
         offered = weight if is_by_priced else amount
-        if before + offered >= wanted:
-            left = wanted - before
+        if before + offered >= order_units:
+            left = order_units - before
             return amounts + amount * left / offered, priced + weight * left / offered, price
         amounts += amount
         priced += weight
     return None
 
 
-def _known(levels: PriceLevels, bound: int | None, *, is_ask: bool) -> Iterator[tuple[int, int]]:
+def _levels_within_bound(levels: PriceLevels, bound: int | None, *, is_ask: bool) -> Iterator[tuple[int, int]]:
     """Yield a side's levels within the bound, in growing slices, since most orders end within a few levels."""
     start = 0
     while some := levels.side(is_ask, start, 4 * start + _FIRST_LEVELS):

@@ -43,7 +43,7 @@ OUTSIDE = "|outside"
 MAYBE_OUTSIDE = "|maybe-outside"
 """Key suffix for time at a file's ends in which only other files show if a best level is outside the known range."""
 _FRESH_MICROSECONDS = 500_000
-_REACH_NS = CROSSED_NS + 2 * SECOND_NS
+_HOLE_DELAY_MAX_NS = CROSSED_NS + 2 * SECOND_NS
 """Missing time begins at most this long after the row that shows its cause."""
 _PAGE_ROWS = 32_768
 _PAGE_BYTES = 8 << 20
@@ -51,7 +51,7 @@ _PLAYED_COLUMNS = [
     *("time_ns", "kind", "part", "price_decimals", "amount_decimals", "complete_from", "complete_to"),
     *("bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
 ]
-_Second = tuple[int, int, int, bool, bool]
+_SecondSummary = tuple[int, int, int, bool, bool]
 """A summary of one second of a run's rows.
 
 It holds the run, the first and last time, whether a row is a whole book, and whether the book ends up crossed.
@@ -76,35 +76,35 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     codes = tickers.indices.to_numpy()
     numbers = rows["number"].to_numpy()
     if not ((np.diff(codes) > 0) | ((np.diff(codes) == 0) & (np.diff(numbers) > 0))).all():
-        return doubts_of(rows.take(_ordered(codes, numbers)))
+        return doubts_of(rows.take(_sorted_unique_indices(codes, numbers)))
     is_linked = (np.diff(codes) == 0) & (np.diff(numbers) == 1)
     times = rows["time_ns"].to_numpy()
     wholes = whole_starts(rows)
     names = tickers.dictionary.to_pylist()
     runs = np.append(0, np.cumsum(~is_linked))
-    losses = _settled_losses(rows, runs)
+    losses = _time_invalidated_by_losses(rows, runs)
     found = defaultdict[str, list[Range]](list)
-    for index in np.flatnonzero(_is_doubtful(rows, is_linked, wholes)).tolist():
+    for index in np.flatnonzero(_uncertain_row_mask(rows, is_linked, wholes)).tolist():
         if index not in losses:
-            found[names[codes[index]]].append(_doubt(int(times[index]), int(times[index])))
+            found[names[codes[index]]].append(_uncertain_range(int(times[index]), int(times[index])))
     last_wholes = np.full(len(rows), -1)
     last_wholes[wholes] = wholes
     last_wholes = np.maximum.accumulate(last_wholes)
     is_playable = (last_wholes >= 0) & (runs[last_wholes] == runs)
     run_codes = codes[np.append(True, ~is_linked)]
     is_outside = np.zeros(len(rows), bool)
-    for run, doubt in _crossings(_ends_of_seconds(rows, runs, is_playable, is_outside)):
-        found[names[run_codes[run]]].append(doubt)
-    for index, span in _outside(times, is_linked, is_outside):
+    for run, uncertain in _crossings(_replay_by_second(rows, runs, is_playable, is_outside)):
+        found[names[run_codes[run]]].append(uncertain)
+    for index, span in _out_of_bounds_ranges(times, is_linked, is_outside):
         found[names[codes[index]] + OUTSIDE].append(span)
     is_outside &= ~rows["more"].to_numpy()
-    for index, span in _maybe_outside(rows, codes, runs, wholes, is_outside):
+    for index, span in _possibly_out_of_bounds_ranges(rows, codes, runs, wholes, is_outside):
         found[names[codes[index]] + MAYBE_OUTSIDE].append(span)
     found.update({ticker: union(doubts) for ticker, doubts in found.items()})
     for index, withdrawn in losses.items():
         if withdrawn:
             # This range is not merged with the others, so that `without_settled` can remove it again.
-            found[names[codes[index]]].append(_doubt(withdrawn.end_ns - 1, withdrawn.end_ns - 1))
+            found[names[codes[index]]].append(_uncertain_range(withdrawn.end_ns - 1, withdrawn.end_ns - 1))
             found[names[codes[index]] + WITHDRAWN].append(withdrawn)
     is_unexpected = np.append(True, ~is_linked) & ~is_fresh(numbers, times)
     for index in wholes[is_unexpected[wholes]].tolist():
@@ -118,7 +118,7 @@ def without_settled(noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Seq
         yield key, ranges[: len(ranges) - len(noted.get(key + WITHDRAWN, ()))]
 
 
-def _settled_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
+def _time_invalidated_by_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
     """Return, by row index, the time that each report of lost updates invalidates; it is often empty.
 
     Only rows that end a run whose last update is in this file are included.
@@ -130,9 +130,9 @@ def _settled_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
     is_changed = is_update(rows)
     is_finished = is_changed & ~rows["more"].to_numpy()
     is_last = np.append(np.diff(runs) > 0, True)
-    loud = np.flatnonzero(is_changed | is_end)
-    updates = loud[:-1]
-    ends = loud[1:]
+    updates_and_ends = np.flatnonzero(is_changed | is_end)
+    updates = updates_and_ends[:-1]
+    ends = updates_and_ends[1:]
     is_settled = is_end[ends] & is_last[ends] & is_finished[updates] & (runs[updates] == runs[ends])
     is_settled &= times[ends] >= times[updates]
     return {
@@ -142,17 +142,17 @@ def _settled_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
     }
 
 
-def _ordered(codes: Any, numbers: Any) -> Any:
+def _sorted_unique_indices(codes: Any, numbers: Any) -> Any:
     """Return the indices of the rows by ticker and number, each once."""
     order = np.lexsort((numbers, codes))
     return order[np.append(True, (np.diff(codes[order]) != 0) | (np.diff(numbers[order]) != 0))]
 
 
-def _doubt(first_ns: int, last_ns: int) -> Range:
-    return Range(max(0, first_ns - 1), last_ns + _REACH_NS)
+def _uncertain_range(first_ns: int, last_ns: int) -> Range:
+    return Range(max(0, first_ns - 1), last_ns + _HOLE_DELAY_MAX_NS)
 
 
-def _is_doubtful(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
+def _uncertain_row_mask(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
     """Return a mask of the rows at which the book may be unknown, judged without reading their levels."""
     times = rows["time_ns"].to_numpy()
     is_last = np.append(~is_linked, True)
@@ -168,11 +168,11 @@ def _is_doubtful(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
     return found
 
 
-def _outside(times: Any, is_linked: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
+def _out_of_bounds_ranges(times: Any, is_linked: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
     """Yield the first index and the time of each series of rows after which a best level is beyond the range."""
-    goes_on = is_outside[:-1] & is_outside[1:] & is_linked
-    firsts = np.flatnonzero(is_outside & ~np.append(False, goes_on))
-    lasts = np.flatnonzero(is_outside & ~np.append(goes_on, False))
+    continues = is_outside[:-1] & is_outside[1:] & is_linked
+    firsts = np.flatnonzero(is_outside & ~np.append(False, continues))
+    lasts = np.flatnonzero(is_outside & ~np.append(continues, False))
     for first, last in zip(firsts.tolist(), lasts.tolist(), strict=True):
         is_followed = last < len(is_linked) and is_linked[last]
         end_ns = times[last + 1] if is_followed else times[last] + 1
@@ -180,7 +180,9 @@ def _outside(times: Any, is_linked: Any, is_outside: Any) -> Iterator[tuple[int,
             yield first, Range(int(times[first]), int(end_ns))
 
 
-def _maybe_outside(rows: pa.Table, codes: Any, runs: Any, wholes: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
+def _possibly_out_of_bounds_ranges(
+    rows: pa.Table, codes: Any, runs: Any, wholes: Any, is_outside: Any
+) -> Iterator[tuple[int, Range]]:
     """Yield the time before a run's first whole book and after its last row in which a best level may be unknown.
 
     That is assumed if the adjacent rows leave the known price range. It is also assumed before a snapshot within a run,
@@ -202,7 +204,9 @@ def _maybe_outside(rows: pa.Table, codes: Any, runs: Any, wholes: Any, is_outsid
             yield first, Range(int(times[end - 1]), int(times[own[-1]]) + CHECKPOINT_NS + 1)
 
 
-def _played_outside(levels: PriceLevels, bounds: Bounds, rows: LevelRows, start: int, end: int) -> list[int]:
+def _apply_and_find_out_of_bounds(
+    levels: PriceLevels, bounds: Bounds, rows: LevelRows, start: int, end: int
+) -> list[int]:
     """Apply rows, and return those after which a best level is beyond the bounds."""
     if bounds == UNBOUNDED:
         levels.apply_rows(rows, start, end)
@@ -215,7 +219,7 @@ def _played_outside(levels: PriceLevels, bounds: Bounds, rows: LevelRows, start:
     return found
 
 
-def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any, is_outside: Any) -> Iterator[_Second]:
+def _replay_by_second(rows: pa.Table, runs: Any, is_playable: Any, is_outside: Any) -> Iterator[_SecondSummary]:
     """Apply each run's rows from its first whole book on, and yield a summary of each second.
 
     All runs are processed in shared pages, because a file of the sink has hundreds of runs.
@@ -246,16 +250,16 @@ def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any, is_outside: An
             whole = -1
             while waiting and waiting[0][0] < end:
                 if bounds != UNBOUNDED:
-                    outside += _played_outside(levels, bounds, played, max(start, whole), waiting[0][0])
+                    outside += _apply_and_find_out_of_bounds(levels, bounds, played, max(start, whole), waiting[0][0])
                 whole, low, high = waiting.popleft()
                 bounds = low, high
                 levels = PriceLevels(int(price_decimals[whole]), int(amount_decimals[whole]))
-            outside += _played_outside(levels, bounds, played, max(start, whole), end)
+            outside += _apply_and_find_out_of_bounds(levels, bounds, played, max(start, whole), end)
             yield run, first_ns, last_ns, whole >= start, is_crossed(levels.best())
         is_outside[part][np.flatnonzero(mask)[outside]] = True
 
 
-def _crossings(seconds: Iterable[_Second]) -> Iterator[tuple[int, Range]]:
+def _crossings(seconds: Iterable[_SecondSummary]) -> Iterator[tuple[int, Range]]:
     """Yield the run and time range of each crossed book that lasts long, or may continue beyond the file.
 
     The rows before a file's first whole book cannot be applied. The journal stores a whole book during each long
@@ -271,8 +275,8 @@ def _crossings(seconds: Iterable[_Second]) -> Iterator[tuple[int, Range]]:
                 has_whole |= is_whole
             elif since_ns:
                 if has_whole or last_ns >= since_ns + CROSSED_NS:
-                    yield run, _doubt(since_ns, crossed_ns)
+                    yield run, _uncertain_range(since_ns, crossed_ns)
                 since_ns = 0
                 has_whole = False
         if since_ns:
-            yield run, _doubt(since_ns, crossed_ns)
+            yield run, _uncertain_range(since_ns, crossed_ns)

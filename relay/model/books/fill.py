@@ -37,7 +37,7 @@ def runs_within(read: ReadPage, hole: Range) -> Iterator[pa.Table]:
     until_ns = 0
     for stretch in stretches_of(read, hole):
         if run and not stretch.is_continued:
-            yield _closed(run, until_ns)
+            yield _with_closing_delta(run, until_ns)
             run = []
         until_ns = min(stretch.until_ns, hole.end_ns - 1)
         start = stretch.index_at(hole.start_ns)
@@ -53,10 +53,10 @@ def runs_within(read: ReadPage, hole: Range) -> Iterator[pa.Table]:
         if stretch.until_ns >= hole.end_ns:
             break
     if run:
-        yield _closed(run, until_ns)
+        yield _with_closing_delta(run, until_ns)
 
 
-def _closed(run: list[pa.Table], until_ns: int) -> pa.Table:
+def _with_closing_delta(run: list[pa.Table], until_ns: int) -> pa.Table:
     [row] = run[-1][-1:].to_pylist()
     if row["time_ns"] >= until_ns:
         return pa.concat_tables(run)

@@ -94,7 +94,7 @@ class BookJournal:
         self._crossed_second = 0
         self._quiet_ns = 0
         self._timestamps = TimestampCheck()
-        self._held: list[bytes] | None = None
+        self._unconfirmed_rows: list[bytes] | None = None
         self._is_misdated = False
         self.misdated = 0
         self.levels: PriceLevels | None = None
@@ -104,13 +104,13 @@ class BookJournal:
         self.time_ns = self.received_ns = self.published = self.runs = 0
         self._number = self._row_ns = self._whole_ns = self._room_bytes = 0
         self._decimals = 0, 0
-        self._undated: list[bytes] = []
+        self._undated_snapshot: list[bytes] = []
         self._start = BookUpdate(ticker=ticker).SerializeToString()
 
     @property
     def is_dated(self) -> bool:
         """Whether :attr:`time_ns` is by the exchange's clock."""
-        return not self._undated
+        return not self._undated_snapshot
 
     @property
     def last_row(self) -> tuple[int, int]:
@@ -120,7 +120,7 @@ class BookJournal:
     @property
     def is_settled(self) -> bool:
         """Whether every numbered row has been stored."""
-        return not self._undated and self._held is None
+        return not self._undated_snapshot and self._unconfirmed_rows is None
 
     @property
     def run_state(self) -> RunState | None:
@@ -128,7 +128,7 @@ class BookJournal:
         leads = self._timestamps.leads
         if self.levels is None or self.sequence is None or leads is None:
             return None
-        if self._undated or self._held is not None or self.crossed_ns or self._crossed_second:
+        if self._undated_snapshot or self._unconfirmed_rows is not None or self.crossed_ns or self._crossed_second:
             return None
         times = self._row_ns, self.time_ns, self._quiet_ns, self._whole_ns + CHECKPOINT_NS
         return RunState(self.depth, self.sequence, self._number, *times, self._room_bytes, leads)
@@ -175,10 +175,10 @@ class BookJournal:
         if received_ns and time_ns:
             self._check_time(time_ns, received_ns, earliest_ns=max(self.time_ns - STEP_NS, self._quiet_ns + 1))
         if self.crossed_ns or self._crossed_second:
-            self._mark_crossing(time_ns)
-        if self._undated and time_ns:
-            bodies = self._undated
-            self._undated = []
+            self._checkpoint_long_crossing(time_ns)
+        if self._undated_snapshot and time_ns:
+            bodies = self._undated_snapshot
+            self._undated_snapshot = []
             self.time_ns = max(time_ns, self._row_ns)
             # In protobuf, a later field replaces an earlier one.
             dated = BookUpdate(timestamp=self.time_ns).SerializeToString()
@@ -209,7 +209,7 @@ class BookJournal:
             self._number += 1
             bodies = [whole]
         else:
-            bodies = self._numbered(self._head(BookUpdate.DELTA, self.time_ns), levels.take_changes())
+            bodies = self._number_and_serialize(self._header(BookUpdate.DELTA, self.time_ns), levels.take_changes())
         self.published = self._number
         for body in bodies:
             self._publish(body)
@@ -226,26 +226,28 @@ class BookJournal:
         """
         if self.levels is None:
             return
-        if self._held is not None and not self._is_misdated and self._timestamps.confirm_by_connection():
-            for body in self._held:
+        if self._unconfirmed_rows is not None and not self._is_misdated and self._timestamps.confirm_by_connection():
+            for body in self._unconfirmed_rows:
                 self._write(body)
-            self._held = None
-        if self._held is not None:
+            self._unconfirmed_rows = None
+        if self._unconfirmed_rows is not None:
             # No message has confirmed the suspect timestamp. Start a new run once that update is certainly in the past.
             if time_ns >= max(self._row_ns, self._timestamps.latest_ns(self.received_ns)):
-                self._held = None
+                self._unconfirmed_rows = None
                 self._restart(time_ns)
             return
-        is_due = age_ns >= QUIET_NS if self._undated else time_ns - self._row_ns >= QUIET_NS
+        is_due = age_ns >= QUIET_NS if self._undated_snapshot else time_ns - self._row_ns >= QUIET_NS
         if not is_due or time_ns < self._row_ns:
             return
-        if not self._undated:
+        if not self._undated_snapshot:
             # Round the step to whole seconds, which compress well. Exact times would be a third of a quiet market's
             # bytes.
             time_ns -= (time_ns - self._row_ns) % SECOND_NS
         self.advance(time_ns)
         self._row_ns = self._quiet_ns = time_ns
-        [body] = self._numbered(self._head(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0))
+        [body] = self._number_and_serialize(
+            self._header(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0)
+        )
         self._store(body)
 
     def on_lead(self, lead_ns: int | None) -> None:
@@ -281,7 +283,7 @@ class BookJournal:
 
     def checkpoint(self, time_ns: int = 0) -> None:
         """Store the whole book, by default at the time of the last row."""
-        if self.levels is not None and not self._undated:
+        if self.levels is not None and not self._undated_snapshot:
             time_ns = time_ns or self._row_ns
             self._store_whole(self._whole_rows(BookUpdate.CHECKPOINT, time_ns), time_ns)
 
@@ -292,39 +294,39 @@ class BookJournal:
         self.reason = reason[:_REASON_LENGTH_MAX]
         self.received_ns = received_ns
         self.sequence = None
-        self._undated = []
+        self._undated_snapshot = []
         if was_valid:
-            [body] = self._numbered(self._head(BookUpdate.INVALID, self._row_ns or received_ns), [b""])
+            [body] = self._number_and_serialize(self._header(BookUpdate.INVALID, self._row_ns or received_ns), [b""])
             self.published = self._number
             self._send(body)
             self._store(body)
-        self.misdated += self._held is not None
-        self._held = None
+        self.misdated += self._unconfirmed_rows is not None
+        self._unconfirmed_rows = None
 
     def state(self, depth: int = 0) -> list[bytes]:
         """Return the messages that give a new subscriber a snapshot, or the reason why the book is unavailable."""
         levels = None if self.doubt else self.levels
-        head = self._head(
+        head = self._header(
             BookUpdate.INVALID if levels is None else BookUpdate.SNAPSHOT, self.time_ns or self.received_ns
         )
         head.number = self.published
         if levels is None:
             head.reason = self.reason or self.doubt
-            return list(_joined(head, [b""], step=0))
+            return list(_serialize_parts(head, [b""], step=0))
         if depth:
             low, high = narrowed(levels, self.bounds, self.depth)
             levels = cut(levels, (low, high), depth)
             low, high = narrowed(levels, (low, high), depth)
             head.MergeFrom(BookUpdate(complete_from=low, complete_to=high))
-        return list(_joined(head, levels.encode(0), step=0))
+        return list(_serialize_parts(head, levels.encode(0), step=0))
 
     def _replace(
         self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds
     ) -> None:
-        if self.levels is None or (self._undated and not time_ns):
+        if self.levels is None or (self._undated_snapshot and not time_ns):
             # The jump in the numbers ends the previous run.
             self._number = max(self._number + 1, self._first_number(time_ns or received_ns))
-            self._undated = []
+            self._undated_snapshot = []
             self._row_ns = self._quiet_ns = 0
             self.runs += 1
         self.levels = levels
@@ -341,7 +343,7 @@ class BookJournal:
         if time_ns:
             self._store_whole(bodies, self.time_ns)
         else:
-            self._undated = bodies
+            self._undated_snapshot = bodies
 
     def _stays_crossed(self, levels: PriceLevels, now_ns: int) -> bool:
         """Return whether the book has been crossed for too long. A new snapshot does not reset the timer."""
@@ -351,7 +353,7 @@ class BookJournal:
         self.crossed_ns = self.crossed_ns or now_ns
         return not self.may_cross and now_ns - self.crossed_ns >= CROSSED_NS
 
-    def _mark_crossing(self, time_ns: int) -> None:
+    def _checkpoint_long_crossing(self, time_ns: int) -> None:
         """Store a checkpoint when the book has been crossed for long, so that a single file shows the crossing.
 
         Like reads, this judges the book at the end of each second.
@@ -370,26 +372,26 @@ class BookJournal:
     def _check_time(self, time_ns: int, received_ns: int, *, earliest_ns: int) -> None:
         """Hold back the rows of a suspect timestamp. If it was wrong, drop them and start a run at the next one."""
         is_confirmed = self._timestamps.take(time_ns, received_ns)
-        held = self._held
-        self._held = None
+        held = self._unconfirmed_rows
+        self._unconfirmed_rows = None
         is_lost = held is not None and (self._is_misdated or not is_confirmed)
         if held is not None and not is_lost:
             for body in held:
                 self._write(body)
         self._is_misdated = not is_lost and self.levels is not None and self.is_dated and time_ns < earliest_ns
         if self._is_misdated:
-            end = self._head(BookUpdate.INVALID, self._row_ns)
+            end = self._header(BookUpdate.INVALID, self._row_ns)
             end.reason = MISDATED
-            self._write(self._numbered(end, [b""])[0])
+            self._write(self._number_and_serialize(end, [b""])[0])
         if self._is_misdated or self._timestamps.is_suspect:
-            self._held = []
+            self._unconfirmed_rows = []
         if is_lost:
             self._restart(time_ns)
 
     def _restart(self, time_ns: int) -> None:
         self.misdated += 1
         self._number += 1
-        self._undated = []
+        self._undated_snapshot = []
         self._quiet_ns = 0
         self.runs += 1
         self.time_ns = min(self.time_ns, time_ns)
@@ -400,12 +402,12 @@ class BookJournal:
             self._send(body)
 
     def _store(self, body: bytes) -> None:
-        if self._held is None:
+        if self._unconfirmed_rows is None:
             self._write(body)
         else:
-            self._held.append(body)
+            self._unconfirmed_rows.append(body)
 
-    def _head(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
+    def _header(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
         head = BookUpdate(
             ticker=self._ticker, kind=kind, timestamp=time_ns, received_at=self.received_ns, sequence=self.sequence
         )
@@ -419,12 +421,12 @@ class BookJournal:
         return head
 
     def _whole_rows(self, kind: BookUpdate.Kind, time_ns: int) -> list[bytes]:
-        return self._numbered(self._head(kind, time_ns), self.levels.encode(0) if self.levels else [])
+        return self._number_and_serialize(self._header(kind, time_ns), self.levels.encode(0) if self.levels else [])
 
-    def _numbered(self, head: BookUpdate, parts: Sequence[bytes]) -> list[bytes]:
+    def _number_and_serialize(self, head: BookUpdate, parts: Sequence[bytes]) -> list[bytes]:
         head.number = self._number + 1
         self._number += len(parts)
-        return list(_joined(head, parts, step=1))
+        return list(_serialize_parts(head, parts, step=1))
 
     def _store_whole(self, bodies: Sequence[bytes], time_ns: int) -> None:
         self._whole_ns = self._row_ns = time_ns
@@ -433,7 +435,7 @@ class BookJournal:
             self._store(body)
 
 
-def _joined(head: BookUpdate, parts: Sequence[bytes], *, step: int) -> Iterator[bytes]:
+def _serialize_parts(head: BookUpdate, parts: Sequence[bytes], *, step: int) -> Iterator[bytes]:
     for head.part, part in enumerate(parts):
         head.more = head.part + 1 < len(parts)
         yield head.SerializeToString() + part

@@ -17,12 +17,12 @@ from relay.model.ranges import Range, intersect, union
 
 __all__ = ["RULE"]
 
-_NEAR_NS = 60 * 10**9
+_MERGE_DISTANCE_NS = 60 * 10**9
 """Ranges this close are joined, because applying the rows between them is cheaper than restarting at a whole book."""
-_GROWTH = 8
+_WINDOW_GROWTH_FACTOR = 8
 
 
-def _spanned(runs: Sequence[Run], _spans: Iterable[Span] = ()) -> list[Range]:
+def _run_time_ranges(runs: Sequence[Run], _spans: Iterable[Span] = ()) -> list[Range]:
     return union(Range(run.first_ns, run.last_ns + 1) for run in runs)
 
 
@@ -31,12 +31,12 @@ def _missing(read: ReadPage, within: Range, runs: Sequence[Run], doubts: Sequenc
 
     Rows are read only around uncertain ranges, overlapping runs, and runs that may have lost their first rows.
     """
-    suspects = [*doubts, *_overlaps(runs), *_lost_heads(read, within, runs)]
+    suspects = [*doubts, *_overlaps(runs), *_starts_without_snapshot(read, within, runs)]
     times = IntervalSet((one.start_ns, one.end_ns - 1) for one in suspects if one)
     found = []
-    for part in intersect(within, _spanned(runs)):
+    for part in intersect(within, _run_time_ranges(runs)):
         left = part
-        for suspect in _joined(times.present(part.start_ns, part.end_ns - 1)):
+        for suspect in _merge_nearby(times.present(part.start_ns, part.end_ns - 1)):
             for window in intersect(left, [suspect]):
                 holes, reached_ns = _missing_around(read, window, left)
                 found += holes
@@ -44,9 +44,9 @@ def _missing(read: ReadPage, within: Range, runs: Sequence[Run], doubts: Sequenc
     return union(found)
 
 
-def _joined(spans: Iterable[tuple[int, int]]) -> list[Range]:
-    padded = union(Range(first_ns, last_ns + 1 + _NEAR_NS) for first_ns, last_ns in spans)
-    return [Range(one.start_ns, one.end_ns - _NEAR_NS) for one in padded]
+def _merge_nearby(spans: Iterable[tuple[int, int]]) -> list[Range]:
+    padded = union(Range(first_ns, last_ns + 1 + _MERGE_DISTANCE_NS) for first_ns, last_ns in spans)
+    return [Range(one.start_ns, one.end_ns - _MERGE_DISTANCE_NS) for one in padded]
 
 
 def _overlaps(runs: Sequence[Run]) -> Iterator[Range]:
@@ -57,7 +57,7 @@ def _overlaps(runs: Sequence[Run]) -> Iterator[Range]:
         reached_ns = max(reached_ns, run.last_ns)
 
 
-def _lost_heads(read: ReadPage, within: Range, runs: Sequence[Run]) -> Iterator[Range]:
+def _starts_without_snapshot(read: ReadPage, within: Range, runs: Sequence[Run]) -> Iterator[Range]:
     """Yield the first instant of each run that may have lost its first rows, and so is unknown until a checkpoint."""
     for run in runs:
         for head in intersect(within, [Range(run.first_ns, min(run.last_ns + 1, run.first_ns + CHECKPOINT_NS))]):
@@ -70,13 +70,13 @@ def _missing_around(read: ReadPage, window: Range, limits: Range) -> tuple[list[
     found = _missing_in(read, window)
     step_ns = QUIET_NS
     while found and found[0].start_ns == window.start_ns > limits.start_ns:
-        step_ns *= _GROWTH
+        step_ns *= _WINDOW_GROWTH_FACTOR
         earlier = Range(max(limits.start_ns, window.start_ns - step_ns), window.start_ns)
         found = [*_missing_in(read, earlier), *found]
         window = Range(earlier.start_ns, window.end_ns)
     step_ns = QUIET_NS
     while found and found[-1].end_ns == window.end_ns < limits.end_ns:
-        step_ns *= _GROWTH
+        step_ns *= _WINDOW_GROWTH_FACTOR
         later = Range(window.end_ns, min(limits.end_ns, window.end_ns + step_ns))
         found += _missing_in(read, later)
         window = Range(window.start_ns, later.end_ns)
@@ -88,11 +88,11 @@ def _missing_in(read: ReadPage, window: Range) -> list[Range]:
     try:
         return missing_of(read, window)
     except ValueError:
-        if window.end_ns - window.start_ns <= _NEAR_NS:
+        if window.end_ns - window.start_ns <= _MERGE_DISTANCE_NS:
             return [window]
     middle_ns = (window.start_ns + window.end_ns) // 2
     halves = Range(window.start_ns, middle_ns), Range(middle_ns, window.end_ns)
     return union(hole for half in halves for hole in _missing_in(read, half))
 
 
-RULE = Rule(_spanned, rebuilding=Rebuilding(doubts_of, _missing, CHECKPOINT_NS))
+RULE = Rule(_run_time_ranges, rebuilding=Rebuilding(doubts_of, _missing, CHECKPOINT_NS))

@@ -25,7 +25,7 @@ from relay.model.ranges import Range
 
 __all__ = ["PricedOrder", "best_levels", "grid_of", "in_base_asset", "levels_of", "sample_table", "sample_tables"]
 
-_JUMP_NS = 2 * CHECKPOINT_NS
+_SEEK_DISTANCE_NS = 2 * CHECKPOINT_NS
 """Between sample times further apart than this, restarting at a checkpoint reads less than applying every row."""
 _WIDE_NUMBER = pa.decimal256(37, STORED_NUMBER.scale)
 """The widest type whose products and quotients Arrow computes."""
@@ -131,7 +131,7 @@ def _rounded(numbers: pa.ChunkedArray) -> pa.ChunkedArray:
 def _cursors(
     read: ReadPage, times: Sequence[int], quotes: StoredQuotes | None = None, *, by_receipt: bool = False
 ) -> Iterator[BookCursor | None]:
-    for start, end in pairwise(_jumps(times)):
+    for start, end in pairwise(_group_boundaries(times)):
         if start == end:
             continue
         close = times[start:end]
@@ -141,11 +141,11 @@ def _cursors(
             yield from sampled(stretches_of(read, Range(close[0], close[-1] + 1)), close, quotes)
 
 
-def _jumps(times: Sequence[int]) -> Sequence[int]:
-    """Return the indexes that split the times into groups more than ``_JUMP_NS`` apart, including 0 and the length."""
+def _group_boundaries(times: Sequence[int]) -> Sequence[int]:
+    """Return the indexes that split the times into groups more than ``_SEEK_DISTANCE_NS`` apart, including 0 and the length."""
     if isinstance(times, range):
-        return range(len(times) + 1) if times.step > _JUMP_NS else (0, len(times))
-    return [0, *(np.flatnonzero(np.diff(times) > _JUMP_NS) + 1).tolist(), len(times)]
+        return range(len(times) + 1) if times.step > _SEEK_DISTANCE_NS else (0, len(times))
+    return [0, *(np.flatnonzero(np.diff(times) > _SEEK_DISTANCE_NS) + 1).tolist(), len(times)]
 
 
 def _table(

@@ -47,12 +47,12 @@ HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "
 _BOUND_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("time_ns", "complete_from", "complete_to")))
 _STEPS_BACK_MAX = 4
 """The most crossed whole books that a read steps back over, so that it does not replay all of a long trading halt."""
-_WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
+_WHOLE_BOOK_KINDS = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
 
 def whole_starts(rows: pa.Table) -> Any:
     """Return the indices at which a whole book begins."""
-    return np.flatnonzero(pc.is_in(rows["kind"], _WHOLE).to_numpy() & (rows["part"].to_numpy() == 0))
+    return np.flatnonzero(pc.is_in(rows["kind"], _WHOLE_BOOK_KINDS).to_numpy() & (rows["part"].to_numpy() == 0))
 
 
 def level_rows(rows: pa.Table) -> LevelRows:
@@ -193,7 +193,7 @@ def _seconds_of(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int
     return pairwise([start, *(np.flatnonzero(np.diff(seconds)) + start + 1).tolist(), end])
 
 
-class _Crossings:
+class _CrossedBookFilter:
     """Removes from stretches the time in which the book stays crossed, checked at the end of each second.
 
     The journal ends such a book itself, but not in a halted market or a silent file, and not before release 0.4.0.
@@ -250,10 +250,10 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
     limits_ns = span.end_ns + QUIET_NS // 5, span.end_ns + 3 * QUIET_NS, span.end_ns + CHECKPOINT_NS
     start_ns, ahead = _first_page(read, span.start_ns, limits_ns[0])
     held: list[pa.Table] = []
-    following = None
+    next_number = None
     newest_ns = 0
     withdrawals = Withdrawals(read)
-    crossings = _Crossings()
+    crossings = _CrossedBookFilter()
     for limit_ns in limits_ns:
         while start_ns < limit_ns and newest_ns < span.end_ns - 1:
             rows, start_ns = ahead.pop() if ahead else read(Range(start_ns, limit_ns), None)
@@ -263,9 +263,9 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
                 held.append(rows)
                 continue
             rows = withdrawals.upheld(rows, start_ns) if len(rows) else rows
-            stretches = _followed(BookPage(rows), following) if len(rows) else []
+            stretches = _disjoint_stretches(BookPage(rows), next_number) if len(rows) else []
             if stretches:
-                following = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
+                next_number = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
                 newest_ns = stretches[-1].until_ns
             yield [part for stretch in stretches for part in crossings.uncrossed(stretch)], start_ns
 
@@ -291,7 +291,7 @@ def _ends_crossed(rows: pa.Table, second: int) -> bool:
     if not count:
         return False
     cursor = BookCursor()
-    for stretch in _followed(BookPage(rows.slice(0, count)), None):
+    for stretch in _disjoint_stretches(BookPage(rows.slice(0, count)), None):
         cursor.play(stretch.page, stretch.start, stretch.end)
     return is_crossed(cursor.levels.best())
 
@@ -412,11 +412,11 @@ def sampled(
         yield from (None for _ in wanted)
 
 
-def _followed(page: BookPage, following: int | None) -> list[Stretch]:
-    """Return a page's stretches by time, without overlaps. ``following`` is the row number expected next."""
+def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch]:
+    """Return a page's stretches by time, without overlaps. ``next_number`` is the row number expected next."""
     ends = (np.diff(page.numbers) != 1) | pc.equal(page.rows["kind"], "INVALID").to_numpy()[:-1]
     cuts = [0, *(np.flatnonzero(ends) + 1).tolist(), len(page.numbers)]
-    runs = (_stretch(page, start, end, following) for start, end in pairwise(cuts))
+    runs = (_stretch(page, start, end, next_number) for start, end in pairwise(cuts))
     kept: list[Stretch] = []
     for run in sorted(filter(None, runs), key=lambda run: (not run.is_continued, run.first_ns)):
         if not kept or run.first_ns > kept[-1].until_ns:
@@ -434,8 +434,8 @@ def _followed(page: BookPage, following: int | None) -> list[Stretch]:
     return kept
 
 
-def _stretch(page: BookPage, start: int, end: int, following: int | None) -> Stretch | None:
-    is_continued = start < end and page.numbers[start] == following
+def _stretch(page: BookPage, start: int, end: int, next_number: int | None) -> Stretch | None:
+    is_continued = start < end and page.numbers[start] == next_number
     if not is_continued:
         later = page.starts[page.starts.searchsorted(start) :]
         start = int(later[0]) if len(later) else end

@@ -89,14 +89,14 @@ class PriceLevels:
                 bytes are no levels. If ``asks`` is None, each level of ``bids`` names its side.
         """
         scanned: list[list[tuple[_Number, _Number]]] = [[], []]
-        _scan(bids, None if asks is None else 0, scanned)
-        _scan(asks or b"", 1, scanned)
+        _parse_levels(bids, None if asks is None else 0, scanned)
+        _parse_levels(asks or b"", 1, scanned)
         both = scanned[0] + scanned[1]
         prices, amounts = (max([self.decimals[at], *(-level[at][1] for level in both)]) for at in (0, 1))
         if max(prices, amounts) > STORED_DECIMALS:
             raise ValueError(_TOO_WIDE)
         changes = [{_units(price, prices): _units(amount, amounts) for price, amount in side} for side in scanned]
-        self._check_room(scanned)
+        self._check_level_limit(scanned)
         if is_rescaled := (prices, amounts) != self.decimals:
             self._rescale(prices, amounts)
         for side, changed in enumerate(changes):
@@ -144,8 +144,7 @@ class PriceLevels:
         return self._encoded(*(self.side(is_ask, 0, depth or LEVELS_MAX) for is_ask in (False, True)))
 
     def take_changes(self) -> list[bytes]:
-        """Return and clear the last changes of :meth:`apply_json`, including cut levels, encoded as by :meth:`encode`.
-        """
+        """Return and clear the last changes of :meth:`apply_json`, including cut levels, encoded as by :meth:`encode`."""
         (bids, asks) = self._changes
         self._changes = [{}, {}]
         return self._encoded(sorted(bids.items(), reverse=True), sorted(asks.items()))
@@ -178,11 +177,11 @@ class PriceLevels:
         return sum(self._amounts[is_ask][bisect_left(self._ranks[is_ask], _SIGNS[is_ask] * price) :])
 
     def _apply_both(self, sides: Sequence[Sequence[_Level]]) -> None:
-        self._check_room(sides)
+        self._check_level_limit(sides)
         for side, levels in enumerate(sides):
             self._apply(side, dict(levels))
 
-    def _check_room(self, sides: Sequence[Sequence[object]]) -> None:
+    def _check_level_limit(self, sides: Sequence[Sequence[object]]) -> None:
         if any(len(ranks) + len(levels) > LEVELS_MAX for ranks, levels in zip(self._ranks, sides, strict=True)):
             raise ValueError(f"expected at most {LEVELS_MAX} levels on a side")
 
@@ -224,20 +223,20 @@ class PriceLevels:
             update = BookUpdate(
                 price_decimals=self.decimals[0],
                 amount_decimals=self.decimals[1],
-                bid_prices=_steps(own_bids),
+                bid_prices=_price_deltas(own_bids),
                 bid_amounts=[amount for _, amount in own_bids],
-                ask_prices=_steps(own_asks),
+                ask_prices=_price_deltas(own_asks),
                 ask_amounts=[amount for _, amount in own_asks],
             )
             parts.append(update.SerializeToString())
         return parts
 
 
-def _steps(levels: Iterable[_Level]) -> list[int]:
+def _price_deltas(levels: Iterable[_Level]) -> list[int]:
     return [price - before for before, price in pairwise([0, *(price for price, _ in levels)])]
 
 
-def _scan(text: bytes, side: int | None, out: list[list[tuple[_Number, _Number]]]) -> None:
+def _parse_levels(text: bytes, side: int | None, out: list[list[tuple[_Number, _Number]]]) -> None:
     try:
         rows = json.loads(text.decode(), parse_float=str, parse_int=str) if text else []
     except (ValueError, RecursionError) as error:

@@ -64,7 +64,7 @@ def level_table(updates: pa.Table) -> pa.Table:
             for what, scale in zip(("prices", "amounts"), decimals, strict=True)
         )
         parts.append(pa.table({"row": rows, "side": pa.repeat(side, len(rows)), "price": prices, "amount": amounts}))
-    parts.append(pa.table({"row": np.flatnonzero(_sizes(updates) == 0)}))
+    parts.append(pa.table({"row": np.flatnonzero(_level_counts(updates) == 0)}))
     levels = pa.concat_tables(parts, promote_options="default").sort_by("row")
     heads = updates.select(["ticker", "time", "time_ns", "received_ns", "number", "sequence"])
     heads = heads.append_column("is_snapshot", pc.equal(updates["kind"], "SNAPSHOT")).take(levels["row"])
@@ -76,7 +76,7 @@ def level_table(updates: pa.Table) -> pa.Table:
     return table.append_column("depth", updates["depth"].take(levels["row"]))
 
 
-def _sizes(rows: pa.Table) -> Any:
+def _level_counts(rows: pa.Table) -> Any:
     return pc.add(pc.list_value_length(rows["bid_prices"]), pc.list_value_length(rows["ask_prices"])).to_numpy()
 
 
@@ -110,16 +110,16 @@ def _with_limits(stretch: Stretch, before: tuple[Bounds, int]) -> tuple[pa.Table
 def _updates(stretch: Stretch, rows: pa.Table, start: int, end: int) -> list[pa.Table]:
     if start >= end:
         return []
-    rows = _joined(rows.slice(start - stretch.start, end - start))
+    rows = _merge_parts(rows.slice(start - stretch.start, end - start))
     kinds = rows["kind"]
-    is_kept = pc.equal(kinds, "SNAPSHOT").to_numpy() | (pc.equal(kinds, "DELTA").to_numpy() & (_sizes(rows) > 0))
+    is_kept = pc.equal(kinds, "SNAPSHOT").to_numpy() | (pc.equal(kinds, "DELTA").to_numpy() & (_level_counts(rows) > 0))
     if start > stretch.start or stretch.is_continued:
         return [rows.filter(is_kept)]
     first = rows.slice(0, 1).set_column(_COLUMNS.get_field_index("kind"), _COLUMNS.field("kind"), [["SNAPSHOT"]])
     return [first, rows.slice(1).filter(is_kept[1:])]
 
 
-def _joined(rows: pa.Table) -> pa.Table:
+def _merge_parts(rows: pa.Table) -> pa.Table:
     """Merge the rows of each multi-part update into one row."""
     is_first = rows["part"].to_numpy() == 0
     if is_first.all():

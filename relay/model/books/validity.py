@@ -23,7 +23,7 @@ MISDATED = "the exchange's timestamps contradict each other"
 DELISTED = "the exchange has delisted the market"
 MUTE = "updates are missing between the last one and now: the channel is mute, while the best prices have changed"
 SET_ASIDE = "updates are missing: their file was set aside"
-_LOSSES = (
+_LOSS_REASONS = (
     "updates are missing",
     "the book differs from the exchange's checksum",
     "the exchange's sequence fell",
@@ -32,12 +32,12 @@ _LOSSES = (
     DELISTED,
 )
 """Prefixes of the invalidation reasons that mean updates were lost at an unknown time. Stored: do not reword."""
-_FIRST_MESSAGES = 8
+_WARM_UP_MESSAGES = 8
 
 
 def shows_loss(reason: str) -> bool:
     """Return whether an invalidation reason means that the book is unknown since its last update."""
-    return reason.startswith(_LOSSES)
+    return reason.startswith(_LOSS_REASONS)
 
 
 def is_crossed(best: tuple[int, int, int, int]) -> bool:
@@ -71,7 +71,7 @@ class TimestampCheck:
 
         A next lead of at most the longer one plus :data:`STEP_NS` is not suspect.
         """
-        return None if self.is_suspect or self._count < _FIRST_MESSAGES else (self._lead_ns, self._previous_ns)
+        return None if self.is_suspect or self._count < _WARM_UP_MESSAGES else (self._lead_ns, self._previous_ns)
 
     def follow(self, leads: tuple[int, int]) -> None:
         """Set :attr:`leads` to their values after messages that were not suspect."""
@@ -79,7 +79,7 @@ class TimestampCheck:
 
     def latest_ns(self, received_ns: int) -> int:
         """Return the latest exchange time at which a message that was received then can have been sent."""
-        return received_ns + self._with_shown(max(self._lead_ns, self._previous_ns))
+        return received_ns + self._at_least_connection_lead(max(self._lead_ns, self._previous_ns))
 
     def take(self, time_ns: int, received_ns: int) -> bool:
         """Check the next message's times; return False if they show that the previous timestamp was wrong."""
@@ -90,10 +90,10 @@ class TimestampCheck:
         elif not is_refuted:
             self._lead_ns = max(self._lead_ns, min(lead_ns, self._previous_ns))
         known_ns = self._lead_ns if is_refuted else max(self._lead_ns, self._previous_ns)
-        if self._count < _FIRST_MESSAGES:
+        if self._count < _WARM_UP_MESSAGES:
             # A subscription begins with states that have the time of their last change, which may be long ago.
             known_ns = max(known_ns, 0)
-        self.is_suspect = lead_ns > self._with_shown(known_ns) + STEP_NS
+        self.is_suspect = lead_ns > self._at_least_connection_lead(known_ns) + STEP_NS
         self._previous_ns = lead_ns
         self._count += 1
         return not is_refuted
@@ -105,5 +105,5 @@ class TimestampCheck:
         self.is_suspect = False
         return True
 
-    def _with_shown(self, lead_ns: int) -> int:
+    def _at_least_connection_lead(self, lead_ns: int) -> int:
         return lead_ns if self.shown_lead_ns is None else max(lead_ns, self.shown_lead_ns)

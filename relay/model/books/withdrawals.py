@@ -20,7 +20,7 @@ __all__ = ["ReadPage", "Withdrawals", "by_number", "is_raised", "is_update", "ta
 
 ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
 """A function that reads a range's first page, by time and number. It returns the rows and the page's end time."""
-_FROZEN_NS = 2 * STEP_NS
+_RECEIPT_SPREAD_MAX_NS = 2 * STEP_NS
 
 
 def tables_of(read: ReadPage, span: Range, columns: pa.Schema | None) -> Iterator[pa.Table]:
@@ -53,24 +53,23 @@ class Withdrawals:
 
     def __init__(self, read: ReadPage) -> None:
         self._read = read
-        self._settled: list[tuple[range, bool]] = []
+        self._lookahead_cache: list[tuple[range, bool]] = []
 
     def upheld(self, rows: pa.Table, end_ns: int) -> pa.Table:
         """Return a page's rows without the withdrawn ones. ``end_ns`` is the time that the page reaches."""
-        page = _Verdicts(rows)
+        page = _ClassifiedPage(rows)
         is_withdrawn = page.is_fault & ~_is_kind(page.rows, "INVALID")
         for start, end in page.quiet_stretches():
-            if page.is_followed(end - 1):
+            if page.has_successor(end - 1):
                 is_withdrawn[start:end] = page.is_fault[end]
             else:
                 is_withdrawn[start:end] = self._ends_in_fault(page, end - 1, end_ns)
         return page.rows.filter(~is_withdrawn) if is_withdrawn.any() else page.rows
 
-    def _ends_in_fault(self, page: _Verdicts, index: int, start_ns: int) -> bool:
-        """Read beyond the page, and return whether its last quiet rows are followed by a row that shows lost updates.
-        """
+    def _ends_in_fault(self, page: _ClassifiedPage, index: int, start_ns: int) -> bool:
+        """Read beyond the page, and return whether its last quiet rows are followed by a row that shows lost updates."""
         first = last = int(page.numbers[index])
-        for numbers, is_fault in self._settled:
+        for numbers, is_fault in self._lookahead_cache:
             if first in numbers:
                 return is_fault
         last_ns = int(page.times[index])
@@ -80,7 +79,7 @@ class Withdrawals:
         while start_ns <= last_ns + CHECKPOINT_NS:
             rows, start_ns = self._read(Range(start_ns, start_ns + window_ns), None)
             window_ns = min(window_ns * 16, 12 * CHECKPOINT_NS)
-            later = _Verdicts(rows)
+            later = _ClassifiedPage(rows)
             at = int(later.numbers.searchsorted(last + 1))
             if at == len(later.numbers) or later.numbers[at] != last + 1:
                 continue
@@ -88,14 +87,14 @@ class Withdrawals:
             if end > at:
                 last = int(later.numbers[end - 1])
                 last_ns = int(later.times[end - 1])
-            if end == at or later.is_followed(end - 1):
+            if end == at or later.has_successor(end - 1):
                 is_fault = bool(later.is_fault[end])
                 break
-        self._settled = [*self._settled[-3:], (range(first, last + 1), is_fault)]
+        self._lookahead_cache = [*self._lookahead_cache[-3:], (range(first, last + 1), is_fault)]
         return is_fault
 
 
-class _Verdicts:
+class _ClassifiedPage:
     """A page's rows in the order of their numbers, with flags for rows that change nothing or show lost updates.
 
     Attributes:
@@ -114,14 +113,14 @@ class _Verdicts:
         for index in np.flatnonzero(is_end).tolist():
             self.is_fault[index] = shows_loss(self.rows["reason"][index].as_py() or "")
 
-    def is_followed(self, index: int) -> bool:
+    def has_successor(self, index: int) -> bool:
         return index < len(self._is_linked) and bool(self._is_linked[index])
 
     def quiet_stretches(self) -> list[tuple[int, int]]:
         """Return the start and end of each series of quiet rows with consecutive numbers."""
-        goes_on = self._is_quiet[:-1] & self._is_quiet[1:] & self._is_linked
-        starts = np.flatnonzero(self._is_quiet & ~np.append(False, goes_on))
-        ends = np.flatnonzero(self._is_quiet & ~np.append(goes_on, False)) + 1
+        continues = self._is_quiet[:-1] & self._is_quiet[1:] & self._is_linked
+        starts = np.flatnonzero(self._is_quiet & ~np.append(False, continues))
+        ends = np.flatnonzero(self._is_quiet & ~np.append(continues, False)) + 1
         return list(zip(starts.tolist(), ends.tolist(), strict=True))
 
     def quiet_end(self, index: int) -> int:
@@ -145,7 +144,7 @@ def is_raised(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
     starts = np.flatnonzero(is_first)
     latest = np.maximum.reduceat(np.where(is_delta & is_changed, received, 0), starts)
     earliest = np.minimum.reduceat(np.where(is_delta, received, 2**62), starts)
-    return (latest - earliest > _FROZEN_NS)[np.cumsum(is_first) - 1] & is_delta & is_changed
+    return (latest - earliest > _RECEIPT_SPREAD_MAX_NS)[np.cumsum(is_first) - 1] & is_delta & is_changed
 
 
 def _is_kind(rows: pa.Table, kind: str) -> Any:

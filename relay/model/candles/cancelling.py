@@ -26,7 +26,7 @@ _GROUPS_MAX = 8
 _TREND_MINUTES_MIN = 12
 _CHANCE_TREND_EVERY = 7
 """One in this many series of differing minutes may show a trend by chance, since holes cut a day into many."""
-_UNSEEN_MOVE = Decimal("0.01")
+_UNSEEN_PRICE_MOVE_MAX = Decimal("0.01")
 """How far the price may have moved in a neighboring minute that could not be compared."""
 _SHIFTS = (-3, -2, -1, 1, 2, 3)
 
@@ -53,7 +53,7 @@ def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Canc
         moved = Decimal(0)
         is_proved = False
         trends = []
-        for run in _runs(minutes):
+        for run in _differing_runs(minutes):
             starts = range(run[0].start_ns, run[-1].start_ns + 1, MINUTE_NS)
             if unexplained.isdisjoint(starts):
                 continue
@@ -63,7 +63,7 @@ def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Canc
             if not is_cancelled and len(run) >= _TREND_MINUTES_MIN:
                 trends.append(_has_trend(run))
             is_proved |= is_cancelled
-            moved += sum(abs(_excess(pair)) for pair in run) / Decimal(2)
+            moved += sum(abs(_volume_difference(pair)) for pair in run) / Decimal(2)
             unexplained.difference_update(starts)
         if unexplained or sum(trends) > len(trends) // _CHANCE_TREND_EVERY:
             return None
@@ -71,7 +71,7 @@ def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Canc
         return Cancellation(moved / volume, is_proved or bool(trends))
 
 
-def _runs(minutes: dict[int, BarPair]) -> Iterator[list[BarPair]]:
+def _differing_runs(minutes: dict[int, BarPair]) -> Iterator[list[BarPair]]:
     """Yield groups of consecutive minutes whose volumes differ. Close groups are joined if they then cancel."""
     groups = deque[list[BarPair]]()
     for pair in minutes.values():
@@ -99,7 +99,8 @@ def _cancelling_count(groups: Iterable[list[BarPair]]) -> int:
 def _is_cancelled(run: Sequence[BarPair]) -> bool:
     tolerance = sum(_volume(pair.candle) for pair in run) * FLOAT_ERROR
     return all(
-        abs(sum((_excess(pair, name) for pair in run), Decimal(0))) <= tolerance for name in _shared_volumes(run)
+        abs(sum((_volume_difference(pair, name) for pair in run), Decimal(0))) <= tolerance
+        for name in _shared_volumes(run)
     )
 
 
@@ -114,7 +115,7 @@ def _may_cross_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> b
     if run[0].start_ns - MINUTE_NS in minutes and run[-1].start_ns + MINUTE_NS in minutes:
         return False
     busiest = max(min(_volume(pair.made), _volume(pair.candle)) for pair in minutes.values())
-    return abs(sum(map(_excess, run), Decimal(0))) <= busiest
+    return abs(sum(map(_volume_difference, run), Decimal(0))) <= busiest
 
 
 def _has_trend(run: Sequence[BarPair]) -> bool:
@@ -124,7 +125,7 @@ def _has_trend(run: Sequence[BarPair]) -> bool:
     """
     third = len(run) // 3
     for name in _shared_volumes(run):
-        excesses = [_excess(pair, name) for pair in run]
+        excesses = [_volume_difference(pair, name) for pair in run]
         sizes = [abs(one) for one in excesses]
         sums = list(accumulate(excesses))
         trend = abs(median(sums[-third:]) - median(sums[:third]))
@@ -142,7 +143,7 @@ def _has_trend(run: Sequence[BarPair]) -> bool:
 def _has_near_prices(minutes: dict[int, BarPair], start_ns: int) -> bool:
     """Return whether the highs and lows of trades and candle each lie in the other's range over three minutes."""
     near = [minutes[at] for at in (start_ns - MINUTE_NS, start_ns, start_ns + MINUTE_NS) if at in minutes]
-    slack = _UNSEEN_MOVE if len(near) < 3 else Decimal(0)
+    slack = _UNSEEN_PRICE_MOVE_MAX if len(near) < 3 else Decimal(0)
     _, made, candle = minutes[start_ns]
     stated = [pair.candle[name] for pair in near if pair.candle for name in ("high", "low")]
     traded = [pair.made[name] for pair in near if pair.made for name in ("high", "low")]
@@ -160,18 +161,18 @@ def _lies_within(bar: Bar | None, prices: Sequence[Decimal], slack: Decimal) -> 
 def _is_shifted(minutes: dict[int, BarPair]) -> bool:
     """Return whether most minutes fit another candle far better. That cancels too, but it is a wrong clock."""
     traded = [pair for pair in minutes.values() if pair.made]
-    differing = [pair for pair in traded if _excess(pair)]
+    differing = [pair for pair in traded if _volume_difference(pair)]
     for shift in _SHIFTS:
         closer = 0
         for pair in differing:
             if (other := minutes.get(pair.start_ns + shift * MINUTE_NS)) is not None:
-                closer += 2 * abs(_volume(pair.made) - _volume(other.candle)) < abs(_excess(pair))
+                closer += 2 * abs(_volume(pair.made) - _volume(other.candle)) < abs(_volume_difference(pair))
         if 2 * closer > len(traded):
             return True
     return False
 
 
-def _excess(pair: BarPair, name: str = "volume") -> Decimal:
+def _volume_difference(pair: BarPair, name: str = "volume") -> Decimal:
     return _volume(pair.made, name) - _volume(pair.candle, name)
 
 

@@ -74,14 +74,14 @@ def mismatches(
         for pair in pairs:
             if comparison is None or comparison.next_ns != pair.start_ns:
                 comparison = _Comparison(pair.start_ns, period_ns, conventions, details)
-            found += comparison.take(pair)
+            found += comparison.add_period(pair)
     # Report the quote volume only if nothing else differs, because any other wrong value changes it too.
-    told = {one.start_ns for one in found if one.name != "quote_volume"}
-    found = [one for one in found if one.name != "quote_volume" or one.start_ns not in told]
+    reported = {one.start_ns for one in found if one.name != "quote_volume"}
+    found = [one for one in found if one.name != "quote_volume" or one.start_ns not in reported]
     return sorted(found, key=lambda one: one.start_ns)
 
 
-class _Carry:
+class _CarriedVolume:
     """The bounds of the volume that one period's aggregates have put into the next candle."""
 
     def __init__(self, most: Decimal) -> None:
@@ -89,7 +89,7 @@ class _Carry:
         self.most = most
         self._uncancelled: list[Mismatch] = []
 
-    def take(self, values: Mismatch, limit: Decimal, tolerance: Decimal) -> list[Mismatch]:
+    def add_period(self, values: Mismatch, limit: Decimal, tolerance: Decimal) -> list[Mismatch]:
         """Add a period that can carry at most ``limit`` into the next. Return the differences that cannot cancel."""
         excess = values.made - values.stated
         if abs(excess) > tolerance:
@@ -115,27 +115,30 @@ class _Comparison:
         self._conventions = conventions
         self._details = details
         self._closes = set[Decimal]()
-        self._carries: dict[str, _Carry] = {}
+        self._carries: dict[str, _CarriedVolume] = {}
         for name in _VOLUMES:
-            self._carries[name] = _Carry(self._limit(name, start_ns))
+            self._carries[name] = _CarriedVolume(self._carry_limit(name, start_ns))
 
-    def take(self, pair: BarPair) -> list[Mismatch]:
+    def add_period(self, pair: BarPair) -> list[Mismatch]:
         self.next_ns += self._period_ns
         bars = [pair.made]
         if pair.start_ns in self._details.without_blocks:
             bars.append(self._details.without_blocks[pair.start_ns])
-        found = [*self._of_prices(pair, [bar for bar in bars if bar is not None]), *self._of_volumes(pair, bars)]
+        found = [
+            *self._price_mismatches(pair, [bar for bar in bars if bar is not None]),
+            *self._volume_mismatches(pair, bars),
+        ]
         if closes := {bar["close"] for bar in (*bars, pair.candle) if bar is not None}:
             # A period of only block trades may leave the exchange's last price as it was.
             self._closes = closes if pair.candle is not None else self._closes | closes
         return found
 
-    def _of_prices(self, pair: BarPair, bars: Sequence[Bar]) -> Iterator[Mismatch]:
+    def _price_mismatches(self, pair: BarPair, bars: Sequence[Bar]) -> Iterator[Mismatch]:
         candle = pair.candle
         # Some exchanges give a period without trades a candle at the last price.
         if candle is None or not bars or candle["volume"] == 0:
             return
-        carried = {one.price for one in self._spanning(pair.start_ns)}
+        carried = {one.price for one in self._trades_across_edge(pair.start_ns)}
         allowed = {name: {bar[name] for bar in bars} for name in _PRICES}
         allowed["open"] |= carried | self._closes
         if self._conventions.opens_at == "unknown" or not self._closes:
@@ -149,29 +152,29 @@ class _Comparison:
             if candle[name] not in allowed[name]:
                 yield Mismatch(pair.start_ns, name, bars[0][name], candle[name])
 
-    def _of_volumes(self, pair: BarPair, bars: Sequence[Bar | None]) -> Iterator[Mismatch]:
+    def _volume_mismatches(self, pair: BarPair, bars: Sequence[Bar | None]) -> Iterator[Mismatch]:
         is_one_sided = pair.made is None or pair.candle is None
         for name in _VOLUMES:
-            limit = self._limit(name, self.next_ns)
+            limit = self._carry_limit(name, self.next_ns)
             made, *others = (_ZERO if bar is None else bar.get(name) for bar in bars)
             stated = _ZERO if pair.candle is None else pair.candle.get(name)
             is_estimate = name == "quote_volume" and not self._conventions.has_exact_quote_volume
             if made is None or stated is None or is_estimate or (is_one_sided and name != "volume"):
-                self._carries[name] = _Carry(limit)
+                self._carries[name] = _CarriedVolume(limit)
                 continue
             tolerance = self._tolerance(name, pair, stated)
             if any(one is not None and abs(one - stated) <= tolerance for one in others):
                 made = stated
-            yield from self._carries[name].take(Mismatch(pair.start_ns, name, made, stated), limit, tolerance)
+            yield from self._carries[name].add_period(Mismatch(pair.start_ns, name, made, stated), limit, tolerance)
 
-    def _spanning(self, edge_ns: int) -> list[ClosingTrade]:
+    def _trades_across_edge(self, edge_ns: int) -> list[ClosingTrade]:
         """Return the aggregates that may have fills on both sides of a period's end."""
         closing = self._details.closing.get(edge_ns - self._period_ns, ())
         return [one for one in closing if one.time_ns >= edge_ns - self._conventions.aggregate_ns]
 
-    def _limit(self, name: str, edge_ns: int) -> Decimal:
+    def _carry_limit(self, name: str, edge_ns: int) -> Decimal:
         """Return how much of a volume can cross a period's end. Update the carry of ``volume`` before the others."""
-        trades = self._spanning(edge_ns)
+        trades = self._trades_across_edge(edge_ns)
         if name == "volume" or not trades:
             return sum((one.amount for one in trades), _ZERO)
         volume = self._carries["volume"].most

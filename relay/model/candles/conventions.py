@@ -31,7 +31,7 @@ class CandleConventions(NamedTuple):
     has_exact_quote_volume: bool = False
 
 
-_DECLARED = {
+_CONVENTIONS_BY_EXCHANGE = {
     "BINANCE": CandleConventions(opens_at="first trade", has_exact_quote_volume=True),
     "KRAKEN": CandleConventions(),
     "COINBASE": CandleConventions(has_float_volumes=True),
@@ -40,13 +40,13 @@ _DECLARED = {
     "DERIBIT": CandleConventions(omits_blocks=True, has_float_volumes=True),
     "HYPERLIQUID": CandleConventions(),
 }
-_OF_CONTRACTS = {"BINANCE": CandleConventions(aggregate_ns=100_000_000, has_exact_quote_volume=True)}
-_UNDECLARED = CandleConventions(omits_blocks=True, has_float_volumes=True)
+_CONTRACT_CONVENTIONS = {"BINANCE": CandleConventions(aggregate_ns=100_000_000, has_exact_quote_volume=True)}
+_DEFAULT_CONVENTIONS = CandleConventions(omits_blocks=True, has_float_volumes=True)
 
 
 def conventions_of(ticker: str) -> CandleConventions:
     """Return the conventions of a market."""
     exchange = ticker.rpartition(".")[2]
-    if is_contract(ticker) and exchange in _OF_CONTRACTS:
-        return _OF_CONTRACTS[exchange]
-    return _DECLARED.get(exchange, _UNDECLARED)
+    if is_contract(ticker) and exchange in _CONTRACT_CONVENTIONS:
+        return _CONTRACT_CONVENTIONS[exchange]
+    return _CONVENTIONS_BY_EXCHANGE.get(exchange, _DEFAULT_CONVENTIONS)

@@ -47,7 +47,7 @@ _PACKAGES = {
     "index": "relay.model.kinds.index",
 }
 _RESERVED = ("ohlc", "market", "heartbeat", "state", "depth", "snapshot", "ticker24h", "trigger")
-_OTHER_WORDS = {
+_SYNONYMS = {
     "trade": "tick",
     "orderbook": "book",
     "derivativeticker": "derivative",
@@ -106,7 +106,7 @@ def kind_name(typed: str) -> str:
     Any other text is returned as it is. Messages and stored files carry only the names themselves.
     """
     word = typed.lower().replace("_", "").replace("-", "").replace(" ", "")
-    names = _OTHER_WORDS | {name: name for name in STORED_KINDS}
+    names = _SYNONYMS | {name: name for name in STORED_KINDS}
     return names.get(word) or names.get(word.removesuffix("s"), typed)
 
 

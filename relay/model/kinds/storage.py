@@ -71,7 +71,7 @@ def _high_words(numbers: Any, factors: Any) -> Any:
     return high * factor_high + (middle >> 32) + (((middle & half) + low * factor_high) >> 32)
 
 
-def _by_columns(_: Any) -> Any:
+def _unsupported_row_conversion(_: Any) -> Any:
     raise NotImplementedError("this kind is converted by columns, not by rows")
 
 
@@ -91,8 +91,8 @@ class Storage:
     table: str
     columns: pa.Schema
     number: str = ""
-    to_row: Callable[[Any], dict[str, Any]] = _by_columns
-    to_fields: Callable[[Mapping[str, Any]], dict[str, Any]] = _by_columns
+    to_row: Callable[[Any], dict[str, Any]] = _unsupported_row_conversion
+    to_fields: Callable[[Mapping[str, Any]], dict[str, Any]] = _unsupported_row_conversion
     to_columns: Callable[[MessageColumns], dict[str, Any]] | None = None
 
     @property

@@ -62,7 +62,7 @@ class TableCopy:
         self._source = source
         self._io = load_file_io(dict(source.properties), source.warehouse)
         self._target = target
-        self._draft = target / f"{_CATALOG}.part"
+        self._draft_catalog = target / f"{_CATALOG}.part"
         self._added: list[Path] = []
         self._added_sizes: list[int] = []
         self._originals: dict[Path, str] = {}
@@ -90,16 +90,16 @@ class TableCopy:
         """
         self._target.mkdir(parents=True, exist_ok=True)
         try:
-            named = self._retried(self._copy_one_moment)
+            named = self._retried(self._copy_current_versions)
             named |= self._keep_set_aside(named)
             folders = {folder for file in named for folder in file.parents if folder.is_relative_to(self._target)}
-            for path in (self._draft, *folders):
+            for path in (self._draft_catalog, *folders):
                 sync_path(path)
         except BaseException:
-            for path in (self._draft, *self._added):
+            for path in (self._draft_catalog, *self._added):
                 path.unlink(missing_ok=True)
             raise
-        self._draft.replace(self._target / _CATALOG)
+        self._draft_catalog.replace(self._target / _CATALOG)
         sync_path(self._target)
         self._remove_others({*named, *folders, self._target / _CATALOG})
         return sum(self._added_sizes) + (self._target / _CATALOG).stat().st_size
@@ -134,7 +134,7 @@ class TableCopy:
         with self._io.new_input(location).open() as file:
             return _Head(row, location, current_only(file.read()))
 
-    def _copy_one_moment(self) -> set[Path]:
+    def _copy_current_versions(self) -> set[Path]:
         heads = self._heads()
         # Manifests come first: they expire sooner than data files.
         named: set[Path] = set()
@@ -150,7 +150,7 @@ class TableCopy:
         folder = path.parents[1]
         self._originals[folder] = head.folder
         text = json.dumps(head.metadata).encode()
-        named.add(self._add(path, len(text), partial(Path.write_bytes, data=text)))
+        named.add(self._write_if_missing(path, len(text), partial(Path.write_bytes, data=text)))
         data_files = []
         for file, size in files_of(TableMetadataUtil.parse_obj(head.metadata), newest_only=False, folder=folder):
             location = f"{head.folder}/{file.relative_to(folder)}"
@@ -164,7 +164,7 @@ class TableCopy:
         if is_local(location):
             # A local size check needs no request, so do it even if the target already has the file.
             _check_size(location, size, Path(location).stat().st_size)
-        return self._add(path, size, partial(self._write_copy, location, size))
+        return self._write_if_missing(path, size, partial(self._write_copy, location, size))
 
     def _write_copy(self, location: str, size: int, path: Path) -> None:
         if is_local(location):
@@ -191,7 +191,7 @@ class TableCopy:
                 target = aside / copy.name
                 if copy.name in names:
                     # Copy instead of moving, because the backup's old catalog refers to the file until it is replaced.
-                    kept.add(self._add(target, copy.stat().st_size, partial(shutil.copyfile, copy)))
+                    kept.add(self._write_if_missing(target, copy.stat().st_size, partial(shutil.copyfile, copy)))
         return kept
 
     def _names_in(self, location: str) -> set[str]:
@@ -204,7 +204,7 @@ class TableCopy:
                 output.write(block)
         _check_size(location, size, path.stat().st_size)
 
-    def _add(self, path: Path, size: int, write: Callable[[Path], object]) -> Path:
+    def _write_if_missing(self, path: Path, size: int, write: Callable[[Path], object]) -> Path:
         """Copy a file unless the target has it complete, sync it, and return its path."""
         with suppress(FileNotFoundError):
             if path.stat().st_size == size:
@@ -221,9 +221,9 @@ class TableCopy:
         return path
 
     def _write_catalog(self, heads: list[_Head]) -> None:
-        for path in self._target.glob(f"{self._draft.name}*"):
+        for path in self._target.glob(f"{self._draft_catalog.name}*"):
             path.unlink()
-        draft = TableSettings(f"sqlite:///{self._draft}", folder_tables(self._target).warehouse)
+        draft = TableSettings(f"sqlite:///{self._draft_catalog}", folder_tables(self._target).warehouse)
         with open_sql_catalog(draft, what="back up to") as catalog:
             for namespace in {head.row.table_namespace for head in heads}:
                 rows = [head.row for head in heads if head.row.table_namespace == namespace]

@@ -56,7 +56,7 @@ def rebuild_catalog(
         if not names:
             raise SettingsError(f"expected tables in {settings.warehouse}, found none; check the setting warehouse")
         rows = {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
-        repairs = [repair for name in names if (repair := _needed(settings, name, rows.get(name)))]
+        repairs = [repair for name in names if (repair := _plan_repair(settings, name, rows.get(name)))]
         if dry_run:
             return repairs
         if any(repair.was for repair in repairs):
@@ -68,31 +68,33 @@ def rebuild_catalog(
         return [repair for repair in repairs if _apply(catalog, repair, rows.get(repair.table))]
 
 
-def _needed(settings: TableSettings, name: str, row: CatalogRow | None) -> Repair | None:
+def _plan_repair(settings: TableSettings, name: str, row: CatalogRow | None) -> Repair | None:
     location = table_location(settings.warehouse, name)
     named = row.metadata_location if row else None
     versions = stored_versions(location, settings.properties)
     if not versions:
         return None
     # Among versions with the same number, prefer the one in the catalog, whose commit won.
-    versions.sort(key=lambda one: (-one.number, not _is_same(one.location, named)))
-    if _is_same(versions[0].location, named):
+    versions.sort(key=lambda one: (-one.number, not _is_same_file(one.location, named)))
+    if _is_same_file(versions[0].location, named):
         return None
     io = load_file_io(dict(settings.properties), location)
     sizes = stored_files(location, settings.properties)
     for index, version in enumerate(versions):
-        if _is_same(version.location, named):
+        if _is_same_file(version.location, named):
             return None
-        if _is_whole(io, version, sizes):
-            rivals = [one for one in versions[index + 1 :] if one.number == version.number]
-            return Repair(name, named, version, next((one for one in rivals if _is_whole(io, one, sizes)), None))
+        if _has_all_files(io, version, sizes):
+            same_number = [one for one in versions[index + 1 :] if one.number == version.number]
+            return Repair(
+                name, named, version, next((one for one in same_number if _has_all_files(io, one, sizes)), None)
+            )
     raise StorageError(
         f"expected a version of table {name} with all its files in {location}, but each of the {len(versions)} there "
         "lacks some; if the platform is running, try again, and otherwise restore a backup"
     )
 
 
-def _is_same(location: str, named: str | None) -> bool:
+def _is_same_file(location: str, named: str | None) -> bool:
     """Compare two locations by their random file names, because in a moved folder the catalog has the old path."""
     return named is not None and _file_name(location) == _file_name(named)
 
@@ -101,7 +103,7 @@ def _file_name(location: str) -> str:
     return location.rpartition("/")[2]
 
 
-def _is_whole(io: FileIO, version: Version, sizes: dict[str, int]) -> bool:
+def _has_all_files(io: FileIO, version: Version, sizes: dict[str, int]) -> bool:
     try:
         metadata = FromInputFile.table_metadata(io.new_input(version.location))
         if is_local(version.location):

@@ -89,7 +89,7 @@ class MetadataRewriter:
     def write_manifests(self) -> None:
         """Write the manifest list of each snapshot, and the manifests that it names."""
         for snapshot in self._metadata.get("snapshots", ()):
-            snapshot["manifest-list"], _ = self._avro(snapshot["manifest-list"], self._move_manifest)
+            snapshot["manifest-list"], _ = self._rewrite_avro(snapshot["manifest-list"], self._move_manifest)
 
     def write_metadata(self, *, above: int = 0) -> str:
         """Write the metadata file, with a number above the original's and the given one; return its location."""
@@ -98,7 +98,7 @@ class MetadataRewriter:
         # Clear the list of earlier metadata files, or later commits would delete files at the old location.
         metadata["metadata-log"] = []
         for statistics in (*metadata.get("statistics", ()), *metadata.get("partition-statistics", ())):
-            statistics["statistics-path"] = self._moved(statistics["statistics-path"])
+            statistics["statistics-path"] = self._new_location(statistics["statistics-path"])
         number = max(version_number(self._head.name), above) + 1
         target = f"{self._location}/metadata/{number:05}-{uuid.uuid4()}.metadata.json"
         with self._io.new_output(target).create(overwrite=True) as output:
@@ -108,10 +108,12 @@ class MetadataRewriter:
     def _relative(self, location: str) -> Path:
         return Path(plain_path(location)).relative_to(self._old)
 
-    def _moved(self, location: str) -> str:
+    def _new_location(self, location: str) -> str:
         return f"{self._location}/{self._relative(location)}"
 
-    def _avro(self, location: str, move: Callable[[Record, StructType], None], size_min: int = 0) -> tuple[str, int]:
+    def _rewrite_avro(
+        self, location: str, move: Callable[[Record, StructType], None], size_min: int = 0
+    ) -> tuple[str, int]:
         """Copy an Avro file once; return its new location and size."""
         if location not in self._rewritten:
             path = self._head.parents[1] / self._relative(location)
@@ -125,7 +127,7 @@ class MetadataRewriter:
     def _move_manifest(self, manifest: Record, fields: StructType) -> None:
         path = _index(fields, "manifest_path")
         length = _index(fields, "manifest_length")
-        manifest[path], manifest[length] = self._avro(manifest[path], self._move_entry, manifest[length])
+        manifest[path], manifest[length] = self._rewrite_avro(manifest[path], self._move_entry, manifest[length])
 
     def _move_entry(self, entry: Record, fields: StructType) -> None:
         file = entry[_index(fields, "data_file")]
@@ -139,7 +141,7 @@ class MetadataRewriter:
                 "folder again"
             )
         path = _index(file_fields, "file_path")
-        file[path] = self._moved(file[path])
+        file[path] = self._new_location(file[path])
 
 
 def _index(fields: StructType, name: str) -> int:

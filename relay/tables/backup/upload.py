@@ -54,7 +54,9 @@ def upload_tables(lake: Path, target: TableSettings, *, replace: bool) -> int:
             rewriters[name] = MetadataRewriter(head, current_only(head.read_bytes()), location, io)
             rewriters[name].write_manifests()
         # Number the restored versions above those that they replace, so that a rebuilt catalog chooses them too.
-        named = {name: one.write_metadata(above=_highest(present.get(name, []))) for name, one in rewriters.items()}
+        named = {
+            name: one.write_metadata(above=_highest_version(present.get(name, []))) for name, one in rewriters.items()
+        }
         set_tables(catalog, NAMESPACE, named)
         # Empty the tables that an older backup lacks, because their evidence would refer to rows that are gone.
         for name in present.keys() - named.keys():
@@ -100,11 +102,11 @@ def _has_rows(io: FileIO, version: Version) -> bool:
         return True
 
 
-def _highest(versions: list[Version]) -> int:
+def _highest_version(versions: list[Version]) -> int:
     return versions[0].number if versions else 0
 
 
-def _is_sound(io: FileIO, location: str) -> bool:
+def _is_intact(io: FileIO, location: str) -> bool:
     try:
         if location.endswith(".parquet"):
             check_file(io.new_input(location))
@@ -116,7 +118,7 @@ def _is_sound(io: FileIO, location: str) -> bool:
 def _upload(io: FileIO, folder: Path, files: dict[Path, int], location: str, stored: dict[str, int]) -> int:
     def upload(file: Path) -> int:
         target = f"{location}/{file.relative_to(folder)}"
-        if stored.get(plain_path(target)) == files[file] and _is_sound(io, target):
+        if stored.get(plain_path(target)) == files[file] and _is_intact(io, target):
             return 0
         with file.open("rb") as source, io.new_output(target).create(overwrite=True) as output:
             while block := source.read(_BLOCK_BYTES):

@@ -80,17 +80,17 @@ class FileChange:
         self._keeps_rows = keeps_rows
         self._regrouped = {manifest.manifest_path for manifest in regrouped}
         self._summaries = [FILE_SUMMARIES.empty_table(), *summaries]
-        self._doubts: dict[str, FileDoubts | None] = dict(doubts or {})
+        self._uncertain_ranges: dict[str, FileDoubts | None] = dict(doubts or {})
         for file in self._added:
             if isinstance(file, SummarizedFile) and file.summary is not None:
                 self._summaries.append(named(file.summary, file))
-                self._doubts[file_name(file)] = file.doubts
+                self._uncertain_ranges[file_name(file)] = file.doubts
         self._snapshot_id = 0
         self._counts: dict[str, str] | None = None
         self._entries: dict[str, list[ManifestEntry]] = {}
         self._replaced: set[str] | None = None
         self._written: list[ManifestFile] = []
-        self._list = ""
+        self._manifest_list_path = ""
 
     def commit(
         self,
@@ -116,7 +116,7 @@ class FileChange:
         except CommitFailedException:
             # A catalog client that retries a request may get a conflict with its own commit.
             if table.refresh().metadata.snapshot_by_id(self._snapshot_id) is None:
-                _delete(table, [self._list])
+                _delete(table, [self._manifest_list_path])
                 raise
 
     def stage(self, change: LeanTransaction, summary: Mapping[str, str]) -> None:
@@ -131,15 +131,19 @@ class FileChange:
             self._write_manifests(table, manifests)
         kept = [one for one in manifests if one.manifest_path not in (self._replaced or ())]
         number = table.metadata.next_sequence_number()
-        self._list = table.location_provider().new_metadata_location(f"snap-{self._snapshot_id}-{uuid.uuid4()}.avro")
-        with ListWriter(table.io.new_output(self._list), self._snapshot_id, parent_id, number, "deflate") as out:
+        self._manifest_list_path = table.location_provider().new_metadata_location(
+            f"snap-{self._snapshot_id}-{uuid.uuid4()}.avro"
+        )
+        with ListWriter(
+            table.io.new_output(self._manifest_list_path), self._snapshot_id, parent_id, number, "deflate"
+        ) as out:
             # Pass copies, because the writer sets its sequence number on new manifests, which would be wrong in a
             # retry.
             out.add_manifests([*(ManifestFile(*fields_of(one)) for one in self._written), *kept])
         snapshot = Snapshot(
             snapshot_id=self._snapshot_id,
             parent_snapshot_id=parent_id,
-            manifest_list=self._list,
+            manifest_list=self._manifest_list_path,
             sequence_number=number,
             summary=self._summary(table, summary),
             schema_id=table.metadata.current_schema_id,
@@ -161,7 +165,9 @@ class FileChange:
     def _write_manifests(self, table: Table, manifests: Sequence[ManifestFile]) -> None:
         calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
         data = [one for one in manifests if one.content == ManifestContent.DATA]
-        replaced = self._holding(table, data, calendars) | {one for one in data if one.manifest_path in self._regrouped}
+        replaced = self._manifests_with_removed_files(table, data, calendars) | {
+            one for one in data if one.manifest_path in self._regrouped
+        }
         if self._regrouped - {one.manifest_path for one in replaced}:
             raise FilesGoneError("another writer has replaced a manifest")
         if not self._keeps_rows:
@@ -172,9 +178,9 @@ class FileChange:
         if source_columns(table.schema().column_names):
             summaries += in_parallel(lambda one: summaries_in(one, table.io), sources, location=table.location())
         known = pa.concat_tables(summaries)
-        doubts = self._carried_doubts(table, sources) | self._doubts
+        doubts = self._existing_uncertain_ranges(table, sources) | self._uncertain_ranges
         entries = [self._entry(file) for file in self._added]
-        entries += [self._carried(entry) for one in sources for entry in self._entries[one.manifest_path]]
+        entries += [self._rewritten_entry(entry) for one in sources for entry in self._entries[one.manifest_path]]
         self._written = in_parallel(
             lambda group: write_manifest(table, self._snapshot_id, group, known, doubts),
             _by_manifest(entries, calendars),
@@ -182,7 +188,9 @@ class FileChange:
         )
         self._replaced = {one.manifest_path for one in sources}
 
-    def _carried_doubts(self, table: Table, manifests: Sequence[ManifestFile]) -> dict[str, FileDoubts | None]:
+    def _existing_uncertain_ranges(
+        self, table: Table, manifests: Sequence[ManifestFile]
+    ) -> dict[str, FileDoubts | None]:
         found: dict[str, FileDoubts | None] = {}
         if not rebuilt_kind(table.schema().column_names):
             return found
@@ -192,7 +200,7 @@ class FileChange:
                 found |= {name: note.get(name, {}) for name in names}
         return found
 
-    def _holding(
+    def _manifests_with_removed_files(
         self, table: Table, manifests: Sequence[ManifestFile], calendars: Mapping[int, WindowScheme]
     ) -> set[ManifestFile]:
         """Return the manifests that list a removed file."""
@@ -224,7 +232,7 @@ class FileChange:
     def _entry(self, file: DataFile) -> ManifestEntry:
         return ManifestEntry(ManifestEntryStatus.ADDED, self._snapshot_id, None, None, file)
 
-    def _carried(self, entry: ManifestEntry) -> ManifestEntry:
+    def _rewritten_entry(self, entry: ManifestEntry) -> ManifestEntry:
         numbers = entry.sequence_number, entry.file_sequence_number
         if entry.data_file.file_path in self._removed:
             return ManifestEntry(ManifestEntryStatus.DELETED, self._snapshot_id, *numbers, entry.data_file)

@@ -57,12 +57,12 @@ FILE_SUMMARIES = SUMMARY_COLUMNS.append(pa.field("file", pa.string()))
 _FILES_KEY = "market-relay.summaries"
 _TOTALS_KEY = "market-relay.totals"
 """The header key of a manifest's totals. It is present only if all its files have a summary."""
-_DOUBTS_KEY = "market-relay.doubts"
+_UNCERTAIN_RANGES_KEY = "market-relay.doubts"
 """The header key of the books' uncertain ranges, as JSON by file and ticker.
 
 An unchecked file has null. A file that is not listed was checked and has no uncertain range.
 """
-_DOUBTS_MAX = 100_000
+_CACHED_RANGES_MAX = 100_000
 _WINDOW_DAYS = 16
 _TOTALS_BYTES_MAX = 16 << 20
 _COMPRESSED = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
@@ -153,12 +153,12 @@ def write_manifest(
     if source_columns(table.schema().column_names):
         names = {file_name(entry.data_file) for entry in entries if entry.status != ManifestEntryStatus.DELETED}
         own = summaries.filter(pc.is_in(summaries["file"], pa.array(names, pa.string())))
-        header = {_FILES_KEY: _text_of(own)}
+        header = {_FILES_KEY: _encode_table(own)}
         if not own["ticker"].null_count and len(pc.unique(own["file"])) == len(names):
-            header[_TOTALS_KEY] = _text_of(totals_of(own))
+            header[_TOTALS_KEY] = _encode_table(totals_of(own))
         if rebuilt_kind(table.schema().column_names):
             noted = {name: doubts.get(name) for name in sorted(names) if doubts.get(name) != {}}
-            header[_DOUBTS_KEY] = json.dumps(noted, default=lambda one: (one.start_ns, one.end_ns))
+            header[_UNCERTAIN_RANGES_KEY] = json.dumps(noted, default=lambda one: (one.start_ns, one.end_ns))
         writer.header = header
     with writer:
         for entry in entries:
@@ -169,7 +169,7 @@ def write_manifest(
 def summaries_in(manifest: ManifestFile, io: FileIO) -> pa.Table:
     """Return the :data:`FILE_SUMMARIES` of a manifest. They may lack some of its files, or all."""
     text = _header(manifest, io).get(_FILES_KEY)
-    return FILE_SUMMARIES.empty_table() if text is None else _table_of(text)
+    return FILE_SUMMARIES.empty_table() if text is None else _decode_table(text)
 
 
 @cached(
@@ -180,7 +180,7 @@ def summaries_in(manifest: ManifestFile, io: FileIO) -> pa.Table:
 def totals_in(manifest: ManifestFile, io: FileIO) -> pa.Table | None:
     """Return the totals of all files of a manifest; None if one of them has no summary."""
     text = _header(manifest, io).get(_TOTALS_KEY)
-    return None if text is None else _table_of(text)
+    return None if text is None else _decode_table(text)
 
 
 def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
@@ -188,7 +188,7 @@ def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
     return 10 + len(files) + sum(len(doubts) for of_file in files if of_file for doubts in of_file.values())
 
 
-@cached(FileCache(_DOUBTS_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
+@cached(FileCache(_CACHED_RANGES_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
 def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | None] | None:
     """Return a manifest's uncertain ranges by file name; None if none of its files was checked.
 
@@ -206,7 +206,7 @@ def _with_ranges(edges: Mapping[str, list[int]]) -> FileDoubts:
 
 def doubt_edges_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[int]] | None] | None:
     """Like :func:`doubts_in`, but uncached, and with flat lists of alternating starts and ends instead of ranges."""
-    text = _header(manifest, io).get(_DOUBTS_KEY)
+    text = _header(manifest, io).get(_UNCERTAIN_RANGES_KEY)
     return None if text is None else dict(json.loads(text, object_hook=_flattened))
 
 
@@ -220,7 +220,7 @@ def _header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:
     return avro_header(data)
 
 
-def _text_of(rows: pa.Table) -> str:
+def _encode_table(rows: pa.Table) -> str:
     """Encode a table as base64, because PyIceberg decodes header values as text."""
     sink = pa.BufferOutputStream()
     with pa.ipc.new_stream(sink, rows.schema, options=_COMPRESSED) as stream:
@@ -228,5 +228,5 @@ def _text_of(rows: pa.Table) -> str:
     return base64.b64encode(sink.getvalue()).decode()
 
 
-def _table_of(text: str) -> pa.Table:
+def _decode_table(text: str) -> pa.Table:
     return pa.ipc.open_stream(base64.b64decode(text), options=pa.ipc.IpcReadOptions(use_threads=False)).read_all()

@@ -35,7 +35,7 @@ def commit(catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
     Raises:
         RetryableError: the table is unavailable, or a writer that ignores the priority lock kept winning.
     """
-    with storage_errors(f"committing to market.{name}"), ExitStack() as turn:
+    with storage_errors(f"committing to market.{name}"), ExitStack() as locks:
         give_way(catalog, name)
         for tries in range(_TRIES_MAX):
             try:
@@ -43,7 +43,7 @@ def commit(catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
             except (CommitFailedException, ValidationException) as error:
                 _LOG.info("commit_lost_a_race table=%s error=%s", name, error)
             if not tries:
-                turn.enter_context(take_turn(catalog, name))
+                locks.enter_context(take_turn(catalog, name))
     raise TableBusyError(
         f"market.{name}: {_TRIES_MAX} commits in a row lost against another committer; is a second writer running?",
         code=ErrorCode.STORAGE,

@@ -25,10 +25,10 @@ __all__ = ["give_way", "one_thread_at_a_time", "take_turn"]
 
 _WAIT_S = 10.0
 _POLL_S = 0.02
-_OWN_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
+_IN_PROCESS_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
 """In-process locks by table, for a REST catalog, which has none. They coordinate only the jobs of one driver."""
-_QUEUES = defaultdict[str, threading.Lock](threading.Lock)
-_TAKEN = ContextVar[frozenset[str]]("turns", default=frozenset())
+_WRITER_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
+_HELD_LOCKS = ContextVar[frozenset[str]]("turns", default=frozenset())
 """The tables whose priority lock this thread holds, so that it does not wait for itself."""
 
 
@@ -36,15 +36,15 @@ _TAKEN = ContextVar[frozenset[str]]("turns", default=frozenset())
 def take_turn(catalog: Catalog, name: str) -> Iterator[None]:
     """Hold a table's priority lock, so that other writers wait before they start a commit."""
     with ExitStack() as held:
-        if name not in _TAKEN.get():
+        if name not in _HELD_LOCKS.get():
             _wait_for(_lock(catalog, name, held, is_taking=True))
-            held.callback(_TAKEN.reset, _TAKEN.set(_TAKEN.get() | {name}))
+            held.callback(_HELD_LOCKS.reset, _HELD_LOCKS.set(_HELD_LOCKS.get() | {name}))
         yield
 
 
 def give_way(catalog: Catalog, name: str) -> None:
     """Wait while another writer holds a table's priority lock."""
-    if name in _TAKEN.get():
+    if name in _HELD_LOCKS.get():
         return
     with ExitStack() as held:
         _wait_for(_lock(catalog, name, held, is_taking=False))
@@ -54,7 +54,7 @@ def give_way(catalog: Catalog, name: str) -> None:
 def one_thread_at_a_time(name: str) -> Iterator[None]:
     """Serialize this process's regular writers of a table. With the priority lock, they could starve other writers."""
     with ExitStack() as held:
-        lock = _QUEUES[name]
+        lock = _WRITER_LOCKS[name]
         if lock.acquire(timeout=_WAIT_S):
             held.callback(lock.release)
         yield
@@ -79,7 +79,7 @@ def _lock(catalog: Catalog, name: str, held: ExitStack, *, is_taking: bool) -> C
             held.callback(os.close, descriptor)
             return partial(_flock, descriptor)
         return lambda: True
-    return partial(_acquire, _OWN_LOCKS[name], held)
+    return partial(_acquire, _IN_PROCESS_LOCKS[name], held)
 
 
 def _flock(descriptor: int) -> bool:

@@ -30,7 +30,9 @@ class Window(NamedTuple):
 
     def at(self, table: Table) -> Window:
         """Return the same days in another version of the table."""
-        own = [one for number, one in _numbered(table) if self.number is None or number in (self.number, None)]
+        own = [
+            one for number, one in _manifests_with_window(table) if self.number is None or number in (self.number, None)
+        ]
         return self._replace(manifests=own)
 
 
@@ -41,7 +43,7 @@ def windows_of(table: Table, closed_before_ns: int = 0) -> list[Window]:
     """
     name = table.name()[-1]
     found = defaultdict[int | None, list[ManifestFile]](list)
-    for number, manifest in _numbered(table):
+    for number, manifest in _manifests_with_window(table):
         found[number].append(manifest)
     if None in found:
         return [Window(name, None, [one for manifests in found.values() for one in manifests], is_closed=False)]
@@ -95,7 +97,7 @@ def _in_batches(manifests: Iterable[ManifestFile]) -> Iterator[list[ManifestFile
         yield batch
 
 
-def _numbered(table: Table) -> Iterator[tuple[int | None, ManifestFile]]:
+def _manifests_with_window(table: Table) -> Iterator[tuple[int | None, ManifestFile]]:
     """Yield each manifest that lists files, with its window if it lies in one of the present partitioning."""
     calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     present = calendars[table.metadata.default_spec_id]

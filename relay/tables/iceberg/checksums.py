@@ -24,10 +24,10 @@ TAIL_BYTES = 64 << 10
 """How much of a file's end is read at first, as pyarrow does. A file that is no larger is one extent."""
 _EXTENT = struct.Struct("<QI")
 _HEAD = struct.Struct("<II")
-_END = struct.Struct("<I4s")
+_TRAILER = struct.Struct("<I4s")
 """The layout of both trailers: the checksum block's CRC and magic bytes, and Parquet's footer length and magic."""
-_MARK = b"MRC1"
-_PARQUET_MARK = b"PAR1"
+_MAGIC = b"MRC1"
+_PARQUET_MAGIC = b"PAR1"
 _WAS_UNCHECKED = 1
 _OWN_EXTENT_BYTES = 4 << 10
 """Smaller column chunks share an extent with their small neighbors."""
@@ -49,11 +49,11 @@ class Checksums(NamedTuple):
 def with_checksums(file: memoryview, footer: pq.FileMetaData, *, was_unchecked: bool) -> tuple[memoryview, bytes]:
     """Return the two parts of a Parquet file to write: its row groups, and the checksum block with the footer."""
     end = len(file) - _footer_size(file)
-    bounds = sorted({0, *(_cuts(footer) if len(file) > TAIL_BYTES else ()), end})
+    bounds = sorted({0, *(_extent_boundaries(footer) if len(file) > TAIL_BYTES else ()), end})
     block = b"".join(_EXTENT.pack(stop, zlib.crc32(file[start:stop])) for start, stop in pairwise(bounds))
     block += _HEAD.pack(len(bounds) - 1, _WAS_UNCHECKED if was_unchecked else 0)
     crc = zlib.crc32(file[end:], zlib.crc32(block))
-    return file[:end], block + _END.pack(crc, _MARK) + file[end:]
+    return file[:end], block + _TRAILER.pack(crc, _MAGIC) + file[end:]
 
 
 def tail_size(tail: memoryview) -> int:
@@ -63,10 +63,10 @@ def tail_size(tail: memoryview) -> int:
         ValueError: it does not end as a Parquet file.
     """
     footer_size = _footer_size(tail)
-    size = footer_size + _HEAD.size + _END.size
+    size = footer_size + _HEAD.size + _TRAILER.size
     if len(tail) < size:
         return size
-    if _END.unpack_from(tail, len(tail) - footer_size - _END.size)[1] != _MARK:
+    if _TRAILER.unpack_from(tail, len(tail) - footer_size - _TRAILER.size)[1] != _MAGIC:
         return footer_size
     count: int = _HEAD.unpack_from(tail, len(tail) - size)[0]
     return size + count * _EXTENT.size
@@ -81,8 +81,8 @@ def checksums_in(tail: memoryview, file_size: int) -> Checksums | None:
     footer_at = len(tail) - _footer_size(tail)
     if not footer_at:
         return None
-    end_at = footer_at - _END.size
-    if zlib.crc32(tail[footer_at:], zlib.crc32(tail[:end_at])) != _END.unpack_from(tail, end_at)[0]:
+    end_at = footer_at - _TRAILER.size
+    if zlib.crc32(tail[footer_at:], zlib.crc32(tail[:end_at])) != _TRAILER.unpack_from(tail, end_at)[0]:
         raise ValueError("its footer differs from its checksum")
     head_at = end_at - _HEAD.size
     ends, crcs = zip(*_EXTENT.iter_unpack(tail[:head_at]), strict=True)
@@ -98,13 +98,13 @@ def chunk_start(chunk: pq.ColumnChunkMetaData) -> int:
 
 
 def _footer_size(tail: memoryview) -> int:
-    if len(tail) < _END.size or bytes(tail[-len(_PARQUET_MARK) :]) != _PARQUET_MARK:
+    if len(tail) < _TRAILER.size or bytes(tail[-len(_PARQUET_MAGIC) :]) != _PARQUET_MAGIC:
         raise ValueError("it is cut short, or its end is overwritten")
-    length: int = _END.unpack_from(tail, len(tail) - _END.size)[0]
-    return length + _END.size
+    length: int = _TRAILER.unpack_from(tail, len(tail) - _TRAILER.size)[0]
+    return length + _TRAILER.size
 
 
-def _cuts(footer: pq.FileMetaData) -> Iterator[int]:
+def _extent_boundaries(footer: pq.FileMetaData) -> Iterator[int]:
     """Yield where extents end, so that a reader of some columns checks little else."""
     for group in map(footer.row_group, range(footer.num_row_groups)):
         for place in range(group.num_columns):

@@ -110,16 +110,16 @@ def write_files(
     if spec.is_unpartitioned():
         return [write_one(metadata, rows if order is None else rows.take(order), io, None)]
     keys = rows.select(list({schema.find_column_name(field.source_id) for field in spec.fields}))
-    keys = keys if order is None else _taken(keys, order)
-    parts = _places_by_partition(spec, schema, keys)
+    keys = keys if order is None else _take_rows(keys, order)
+    parts = _indices_by_partition(spec, schema, keys)
     shared = shared_spec(metadata) if may_share and rows.nbytes <= _SHARED_BYTES_MAX else None
     is_worth_it = not is_local(metadata.location) or (len(parts) >= SHARED_PARTS_MIN and len(keys) <= _SHARED_ROWS_MAX)
     if shared is not None and is_worth_it:
-        parts = min(parts, _places_by_partition(shared, schema, keys), key=len)
+        parts = min(parts, _indices_by_partition(shared, schema, keys), key=len)
 
     def write(part: tuple[PartitionKey, np.ndarray]) -> DataFile:
         partition, places = part
-        return write_one(metadata, _taken(rows, indices.take(places)), io, partition)
+        return write_one(metadata, _take_rows(rows, indices.take(places)), io, partition)
 
     return in_parallel(write, parts, location=metadata.location)
 
@@ -133,13 +133,13 @@ def _was_unchecked(io: FileIO, file: DataFile) -> bool:
     return checksums is None or checksums.was_unchecked
 
 
-def _taken(rows: pa.Table, indices: pa.Array | pa.ChunkedArray) -> pa.Table:
+def _take_rows(rows: pa.Table, indices: pa.Array | pa.ChunkedArray) -> pa.Table:
     """Return the rows at some indices, without a copy if they are consecutive, as in a fetch."""
     numbers = indices.to_numpy()
     return rows.slice(int(numbers[0]), len(numbers)) if (np.diff(numbers) == 1).all() else rows.take(indices)
 
 
-def _places_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) -> list[tuple[PartitionKey, np.ndarray]]:
+def _indices_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) -> list[tuple[PartitionKey, np.ndarray]]:
     """Return the indices of each partition's rows. Of neighbors with equal keys, only the first is transformed."""
     begins = np.zeros(len(keys), np.bool_)
     begins[0] = True
@@ -215,7 +215,7 @@ def _encoded(rows: pa.Table, options: dict[str, Any]) -> tuple[pa.Buffer, pq.Fil
     return sink.getvalue(), footers[0]
 
 
-class _Plan(NamedTuple):
+class _WritePlan(NamedTuple):
     """What all files of a schema have in common. Deriving it takes longer than writing a small file."""
 
     columns: pa.Schema
@@ -230,11 +230,11 @@ def _plan_key(metadata: TableMetadata) -> Hashable:
 
 
 @cached(LRUCache(64), key=_plan_key, lock=threading.Lock())
-def _plan_of(metadata: TableMetadata) -> _Plan:
+def _plan_of(metadata: TableMetadata) -> _WritePlan:
     schema = metadata.schema()
     fields = iceberg.schema_to_pyarrow(schema)
     paths = iceberg.parquet_path_to_id_mapping(schema)
-    return _Plan(
+    return _WritePlan(
         pa.schema(field.with_type(pa.string()) if field.type == pa.large_string() else field for field in fields),
         paths,
         {path: candidates_of(schema.find_type(field_id)) for path, field_id in paths.items()},
@@ -254,11 +254,11 @@ def _layout(rows: pa.Table) -> tuple[list[int], bool]:
     starts = [0, *(np.flatnonzero(changes) + 1).tolist()]
     is_grouped = len(starts) == 1 or len(pc.unique(tickers.take(starts))) == len(starts)
     ascends = (times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])
-    cuts = _cuts([*starts, len(rows)], times, RowBytes(rows))
+    cuts = _row_group_boundaries([*starts, len(rows)], times, RowBytes(rows))
     return sorted(set(cuts)), is_grouped and bool((changes | ascends).all())
 
 
-def _cuts(starts: list[int], times: np.ndarray, sizes: RowBytes) -> Iterator[int]:
+def _row_group_boundaries(starts: list[int], times: np.ndarray, sizes: RowBytes) -> Iterator[int]:
     """Yield the indexes at which row groups begin and end.
 
     Each row's own size is used, because by the mean size a busy book among quiet ones would get huge row groups.

@@ -56,8 +56,8 @@ def smallest_encodings(rows: pa.Table, candidates: Candidates, options: Mapping[
     """Return the encodings that make a sample of the rows smallest, with these arguments of pyarrow's writer."""
     sample = _sample(rows)
     costs: dict[str, dict[str, float]] = {path: {} for path in candidates}
-    for turn in range(max(map(len, candidates.values()))):
-        tried = {path: list(own)[turn] for path, own in candidates.items() if turn < len(own)}
+    for trial in range(max(map(len, candidates.values()))):
+        tried = {path: list(own)[trial] for path, own in candidates.items() if trial < len(own)}
         columns = list(dict.fromkeys(path.partition(".")[0] for path in tried))
         sizes = _sizes(sample.select(columns), {**options, **encoding_options(tried)})
         for path, encoding in tried.items():

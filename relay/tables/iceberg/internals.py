@@ -119,7 +119,7 @@ class HeaderManifestWriter(ManifestWriterV2):
         self.header: Mapping[str, str] = {}
 
     def new_writer(self) -> Any:
-        return _OneBlock(self._output_file, self._encoder(), {**self._meta, **self.header})
+        return _SingleBlockAvroFile(self._output_file, self._encoder(), {**self._meta, **self.header})
 
     @cached(LRUCache(64), key=lambda self: str(self._spec.partition_type(self._schema)), lock=threading.Lock())
     def _encoder(self) -> AvroEncoder:
@@ -136,7 +136,7 @@ class ListWriter(ManifestListWriterV2):
     _writer: Any
 
     def __enter__(self) -> Self:
-        self._writer = _OneBlock(self._output_file, _list_encoder(), self._meta)
+        self._writer = _SingleBlockAvroFile(self._output_file, _list_encoder(), self._meta)
         return self
 
 
@@ -146,7 +146,7 @@ def _list_encoder() -> AvroEncoder:
     return AvroEncoder("manifest_file", file_schema=schemas[2], record_schema=schemas[DEFAULT_READ_VERSION])
 
 
-class _OneBlock:
+class _SingleBlockAvroFile:
     """Stands in for ``AvroOutputFile``, which compresses each entry separately. That is slower and much larger."""
 
     def __init__(self, output_file: OutputFile, encoder: AvroEncoder, header: Mapping[str, str]) -> None:

@@ -25,7 +25,7 @@ __all__ = ["ObjectStoreIO"]
 
 _SMALL_BYTES = 512 << 10
 """Files up to this size are read whole and cached. Transferring this much takes about as long as a round trip."""
-_KEPT_BYTES_MAX = 32 << 20
+_CACHE_BYTES_MAX = 32 << 20
 _HANDLE_BYTES = 4 << 10
 _TABLE_PREFIXES = ("market-relay.", "write.", "commit.")
 
@@ -38,22 +38,22 @@ class _Store:
             # Otherwise even an empty file is a multipart upload of three requests.
             files = S3FileSystem(**{**files.__reduce__()[1][0], "allow_delayed_open": True})
         self.files = files
-        self._kept = LRUCache[str, bytes | pa.NativeFile](_KEPT_BYTES_MAX, _weight)
+        self._cache = LRUCache[str, bytes | pa.NativeFile](_CACHE_BYTES_MAX, _weight)
         self._lock = threading.Lock()
 
-    def kept(self, path: str) -> bytes | pa.NativeFile | None:
+    def get_cached(self, path: str) -> bytes | pa.NativeFile | None:
         with self._lock:
-            return self._kept.get(path)
+            return self._cache.get(path)
 
-    def keep(self, path: str, content: bytes | pa.NativeFile) -> None:
+    def put_cached(self, path: str, content: bytes | pa.NativeFile) -> None:
         # Do not cache metadata files: the catalog caches them, and a missing one must be noticed.
         if path.endswith((".avro", ".parquet")):
             with self._lock, suppress(ValueError):
-                self._kept[path] = content
+                self._cache[path] = content
 
-    def forget(self, path: str) -> None:
+    def evict(self, path: str) -> None:
         with self._lock:
-            self._kept.pop(path, None)
+            self._cache.pop(path, None)
 
 
 def _weight(content: bytes | pa.NativeFile) -> int:
@@ -76,21 +76,27 @@ class ObjectStoreIO(SyncedFileIO):
         self._access = tuple(sorted(own))
 
     def _unchecked_input(self, location: str) -> PyArrowFile:
-        return super()._unchecked_input(location) if is_local(location) else _Object(location, *self._place(location))
+        return (
+            super()._unchecked_input(location)
+            if is_local(location)
+            else _Object(location, *self._store_and_path(location))
+        )
 
     def new_output(self, location: str) -> PyArrowFile:
-        return super().new_output(location) if is_local(location) else _Object(location, *self._place(location))
+        return (
+            super().new_output(location) if is_local(location) else _Object(location, *self._store_and_path(location))
+        )
 
     def delete(self, location: str | InputFile | OutputFile) -> None:
         text = location if isinstance(location, str) else location.location
         if is_local(text):
             super().delete(text)
             return
-        store, path = self._place(text)
-        store.forget(path)
+        store, path = self._store_and_path(text)
+        store.evict(path)
         store.files.delete_file(path)
 
-    def _place(self, location: str) -> tuple[_Store, str]:
+    def _store_and_path(self, location: str) -> tuple[_Store, str]:
         scheme, host, path = self.parse_location(location, self.properties)
         return _store(os.getpid(), scheme, host, self._access), path
 
@@ -105,24 +111,24 @@ class _Object(PyArrowFile):
         return super().__len__() if self._upload is None else self._upload.size
 
     def open(self, seekable: bool = True) -> InputStream:  # noqa: ARG002
-        content: Any = self._store.kept(self._path)
+        content: Any = self._store.get_cached(self._path)
         if content is None:
             content = super().open()
             if content.size() <= _SMALL_BYTES or not self._path.endswith(".parquet"):
                 content = content.read()
-            self._store.keep(self._path, content)
+            self._store.put_cached(self._path, content)
         stream: InputStream = (
-            pa.BufferReader(content) if isinstance(content, bytes) else pa.PythonFile(_Ranges(content), "r")
+            pa.BufferReader(content) if isinstance(content, bytes) else pa.PythonFile(_RangeReader(content), "r")
         )
         return stream
 
     def create(self, overwrite: bool = False) -> OutputStream:  # noqa: ARG002
-        self._store.forget(self._path)
+        self._store.evict(self._path)
         self._upload = _Upload(self._store, self._path, super().create(overwrite=True))
         return self._upload
 
 
-class _Ranges(io.RawIOBase):
+class _RangeReader(io.RawIOBase):
     """A reader with its own position in a shared handle. Opening another handle would cost a request for the size."""
 
     def __init__(self, handle: pa.NativeFile) -> None:
@@ -176,4 +182,4 @@ class _Upload(io.RawIOBase):
         super().close()
         self._stream.close()
         if self.size <= _SMALL_BYTES:
-            self._store.keep(self._path, bytes(self._copy))
+            self._store.put_cached(self._path, bytes(self._copy))

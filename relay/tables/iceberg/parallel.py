@@ -35,8 +35,10 @@ def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str
     """
     depth = getattr(_THREAD, "depth", 0)
     if len(items) < 2 or is_local(location) or depth == _DEPTH_MAX:
-        return [_in_time(function, item) for item in items]
-    futures = [_pool(os.getpid(), depth).submit(under_this_limit(_in_time), function, item) for item in items]
+        return [_call_within_time_limit(function, item) for item in items]
+    futures = [
+        _pool(os.getpid(), depth).submit(under_this_limit(_call_within_time_limit), function, item) for item in items
+    ]
     wait(futures)
     return [future.result() for future in futures]
 
@@ -44,7 +46,7 @@ def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str
 def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
     """Like :func:`in_parallel`, for work that decodes Parquet, which also gains from several cores on a local disk."""
     if len(items) > 1 and is_local(location):
-        return list(_decoders(os.getpid()).map(under_this_limit(partial(_in_time, function)), items))
+        return list(_decoders(os.getpid()).map(under_this_limit(partial(_call_within_time_limit, function)), items))
     return in_parallel(function, items, location=location)
 
 
@@ -54,7 +56,7 @@ def prefetch(io: FileIO, locations: Sequence[str]) -> None:
         in_parallel(lambda one: _open(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
 
 
-def _in_time(function: Callable[[T], R], item: T) -> R:
+def _call_within_time_limit(function: Callable[[T], R], item: T) -> R:
     check_time()
     return function(item)
 

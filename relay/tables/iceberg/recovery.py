@@ -90,16 +90,18 @@ def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]
 def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
     """If a table's newest commit is damaged, make its newest intact version current."""
     head = Path(plain_path(str(row.metadata_location)))
-    if is_intact(head, newest_only=True) or _has_only_copy(row.table_name, head):
+    if is_intact(head, newest_only=True) or _has_rows_not_in_log(row.table_name, head):
         return
     intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
-    if intact is None or (row.table_name == OHLC_TABLE and not _uncover(catalog, _metadata(intact).last_updated_ms)):
+    if intact is None or (
+        row.table_name == OHLC_TABLE and not _roll_back_coverage(catalog, _metadata(intact).last_updated_ms)
+    ):
         return
     if point_to(catalog, row, f"file://{intact}"):
         _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
 
 
-def _has_only_copy(name: str, head: Path) -> bool:
+def _has_rows_not_in_log(name: str, head: Path) -> bool:
     """Return whether a version's metadata are whole, and its newest commit has rows that the log does not have."""
     if name != OHLC_TABLE and name not in SERIES_TABLES:
         return False
@@ -114,7 +116,7 @@ def _has_only_copy(name: str, head: Path) -> bool:
     return snapshot.summary.operation != Operation.REPLACE and not has_offsets(snapshot)
 
 
-def _uncover(catalog: SqlCatalog, after_ms: int) -> bool:
+def _roll_back_coverage(catalog: SqlCatalog, after_ms: int) -> bool:
     """Roll back the coverage committed after a time, so that lost bars are fetched again if the log lacks them."""
     for row in local_tables(catalog):
         if (row.table_namespace, row.table_name) == (NAMESPACE, COVERAGE_TABLE):

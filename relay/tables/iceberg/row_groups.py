@@ -98,7 +98,7 @@ class RowGroup:
         """Yield all rows, decoding ``rows`` at a time."""
         names = [name for name in columns.names if name in (self.places or ())]
         with naming(self.path), self._open(io) as stored:
-            source = self._checked(stored, columns)
+            source = self._verified_source(stored, columns)
             file = pq.ParquetFile(
                 source, metadata=self.footer, pre_buffer=False, page_checksum_verification=self.checksums is None
             )
@@ -111,25 +111,25 @@ class RowGroup:
         is_here = is_local(self.path)
         is_checked = self.checksums is not None
         with naming(self.path), self._open(io) as stored:
-            source = self._checked(stored, columns)
+            source = self._verified_source(stored, columns)
             file = pq.ParquetFile(
                 source, metadata=self.footer, pre_buffer=not is_here, page_checksum_verification=not is_checked
             )
             names = [name for name in columns.names if name not in found and name not in pages]
             found |= zip(names, file.read_row_group(self.index, names, use_threads=False).columns, strict=True)
             rows = None if choose is None else choose(found["time_ns"].to_numpy())
-            found = {name: _taken(values, rows) for name, values in found.items()}
+            found = {name: _take_rows(values, rows) for name, values in found.items()}
             for name, chunk in pages.items():
                 found[name] = read_decimal_page(source, chunk, rows, is_checked=is_checked)
                 if found[name] is None:
-                    found[name] = _taken(file.read_row_group(self.index, [name], use_threads=False)[0], rows)
+                    found[name] = _take_rows(file.read_row_group(self.index, [name], use_threads=False)[0], rows)
         # Passing the schema casts any array that has another type.
         return pa.Table.from_arrays([found[name] for name in columns.names], schema=columns)
 
     def _open(self, io: FileIO) -> pa.NativeFile:
         return pa.OSFile(_local_path(self.path)) if is_local(self.path) else unchecked(io.new_input(self.path)).open()
 
-    def _checked(self, stored: pa.NativeFile, columns: pa.Schema) -> pa.NativeFile | CheckedStream:
+    def _verified_source(self, stored: pa.NativeFile, columns: pa.Schema) -> pa.NativeFile | CheckedStream:
         if self.checksums is None or self.footer is None:
             return stored
         if not is_local(self.path) or 2 * len(columns) < len(self.places or ()):
@@ -179,7 +179,7 @@ def _constant(statistics: pq.Statistics | None, kind: pa.DataType, rows: int) ->
     return None
 
 
-def _taken(values: pa.Array, rows: Indices | None) -> pa.Array:
+def _take_rows(values: pa.Array, rows: Indices | None) -> pa.Array:
     if rows is None:
         return values
     if values.type == pa.int64() and not values.null_count:
@@ -191,11 +191,11 @@ def _repeated(value: object, kind: pa.DataType, count: int) -> pa.Array:
     """Return a constant column. The row groups of a long read share its memory."""
     if not _LARGE_ROWS_MIN <= count <= _SHARED_ROWS:
         return pa.nulls(count, kind) if value is None else pa.repeat(pa.scalar(value, kind), count)
-    return _shared(value, kind).slice(0, count)
+    return _cached_constant_column(value, kind).slice(0, count)
 
 
 @lru_cache(32)
-def _shared(value: object, kind: pa.DataType) -> pa.Array:
+def _cached_constant_column(value: object, kind: pa.DataType) -> pa.Array:
     return pa.nulls(_SHARED_ROWS, kind) if value is None else pa.repeat(pa.scalar(value, kind), _SHARED_ROWS)
 
 

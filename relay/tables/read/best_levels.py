@@ -24,7 +24,7 @@ from relay.tables.read.series_snapshot import SeriesSnapshot
 
 __all__ = ["incomplete_time"]
 
-_NEAR_NS = 60 * 10**9
+_MERGE_DISTANCE_NS = 60 * 10**9
 """Ranges this close are joined, because applying the rows between them is cheaper than restarting at a whole book."""
 
 
@@ -55,8 +55,8 @@ def incomplete_time(
     shared = [Range(max(one.first_ns, kept.first_ns), one.last_ns + 1) for one, kept in overlapping(runs)]
     unsure = RangeArray.of(maybe, others, shared).united()
     found: list[Range] = []
-    for padded in RangeArray(suspects.starts, suspects.ends + _NEAR_NS).united():
-        window = Range(padded.start_ns, padded.end_ns - _NEAR_NS)
+    for padded in RangeArray(suspects.starts, suspects.ends + _MERGE_DISTANCE_NS).united():
+        window = Range(padded.start_ns, padded.end_ns - _MERGE_DISTANCE_NS)
         quote_files = quotes.locations(ticker, _padded(window, QUOTE_REACH_NS))
         if not quote_files and not unsure.inside(window):
             found += outside.inside(window)

@@ -31,7 +31,7 @@ __all__ = ["RUN_COLUMNS", "Runs", "proved_book", "rebuilt_once", "repeats_in"]
 RUN_COLUMNS = (*Run._fields, "size_bytes")
 Runs = npt.NDArray[np.int64]
 """A row for each of the :data:`RUN_COLUMNS`, and a column for each run."""
-_REBUILT = LRUCache[Hashable, list[Range]](50_000, lambda proved: len(proved) + 1)
+_REBUILD_CACHE = LRUCache[Hashable, list[Range]](50_000, lambda proved: len(proved) + 1)
 """Cached results of rebuilding books. Any change of the rows changes the key: their numbers, times, ranges or size."""
 _REBUILT_LOCK = threading.Lock()
 
@@ -44,15 +44,15 @@ def proved_book(
     Args:
         others: uncertain ranges in addition to those recorded in the manifests.
     """
-    runs = _joined(runs)
+    runs = _merge_runs(runs)
     firsts, _, first_ns, last_ns, _ = runs
     parts = RangeArray(first_ns, last_ns + 1).united()
     bounds = np.append(first_ns.searchsorted(parts.starts), len(firsts))
     wholes = np.sort(doubts.whole_numbers(ticker))
     has_head = is_fresh(firsts, first_ns) | (wholes.searchsorted(firsts, "right") > wholes.searchsorted(firsts))
     unsettled = RangeArray.of(doubts.unsettled(ticker, others))
-    is_doubted = parts.overlap(unsettled)
-    is_plain = (np.diff(bounds) == 1) & has_head[bounds[:-1]] & ~is_doubted
+    is_uncertain = parts.overlap(unsettled)
+    is_plain = (np.diff(bounds) == 1) & has_head[bounds[:-1]] & ~is_uncertain
     withdrawn = doubts.withdrawn(ticker)
     suspects = RangeArray.of(unsettled, withdrawn).united()
     rebuilt: list[Range] = []
@@ -76,16 +76,16 @@ def repeats_in(snapshot: SeriesSnapshot, ticker: str | None, within: Range) -> d
 def rebuilt_once(key: Hashable, rebuild: Callable[[], list[Range]]) -> list[Range]:
     """Return the cached result of ``rebuild``. The key must change whenever the rows that it reads change."""
     with _REBUILT_LOCK:
-        proved = _REBUILT.get(key)
+        proved = _REBUILD_CACHE.get(key)
     if proved is None:
         proved = rebuild()
-        if len(proved) < _REBUILT.maxsize:
+        if len(proved) < _REBUILD_CACHE.maxsize:
             with _REBUILT_LOCK:
-                _REBUILT[key] = proved
+                _REBUILD_CACHE[key] = proved
     return proved
 
 
-def _joined(runs: Runs) -> Runs:
+def _merge_runs(runs: Runs) -> Runs:
     """Merge runs whose numbers touch or overlap, sort them by time, and drop those that end before they begin."""
     if not runs.size:
         return runs

@@ -56,19 +56,19 @@ class Doubts:
 
     def withdrawn(self, ticker: str) -> RangeArray:
         """Return the time at the end of runs that lost updates have invalidated. Another run may still cover it."""
-        return self._noted(ticker + WITHDRAWN)
+        return self._recorded_ranges(ticker + WITHDRAWN)
 
     def outside(self, ticker: str) -> RangeArray:
         """Return the time in which a run's best level lies beyond its known range."""
-        return self._noted(ticker + OUTSIDE).united()
+        return self._recorded_ranges(ticker + OUTSIDE).united()
 
     def maybe_outside(self, ticker: str) -> RangeArray:
         """Return the time in which only rebuilding the book shows whether a best level is outside the known range."""
-        return self._noted(ticker + MAYBE_OUTSIDE)
+        return self._recorded_ranges(ticker + MAYBE_OUTSIDE)
 
     def whole_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
         """Return the numbers of some rows with which a whole book begins."""
-        return self._noted(ticker + WHOLE).starts
+        return self._recorded_ranges(ticker + WHOLE).starts
 
     def unchecked_time(self, ticker: str, lasting_ns: int = 0) -> list[Range]:
         """Return the time ranges of the unchecked files that may hold a ticker, each extended by ``lasting_ns``."""
@@ -78,13 +78,13 @@ class Doubts:
     def unsettled(self, ticker: str, others: Iterable[Range]) -> list[Range]:
         """Return a ticker's uncertain ranges and ``others``, clamped to ``within``. One outside it becomes its edge."""
         found = []
-        for doubt in (*self._noted(ticker), *others):
-            if doubt.end_ns > self.around.start_ns and doubt.start_ns < self.around.end_ns:
-                start_ns = min(max(doubt.start_ns, self.within.start_ns), self.within.end_ns - 1)
-                found.append(Range(start_ns, min(max(doubt.end_ns, start_ns + 1), self.within.end_ns)))
+        for uncertain in (*self._recorded_ranges(ticker), *others):
+            if uncertain.end_ns > self.around.start_ns and uncertain.start_ns < self.around.end_ns:
+                start_ns = min(max(uncertain.start_ns, self.within.start_ns), self.within.end_ns - 1)
+                found.append(Range(start_ns, min(max(uncertain.end_ns, start_ns + 1), self.within.end_ns)))
         return union(found)
 
-    def _noted(self, key: str) -> RangeArray:
+    def _recorded_ranges(self, key: str) -> RangeArray:
         return RangeArray.of(*(notes[key] for notes in self.noted if key in notes))
 
 
@@ -95,7 +95,7 @@ def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
         return Doubts(within, around)
     head = head_manifests(table)
     manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, around)]
-    notes = in_parallel(partial(_notes_of, table), manifests, location=table.location())
+    notes = in_parallel(partial(_read_manifest_ranges, table), manifests, location=table.location())
     noted = [one.ranges for one in notes if one.ranges]
     # Treat all files as unchecked if another engine has written delete files, which change their rows.
     listed = unchecked_files if all(one.content == ManifestContent.DATA for one in head) else files_of
@@ -105,13 +105,13 @@ def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
 
 def unchecked_files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
     """Return the files of a manifest whose uncertain ranges have not been recorded."""
-    names = _notes_of(table, manifest).unchecked
+    names = _read_manifest_ranges(table, manifest).unchecked
     if names is None:
         return files_of(table, manifest)
     return [file for file in files_of(table, manifest) if name_of_path(file.path) in names] if names else []
 
 
-class _Notes(NamedTuple):
+class _ManifestRanges(NamedTuple):
     """The recorded ranges of a manifest's files, and the names of its unchecked files (None if all are unchecked)."""
 
     ranges: Mapping[str, RangeArray]
@@ -123,17 +123,19 @@ class _Notes(NamedTuple):
 
 
 @cached(
-    FileCache(_NOTES_BYTES_MAX, _Notes.size_bytes),
+    FileCache(_NOTES_BYTES_MAX, _ManifestRanges.size_bytes),
     key=lambda _, manifest: manifest.manifest_path,
     lock=threading.Lock(),
 )
-def _notes_of(table: Table, manifest: ManifestFile) -> _Notes:
+def _read_manifest_ranges(table: Table, manifest: ManifestFile) -> _ManifestRanges:
     note = doubt_edges_in(manifest, table.io)
     if note is None:
-        return _Notes({}, None)
+        return _ManifestRanges({}, None)
     found = defaultdict[str, list[int]](list)
     for of_file in filter(None, note.values()):
         for key, edges in without_settled(of_file):
             found[key] += edges
     unchecked = {name for name, of_file in note.items() if of_file is None}
-    return _Notes({key: RangeArray(edges[::2], edges[1::2]) for key, edges in found.items() if edges}, unchecked)
+    return _ManifestRanges(
+        {key: RangeArray(edges[::2], edges[1::2]) for key, edges in found.items() if edges}, unchecked
+    )

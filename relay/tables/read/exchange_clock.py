@@ -51,7 +51,7 @@ _Source = str | None
 
 
 @dataclass(frozen=True, slots=True)
-class _Hour:
+class _HourDelays:
     """The message delays and the quoted time of each source in one hour.
 
     Attributes:
@@ -80,7 +80,7 @@ class ExchangeClock:
         self._matches: dict[tuple[int, _Source], dict[_Source, Times]] = {}
         self._trades = trades
         self._books = books
-        self._measured: dict[int, _Hour] = {}
+        self._measured: dict[int, _HourDelays] = {}
         self._lock = threading.Lock()
 
     def to_receipt(self, times: Times) -> Times:
@@ -132,7 +132,10 @@ class ExchangeClock:
         senders = {source for one in near for source in one.delays}
         if not quoted:
             return self._delays_of(near, {None} if None in senders else senders)
-        by_source = {source: self._delays_of(near, self._sharing(hour, source, senders)) for source in dict(quoted)}
+        by_source = {
+            source: self._delays_of(near, self._sources_with_same_clock(hour, source, senders))
+            for source in dict(quoted)
+        }
         delays = np.stack([by_source[source] for source, _ in quoted])
         middles = hour * HOUR_NS + np.arange(60) * MINUTE_NS + MINUTE_NS // 2
         distances = np.stack([np.abs(middles - middles.clip(span.start_ns, span.end_ns)) for _, span in quoted])
@@ -141,7 +144,7 @@ class ExchangeClock:
         smallest = np.where(is_near, delays, _NONE).min(axis=0)
         return np.where((is_near & (delays == _NONE)).any(axis=0), _NONE, smallest)
 
-    def _sharing(self, hour: int, source: _Source, senders: set[_Source]) -> set[_Source]:
+    def _sources_with_same_clock(self, hour: int, source: _Source, senders: set[_Source]) -> set[_Source]:
         """Return the sources of messages that are known to share the clock of a source of quotes."""
         if source is None or source in senders or not senders:
             return {source}
@@ -149,12 +152,12 @@ class ExchangeClock:
         for near in (hour - 1, hour, hour + 1):
             with self._lock:
                 if (near, source) not in self._matches:
-                    self._matches[near, source] = self._compare(near, source)
+                    self._matches[near, source] = self._count_price_matches(near, source)
             for sender, matches in self._matches[near, source].items():
                 sums[sender] = matches + sums.get(sender, 0)
         return {sender for sender, matches in sums.items() if is_one_clock(matches)}
 
-    def _compare(self, hour: int, source: _Source) -> dict[_Source, Times]:
+    def _count_price_matches(self, hour: int, source: _Source) -> dict[_Source, Times]:
         """Compare a source's first page of quotes in an hour with the trades of each source."""
         measured = self._measured[hour]
         if self._quotes is None or source not in measured.quoted:
@@ -175,7 +178,7 @@ class ExchangeClock:
         return found
 
     @staticmethod
-    def _delays_of(near: Sequence[_Hour], senders: set[_Source]) -> Times:
+    def _delays_of(near: Sequence[_HourDelays], senders: set[_Source]) -> Times:
         """Return the smallest delay for each minute of the middle hour.
 
         It is taken from the adjacent minutes if they are busy, and otherwise from all three hours.
@@ -209,10 +212,10 @@ class ExchangeClock:
                     count = min(_HOURS_AT_ONCE, span.end_ns - first)
                     self._measured.update(enumerate(self._hours_of(first, count), first))
 
-    def _hours_of(self, hour: int, count: int) -> list[_Hour]:
+    def _hours_of(self, hour: int, count: int) -> list[_HourDelays]:
         start_ns = hour * HOUR_NS
         within = Range(max(0, start_ns), max(0, start_ns + count * HOUR_NS))
-        hours = [_Hour() for _ in range(count)]
+        hours = [_HourDelays() for _ in range(count)]
         for source, by_second in self._smallest_delays(within, start_ns, count).items():
             for one, by_minute in zip(hours, by_second.reshape(count, 60, 60), strict=True):
                 seconds = (by_minute != _NONE).sum(axis=1)

@@ -58,8 +58,8 @@ _UNCHECKED_ROWS_MAX = 100_000
 Until then the inventory reports their time as unknown. Recordings judge them by their row numbers and recorded losses,
 or an upgrade would fetch all stored books again.
 """
-_REFUTING = parse("cause IN ('SILENCE', 'SEQUENCE')")
-_LEAD_NS = DAY_NS
+_UNNOTICED_GAP_FILTER = parse("cause IN ('SILENCE', 'SEQUENCE')")
+_LOOKBACK_NS = DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
 _Columns = dict[str, np.ndarray]
 
@@ -105,7 +105,7 @@ class _Tally:
         return tuple(StoredSource(name, *self.by_source[name]) for name in sorted(self.by_source))
 
 
-class _Proof(NamedTuple):
+class _TickerCompleteness(NamedTuple):
     """A ticker's rows and proved time.
 
     Attributes:
@@ -161,7 +161,9 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Rang
         since_ns = max(0, min(one.within.start_ns for one in own) // DAY_NS * DAY_NS)
         until_ns = max(one.within.end_ns for one in own) + REACH_NS
         checked_ns = min(one.within.start_ns for one in own)
-        for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS, checked_ns=checked_ns):
+        for proof in _completeness_by_ticker(
+            tables, KINDS[name], Range(since_ns, until_ns), REACH_NS, checked_ns=checked_ns
+        ):
             known[proof.ticker, name] = proof.proved
     return [known.get((one.ticker, one.kind), RangeArray()).inside(one.within) for one in wanted]
 
@@ -256,7 +258,9 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources())
 
 
-def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked_ns: int = 0) -> Iterator[_Proof]:
+def _completeness_by_ticker(
+    tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked_ns: int = 0
+) -> Iterator[_TickerCompleteness]:
     """Yield each ticker's rows and proved time. Both may reach beyond the range's end.
 
     Args:
@@ -265,7 +269,7 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked
     checked = Range(max(within.start_ns, checked_ns), within.end_ns)
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
-    gaps = tables.by_ticker(GAPS_TABLE, _REFUTING, ("first_number", "cause")) if kind.rule.has_gaps else {}
+    gaps = tables.by_ticker(GAPS_TABLE, _UNNOTICED_GAP_FILTER, ("first_number", "cause")) if kind.rule.has_gaps else {}
     tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
     snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
     doubts = snapshot.doubts(kind, within) if snapshot else Doubts(within, within)
@@ -292,11 +296,13 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked
             proved = RangeArray.of(proved_time(kind, evidence, checked))
         imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
         end_ns = max(imported, default=0) if kind.rule.rebuilding else 0
-        yield _Proof(ticker, tally, proved.inside(Range(within.start_ns, 2**63 - 1)), unchecked, end_ns, incomplete)
+        yield _TickerCompleteness(
+            ticker, tally, proved.inside(Range(within.start_ns, 2**63 - 1)), unchecked, end_ns, incomplete
+        )
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
-    proofs = _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS)
+    proofs = _completeness_by_ticker(tables, kind, Range(since_ns, TIME_NS_MAX), _LOOKBACK_NS)
     for ticker, tally, proved, unchecked, end_ns, incomplete in proofs:
         if not (tally.rows or tally.run_parts):
             continue

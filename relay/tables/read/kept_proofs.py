@@ -24,13 +24,13 @@ from relay.tables.values import FeedRange
 
 __all__ = ["KeptProofs"]
 
-_KEPT_BYTES_MAX = 32 << 20
+_CACHE_BYTES_MAX = 32 << 20
 _ENTRY_BYTES = 1_000
 _Manifests = frozenset[tuple[str, int]]
 """The path of each manifest, and the start of its first day."""
 
 
-class _Kept(NamedTuple):
+class _CacheEntry(NamedTuple):
     proved: RangeArray
     end_ns: int
     manifests: _Manifests
@@ -38,7 +38,7 @@ class _Kept(NamedTuple):
     def size_bytes(self) -> int:
         return _ENTRY_BYTES + 2 * self.proved.starts.nbytes
 
-    def holds_until_ns(self, manifests: _Manifests) -> int:
+    def valid_until_ns(self, manifests: _Manifests) -> int:
         return min([self.end_ns, *(start_ns - REACH_NS for _, start_ns in self.manifests ^ manifests)])
 
 
@@ -46,11 +46,11 @@ class KeptProofs:
     """Caches a book's complete time by ticker and start of the range. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._kept = LRUCache[tuple[str, int], _Kept](_KEPT_BYTES_MAX, _Kept.size_bytes)
+        self._cache = LRUCache[tuple[str, int], _CacheEntry](_CACHE_BYTES_MAX, _CacheEntry.size_bytes)
 
     def proved_of(self, catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[RangeArray]:
         """Like :func:`~relay.tables.read.inventory.proved_of`, but reuses cached results."""
-        if not any(map(_is_worth_keeping, wanted)):
+        if not any(map(_is_worth_caching, wanted)):
             return proved_of(catalog, wanted)
         # List the manifests first, so that a commit during the read is seen as a change next time.
         manifests = _manifests_of(catalog)
@@ -59,24 +59,24 @@ class KeptProofs:
         read = dict(zip(unknown, proved_of(catalog, unknown), strict=True))
         found = []
         for one, (known, rest) in zip(wanted, parts, strict=True):
-            kept = _Kept(RangeArray.of(known, read.get(rest, ())).united(), one.within.end_ns, manifests)
-            if _is_worth_keeping(one) and kept.size_bytes() <= _KEPT_BYTES_MAX:
-                self._kept[one.ticker, one.within.start_ns] = kept
+            kept = _CacheEntry(RangeArray.of(known, read.get(rest, ())).united(), one.within.end_ns, manifests)
+            if _is_worth_caching(one) and kept.size_bytes() <= _CACHE_BYTES_MAX:
+                self._cache[one.ticker, one.within.start_ns] = kept
             found.append(kept.proved)
         return found
 
     def _split(self, wanted: FeedRange, manifests: _Manifests) -> tuple[RangeArray, FeedRange]:
         """Return the cached complete time that is still valid, and the remaining range that must be read."""
         within = wanted.within
-        kept = self._kept.pop((wanted.ticker, within.start_ns), None) if _is_worth_keeping(wanted) else None
+        kept = self._cache.pop((wanted.ticker, within.start_ns), None) if _is_worth_caching(wanted) else None
         if kept is None:
             return RangeArray(), wanted
-        cut_ns = max(within.start_ns, min(within.end_ns, kept.holds_until_ns(manifests)))
+        cut_ns = max(within.start_ns, min(within.end_ns, kept.valid_until_ns(manifests)))
         rest = FeedRange(wanted.ticker, wanted.kind, Range(cut_ns, within.end_ns))
         return kept.proved.inside(Range(within.start_ns, cut_ns)), rest
 
 
-def _is_worth_keeping(wanted: FeedRange) -> bool:
+def _is_worth_caching(wanted: FeedRange) -> bool:
     return wanted.kind == BOOK.name and wanted.within.end_ns - wanted.within.start_ns > REACH_NS
 
 

@@ -204,7 +204,7 @@ def unequaled_rows(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[pa.
 def _trade_contents(trades: pa.Table) -> pa.Array:
     names = matching_of(TICK).values
     columns = pa.schema(map(TICK.storage.columns.field, ("time_ns", *names)))
-    return _counted(by_time_and(*names).of(trades.select(columns.names).cast(columns)).combine_chunks())
+    return _with_occurrence_index(by_time_and(*names).of(trades.select(columns.names).cast(columns)).combine_chunks())
 
 
 def _compared_rows(kind: Kind, rows: pa.Table) -> pa.Table:
@@ -241,10 +241,10 @@ def _keys(key: MatchKey, rows: pa.Table, places: Any) -> pa.Array | None:
     found = key.of(rows if len(places) == len(rows) else rows.take(places))
     if found is None:
         return None
-    return found.combine_chunks() if key.is_unique else _counted(found.combine_chunks())
+    return found.combine_chunks() if key.is_unique else _with_occurrence_index(found.combine_chunks())
 
 
-def _counted(texts: pa.Array) -> pa.Array:
+def _with_occurrence_index(texts: pa.Array) -> pa.Array:
     """Append to each key how often it has occurred before."""
     codes = texts.dictionary_encode().indices.to_numpy()
     order = np.argsort(codes, kind="stable")

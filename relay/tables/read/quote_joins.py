@@ -45,7 +45,7 @@ _EachPage = Callable[[Range, Sequence[str]], Iterable[pa.Table]]
 QUOTE_REACH_NS = 86_400 * 10**9
 """The maximum age of a quote that is joined."""
 _FIRST_LOOK_BACK_NS = 10**9
-_JUMP_NS = 300 * 10**9
+_SEEK_DISTANCE_NS = 300 * 10**9
 """For times further apart than this, looking back from the later one reads less than reading forward."""
 _PART_ROWS = 1_000_000
 """The most trades that are joined at once. The quotes' row group at the edge of two parts is read twice."""
@@ -96,8 +96,10 @@ class QuoteLookup:
         columns = list(dict.fromkeys([*_TIMES, *names]))
         order = None if (times[1:] >= times[:-1]).all() else np.argsort(times, kind="stable")
         ascending = times if order is None else times[order]
-        jumps = np.flatnonzero(np.diff(ascending) > _JUMP_NS) + 1
-        parts = [part for close in np.split(ascending, jumps) if len(close) for part in self._walk(close, columns)]
+        jumps = np.flatnonzero(np.diff(ascending) > _SEEK_DISTANCE_NS) + 1
+        parts = [
+            part for close in np.split(ascending, jumps) if len(close) for part in self._quotes_by_page(close, columns)
+        ]
         found = pa.concat_tables(list(filter(len, parts)) or [_schema(columns).empty_table()])
         if order is None:
             return found
@@ -110,7 +112,9 @@ class QuoteLookup:
         order = np.argsort(times, kind="stable")
         ascending = times[order]
         jumps = np.flatnonzero(np.diff(ascending) > 2 * OFFSET_MAX_NS) + 1
-        parts = [part for close in np.split(ascending, jumps) if len(close) for part in self._arrived(close, pages)]
+        parts = [
+            part for close in np.split(ascending, jumps) if len(close) for part in self._quotes_by_receipt(close, pages)
+        ]
         quotes = pa.concat_tables([_schema(_SAMPLED).empty_table(), *parts]).take(np.argsort(order))
         stated, received = (quotes[name].fill_null(0).to_numpy() for name in _TIMES)
         ages = times - received
@@ -118,7 +122,7 @@ class QuoteLookup:
         is_known &= stated + ages < self._proved.end_after(stated)
         return quotes.take(pa.array(np.arange(len(times)), mask=~is_known))
 
-    def _arrived(self, times: Times, pages: _EachPage) -> Iterator[pa.Table]:
+    def _quotes_by_receipt(self, times: Times, pages: _EachPage) -> Iterator[pa.Table]:
         """Yield the quotes for ascending times of receipt. One that was not received live gives nulls."""
         span = Range(max(0, int(times[0]) - OFFSET_MAX_NS), int(times[-1]) + OFFSET_MAX_NS)
         carried = self.before(np.array([span.start_ns]), _SAMPLED)
@@ -133,7 +137,7 @@ class QuoteLookup:
                 return
         yield carried.take(np.zeros(len(times), np.int64))
 
-    def _walk(self, times: Times, columns: Sequence[str]) -> Iterator[pa.Table]:
+    def _quotes_by_page(self, times: Times, columns: Sequence[str]) -> Iterator[pa.Table]:
         """Yield the quotes for ascending times, page by page.
 
         A page's last quote serves until the next page's first.
@@ -145,13 +149,13 @@ class QuoteLookup:
             found, start_ns = self._read(Range(start_ns, last_ns), times, columns)
             answered, times = np.split(times, [times.searchsorted(start_ns, "right")])
             early, later = np.split(answered, [len(answered) - max(0, len(found) - 1)])
-            yield self._carried_to(carried, early, columns)
+            yield self._forward_fill(carried, early, columns)
             if len(found):
                 yield self._proved_only(found[:-1], later)
                 carried = found[-1:]
-        yield self._carried_to(carried, times, columns)
+        yield self._forward_fill(carried, times, columns)
 
-    def _carried_to(self, quote: pa.Table | None, times: Times, columns: Sequence[str]) -> pa.Table:
+    def _forward_fill(self, quote: pa.Table | None, times: Times, columns: Sequence[str]) -> pa.Table:
         if quote is None:
             schema = _schema(columns)
             return pa.table([pa.nulls(len(times), field.type) for field in schema], schema)
@@ -194,7 +198,7 @@ class QuoteSources:
 
 
 @dataclass(frozen=True, slots=True)
-class _Found:
+class _MatchedQuotes:
     """The quote found so far for each exchange time, and how it was found, as an index into ``_CLOCKS``."""
 
     times: Times
@@ -202,13 +206,12 @@ class _Found:
     clocks: npt.NDArray[np.int8]
 
     @property
-    def open_times(self) -> Times:
+    def unresolved_times(self) -> Times:
         """The times that have no row yet."""
         return self.times[np.flatnonzero(self.clocks == _NOTHING)]
 
-    def filled(self, rows: pa.Table, places: Times, clock: int) -> _Found:
-        """Return a copy in which each unresolved time has the row at its index in ``places``, unless that is negative.
-        """
+    def filled(self, rows: pa.Table, places: Times, clock: int) -> _MatchedQuotes:
+        """Return a copy in which each unresolved time has the row at its index in ``places``, unless that is negative."""
         if not (is_given := places >= 0).any():
             return self
         given = np.flatnonzero(self.clocks == _NOTHING)[is_given]
@@ -216,7 +219,7 @@ class _Found:
         taken[given] = len(self.times) + places[is_given]
         clocks = self.clocks.copy()
         clocks[given] = clock
-        return _Found(
+        return _MatchedQuotes(
             self.times, pa.concat_tables([self.rows, rows.select(self.rows.column_names)]).take(taken), clocks
         )
 
@@ -298,17 +301,17 @@ def quotes_at(times: Times, sources: QuoteSources) -> pa.Table:
     return _from_quotes(times + 1, sources, _SAMPLED).rows
 
 
-def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _Found:
+def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _MatchedQuotes:
     """Look up the quotes that have an exchange time, and then those that have only a time of receipt."""
     quotes = sources.quotes.before(times, names)
     is_dated = _flags(pc.not_equal(*(quotes[name] for name in _TIMES)))
     rows = quotes.select(names)
     if quotes["time_ns"].null_count < np.count_nonzero(~is_dated):
         rows = rows.take(pa.array(np.arange(len(times)), mask=~is_dated))
-    found = _Found(times, rows, np.where(is_dated, _BY_EXCHANGE, _NOTHING).astype(np.int8))
+    found = _MatchedQuotes(times, rows, np.where(is_dated, _BY_EXCHANGE, _NOTHING).astype(np.int8))
     if is_dated.all() or sources.quotes.is_empty:
         return found
-    received = sources.clock.to_receipt(found.open_times)
+    received = sources.clock.to_receipt(found.unresolved_times)
     asked = np.flatnonzero(received != UNKNOWN)
     again = sources.quotes.before(received[asked], names)
     is_undated = _flags(pc.equal(*(again[name] for name in _TIMES)))
@@ -317,9 +320,9 @@ def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _
     return found.filled(again, places, _BY_ESTIMATE)
 
 
-def _with_book(found: list[_Found], read: ReadPage) -> list[_Found]:
+def _with_book(found: list[_MatchedQuotes], read: ReadPage) -> list[_MatchedQuotes]:
     """Fill the times that have no quote from the book strictly before them. The book is replayed only once."""
-    times = np.unique(np.concatenate([_NO_TIMES, *(one.open_times for one in found)]))
+    times = np.unique(np.concatenate([_NO_TIMES, *(one.unresolved_times for one in found)]))
     times = times[times > 0]
     if not len(times) or not _has_rows(read, Range(max(0, int(times[0]) - CHECKPOINT_NS - 1), int(times[-1]))):
         return found
@@ -327,7 +330,7 @@ def _with_book(found: list[_Found], read: ReadPage) -> list[_Found]:
     places = np.where(levels["is_valid"].to_numpy(), np.arange(len(times)), -1)
     # Prepend "no row" for the times that are not positive, which sort before all others.
     places = np.append(-1, places)
-    return [one.filled(levels, places[times.searchsorted(one.open_times, "right")], _BY_BOOK) for one in found]
+    return [one.filled(levels, places[times.searchsorted(one.unresolved_times, "right")], _BY_BOOK) for one in found]
 
 
 def _has_rows(read: ReadPage, within: Range) -> bool:

@@ -75,7 +75,7 @@ def files_in_turn(table: Table, ticker: str | None, within: Range, sign: int = 1
     unread.sort(key=distance)
     waiting: list[tuple[int, IndexedFile]] = []
     while unread:
-        count = 1 if is_local(table.location()) else _at_once(unread)
+        count = 1 if is_local(table.location()) else _fetch_batch_size(unread)
         for files in in_parallel(partial(files_of, table), unread[:count], location=table.location()):
             for file in files:
                 if file.may_hold(ticker, within):
@@ -86,7 +86,7 @@ def files_in_turn(table: Table, ticker: str | None, within: Range, sign: int = 1
             yield heapq.heappop(waiting)[1]
 
 
-def _at_once(manifests: Sequence[ManifestFile]) -> int:
+def _fetch_batch_size(manifests: Sequence[ManifestFile]) -> int:
     """Return how many of the next manifests to fetch together from an object store."""
     return max(1, sum(total <= _FILES_AT_ONCE for total in accumulate(map(live_count, manifests))))
 

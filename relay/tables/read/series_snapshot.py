@@ -58,7 +58,7 @@ class SeriesSnapshot:
     def __init__(self, table: Table | None, storage: Storage) -> None:
         self._table = table
         self._storage = storage
-        self._what = f"reading market.{storage.table}"
+        self._error_context = f"reading market.{storage.table}"
         self._ids = tuple((field.name, field.field_id) for field in table.schema().fields) if table else ()
 
     @property
@@ -78,7 +78,7 @@ class SeriesSnapshot:
 
     def locations(self, ticker: str, within: Range) -> set[str]:
         """Return the files that may hold a ticker's rows of a range."""
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             return {file.path for file in files_in_turn(self._table, ticker, within)} if self._table else set()
 
     def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
@@ -88,20 +88,22 @@ class SeriesSnapshot:
         because a plain Parquet reader may ignore them.
         """
         table = self._table
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             if table is None or self._has_deletes:
                 return []
             found = {file.path: None for ticker, span in wanted for file in files_in_turn(table, ticker, span)}
         is_plain = all(is_local(location) and location.endswith(".parquet") for location in found)
         paths = [plain_path(location) for location in found] if is_plain else []
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             read_each(_check_if_present, paths, location=table.location())
         return paths
 
     def read(self, ticker: str, within: Range, columns: pa.Schema | None = None) -> pa.Table:
         """Return a ticker's rows by time and number."""
-        with storage_errors(self._what):
-            return self._sorted(list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns)
+        with storage_errors(self._error_context):
+            return self._read_sorted(
+                list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns
+            )
 
     def read_many(self, tickers: Sequence[str], within: Range, columns: pa.Schema | None = None) -> pa.Table:
         """Return the rows of some tickers by ticker, time and number. A row group that they share is read once."""
@@ -115,8 +117,8 @@ class SeriesSnapshot:
             rows = self.rows_of(group, None, within, columns)
             return rows if group.ticker else rows.filter(pc.is_in(rows["ticker"], wanted))
 
-        with storage_errors(self._what):
-            parts = self._each(read, self._groups_of_any(names, within))
+        with storage_errors(self._error_context):
+            parts = self._map_groups(read, self._groups_of_any(names, within))
         rows = pa.concat_tables([columns.empty_table(), *parts]).combine_chunks()
         ranks = pc.index_in(rows["ticker"], wanted).to_numpy()
         return rows.take(np.lexsort((rows[self._storage.number].to_numpy(), rows["time_ns"].to_numpy(), ranks)))
@@ -133,7 +135,7 @@ class SeriesSnapshot:
         batch_rows: dict[tuple[str, int], int] = {}
         count = size = 0
         end_ns = within.end_ns
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             for group in self.groups(ticker, within):
                 own_size = group.decoded_bytes(width)
                 is_full = count > 0 and (count + group.rows > rows or size + own_size > bytes_max)
@@ -143,13 +145,13 @@ class SeriesSnapshot:
                 taken.append(group)
                 if own_size > 2 * bytes_max and group.footer is not None:
                     fitting = group.rows * bytes_max // own_size
-                    end_ns = self._reach(group, ticker, Range(within.start_ns, end_ns), fitting)
+                    end_ns = self._end_time_of_rows(group, ticker, Range(within.start_ns, end_ns), fitting)
                     batch_rows[group.path, group.index] = max(1, fitting // _BATCHES_A_PAGE)
                 # Count only row groups that begin in this page, or one that spans many pages would keep them all small.
                 if group.first_ns >= within.start_ns:
                     count += group.rows
                     size += own_size
-            return self._sorted(taken, ticker, Range(within.start_ns, end_ns), columns, batch_rows), end_ns
+            return self._read_sorted(taken, ticker, Range(within.start_ns, end_ns), columns, batch_rows), end_ns
 
     def pages_of(self, ticker: str) -> Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]:
         """Return a reader of a ticker's pages."""
@@ -160,7 +162,7 @@ class SeriesSnapshot:
 
         One more row is appended: the last before that end. Times before the range's first row get no row.
         """
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             lone, end_ns = lone_groups(self.groups(ticker, within), ticker, within)
             if self._table is None or not lone:
                 page, end_ns = self.page(ticker, within, rows, columns)
@@ -184,11 +186,11 @@ class SeriesSnapshot:
 
         runs = list[Run]()
         unnumbered = 0
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             groups = self.groups(ticker, within)
             while some := list(islice(groups, _GROUPS_AT_ONCE)):
                 runs += [group.run for group in some if group.run and _is_inside(group, within)]
-                for found, count in self._each(
+                for found, count in self._map_groups(
                     measure, [one for one in some if not (one.run and _is_inside(one, within))]
                 ):
                     runs += found
@@ -205,7 +207,7 @@ class SeriesSnapshot:
             return summary.filter(is_near & (pc.field("ticker") == ticker) if ticker else is_near)
 
         found: dict[str, list[Run]] = {}
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             for totals, _ in summary_batches(
                 self._table, SummaryQuery(ticker, wanted, 0, within.start_ns, within.end_ns)
             ):
@@ -218,7 +220,7 @@ class SeriesSnapshot:
         """Return number and time of the last rows before a range and of the first after it."""
         before = Range(max(0, within.start_ns - REACH_NS), within.start_ns)
         after = Range(within.end_ns, min(2**63 - 1, within.end_ns + REACH_NS))
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
 
     def doubts(self, kind: Kind, within: Range) -> Doubts:
@@ -228,7 +230,7 @@ class SeriesSnapshot:
         """
         if kind.rule.rebuilding is None:
             return Doubts(within, within)
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             return doubts_near(self._table, within, kind.rule.rebuilding.lasting_ns)
 
     def prepare(self, ticker: str, within: Range) -> None:
@@ -236,25 +238,25 @@ class SeriesSnapshot:
         if self._table is None:
             return
         around = Range(max(0, within.start_ns - REACH_NS), min(2**63 - 1, within.end_ns + REACH_NS))
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             files = indexed_files(self._table, ticker, around)
             before = sorted((one for one in files if one.last_ns < within.start_ns), key=lambda one: one.last_ns)
             inside = [one for one in files if one.may_hold(None, within)]
             after = [one for one in files if one.first_ns >= within.end_ns]
-            self._open(self._table, [*before[-1:], *inside[: _at_once(inside)], *after[:1]])
+            self._open(self._table, [*before[-1:], *inside[: _open_batch_size(inside)], *after[:1]])
 
     def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
         """Return the (ticker, range) pairs that hold a row. A file is opened only if it may match an undecided pair."""
         waiting = set(wanted)
         if self._table is None:
             return set()
-        with storage_errors(self._what):
+        with storage_errors(self._error_context):
             for span in union(within for _, within in wanted):
                 for file in files_in_turn(self._table, None, span, -1):
                     if not waiting:
                         break
                     if asked := [one for one in waiting if file.may_hold(*one)]:
-                        waiting -= self._held_by(self._groups_of(self._table, file), asked)
+                        waiting -= self._ranges_with_rows(self._groups_of(self._table, file), asked)
         return set(wanted) - waiting
 
     def groups(
@@ -277,7 +279,7 @@ class SeriesSnapshot:
             while waiting and waiting[0][0] <= _distance(file, sign):
                 yield heapq.heappop(waiting)[-1]
             if place == opened:
-                opened += _at_once(ahead[: max(1, place)] if is_searching else ahead)
+                opened += _open_batch_size(ahead[: max(1, place)] if is_searching else ahead)
                 self._open(self._table, ahead[: opened - place])
             ahead = [*ahead[1:], *islice(files, 1)]
             place += 1
@@ -291,7 +293,7 @@ class SeriesSnapshot:
         """Return a group's rows in a range, of a ticker or of all, in the order of the file."""
         is_mixed = bool(ticker) and group.ticker is None
         read = columns.append(self._storage.columns.field("ticker")) if is_mixed else columns
-        rows = self._whole(group, columns if "ticker" in columns.names else read)
+        rows = self._read_whole_group(group, columns if "ticker" in columns.names else read)
         if is_mixed:
             rows = rows.filter(pc.equal(rows["ticker"], ticker)).select(columns.names)
         if _is_inside(group, within):
@@ -302,12 +304,14 @@ class SeriesSnapshot:
             return rows.slice(start, end - start)
         return rows.filter((times >= within.start_ns) & (times < within.end_ns))
 
-    def _reach(self, group: RowGroup, ticker: str, within: Range, rows: int) -> int:
+    def _end_time_of_rows(self, group: RowGroup, ticker: str, within: Range, rows: int) -> int:
         """Return the time at which about the first ``rows`` rows of a row group within a range end."""
         times = self.rows_of(group, ticker, within, self._storage.number_columns)["time_ns"].to_numpy()
         return int(np.partition(times, rows)[rows]) + 1 if len(times) > rows else within.end_ns
 
-    def _part_of(self, group: RowGroup, ticker: str, within: Range, columns: pa.Schema, batch_rows: int) -> pa.Table:
+    def _read_in_batches(
+        self, group: RowGroup, ticker: str, within: Range, columns: pa.Schema, batch_rows: int
+    ) -> pa.Table:
         """Like :meth:`rows_of`, but decodes in batches, so that the whole row group is never in memory."""
         if self._table is None:
             return columns.empty_table()
@@ -330,7 +334,7 @@ class SeriesSnapshot:
         files = [file for file in files if asked[file]]
         found: list[RowGroup] = []
         while files:
-            count = _at_once(files)
+            count = _open_batch_size(files)
             self._open(table, files[:count])
             for file in files[:count]:
                 groups = self._groups_of(table, file)
@@ -342,10 +346,12 @@ class SeriesSnapshot:
         if not is_local(table.location()):
             in_parallel(partial(self._groups_of, table), files, location=table.location())
 
-    def _each(self, function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> list[T]:
+    def _map_groups(self, function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> list[T]:
         return read_each(function, groups, location=groups[0].path) if groups else []
 
-    def _held_by(self, groups: Sequence[RowGroup], asked: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
+    def _ranges_with_rows(
+        self, groups: Sequence[RowGroup], asked: Sequence[tuple[str, Range]]
+    ) -> set[tuple[str, Range]]:
         held: set[tuple[str, Range]] = set()
         columns = pa.schema([self._storage.columns.field(name) for name in ("ticker", "time_ns")])
         for group in groups:
@@ -357,13 +363,13 @@ class SeriesSnapshot:
                     held.add((ticker, within))
                     continue
                 if by_ticker is None:
-                    by_ticker = _times_by_ticker(self._whole(group, columns))
+                    by_ticker = _times_by_ticker(self._read_whole_group(group, columns))
                 times = by_ticker.get(ticker)
                 if times is not None and ((times >= within.start_ns) & (times < within.end_ns)).any():
                     held.add((ticker, within))
         return held
 
-    def _whole(self, group: RowGroup, columns: pa.Schema) -> pa.Table:
+    def _read_whole_group(self, group: RowGroup, columns: pa.Schema) -> pa.Table:
         if (table := self._table) is None:
             return columns.empty_table()
         if group.footer is not None:
@@ -389,7 +395,7 @@ class SeriesSnapshot:
     def _tasks(self) -> dict[str, FileScanTask]:
         return {task.file.file_path: task for task in self._table.scan().plan_files()} if self._table else {}
 
-    def _sorted(
+    def _read_sorted(
         self,
         groups: Sequence[RowGroup],
         ticker: str,
@@ -404,14 +410,14 @@ class SeriesSnapshot:
         """
         key = ("time_ns", self._storage.number)
         if absent := [self._storage.columns.field(name) for name in key if name not in columns.names]:
-            return self._sorted(groups, ticker, within, pa.schema([*columns, *absent]), batch_rows).select(
+            return self._read_sorted(groups, ticker, within, pa.schema([*columns, *absent]), batch_rows).select(
                 columns.names
             )
         order = [(name, "ascending") for name in key]
 
         def read(group: RowGroup) -> pa.Table:
             if batch_rows and (count := batch_rows.get((group.path, group.index))):
-                rows = self._part_of(group, ticker, within, columns, count)
+                rows = self._read_in_batches(group, ticker, within, columns, count)
             else:
                 rows = self.rows_of(group, ticker, within, columns)
             return rows if group.is_ordered or _ascends(rows, key) else rows.sort_by(order)
@@ -419,7 +425,7 @@ class SeriesSnapshot:
         def key_at(rows: pa.Table, index: int) -> tuple[int, ...]:
             return tuple(rows[name][index].as_py() for name in key)
 
-        parts = list(filter(len, self._each(read, groups)))
+        parts = list(filter(len, self._map_groups(read, groups)))
         if len(parts) <= 1:
             return parts[0] if parts else columns.empty_table()
         clusters: list[list[pa.Table]] = []
@@ -451,7 +457,7 @@ def _check_if_present(path: str) -> None:
         check_local_file(path)
 
 
-def _at_once(files: Sequence[IndexedFile]) -> int:
+def _open_batch_size(files: Sequence[IndexedFile]) -> int:
     """Return how many of the next files to open together. The footers of large ones would crowd the cache."""
     totals = accumulate(file.rows for file in files[:REQUESTS_MAX])
     return max(1, sum(total <= _ROWS_AHEAD for total in totals))

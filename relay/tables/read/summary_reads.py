@@ -28,16 +28,16 @@ from relay.tables.time_limits import check_time
 __all__ = ["SummaryQuery", "holds_ticker", "read_summaries", "summary_batches", "summary_of", "summary_parts"]
 
 T = TypeVar("T")
-_KEPT_BYTES_MAX = 64 << 20
+_CACHE_BYTES_MAX = 64 << 20
 _ENTRY_BYTES = 600
 _RUNS_AT_ONCE = 65_536
 _BATCH_RUNS = 16_384
-_KEPT = LRUCache[tuple[str, int], bytes](_KEPT_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
+_SUMMARY_CACHE = LRUCache[tuple[str, int], bytes](_CACHE_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
 """Cached summaries computed from rows, by file and split time, for files whose manifest has none yet.
 
 They are encoded, because a table of a few rows takes many times their size.
 """
-_KEPT_LOCK = threading.Lock()
+_CACHE_LOCK = threading.Lock()
 
 
 class SummaryQuery(NamedTuple):
@@ -57,46 +57,46 @@ class SummaryQuery(NamedTuple):
     until_ns: int = TIME_NS_MAX
 
 
-class _Found(NamedTuple):
+class _ManifestSummary(NamedTuple):
     """The summary from one manifest. ``answered`` names the files that it covers, if not all."""
 
     summary: pa.Table
     answered: set[str] | None = None
 
 
-def summary_of(table: Table, question: SummaryQuery) -> tuple[pa.Table, pa.Table]:
+def summary_of(table: Table, query: SummaryQuery) -> tuple[pa.Table, pa.Table]:
     """Return the totals of the rows from ``since_ns`` on, and the totals of earlier rows."""
-    counted, earlier = zip(*summary_parts(table, question), strict=True)
+    counted, earlier = zip(*summary_parts(table, query), strict=True)
     return pa.concat_tables(counted), pa.concat_tables(earlier)
 
 
-def summary_parts(table: Table, question: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
+def summary_parts(table: Table, query: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
     """Yield :func:`summary_of` for a few tickers at a time, because joining runs needs several times their memory."""
-    for part in _by_tickers(pa.concat_tables([SUMMARY_COLUMNS.empty_table(), *_summaries(table, question)])):
-        yield _totals(part, question)
+    for part in _by_tickers(pa.concat_tables([SUMMARY_COLUMNS.empty_table(), *_summaries(table, query)])):
+        yield _totals(part, query)
 
 
-def summary_batches(table: Table, question: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
+def summary_batches(table: Table, query: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
     """Yield :func:`summary_of` for a few manifests at a time, to bound memory. A run may be split across batches."""
     batch = []
     runs = 0
-    for summary in _summaries(table, question):
+    for summary in _summaries(table, query):
         batch.append(summary)
         runs += len(summary)
         if runs >= _BATCH_RUNS:
-            yield _totals(pa.concat_tables(batch), question)
+            yield _totals(pa.concat_tables(batch), query)
             batch = []
             runs = 0
     if batch:
-        yield _totals(pa.concat_tables(batch), question)
+        yield _totals(pa.concat_tables(batch), query)
 
 
-def _totals(part: pa.Table, question: SummaryQuery) -> tuple[pa.Table, pa.Table]:
-    summary = question.wanted(part)
+def _totals(part: pa.Table, query: SummaryQuery) -> tuple[pa.Table, pa.Table]:
+    summary = query.wanted(part)
     times = summary["max_ns"].to_numpy()
-    is_counted = times >= question.since_ns
+    is_counted = times >= query.since_ns
     counted = summary if is_counted.all() else summary.filter(is_counted)
-    return totals_of(counted), totals_of(summary.filter(~is_counted & (times >= question.lead_ns)))
+    return totals_of(counted), totals_of(summary.filter(~is_counted & (times >= query.lead_ns)))
 
 
 def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
@@ -104,23 +104,23 @@ def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
         yield summary
         return
     codes = summary["ticker"].dictionary_encode().combine_chunks().indices.to_numpy()
-    turns = (np.bincount(codes).cumsum() // _RUNS_AT_ONCE).astype(np.int32)
-    turn_of_rows = turns[codes]
-    for turn in np.unique(turns):
-        yield summary.filter(turn_of_rows == turn)
+    batches = (np.bincount(codes).cumsum() // _RUNS_AT_ONCE).astype(np.int32)
+    batch_of_rows = batches[codes]
+    for batch_index in np.unique(batches):
+        yield summary.filter(batch_of_rows == batch_index)
 
 
-def _summaries(table: Table, question: SummaryQuery) -> Iterator[pa.Table]:
+def _summaries(table: Table, query: SummaryQuery) -> Iterator[pa.Table]:
     head = head_manifests(table)
     column = "time" if "time_ns" in table.schema().column_names else "start"
     matching = And(
-        since_filter(column, question.lead_ns),
-        before_filter(column, question.until_ns) if question.until_ns < TIME_NS_MAX else AlwaysTrue(),
-        tickers_filter([question.ticker]) if question.ticker else AlwaysTrue(),
+        since_filter(column, query.lead_ns),
+        before_filter(column, query.until_ns) if query.until_ns < TIME_NS_MAX else AlwaysTrue(),
+        tickers_filter([query.ticker]) if query.ticker else AlwaysTrue(),
     )
     if all(one.content == ManifestContent.DATA for one in head):
         manifests = [one for one in matching_manifests(table.metadata, head, matching) if live_count(one)]
-        found = _each_manifest(table, manifests, lambda one: _of_manifest(table, one, question))
+        found = _each_manifest(table, manifests, lambda one: _manifest_summary(table, one, query))
         unread = []
         for manifest, one in zip(manifests, found, strict=True):
             yield one.summary
@@ -130,7 +130,7 @@ def _summaries(table: Table, question: SummaryQuery) -> Iterator[pa.Table]:
     else:
         # Another engine has deleted rows without replacing their files.
         unread = plan_files(table.scan(matching))
-    yield from read_summaries(table, unread, cut_ns=question.since_ns)
+    yield from read_summaries(table, unread, cut_ns=query.since_ns)
 
 
 def holds_ticker(table: Table, ticker: str) -> bool:
@@ -163,62 +163,62 @@ def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int =
     """
     for at in range(0, len(tasks), REQUESTS_MAX):
         some = tasks[at : at + REQUESTS_MAX]
-        kept = [_kept(task, cut_ns) for task in some]
+        kept = [_cached_summary(task, cut_ns) for task in some]
         prefetch(table.io, [task.file.file_path for task, one in zip(some, kept, strict=True) if one is None])
         for task, summary in zip(some, kept, strict=True):
             yield _from_rows(table, task, cut_ns) if summary is None else summary
 
 
-def _kept(task: FileScanTask, cut_ns: int) -> pa.Table | None:
+def _cached_summary(task: FileScanTask, cut_ns: int) -> pa.Table | None:
     if task.delete_files:
         return None
-    with _KEPT_LOCK:
-        cut = _KEPT.get((task.file.file_path, cut_ns))
-        data = cut or _KEPT.get((task.file.file_path, 0))
+    with _CACHE_LOCK:
+        cut = _SUMMARY_CACHE.get((task.file.file_path, cut_ns))
+        data = cut or _SUMMARY_CACHE.get((task.file.file_path, 0))
     if data is None:
         return None
     summary = pa.table(pa.ipc.read_record_batch(pa.py_buffer(data), SUMMARY_COLUMNS))
-    return summary if cut or not _is_divided(summary, cut_ns) else None
+    return summary if cut or not _has_run_across(summary, cut_ns) else None
 
 
 def _from_rows(table: Table, task: FileScanTask, cut_ns: int) -> pa.Table:
     check_time()
     rows = file_rows(table, [task], source_columns(table.schema().column_names))
     summary = summarize(rows, task.file.file_size_in_bytes)
-    _keep(task, 0, summary)
-    if _is_divided(summary, cut_ns):
+    _cache_summary(task, 0, summary)
+    if _has_run_across(summary, cut_ns):
         summary = summarize(rows, task.file.file_size_in_bytes, cut_ns=cut_ns)
-        _keep(task, cut_ns, summary)
+        _cache_summary(task, cut_ns, summary)
     return summary
 
 
-def _keep(task: FileScanTask, cut_ns: int, summary: pa.Table) -> None:
+def _cache_summary(task: FileScanTask, cut_ns: int, summary: pa.Table) -> None:
     # Do not cache a file with delete files, by which another engine can change its rows.
     if task.delete_files or not len(summary):
         return
     data = summary.combine_chunks().to_batches()[0].serialize().to_pybytes()
-    if len(data) + _ENTRY_BYTES <= _KEPT_BYTES_MAX:
-        with _KEPT_LOCK:
-            _KEPT[task.file.file_path, cut_ns] = data
+    if len(data) + _ENTRY_BYTES <= _CACHE_BYTES_MAX:
+        with _CACHE_LOCK:
+            _SUMMARY_CACHE[task.file.file_path, cut_ns] = data
 
 
-def _is_divided(summary: pa.Table, time_ns: int) -> bool:
+def _has_run_across(summary: pa.Table, time_ns: int) -> bool:
     return bool(((summary["min_ns"].to_numpy() < time_ns) & (summary["max_ns"].to_numpy() >= time_ns)).any())
 
 
-def _of_manifest(table: Table, manifest: ManifestFile, question: SummaryQuery) -> _Found:
-    since_ns = question.since_ns
+def _manifest_summary(table: Table, manifest: ManifestFile, query: SummaryQuery) -> _ManifestSummary:
+    since_ns = query.since_ns
     totals = totals_in(manifest, table.io)
     if totals is not None and not (since_ns and len(totals.filter(_reaches_across(since_ns)))):
-        return _Found(question.wanted(totals) if question.ticker else totals)
+        return _ManifestSummary(query.wanted(totals) if query.ticker else totals)
     rows = summaries_in(manifest, table.io)
     # A file's rows on the two sides of a time within a day can only be counted by reading them.
     unusable = pa.concat_tables(
-        [rows.filter(pc.field("ticker").is_null()), question.wanted(rows.filter(_reaches_across(since_ns)))]
+        [rows.filter(pc.field("ticker").is_null()), query.wanted(rows.filter(_reaches_across(since_ns)))]
     )
     rows = rows.filter(pc.invert(pc.is_in(rows["file"], pc.unique(unusable["file"]))))
     answered = None if totals is not None and not len(unusable) else set(pc.unique(rows["file"]).to_pylist())
-    return _Found(rows.drop_columns("file"), answered)
+    return _ManifestSummary(rows.drop_columns("file"), answered)
 
 
 def _reaches_across(time_ns: int) -> pc.Expression:

@@ -104,13 +104,15 @@ def covered_ranges(rows: Sequence[dict[str, Any]], period_seconds: int) -> list[
         if spans and _is_unbracketed(row):
             for first, last in unknown.present(spans[0].start_ns, spans[-1].end_ns - 1):
                 rest = [part for span in spans for part in subtract(span, [Range(first, last + 1)])]
-                spans = rest if _buckets(rest, period_seconds) >= row["rows"] else spans
+                spans = rest if _bar_count(rest, period_seconds) >= row["rows"] else spans
         found += spans
     return union(found)
 
 
 def unproven_ranges(rows: pa.Table, starts_ns: Callable[[str, int, Range], Sequence[int]]) -> list[PrematureRange]:
-    """Return what fetches before format 4 stored as empty after their newest bar or, through ccxt, before their oldest.
+    """Return the ranges that fetches before format 4 stored as empty without proof.
+
+    They lie after a fetch's newest bar or, for fetches through ccxt, before its oldest.
 
     Args:
         rows: the :data:`UNPROVEN_FIELDS` of all rows.
@@ -154,7 +156,7 @@ def _pieces_with_gaps(rows: Sequence[dict[str, Any]], period_seconds: int) -> li
     pieces = []
     for batches in attempts.values():
         spans = union(span for row in batches for span in _ranges(row["covered"]))
-        if _buckets(spans, period_seconds) > sum(row["rows"] for row in batches if row["covered"]):
+        if _bar_count(spans, period_seconds) > sum(row["rows"] for row in batches if row["covered"]):
             pieces += spans
     return pieces
 
@@ -163,7 +165,7 @@ def _is_unbracketed(row: dict[str, Any]) -> bool:
     return not row["is_bracketed"] and row["source"] != "IMPORT"
 
 
-def _buckets(spans: Sequence[Range], period_seconds: int) -> int:
+def _bar_count(spans: Sequence[Range], period_seconds: int) -> int:
     return sum(span.end_ns - span.start_ns for span in spans) // (period_seconds * SECOND_NS)
 
 
@@ -175,7 +177,7 @@ def series_coverage(rows: pa.Table, period_seconds: int, within: Range) -> Serie
 
 
 def covered_by_series(rows: pa.Table) -> dict[tuple[str, int], list[Range]]:
-    """Return :func:`covered_ranges` of each ticker and period. Rows of format 4 and later never become objects.
+    """Return :func:`covered_ranges` of each ticker and period. Rows of format 4 and later are processed vectorized.
 
     Args:
         rows: ``ticker``, ``period_seconds`` and the :data:`COVERED_FIELDS`.
@@ -184,8 +186,8 @@ def covered_by_series(rows: pa.Table) -> dict[tuple[str, int], list[Range]]:
     for row in joined_ranges(flat_ranges(rows, "covered", _SERIES), _SERIES).to_pylist():
         found[row["ticker"], row["period_seconds"]].append(Range(row["start_ns"], row["end_ns"]))
     old = rows.filter(~pc.coalesce(pc.field("is_bracketed"), pc.scalar(False)) & (pc.field("source") != "IMPORT"))
-    doubted = rows.filter(pc.greater(pc.list_value_length(rows["unknown"]), 0))
-    tickers = pc.unique(doubted["ticker"].filter(pc.is_in(doubted["ticker"], pc.unique(old["ticker"]))))
+    with_unknown = rows.filter(pc.greater(pc.list_value_length(rows["unknown"]), 0))
+    tickers = pc.unique(with_unknown["ticker"].filter(pc.is_in(with_unknown["ticker"], pc.unique(old["ticker"]))))
     for series, own in _by_series(rows.filter(pc.is_in(rows["ticker"], tickers))).items():
         found[series] = covered_ranges(own, series[1])
     return found
@@ -202,7 +204,7 @@ def coverage_by_series(rows: pa.Table, within: Range) -> dict[tuple[str, int], S
 
 
 def has_open_provisional(rows: pa.Table, covering: pa.Table) -> np.ndarray:
-    """Return of each row whether it has a provisional range that bracketed rows of ``covering`` do not cover."""
+    """Return a mask of the rows with a provisional range that no ``is_bracketed`` row of ``covering`` covers."""
     numbered = rows.select([*_SERIES, "provisional"]).append_column("row", pa.arange(0, len(rows)))
     waiting = flat_ranges(numbered, "provisional", (*_SERIES, "row"))
     settled = joined_ranges(flat_ranges(covering.filter(covering["is_bracketed"]), "covered", _SERIES), _SERIES)
@@ -241,7 +243,7 @@ def _with_provisional(
 
 
 def premature_ranges(rows: pa.Table, *, settling_seconds: int | None) -> list[PrematureRange]:
-    """Return what only fetches within the settling time cover, from the :data:`PREMATURE_FIELDS` of all rows."""
+    """Return the ranges that were fetched only within the settling time. ``rows`` has the :data:`PREMATURE_FIELDS`."""
     if settling_seconds is None and not rows["settling_seconds"].null_count:
         return []
 

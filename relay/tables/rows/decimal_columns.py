@@ -29,13 +29,13 @@ def as_scaled(values: pa.Array, decimals_min: int = 0) -> tuple[NDArray[np.int64
         low[nulls] = high[nulls] = 0
     sample = slice(_SAMPLE)
     decimals = min(decimals_min, scale)
-    doubted = low[sample], high[sample]
+    probe = low[sample], high[sample]
     while decimals <= scale <= _FAST_SCALE_MAX:
-        if _divided(*doubted, scale - decimals)[1].all():
+        if _divided(*probe, scale - decimals)[1].all():
             units, is_exact = _divided(low, high, scale - decimals)
             if is_exact.all():
                 return units, decimals
-            doubted = low[~is_exact][sample], high[~is_exact][sample]
+            probe = low[~is_exact][sample], high[~is_exact][sample]
         decimals += 1
     return None
 

@@ -46,17 +46,17 @@ KIND_OF_TABLE = {
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """What was deleted. An empty ticker or kind, and the period 0, stand for all.
+    """The record of one deletion. An empty ticker or kind, and the period 0, mean all.
 
     Attributes:
         start_ns, end_ns: exchange time; of bars, their start.
-        at_ns: what a client fetches after this time is stored again.
-        imported_from: only the rows of this file. Such a record keeps nothing out.
+        at_ns: when the deletion was ordered. Rows that a client fetches later are stored again.
+        imported_from: delete only the rows of this file. Such a deletion does not block new rows.
         is_done: False while some of its rows may be left.
         stored: by :func:`series_name`, the time that had rows or coverage, which is the time that stays empty.
             None for the whole range: of retention, and in format 4.
-        keep_days: of retention, the setting that it followed; 0 in format 4.
-        source: only the rows of this source, if that is no file. Such a record keeps nothing out either.
+        keep_days: for a deletion by retention, the value of that setting; 0 in format 4.
+        source: delete only the rows of this source, which is not a file. This does not block new rows either.
     """
 
     ticker: str
@@ -83,7 +83,7 @@ class Deletion:
 
     @property
     def tables(self) -> list[str]:
-        """The tables that it changes, in the order of the work."""
+        """The tables that this deletion changes, in the order in which they are processed."""
         return [COVERAGE_TABLE, SPANS_TABLE, *(name for name in KIND_OF_TABLE if self.rows(name) is not None)]
 
     def text(self) -> str:
@@ -100,7 +100,7 @@ class Deletion:
         return Range(*(max(0, one) for one in bounds))
 
     def kept_empty(self, kind: str, period_seconds: int = 0) -> list[Range]:
-        """Return the time of one of its series that feeds and recordings do not store again."""
+        """Return the deleted time of a series that feeds and recordings must not store again."""
         if self.stored is None:
             return [self.range_of(period_seconds)]
         return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
@@ -112,7 +112,10 @@ class Deletion:
         return self.start_ns <= time_ns < min(self.end_ns, self.at_ns)
 
     def known_rows(self, name: str) -> pc.Expression:
-        """Return which of :meth:`rows` were stored or in flight when the deletion was ordered. Feeds may fill holes."""
+        """Return a filter for the rows that were stored or in flight when the deletion was ordered.
+
+        Other rows are not deleted, so a feed may still fill what was a hole then.
+        """
         if self.stored is None or "received_ns" not in TABLE_COLUMNS[name].names:
             return pc.scalar(True)
         known = pc.field("received_ns") <= self.at_ns
@@ -156,7 +159,7 @@ def deletions(properties: Mapping[str, str]) -> dict[str, Deletion]:
 
 
 def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int = 0) -> pa.Table:
-    """Return the rows from the event log that a table takes: neither simulated ones of an import, nor deleted ones.
+    """Filter rows from the event log: drop deleted rows, and simulated rows of imported tickers.
 
     Args:
         fetched_ns: of trades that a client asked for, when they were fetched.
@@ -167,11 +170,12 @@ def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetche
             if one.of_source or fetched_ns > one.at_ns:
                 continue
             if name == COVERAGE_TABLE:
-                rows = uncovered(rows, lambda row, one=one: _cut_of(one, row))  # type: ignore[misc]
+                rows = uncovered(rows, lambda row, one=one: _deleted_ranges(one, row))  # type: ignore[misc]
             elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
                 if "is_fetched" in rows.column_names:
                     deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
-                # The second expression has a term for each range, and most batches are not concerned.
+                # Test the cheap filter first: `known_rows` has a term for each range, and most batches have no deleted
+                # row.
                 if len(rows.filter(deleted)):
                     rows = rows.filter(~(deleted & one.known_rows(name)))
     return rows
@@ -188,7 +192,7 @@ def is_being_deleted(name: str, rows: pa.Table, properties: Mapping[str, str], *
     return False
 
 
-def _cut_of(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Range]:
+def _deleted_ranges(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Range]:
     period = row["period_seconds"]
     is_hit = deletion.concerns(row["ticker"], BARS if period else TICK.name, period)
     return [deletion.range_of(period)] if is_hit and row["fetched_at_ns"] <= deletion.at_ns else []

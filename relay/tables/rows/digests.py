@@ -22,11 +22,14 @@ __all__ = ["Digest", "bars_digest", "has_digest", "records_digest"]
 _Words = npt.NDArray[np.uint64]
 _BAR_VALUES = ("open", "high", "low", "close", "volume")
 _NULL = np.uint64(2**63)
-"""As both halves of a number, this has more than 38 digits."""
+"""The 64-bit word that encodes null. As both halves of a decimal it exceeds 38 digits, so no value equals it."""
 
 
 class Digest:
-    """Sums a hash of each row, so that pages can be added in any order. It shows a change, but resists no forger."""
+    """Sums a hash of each row, so that pages can be added in any order.
+
+    It detects changes, but is not cryptographic.
+    """
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -37,9 +40,9 @@ class Digest:
         """Add rows of a kind that :func:`has_digest`, with the columns that were ``joined`` to them."""
         times = rows["time_ns"].to_numpy()
         if kind.has_state:
-            # Such a row has no time of the exchange.
+            # Hash 0 for a row without an exchange time, which has its time of receipt instead.
             times = np.where(times == rows["received_ns"].to_numpy(), 0, times)
-        # Files often lack the exchange's sequence numbers.
+        # Leave out the exchange's sequence numbers, which files often lack.
         names = [name for name in matching_of(kind).values if name != "sequence"]
         self.add_columns(times // TIME_STEP_NS, (rows[name] for name in (*names, *joined)))
 
@@ -66,7 +69,7 @@ def has_digest(kind: Kind) -> bool:
 
 def records_digest(kind: Kind, rows: pa.Table) -> str:
     """Return the digest of a result, including every column that a join has added to its rows."""
-    # Only trades are joined. The estimated times that all quotes come with depend on the installation.
+    # Hash added columns only for trades. Those of quotes are estimated times, which depend on the installation.
     joined = sorted(set(rows.column_names) - set(kind.storage.columns.names)) if kind is TICK else []
     digest = Digest(",".join([kind.name, *joined]))
     digest.add(kind, rows, joined)

@@ -1,4 +1,4 @@
-"""Takes time out of spans and coverage, for rows that leave the tables. No I/O."""
+"""Removes time ranges from spans and coverage when their rows are removed. No I/O."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from relay.tables.rows.spans import spans_table
 __all__ = ["cut_coverage", "cut_spans"]
 
 CutOf = Callable[[Mapping[str, Any]], Sequence[Range]]
-"""Returns the time that a row loses."""
+"""A function that returns the time ranges to remove from a row of spans or coverage."""
 
 
 def cut_coverage(cut_of: CutOf, coverage: pa.Table) -> pa.Table:
     """Return the rows of coverage that remain."""
     left = uncovered(coverage, cut_of)
-    # A job's last row tells the manager that it has ended.
+    # Keep a job's last row even if it is empty, because it shows the manager that the job has ended.
     return left.filter(pc.or_(pc.or_(_has_ranges(left), pc.invert(_has_ranges(coverage))), left["is_last"]))
 
 
@@ -38,7 +38,7 @@ def cut_spans(cut_of: CutOf, spans: pa.Table) -> pa.Table:
             rows.append(row)
             continue
         for index, part in enumerate(left):
-            # Of one origin and day only the latest span is kept.
+            # Give further parts their own origin, because only the latest span of each origin and day is kept.
             is_renamed = index > 0 and row["source"] != SpanSource.IMPORT
             origin = f"{row['origin']}/{part.start_ns}" if is_renamed else row["origin"]
             bounds = {"start_ns": part.start_ns, "end_ns": part.end_ns, "end": part.end_ns // 1_000}

@@ -39,20 +39,21 @@ def merged_coverage(rows: pa.Table, running: pa.Array) -> pa.Table:
     )
     is_merged = is_ended.to_numpy() & (is_current.to_numpy() | (counts == 0)) & ~has_open_provisional(rows, rows)
     ended = rows.filter(is_merged)
-    covered = _stretches(ended, "covered")
-    unknown = _stretches(ended, "unknown")
+    covered = _contiguous_ranges(ended, "covered")
+    unknown = _contiguous_ranges(ended, "unknown")
     unknown = unknown.filter(~lies_in(unknown, joined_ranges(covered, _SERIES), _SERIES))
     return pa.concat_tables(
         [rows.filter(~is_merged), _merged_rows(covered, "covered"), _merged_rows(unknown, "unknown")]
     )
 
 
-def _stretches(rows: pa.Table, column: str) -> pa.Table:
+def _contiguous_ranges(rows: pa.Table, column: str) -> pa.Table:
     flat = flat_ranges(rows, column, (*_SERIES, "source", "job_id", "fetched_at_ns", "settling_seconds"))
     waited = np.clip((flat["fetched_at_ns"].to_numpy() - flat["end_ns"].to_numpy()) // SECOND_NS, 0, 2**31 - 1)
     is_merged = pc.equal(flat["job_id"], MERGED_JOB).to_numpy()
     waited = np.where(is_merged, flat["settling_seconds"].fill_null(0).to_numpy(), waited)
-    # Old history stays apart from what was fetched soon after its time, which a longer settling time puts in doubt.
+    # Do not merge ranges fetched a day or more after their end with those fetched sooner, which a longer settling time
+    # could make premature.
     flat = flat.append_column("waited", pa.array(waited)).append_column("is_late", pa.array(waited >= DAY_SECONDS))
     return joined_ranges(flat, (*_SERIES, "source", "is_late"), least=("fetched_at_ns", "waited"))
 
@@ -92,13 +93,13 @@ def merged_spans(rows: pa.Table, runs: pa.Table, *, before_ns: int) -> tuple[np.
     absorbed, joined = _joined_fetches(whole)
     is_gone = np.zeros(len(rows), bool)
     is_gone[_superseded(fed).filter(is_old)["row"].to_numpy()] = True
-    is_gone[_followed(fed, runs).filter(is_old)["row"].to_numpy()] = True
+    is_gone[_spans_with_stored_successor(fed, runs).filter(is_old)["row"].to_numpy()] = True
     is_gone[absorbed["row"].to_numpy()] = True
     return is_gone, joined
 
 
 def _superseded(spans: pa.Table) -> pa.Table:
-    """Return a feed's spans that a later span of the same origin and silence supersedes."""
+    """Return the feed spans for which a later span has the same origin and the same last row."""
     if len(spans) < 2:
         return spans.slice(0, 0)
     key = ("ticker", "kind", "origin", "last_number")
@@ -107,7 +108,7 @@ def _superseded(spans: pa.Table) -> pa.Table:
     return earlier.filter(_are_equal(earlier, ordered.slice(1), key))
 
 
-def _followed(spans: pa.Table, runs: pa.Table) -> pa.Table:
+def _spans_with_stored_successor(spans: pa.Table, runs: pa.Table) -> pa.Table:
     """Return a feed's spans whose last row has its successor stored, so that the two rows prove the same time.
 
     The span of a long silence stays, because readers search only a limited time for the next row.
@@ -130,7 +131,7 @@ def _joined_fetches(spans: pa.Table) -> tuple[pa.Table, pa.Table]:
     named = spans.append_column("name", spans["fetched_from"].fill_null(""))
     named = named.filter(pc.field("start_ns") < pc.field("end_ns"))
     joined = joined_ranges(named, key)
-    # A span that is a whole stretch by itself stays as it is.
+    # A span that already equals its merged range is left unchanged.
     counts = named.group_by([*key, "start_ns", "end_ns"]).aggregate([("row", "min")])
     alone = counts.join(joined, [*key, "start_ns", "end_ns"], join_type="left semi")
     absorbed = named.filter(pc.invert(pc.is_in(named["row"], alone["row_min"].combine_chunks())))

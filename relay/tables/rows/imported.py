@@ -1,7 +1,7 @@
-"""Which tickers of a simulated platform hold imported rows, and so take no rows from the event log.
+"""Flags the tickers of a simulated platform that hold imported rows, and so accept none from the event log.
 
-The mark is a property of each table. A writer that has read the table before the mark was set loses its commit and
-reads again, so no simulated row that was on its way can land after an import.
+The flag is a property of each table. A writer that has read the table before the flag was set gets a commit conflict
+and reads again, so no simulated row in flight can be stored after an import.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MARKED_TABLES = tuple(
 
 
 class ImportMark(NamedTuple):
-    """A ticker's mark.
+    """The table property that flags a ticker as imported, so that its simulated rows are no longer stored.
 
     Attributes:
         is_clean: its simulated rows have been removed.
@@ -41,12 +41,12 @@ class ImportMark(NamedTuple):
         return " ".join(str(int(number)) for number in self)
 
     def with_trades(self, first_ns: int, last_ns: int) -> ImportMark:
-        """Return the mark after an import of trades between two times."""
+        """Return a copy whose time range includes newly imported trades."""
         return self._replace(first_ns=min(self.first_ns or first_ns, first_ns), last_ns=max(self.last_ns, last_ns))
 
 
 def import_marks(properties: Mapping[str, str]) -> dict[str, ImportMark]:
-    """Return the marks among a table's properties, by ticker."""
+    """Return the import flags among a table's properties, by ticker."""
     marks = {}
     for name, value in properties.items():
         if name.startswith(MARK_PREFIX):
@@ -56,7 +56,7 @@ def import_marks(properties: Mapping[str, str]) -> dict[str, ImportMark]:
 
 
 def without_simulated(rows: pa.Table, properties: Mapping[str, str]) -> pa.Table:
-    """Return rows of the event log without those of marked tickers.
+    """Return rows of the event log without those of tickers that are flagged as imported.
 
     Complete bars among the imported trades stay, because ``relay job rebuild-bars`` stores them through the log.
     """

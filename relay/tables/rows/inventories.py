@@ -1,4 +1,4 @@
-"""The inventory as the table that a reader sends (spec 0029). No range becomes an object on the way."""
+"""Converts the inventory to and from the Arrow table that a reader sends (spec 0029), without an object per range."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def inventory_table(found: Sequence[StoredSeries]) -> pa.Table:
 
 
 def series_in(table: pa.Table) -> list[StoredSeries]:
-    """Return the series of such a table, also from a reader that knows no sources."""
+    """Reverse :func:`inventory_table`. An older reader's table may lack the column ``sources``."""
     found = []
     for rows in filter(len, table.to_batches()):
         columns = {name: rows[name].to_pylist() for name in _PLAIN}

@@ -46,15 +46,15 @@ FACTS = (
     "listed_at_ns",
     "delisted_at_ns",
 )
-"""The columns whose difference counts as a change. The start of history is our finding, not the exchange's."""
+"""The columns in which a difference is a change of the market. We derive ``history_start_ns``, so it is excluded."""
 _DELISTED = "DELISTED"
-_VANISHED_FEW = 10
+_ALWAYS_PLAUSIBLE_DELISTINGS = 10
 Row = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
 class MergedListings:
-    """What a batch of market records makes of the table.
+    """The result of merging a batch of market records into the table.
 
     Attributes:
         present: one row a market, ascending by ticker; columns of ``market.symbol_metadata``.
@@ -82,7 +82,7 @@ def merge_listings(existing: pa.Table, incoming: pa.Table) -> MergedListings:
     records = sorted(incoming.to_pylist(), key=_order)
     changes: list[Row] = []
     for record in records:
-        _take(record, present, changes)
+        _apply_record(record, present, changes)
     listings = _listings(records)
     implausible = [listing.listing_id for listing in listings if not _delist_vanished(listing, present, changes)]
     rows = [present[ticker] for ticker in sorted(present)]
@@ -91,7 +91,7 @@ def merge_listings(existing: pa.Table, incoming: pa.Table) -> MergedListings:
 
 @dataclass(frozen=True, slots=True)
 class _Listing:
-    """One answer of an exchange; ``place`` is that of its last record in this batch."""
+    """One market list from an exchange. ``place`` is the log position of its last record in this batch."""
 
     exchange: str
     listing_id: str
@@ -103,7 +103,7 @@ def _order(row: Row) -> tuple[int, int, int]:
     return row["updated_at_ns"], row["log_partition"], row["log_offset"]
 
 
-def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
+def _apply_record(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
     before = present.get(record["ticker"])
     if before is not None and _order(before) >= _order(record):
         return
@@ -113,7 +113,7 @@ def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
     if before is not None and before["valid_from_ns"] is None:
         # Rows older than the change history: their values become the first entry.
         before = {**before, "valid_from_ns": before["updated_at_ns"]}
-        changes.append(_placed(before, place))
+        changes.append(_with_log_position(before, place))
     is_same = before is not None and all(before[name] == record[name] for name in FACTS)
     since_ns = before["valid_from_ns"] if before is not None and is_same else record["updated_at_ns"]
     present[record["ticker"]] = row = {**record, "valid_from_ns": since_ns}
@@ -122,9 +122,9 @@ def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
 
 
 def _is_other_market(before: Row, record: Row) -> bool:
-    """Return whether a record is of another market than the stored row of its ticker, which then wins.
+    """Return whether a record describes a different market than its ticker's stored row, and so must be ignored.
 
-    An ingestor that has not been told a stored name may give it to another market.
+    An ingestor that does not know the stored tickers may assign one of them to another market.
     """
     ticker = record["ticker"]
     old = before["native_symbol"]
@@ -137,14 +137,14 @@ def _listings(records: Iterable[Row]) -> list[_Listing]:
     found: dict[str, _Listing] = {}
     for row in records:
         if row["listing_id"] and row["listing_count"]:
-            place = max((row["log_partition"], row["log_offset"]), _place_of(found.get(row["listing_id"])))
+            place = max((row["log_partition"], row["log_offset"]), _log_position_of(found.get(row["listing_id"])))
             listing = _Listing(row["exchange"], row["listing_id"], row["listing_count"], place)
             found.pop(listing.listing_id, None)
             found[listing.listing_id] = listing
     return list(found.values())
 
 
-def _place_of(listing: _Listing | None) -> tuple[int, int]:
+def _log_position_of(listing: _Listing | None) -> tuple[int, int]:
     return listing.place if listing is not None else (-1, -1)
 
 
@@ -159,18 +159,18 @@ def _delist_vanished(listing: _Listing, present: dict[str, Row], changes: list[R
     segments = {row["segment"] for row in members}
     alive = [row for row in of_exchange if row["status"] != _DELISTED and row["segment"] in segments]
     vanished = [r for r in alive if r["listing_id"] != listing.listing_id and r["updated_at_ns"] <= at_ns]
-    if len(vanished) > _VANISHED_FEW and 2 * len(vanished) > len(alive):
+    if len(vanished) > _ALWAYS_PLAUSIBLE_DELISTINGS and 2 * len(vanished) > len(alive):
         return False
     for row in sorted(vanished, key=lambda row: str(row["ticker"])):
         if row["valid_from_ns"] is None:
-            changes.append(_placed({**row, "valid_from_ns": row["updated_at_ns"]}, listing.place))
+            changes.append(_with_log_position({**row, "valid_from_ns": row["updated_at_ns"]}, listing.place))
         gone = {**row, "status": _DELISTED, "updated_at_ns": at_ns, "valid_from_ns": at_ns}
-        present[row["ticker"]] = gone = _placed(gone, listing.place)
+        present[row["ticker"]] = gone = _with_log_position(gone, listing.place)
         changes.append(gone)
     return True
 
 
-def _placed(row: Row, place: tuple[int, int]) -> Row:
+def _with_log_position(row: Row, place: tuple[int, int]) -> Row:
     return {**row, "log_partition": place[0], "log_offset": place[1]}
 
 

@@ -37,9 +37,9 @@ __all__ = [
 SPAN_GAP_BARS_MAX = 1_000
 """Two bars of a series further apart than this are in two spans, so that a merge does not read the years between."""
 BAR_NUMBERS = ("open", "high", "low", "close", "volume", "quote_volume", "buy_volume", "sell_volume", "trades")
-"""The numbers in which two bars of one key are compared. A null contradicts nothing."""
+"""The columns in which two bars of one key are compared. Nulls are not compared."""
 
-_PLACE = ("fetched_at_ns", "log_partition", "log_offset")
+_RECENCY_COLUMNS = ("fetched_at_ns", "log_partition", "log_offset")
 
 
 def latest_rows(rows: pa.Table, *, key: Sequence[str], order: Sequence[str]) -> pa.Table:
@@ -55,12 +55,12 @@ def latest_rows(rows: pa.Table, *, key: Sequence[str], order: Sequence[str]) -> 
     if len(rows) < 2:
         return rows
     ordered = rows.sort_by([(name, "ascending") for name in (*key, *order)]).combine_chunks()
-    keep = pa.concat_arrays([_changes(ordered, key), pa.array([True])])
+    keep = pa.concat_arrays([_differs_from_next(ordered, key), pa.array([True])])
     return ordered.filter(keep)
 
 
 def fetched_mask(bars: pa.Table) -> pa.ChunkedArray:
-    """Return of each bar of ``market.ohlc`` whether it was fetched from the exchange, not made from live ticks."""
+    """Return a mask of the bars that were fetched from the exchange, not made from live ticks."""
     return bars["is_fetched"].fill_null(True)
 
 
@@ -73,7 +73,7 @@ def latest_bars(bars: pa.Table) -> pa.Table:
     is_fetched = fetched_mask(bars)
     is_settled = _settled_mask(bars)
     if pc.all(is_settled, min_count=0).as_py():
-        return latest_rows(bars, key=OHLC_KEY, order=_PLACE)
+        return latest_rows(bars, key=OHLC_KEY, order=_RECENCY_COLUMNS)
     ranks = {
         "rank_fetched": is_fetched,
         "rank_revision": pc.if_else(is_fetched, pa.scalar(0, pa.int32()), bars["revision"]),
@@ -82,7 +82,9 @@ def latest_bars(bars: pa.Table) -> pa.Table:
     ranked = bars
     for name, rank in ranks.items():
         ranked = ranked.append_column(name, rank)
-    of_kind = latest_rows(ranked, key=(*OHLC_KEY, "rank_fetched"), order=("rank_revision", "rank_reliable", *_PLACE))
+    of_kind = latest_rows(
+        ranked, key=(*OHLC_KEY, "rank_fetched"), order=("rank_revision", "rank_reliable", *_RECENCY_COLUMNS)
+    )
     return latest_rows(of_kind, key=OHLC_KEY, order=("rank_reliable", "rank_fetched")).select(bars.column_names)
 
 
@@ -106,17 +108,17 @@ def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
     """
     is_fetched = fetched_mask(incoming)
     was_fetched = fetched_mask(existing)
-    came = incoming.filter(pc.invert(is_fetched))
-    stood = existing.filter(pc.invert(was_fetched))
+    incoming_made = incoming.filter(pc.invert(is_fetched))
+    existing_made = existing.filter(pc.invert(was_fetched))
     fetched = pa.concat_tables([rows.filter(_settled_mask(rows)) for rows in (existing, incoming)])
     names = [*OHLC_KEY, *BAR_NUMBERS]
     made = pa.concat_tables(
         [
             rows.select(names).append_column("is_replaced", pa.repeat(pa.scalar(is_replaced), len(rows)))
-            for rows, is_replaced in ((stood, True), (latest_bars(came), False))
+            for rows, is_replaced in ((existing_made, True), (latest_bars(incoming_made), False))
         ]
     )
-    # Nearly always there is nothing made from ticks: then nothing has to be sorted either.
+    # Skip the sort in the usual case, in which no bar was made from ticks.
     fetched = latest_bars(fetched if len(made) else fetched.slice(0, 0)).select(names)
     return differing_bars(made, fetched)
 
@@ -127,7 +129,7 @@ def paired_bars(made: pa.Table, fetched: pa.Table) -> pa.Table:
 
 
 def differing_bars(made: pa.Table, fetched: pa.Table) -> pa.Table:
-    """Return the pairs whose numbers are not identical. Whether trades contradict a candle is ``disputed_pairs``."""
+    """Return the pairs of bars with any different value. ``disputed_pairs`` also allows for candle conventions."""
     pairs = paired_bars(made, fetched)
     differs = pa.array([False] * len(pairs), pa.bool_())
     for name in BAR_NUMBERS:
@@ -147,7 +149,7 @@ def key_spans(rows: pa.Table) -> list[tuple[str, int, Range]]:
     steps = pc.subtract(starts.slice(1), starts.slice(0, len(starts) - 1))
     periods = rows["period_seconds"].combine_chunks().cast(pa.int64())
     too_far = pc.greater(steps, pc.multiply(periods.slice(1), SPAN_GAP_BARS_MAX * 1_000_000))
-    cuts = pc.or_(_changes(rows, ("ticker", "period_seconds")), too_far)
+    cuts = pc.or_(_differs_from_next(rows, ("ticker", "period_seconds")), too_far)
     firsts = [0, *(i + 1 for i in pc.indices_nonzero(cuts).to_pylist())]
     lasts = [*(i - 1 for i in firsts[1:]), len(rows) - 1]
     return [
@@ -179,7 +181,7 @@ def _prefixed(rows: pa.Table, prefix: str) -> pa.Table:
     return rows.rename_columns([prefix + name if name in BAR_NUMBERS else name for name in rows.column_names])
 
 
-def _changes(ordered: pa.Table, columns: Sequence[str]) -> pa.Array:
+def _differs_from_next(ordered: pa.Table, columns: Sequence[str]) -> pa.Array:
     """Whether each row but the last differs from the next one in any of the columns."""
     changed: pa.Array | None = None
     for name in columns:

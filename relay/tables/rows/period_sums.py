@@ -18,7 +18,7 @@ SUMMED_COLUMNS = (*TRADE_COLUMNS, "is_block")
 
 
 class PeriodSums:
-    """Takes pages of trades. They must not overlap, and may come in any order."""
+    """Sums pages of trades into bars. The pages must not overlap, and may be added in any order."""
 
     def __init__(self, period_seconds: int, conventions: CandleConventions) -> None:
         self.conventions = conventions
@@ -44,7 +44,7 @@ class PeriodSums:
         return self._bars(self._sums)
 
     def details(self) -> TradeDetails:
-        """Return what the market's conventions need."""
+        """Return the details of closing and block trades that the comparison with candles needs."""
         bars = self._bars(self._sums_without_blocks) if self._block_starts else {}
         return TradeDetails(self._closing, {at: bars.get(at) for at in self._block_starts})
 

@@ -9,9 +9,9 @@ import pyarrow as pa
 __all__ = ["DELAY_MAX_NS", "RECEIPT_COLUMNS", "has_receipt"]
 
 DELAY_MAX_NS = 86_400 * 10**9
-"""A row whose two times lie further apart did not arrive live, whatever its file says."""
+"""A row whose exchange time and time of receipt are further apart did not arrive live, whatever its file says."""
 RECEIPT_COLUMNS = ("time_ns", "received_ns", "fetched_from", "backfill")
-"""What :func:`has_receipt` reads. Only trades have the last."""
+"""The columns that :func:`has_receipt` reads. Only trades have ``backfill``."""
 
 
 def has_receipt(rows: pa.Table) -> npt.NDArray[np.bool_]:

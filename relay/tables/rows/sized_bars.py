@@ -54,7 +54,7 @@ _WEIGHTS = ("weighted", "weight")
 def sized_bars(
     ticker: str, pages: Iterable[pa.Table], *, by: BarMeasure, size: Decimal, missing: Sequence[Range]
 ) -> Iterator[pa.Table]:
-    """Yield the bars of a ticker's trades, those that each page closes together.
+    """Yield the bars of a ticker's trades, as one table for the bars that close in each page.
 
     Args:
         pages: not empty, ascending, with :data:`~relay.tables.rows.trade_sums.TRADE_COLUMNS`.
@@ -68,20 +68,20 @@ def sized_bars(
         trades = page.combine_chunks()
         cuts = holes.cuts(trades["time_ns"].to_numpy(), trades["trade_number"].to_numpy(), open_bar)
         if open_bar is not None and cuts[:1] == [0]:
-            yield _finished(ticker, open_bar, [_HOLE], holes)
+            yield _to_bar_table(ticker, open_bar, [_HOLE], holes)
             open_bar = None
             needed = size
-        ends, reasons, needed = _ends(_totals(trades, by), [cut for cut in cuts if cut], size, needed)
+        ends, reasons, needed = _bar_ends(_totals(trades, by), [cut for cut in cuts if cut], size, needed)
         firsts = np.array([0, *(end for end in ends if end < len(trades))], np.int64)
         sums = _sums(trades, firsts, is_inverse=is_inverse)
         if open_bar is not None:
             sums = _with_first_part(open_bar, sums)
         if ends:
-            yield _finished(ticker, sums.slice(0, len(ends)), reasons, holes)
+            yield _to_bar_table(ticker, sums.slice(0, len(ends)), reasons, holes)
         open_bar = sums.slice(len(ends)) if len(sums) > len(ends) else None
     if open_bar is not None:
-        is_before_hole = holes.begins_from(open_bar["last_ns"][0].as_py())
-        yield _finished(ticker, open_bar, [_HOLE if is_before_hole else _END], holes)
+        is_before_hole = holes.has_hole_after(open_bar["last_ns"][0].as_py())
+        yield _to_bar_table(ticker, open_bar, [_HOLE if is_before_hole else _END], holes)
 
 
 class _Holes:
@@ -89,9 +89,9 @@ class _Holes:
 
     def __init__(self, missing: Sequence[Range]) -> None:
         self._starts = np.array([one.start_ns for one in missing], np.int64)
-        self._ends = np.array([one.end_ns for one in missing], np.int64)
-        self._restarts = np.unique(np.concatenate([self._starts + 1, self._ends - 1]))
-        self._edges = np.unique(np.concatenate([self._starts, self._ends - 1]))
+        self._bar_ends = np.array([one.end_ns for one in missing], np.int64)
+        self._restarts = np.unique(np.concatenate([self._starts + 1, self._bar_ends - 1]))
+        self._edges = np.unique(np.concatenate([self._starts, self._bar_ends - 1]))
 
     def cuts(self, times: _Ints, numbers: _Ints, open_bar: pa.Table | None) -> list[int]:
         """Return the indices of the first trades in and after each hole."""
@@ -107,15 +107,15 @@ class _Holes:
         is_same_time = (places > 0) & (times[places] == times[places - 1])
         return [int(place) for place in places[~is_next & ~(is_same_time & (before < 0))]]
 
-    def begins_from(self, time_ns: int) -> bool:
-        return bool(len(self._ends) and self._ends[-1] > time_ns + 1)
+    def has_hole_after(self, time_ns: int) -> bool:
+        return bool(len(self._bar_ends) and self._bar_ends[-1] > time_ns + 1)
 
     def overlap(self, first_ns: _Ints, last_ns: _Ints) -> npt.NDArray[np.bool_]:
         """Return which bars have trades inside a hole, not only at its edge."""
         if not len(self._starts):
             return np.zeros(len(first_ns), np.bool_)
-        index = np.minimum(self._ends.searchsorted(first_ns + 1, "right"), len(self._ends) - 1)
-        return np.asarray((self._ends[index] > first_ns + 1) & (self._starts[index] < last_ns))
+        index = np.minimum(self._bar_ends.searchsorted(first_ns + 1, "right"), len(self._bar_ends) - 1)
+        return np.asarray((self._bar_ends[index] > first_ns + 1) & (self._starts[index] < last_ns))
 
 
 class _Totals:
@@ -146,7 +146,7 @@ def _totals(trades: pa.Table, by: BarMeasure) -> _Totals:
     scaled = as_scaled(column)
     if scaled is None:
         return _slow_totals(column)
-    # A negative price trades a value too.
+    # Use absolute values, because a trade at a negative price also adds to the traded value.
     units = np.abs(scaled[0])
     if units.sum(dtype=np.float64) >= 2.0**62:
         return _Totals(list(accumulate(units.tolist())), scaled[1])
@@ -158,8 +158,10 @@ def _slow_totals(column: pa.Array) -> _Totals:
     return _Totals(list(accumulate(abs(int(one.scaleb(decimals, _EXACT))) for one in column.to_pylist())), decimals)
 
 
-def _ends(totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal) -> tuple[list[int], list[str], Decimal]:
-    """Return after how many trades each bar ends and why, and what the bar that stays open still needs."""
+def _bar_ends(
+    totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal
+) -> tuple[list[int], list[str], Decimal]:
+    """Return each bar's end index, each bar's reason for closing, and the size that the open bar still needs."""
     values = totals.values
     size_units = totals.units(size)
     ends: list[int] = []
@@ -185,15 +187,15 @@ def _ends(totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal) 
 
 def _sums(trades: pa.Table, firsts: _Ints, *, is_inverse: bool) -> pa.Table:
     """Return the trade sums with VWAP weights. Those are in the base asset, so inverse amounts are converted."""
-    prices = _rough(trades["price"].chunk(0))
-    weights = _rough(trades["amount"].chunk(0))
+    prices = _approximate_floats(trades["price"].chunk(0))
+    weights = _approximate_floats(trades["amount"].chunk(0))
     if is_inverse:
         weights = np.divide(weights, prices, out=np.zeros_like(weights), where=prices != 0)
     sums = trade_sums(trades, firsts).append_column("weighted", pa.array(np.add.reduceat(prices * weights, firsts)))
     return sums.append_column("weight", pa.array(np.add.reduceat(weights, firsts)))
 
 
-def _rough(numbers: pa.Array) -> npt.NDArray[np.float64]:
+def _approximate_floats(numbers: pa.Array) -> npt.NDArray[np.float64]:
     """Return decimals as floats. The last bit may be wrong, as it is after any sum of floats."""
     words = np.frombuffer(numbers.buffers()[1], np.int64, 2 * len(numbers), 16 * numbers.offset)
     low = words[0::2]
@@ -208,7 +210,7 @@ def _with_first_part(open_bar: pa.Table, sums: pa.Table) -> pa.Table:
     return pa.concat_tables([first, sums.slice(1)])
 
 
-def _finished(ticker: str, sums: pa.Table, reasons: Sequence[str], holes: _Holes) -> pa.Table:
+def _to_bar_table(ticker: str, sums: pa.Table, reasons: Sequence[str], holes: _Holes) -> pa.Table:
     first_ns = sums["first_ns"].to_numpy()
     last_ns = sums["last_ns"].to_numpy()
     weight = sums["weight"].to_numpy()

@@ -19,13 +19,13 @@ __all__ = ["ONLY_FETCHED", "Condition", "source_conditions", "source_filter", "s
 
 
 class Condition(NamedTuple):
-    """One condition, as Iceberg and as Arrow state it. Neither is ever null."""
+    """One filter condition, as an Iceberg and as an Arrow expression. Neither evaluates to null."""
 
     iceberg: BooleanExpression
     arrow: pc.Expression
 
 
-def _is(column: str, value: str | bool) -> Condition:
+def _equals(column: str, value: str | bool) -> Condition:
     iceberg = parse(f"{column} = {str(value).lower()}") if isinstance(value, bool) else equal_filter(column, value)
     return Condition(iceberg, pc.field(column).is_valid() & (pc.field(column) == value))
 
@@ -34,7 +34,7 @@ def _is_null(column: str) -> Condition:
     return Condition(parse(f"{column} IS NULL"), pc.field(column).is_null())
 
 
-_UNNAMED = _is_null("imported_from"), _is_null("fetched_from")
+_HAS_NO_SOURCE = _is_null("imported_from"), _is_null("fetched_from")
 _LOGGED = Condition(parse("log_partition >= 0"), pc.field("log_partition") >= 0)
 _IMPORTED = Condition(parse("log_partition < 0"), pc.field("log_partition") < 0)
 ONLY_FETCHED = {kind.storage.table for kind in KINDS.values() if kind.no_feed}
@@ -45,19 +45,23 @@ def source_conditions(table: str, source: str) -> list[tuple[Condition, ...]]:
     """Return a source's filter as an OR of ANDs of conditions; empty if no row can be from the source."""
     columns = TABLE_COLUMNS[table].names
     if "fetched_from" not in columns:
-        # Gaps, and the revisions of live bars.
+        # These tables hold gaps and revisions of live bars, which only feeds produce.
         return [()] if source == sources.FEED else []
     if file := sources.file_of(source):
-        return [(_is("imported_from", file),)]
+        return [(_equals("imported_from", file),)]
     flags = [name for name in ("is_fetched", "backfill") if name in columns]
     if source == sources.FEED:
-        return [] if table in ONLY_FETCHED else [(*_UNNAMED, _LOGGED, *(_is(name, value=False) for name in flags))]
+        return (
+            []
+            if table in ONLY_FETCHED
+            else [(*_HAS_NO_SOURCE, _LOGGED, *(_equals(name, value=False) for name in flags))]
+        )
     if source == sources.UNKNOWN:
-        signs = [_IMPORTED, *(_is(name, value=True) for name in flags), *map(_is_null, flags)]
-        return [(*_UNNAMED, sign) for sign in signs]
-    named: list[tuple[Condition, ...]] = [(_is("fetched_from", source), _is_null("imported_from"))]
-    # Before 0.4.0, such a kind was fetched only from an API.
-    return [*named, (*_UNNAMED, _LOGGED)] if source == sources.API and table in ONLY_FETCHED else named
+        signs = [_IMPORTED, *(_equals(name, value=True) for name in flags), *map(_is_null, flags)]
+        return [(*_HAS_NO_SOURCE, sign) for sign in signs]
+    named: list[tuple[Condition, ...]] = [(_equals("fetched_from", source), _is_null("imported_from"))]
+    # Before 0.4.0, kinds without a feed recorded no source, and were fetched only from an API.
+    return [*named, (*_HAS_NO_SOURCE, _LOGGED)] if source == sources.API and table in ONLY_FETCHED else named
 
 
 def source_filter(table: str, source: str) -> BooleanExpression:

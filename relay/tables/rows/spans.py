@@ -1,4 +1,4 @@
-"""Rows of ``market.spans``, and which of them stay."""
+"""Builds rows of ``market.spans``, and drops those that a later span supersedes."""
 
 from __future__ import annotations
 

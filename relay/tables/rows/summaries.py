@@ -46,24 +46,24 @@ SUMMARY_COLUMNS = pa.schema(
 """One row for each run of consecutive numbers, and one for the rows outside of runs, whose ``first`` is ``NO_RUN``.
 
 ``min_ns`` and ``max_ns`` bound the times; ``first_ns`` and ``last_ns`` are those of the run's ends. Among bars, a run
-is a stretch of complete bars that were built from ticks, and ``market.coverage`` vouches for the others. ``loss_ns``
-is the latest time at which a book's row says that an update was lost, or 0.
+is a sequence of complete bars that were built from ticks; ``market.coverage`` records the others. ``loss_ns`` is the
+latest time at which a book's row reports a lost update, or 0.
 """
 _BOOK_COLUMNS = {"reason", "bid_prices"}
 _ORIGIN = ("log_partition", "imported_from", "fetched_from")
 _RUNS_MAX = 2_000
-"""In a file, beyond one for each ticker and day."""
+"""The most runs in a file's summary, in addition to one for each ticker and day."""
 
 
 FileDoubts = dict[str, list[Range]]
 """By ticker, where a file's rows may leave time unknown although their numbers have no hole.
 
-Other keys hold what its kind notes besides; see :mod:`relay.model.books.doubts`.
+Keys with a suffix hold further ranges; see :mod:`relay.model.books.doubts`.
 """
 
 
 class SummarizedFile(DataFile):
-    """A file that was just written, with its summary and its doubts for the commit."""
+    """A newly written file, with the summary and the uncertain ranges that its commit puts into the manifest."""
 
     summary: pa.Table | None = None
     doubts: FileDoubts | None = None
@@ -78,14 +78,14 @@ def rebuilt_kind(names: Sequence[str]) -> Kind | None:
 
 
 def file_doubts(rows: pa.Table) -> FileDoubts | None:
-    """Return the doubts of a file's rows; None if their kind has none, or they cannot be checked."""
+    """Return the ranges in which a file's books may be unknown; None for other kinds, or if the rows are invalid."""
     kind = rebuilt_kind(rows.column_names)
     if kind is None or kind.rule.rebuilding is None:
         return None
     try:
         return kind.rule.rebuilding.doubts(rows)
     except ValueError:
-        # Storing them must not fail, or the sink would stop for all tickers.
+        # Store invalid rows as unchecked, because an error would stop the sink for all tickers.
         return None
 
 
@@ -122,18 +122,20 @@ def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
     # An import makes up negative numbers for trades without ids, and those prove nothing.
     numbers = np.maximum(numbers, NO_RUN)
     ones = np.ones(len(rows), np.int64)
-    columns = [periods, ones, ones, times, times, numbers, numbers, times, times, _losses(rows, times)]
-    found = _joined(_encoded(rows["ticker"]), _sources(rows), columns, 2 * (times // DAY_NS) + (times >= cut_ns))
+    columns = [periods, ones, ones, times, times, numbers, numbers, times, times, _loss_times(rows, times)]
+    found = _merge_runs(_encoded(rows["ticker"]), _sources(rows), columns, 2 * (times // DAY_NS) + (times >= cut_ns))
     sizes = np.diff(np.cumsum(found["rows"].to_numpy()) * size_bytes // len(rows), prepend=0)
     return found.set_column(SUMMARY_COLUMNS.get_field_index("size_bytes"), "size_bytes", pa.array(sizes))
 
 
 def totals_of(summary: pa.Table) -> pa.Table:
-    """Return a summary with its runs joined across days and files. Its size follows the holes, not the time."""
+    """Return a summary with its runs joined across days and files. Its size grows only with the number of holes."""
     if not len(summary):
         return SUMMARY_COLUMNS.empty_table()
     columns = [summary[name].to_numpy() for name in SUMMARY_COLUMNS.names[2:]]
-    return _joined(_encoded(summary["ticker"]), _encoded(summary["source"]), columns, np.zeros(len(summary), np.int64))
+    return _merge_runs(
+        _encoded(summary["ticker"]), _encoded(summary["source"]), columns, np.zeros(len(summary), np.int64)
+    )
 
 
 def is_too_scattered(summary: pa.Table) -> bool:
@@ -144,7 +146,7 @@ def is_too_scattered(summary: pa.Table) -> bool:
     return len(summary) > _RUNS_MAX + len(days.group_by(days.column_names).aggregate([]))
 
 
-def _losses(rows: pa.Table, times: np.ndarray) -> np.ndarray:
+def _loss_times(rows: pa.Table, times: np.ndarray) -> np.ndarray:
     if "reason" not in rows.column_names:
         return np.zeros(len(rows), np.int64)
     reasons = pa.array(filter(shows_loss, pc.unique(rows["reason"]).drop_null().to_pylist()), rows["reason"].type)
@@ -173,10 +175,10 @@ def _sources(rows: pa.Table) -> pa.DictionaryArray:
     return pa.DictionaryArray.from_arrays(codes, names)
 
 
-def _joined(
+def _merge_runs(
     tickers: pa.DictionaryArray, origins: pa.DictionaryArray, columns: Sequence[np.ndarray], parts: np.ndarray
 ) -> pa.Table:
-    """Join neighbors of the same ticker, source, period and part. ``columns`` are the numbers of a summary."""
+    """Merge adjacent runs of the same ticker, source, period and part. ``columns`` are a summary's numeric columns."""
     keys = [tickers.indices.to_numpy(), origins.indices.to_numpy(), columns[0], parts, columns[5]]
     varying = [place for place, key in enumerate(keys[:-1]) if key.min() != key.max()]
     sorting = [*(keys[place] for place in varying), keys[-1]]

@@ -91,10 +91,10 @@ def stored_bars(sums: pa.Table) -> dict[str, pa.Array | pa.ChunkedArray]:
     volume = _decimals(sides[0] + sides[1] + sides[2], _AMOUNT)
     has_sides = pc.equal(sums["unsided_volume"], pa.scalar(0, _AMOUNT))
     bars = {name: sums[name] for name in ("open", "high", "low", "close", "trades")}
-    bars["volume"] = _narrowed(volume)
-    bars["quote_volume"] = _narrowed(sums["quote_volume"])
+    bars["volume"] = _to_stored_decimal(volume)
+    bars["quote_volume"] = _to_stored_decimal(sums["quote_volume"])
     for name in ("buy_volume", "sell_volume"):
-        bars[name] = pc.if_else(has_sides, _narrowed(sums[name]), None)
+        bars[name] = pc.if_else(has_sides, _to_stored_decimal(sums[name]), None)
     # Trades that were imported without ids have negative numbers.
     for name, number in (("first_trade_id", sums["first_number"]), ("last_trade_id", sums["last_number"])):
         bars[name] = pc.if_else(pc.less(number, 0), None, number)
@@ -125,7 +125,7 @@ def _quote_sums(trades: pa.Table, firsts: _Indices) -> pa.Array:
     return _decimals(_word_sums(_words(sent), firsts), pa.decimal256(58, STORED_DECIMALS)).cast(_QUOTE)
 
 
-def _narrowed(numbers: pa.Array | pa.ChunkedArray) -> pa.Array | pa.ChunkedArray:
+def _to_stored_decimal(numbers: pa.Array | pa.ChunkedArray) -> pa.Array | pa.ChunkedArray:
     is_small = pc.less(pc.abs(numbers), pa.scalar(_STORED_BELOW, numbers.type))
     is_exact = pc.equal(pc.round(numbers, STORED_DECIMALS), numbers)
     return pc.if_else(pc.and_(is_small, is_exact), numbers, None).cast(_STORED)
@@ -151,7 +151,7 @@ def _words(numbers: pa.Array) -> npt.NDArray[np.uint32]:
 def _word_sums(
     words: npt.NDArray[np.uint32], firsts: _Indices, is_counted: npt.NDArray[np.bool_] | None = None
 ) -> npt.NDArray[np.int64]:
-    """Add up each word by itself, without carries. 64 bits hold that for 2^31 rows. The highest word has the sign."""
+    """Sum each 32-bit word separately, without carries; exact for up to 2^31 rows. The highest word is signed."""
     sums = np.empty((len(firsts), words.shape[1]), np.int64)
     pairs = words.view(np.int64)
     for index in range(pairs.shape[1]):
@@ -165,7 +165,7 @@ def _word_sums(
 
 
 def _decimals(sums: npt.NDArray[np.int64], decimal: pa.DataType) -> pa.Array:
-    """Do the carries of :func:`_word_sums`."""
+    """Convert the result of :func:`_word_sums` to decimals by propagating the carries."""
     words = np.empty((len(sums), _WORDS), np.uint32)
     carry = np.zeros(len(sums), np.int64)
     for index in range(_WORDS):

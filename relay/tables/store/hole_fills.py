@@ -35,14 +35,14 @@ class FreeNumbers:
         self._stored = stored
         self._ticker = ticker
         self._column = column
-        self._given: list[Run] = []
+        self._assigned_runs: list[Run] = []
 
     def numbered(self, rows: pa.Table) -> pa.Table:
         """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time."""
         first_ns = rows["time_ns"][0].as_py()
         last_ns = rows["time_ns"][-1].as_py()
         first = self._first_free(first_ns, last_ns, len(rows))
-        self._given.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
+        self._assigned_runs.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
         at = rows.schema.get_field_index(self._column)
         return rows.set_column(at, rows.schema.field(at), pa.array(np.arange(first, first + len(rows))))
 
@@ -50,7 +50,7 @@ class FreeNumbers:
         near = Range(first_ns - _NEAR_NS, last_ns + _NEAR_NS)
         inside, _ = self._stored.runs(self._ticker, near)
         outside = runs_of(self._stored.neighbors(self._ticker, near), self._column)
-        taken = [(run.first, run.last) for run in self._given]
+        taken = [(run.first, run.last) for run in self._assigned_runs]
         for run in joined([*inside, *outside]):
             low = run.first - (_UNSEEN_NUMBERS if run.first_ns < near.start_ns else 0)
             high = run.last + (_UNSEEN_NUMBERS if run.last_ns >= near.end_ns else 0)

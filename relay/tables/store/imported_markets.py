@@ -18,10 +18,10 @@ _IMPORTED = parse("log_partition < 0")
 
 
 class ImportedMarkets:
-    """Reads a table again only after an import or a deletion has changed it."""
+    """Caches the tickers that have imported rows. A table is read again only after an import or a deletion."""
 
     def __init__(self) -> None:
-        self._known: dict[str, tuple[str, frozenset[str]]] = {}
+        self._cache: dict[str, tuple[str, frozenset[str]]] = {}
 
     def tickers(self, catalog: Catalog | None) -> frozenset[str]:
         """Return the tickers that have imported rows in any table."""
@@ -29,9 +29,9 @@ class ImportedMarkets:
             for name in (OHLC_TABLE, *SERIES_TABLES):
                 table = open_table(catalog, name)
                 version = "" if table is None else table.properties.get(BULK_WRITE_PROPERTY, "")
-                if version != self._known.get(name, ("",))[0]:
-                    self._known[name] = version, _tickers(table) if table and version else frozenset()
-        return frozenset().union(*(tickers for _, tickers in self._known.values()))
+                if version != self._cache.get(name, ("",))[0]:
+                    self._cache[name] = version, _tickers(table) if table and version else frozenset()
+        return frozenset().union(*(tickers for _, tickers in self._cache.values()))
 
 
 def _tickers(table: Table) -> frozenset[str]:
@@ -40,7 +40,7 @@ def _tickers(table: Table) -> frozenset[str]:
     found = set[str]()
     for task in scan.plan_files():
         lowest, highest = (bounds.get(field) for bounds in (task.file.lower_bounds, task.file.upper_bounds))
-        # Iceberg shortens the bounds of long names, which makes them differ.
+        # Equal bounds identify the file's only ticker. Truncated bounds of a long name always differ.
         if lowest is not None and lowest == highest:
             found.add(lowest.decode())
         else:

@@ -1,4 +1,4 @@
-"""Many small data files become few: the same rows, sorted, in files of a size that readers like.
+"""Compaction: merges many small data files into a few sorted ones of a size that is efficient to read.
 
 ::
 
@@ -68,7 +68,7 @@ _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _STEP = "compaction"
 _VALUES_A_ROW = 32
-"""No table has more columns. So many numbers in a book's lists take about the memory of another table's row."""
+"""How many list values of a book count as one row in memory estimates. No table has more columns than this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +76,8 @@ class _Layout:
     """How a table's files are merged.
 
     Attributes:
-        grouped_by: files whose lowest values of this column are neighbours come together, so that each new file spans
-            little of it and readers can leave it out.
+        grouped_by: files with adjacent minimums in this column are merged, so that each new file has a narrow range and
+            readers can skip it.
         sorted_by: order of the rows of a new file.
         is_by_day: whether the first partition value is the day, and a day that may still grow is merged by the hour.
     """
@@ -97,21 +97,21 @@ _LAYOUTS = {
     QUARANTINE_TABLE: _Layout("offset", ("topic", "partition", "offset")),
 }
 COMPACTED_TABLES = tuple(_LAYOUTS)
-"""Without ``symbol_metadata``, whose single file is rewritten by each commit."""
+"""The tables that are compacted. ``symbol_metadata`` is not, because each commit rewrites its single file."""
 
 
 @dataclass(frozen=True, slots=True)
 class CompactionRules:
-    """What is compacted.
+    """The size and count limits that decide which files are compacted.
 
     Attributes:
-        target_file_bytes: of the old files that one new file is made of, together.
+        target_file_bytes: the largest total size of the old files that are merged into one.
         small_file_bytes: files below this are small.
         small_files_min: fewer small files of a partition are left as they are.
-        rows_max: of one new file; what is held in memory. A file of half as many rows is not small. Rows
+        rows_max: the most rows of a new file, which are held in memory. A file of half as many rows is not small. Rows
             with long lists count as several, so that this bounds the bytes.
         files_per_commit_max: old files that one commit replaces.
-        old_bytes_max: of the files of old days that one run rewrites.
+        old_bytes_max: the most bytes of old days' files that one run rewrites.
     """
 
     target_file_bytes: int = 32 * 2**20
@@ -135,7 +135,7 @@ class SmallFile:
     """Overrides the rules' minimum number of files to merge in its partition. With 1, the file is always rewritten."""
 
     def is_candidate(self, rules: CompactionRules) -> bool:
-        """Return whether it may become part of a group."""
+        """Return whether the file is small enough to be merged, or must be rewritten anyway."""
         return self.files_min == 1 or (self.size_bytes < rules.small_file_bytes and 2 * self.rows < rules.rows_max)
 
 
@@ -184,15 +184,15 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
 def due_groups(
     files: Iterable[tuple[SmallFile, FileScanTask]], rules: CompactionRules, skipped: Collection[str]
 ) -> tuple[list[list[FileScanTask]], bool]:
-    """Return the groups among :func:`small_files`, the oldest first, and whether there is no work, now or later.
+    """Return the groups of files to merge, oldest first, and whether these files will never need any work.
 
     Args:
         skipped: the locations of files that are known to be damaged. They may be restored.
     """
     tasks = {file: task for file, task in files if file.is_candidate(rules)}
-    sound = [file for file in tasks if file.path not in skipped]
-    groups = sorted(groups_of(sound, rules), key=lambda group: group[0].place)
-    return [[tasks[file] for file in group] for group in groups], not groups and len(sound) == len(tasks)
+    intact = [file for file in tasks if file.path not in skipped]
+    groups = sorted(groups_of(intact, rules), key=lambda group: group[0].place)
+    return [[tasks[file] for file in group] for group in groups], not groups and len(intact) == len(tasks)
 
 
 def small_files(
@@ -247,7 +247,7 @@ def compact(
     settled: SettledWindows | None = None,
     skipped: Collection[str] = (),
 ) -> Compacted:
-    """Compact a table window by window; files that come meanwhile wait for the next time.
+    """Compact a table, one time window after another. Files that are added meanwhile wait for the next run.
 
     Args:
         closed_before_ns, now_ns: see :func:`small_files`.
@@ -289,22 +289,22 @@ def merge_groups(
     done: Compacted,
     stopping: threading.Event,
 ) -> None:
-    """Write each group as a new file, without its damaged ones, and commit them; count it in ``done``."""
+    """Merge each group's undamaged files into a new file and commit. Add the totals to ``done``."""
     name = table.name()[-1]
     swaps: list[_Swap] = []
     for group in groups:
         if stopping.is_set():
             break
         try:
-            swaps += _sound_part(table, _LAYOUTS[name], group, done)
+            swaps += _rewrite_intact_files(table, _LAYOUTS[name], group, done)
         except (DamagedFileError, FileNotFoundError, _RowsDifferError) as error:
             # One group must not keep all others from being maintained.
             done.files_given_up += len(group)
             _LOG.error("compaction_group_unreadable table=%s error=%s", name, str(error)[:500])
             continue
         except OSError:
-            # Perhaps the store is full: then nothing may be left behind.
-            _give_up(catalog, name, swaps, done)
+            # Delete the uncommitted files, because the store may be full.
+            _abandon_swaps(catalog, name, swaps, done)
             raise
         finally:
             # The allocator would keep the memory of these rows for the rest of the process's life.
@@ -331,7 +331,7 @@ class _RowsDifferError(Exception):
     """A group of files does not have the number of rows that the metadata records."""
 
 
-class _NotingIO(FileIO):
+class _WriteTrackingIO(FileIO):
     """Wraps the table's FileIO and records which files are written."""
 
     def __init__(self, io: FileIO) -> None:
@@ -350,26 +350,26 @@ class _NotingIO(FileIO):
         self._io.delete(location)
 
     def remove_written(self) -> None:
-        """Remove what was written; what cannot be removed now is an orphan later."""
+        """Delete the written files. Any that cannot be deleted now are removed later as orphans."""
         for location in self.written:
             with suppress(OSError):
                 self._io.delete(location)
 
 
-def _sound_part(table: Table, layout: _Layout, tasks: Sequence[FileScanTask], done: Compacted) -> list[_Swap]:
+def _rewrite_intact_files(table: Table, layout: _Layout, tasks: Sequence[FileScanTask], done: Compacted) -> list[_Swap]:
     try:
         return [_rewritten(table, layout, tasks)]
     except (DamagedFileError, FileNotFoundError):
         problems = {one.location: one.problem for one in verdicts_of(table, [task.file for task in tasks])}
-        sound = [task for task in tasks if not problems[task.file.file_path]]
-        if len(sound) == len(tasks):
+        intact = [task for task in tasks if not problems[task.file.file_path]]
+        if len(intact) == len(tasks):
             raise
     for task in tasks:
         location = task.file.file_path
         if problem := problems[location]:
             done.damaged[location] = task.file
             _LOG.error("file_damaged file=%s problem=%s", location, problem)
-    swaps = [_rewritten(table, layout, sound)] if len(sound) > 1 else []
+    swaps = [_rewritten(table, layout, intact)] if len(intact) > 1 else []
     done.files_given_up += len(tasks) - sum(len(swap.old) for swap in swaps)
     return swaps
 
@@ -380,7 +380,7 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
     if len(rows) != expected:
         first = tasks[0].file.file_path
         raise _RowsDifferError(f"{first} and {len(tasks) - 1} more: expected {expected} rows, got {len(rows)}")
-    output = _NotingIO(table.io)
+    output = _WriteTrackingIO(table.io)
     try:
         old = [task.file for task in tasks]
         swap = _Swap(old, write_files(table.metadata, rows, output, is_compact=True, sources=old))
@@ -415,7 +415,7 @@ def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, st
         except FilesGoneError as error:
             done.conflicts += 1
             _LOG.info("compaction_group_given_up table=%s error=%s", name, str(error)[:500])
-            swaps = _still_there(catalog, name, swaps, done)
+            swaps = _still_valid_swaps(catalog, name, swaps, done)
             continue
         except TableBusyError:
             change.discard(existing_table(catalog, name))
@@ -425,7 +425,7 @@ def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, st
         done.files_after += sum(len(swap.new) for swap in swaps)
         done.rows += sum(swap.rows for swap in swaps)
         return
-    _give_up(catalog, name, swaps, done)
+    _abandon_swaps(catalog, name, swaps, done)
 
 
 def _swap(change: FileChange, done: Compacted, table: Table) -> None:
@@ -436,23 +436,23 @@ def _swap(change: FileChange, done: Compacted, table: Table) -> None:
         raise
 
 
-def _still_there(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted) -> list[_Swap]:
+def _still_valid_swaps(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted) -> list[_Swap]:
     """Return the swaps whose old files are all in the head; the others are given up."""
     files = [file for swap in swaps for file in swap.old]
     live = {file.file_path for file in still_listed(existing_table(catalog, name), files)}
     whole = [swap for swap in swaps if all(old.file_path in live for old in swap.old)]
-    _give_up(catalog, name, [swap for swap in swaps if swap not in whole], done)
+    _abandon_swaps(catalog, name, [swap for swap in swaps if swap not in whole], done)
     return whole
 
 
-def _give_up(catalog: Catalog, name: str, swaps: Iterable[_Swap], done: Compacted) -> None:
-    """Remove new files that no commit has named: every try to commit them is known to have failed."""
+def _abandon_swaps(catalog: Catalog, name: str, swaps: Iterable[_Swap], done: Compacted) -> None:
+    """Delete the new files of abandoned merges. Every attempt to commit them must be known to have failed."""
     table = open_table(catalog, name)
     for swap in swaps:
         done.files_given_up += len(swap.old)
         if table is None:
             continue
         for file in swap.new:
-            # What cannot be removed now is an orphan later.
+            # Ignore a failure, because the file is later removed as an orphan.
             with suppress(OSError):
                 table.io.delete(file.file_path)

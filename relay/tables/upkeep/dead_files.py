@@ -21,12 +21,12 @@ from relay.tables.read.damage import has_come_back
 __all__ = ["DeadFiles"]
 
 _GRACE = timedelta(minutes=4)
-"""For reads that began just before the expiry. It is shorter than the default time between two expiries."""
-_WRONG_CLOCK = timedelta(days=1)
-"""Files that are due only after this long were noted by a clock that was ahead."""
+"""How long files outlive their snapshots, so that running reads can finish. Less than the default expiry interval."""
+_PLAUSIBLE_DELAY_MAX = timedelta(days=1)
+"""A removal that is due further in the future than this was scheduled by a wrong clock, and is done at once."""
 
 
-class _Dead(NamedTuple):
+class _ScheduledRemoval(NamedTuple):
     due: datetime
     locations: set[str]
     shared: set[str]
@@ -34,7 +34,7 @@ class _Dead(NamedTuple):
 
 
 class DeadFiles:
-    """The dead files of one table.
+    """Tracks a table's dead files, which only expired snapshots refer to, and removes them after a grace period.
 
     Args:
         journal: a file that carries them over a restart. Those that are forgotten are left to
@@ -48,21 +48,21 @@ class DeadFiles:
         self._data_files: dict[str, list[str]] = {}
 
     def note(self, table: Table, expired: Sequence[Snapshot], now: datetime) -> None:
-        """Find the files of snapshots that ``table`` has just lost."""
+        """Schedule the removal of the files that only the expired snapshots refer to."""
         if table.properties.get("gc.enabled", "true").lower() != "true" or not expired:
             return
         lists = self._manifests(table, [*expired, *table.metadata.snapshots])
-        # A snapshot lists a file once, so no file of another manifest is in one that all snapshots share.
+        # Skip the manifests that all snapshots share. A snapshot lists each file once, so they contain no dead file.
         shared = set.intersection(*({one.manifest_path for one in manifests} for manifests in lists))
-        dead = self._named(table, expired, shared)
-        named = self._named(table, table.metadata.snapshots, shared)
+        dead = self._referenced_files(table, expired, shared)
+        named = self._referenced_files(table, table.metadata.snapshots, shared)
         self._lists = {path: found for path, found in self._lists.items() if plain_path(path) in named}
         self._data_files = {path: files for path, files in self._data_files.items() if plain_path(path) in named}
-        self._waiting.append(_Dead(now + _GRACE, {dead[path] for path in dead.keys() - named}, shared))
+        self._waiting.append(_ScheduledRemoval(now + _GRACE, {dead[path] for path in dead.keys() - named}, shared))
         self._save()
 
     def is_due(self, now: datetime) -> bool:
-        return bool(self._waiting) and not timedelta() < self._waiting[0].due - now < _WRONG_CLOCK
+        return bool(self._waiting) and not timedelta() < self._waiting[0].due - now < _PLAUSIBLE_DELAY_MAX
 
     def remove(self, table: Table, now: datetime) -> int:
         """Remove the files whose grace is over; return how many."""
@@ -75,12 +75,12 @@ class DeadFiles:
                 return True
             return False
 
-        # A copied table may name files of its original, and so may a copied journal.
+        # Delete only inside this table's folder, because a copied table or journal may refer to the original's files.
         own = plain_path(table.location()).rstrip("/") + "/"
         removed = 0
         while self.is_due(now):
-            # The catalog may have been restored meanwhile.
-            named = self._named(table, table.metadata.snapshots, self._waiting[0].shared)
+            # Check again which files are in use, because the catalog may have been restored meanwhile.
+            named = self._referenced_files(table, table.metadata.snapshots, self._waiting[0].shared)
             dead = {plain_path(one): one for one in self._waiting.pop(0).locations}
             unnamed = [dead[path] for path in dead.keys() - named if path.startswith(own)]
             removed += sum(in_parallel(delete, unnamed, location=table.location()))
@@ -111,8 +111,8 @@ class DeadFiles:
         in_parallel(read, unread, location=table.location())
         return [self._lists[one.manifest_list] for one in snapshots]
 
-    def _named(self, table: Table, snapshots: Sequence[Snapshot], skipped: set[str]) -> dict[str, str]:
-        """Return locations by plain path, because engines spell the same location differently."""
+    def _referenced_files(self, table: Table, snapshots: Sequence[Snapshot], skipped: set[str]) -> dict[str, str]:
+        """Return the files that snapshots refer to, keyed by plain path because engines spell locations differently."""
         manifests = {one.manifest_path: one for found in self._manifests(table, snapshots) for one in found}
         paths = manifests.keys() - skipped
         unread = sorted(paths - self._data_files.keys())
@@ -126,9 +126,12 @@ class DeadFiles:
         return {plain_path(location): location for location in found}
 
 
-def _read(journal: Path) -> list[_Dead]:
+def _read(journal: Path) -> list[_ScheduledRemoval]:
     try:
         rows = json.loads(journal.read_text())
-        return [_Dead(datetime.fromisoformat(due), set(locations), set(shared)) for due, locations, shared in rows]
+        return [
+            _ScheduledRemoval(datetime.fromisoformat(due), set(locations), set(shared))
+            for due, locations, shared in rows
+        ]
     except (OSError, ValueError, TypeError):
         return []

@@ -66,7 +66,10 @@ class TableDeleter(TableRewriter):
     """Deletes rows. It may run concurrently with the jobs and with other deletions."""
 
     def records(self) -> dict[str, Deletion]:
-        """Return the deletions by id, from the coverage table, which gets each record first and its end last."""
+        """Return the deletions by id.
+
+        The coverage table is the first to record one, and the last to record it as done.
+        """
         return deletions(self._table(COVERAGE_TABLE).properties)
 
     def plan(self, deletion: Deletion) -> list[DeletedRows]:
@@ -87,22 +90,24 @@ class TableDeleter(TableRewriter):
         return any(name in self._table(table).properties for table in (OHLC_TABLE, *SERIES_TABLES))
 
     def order(self, name: str, deletion: Deletion) -> None:
-        """Carry out a new deletion. It takes over the time that an earlier one under this id keeps empty."""
+        """Carry out a new deletion. It inherits the blocked ranges of an earlier deletion with the same id."""
         earlier = self.records().get(name)
         if deletion.of_source or (earlier is not None and earlier.stored is None):
             self.delete(name, deletion)
             return
-        stored = self._stored(deletion)
+        stored = self._stored_ranges(deletion)
         if earlier is not None and earlier.stored is not None:
             for series, bounds in earlier.stored.items():
                 stored[series] += [Range(*one) for one in bounds]
-        self.delete(name, replace(deletion, stored={series: _few(spans) for series, spans in stored.items()}))
+        self.delete(
+            name, replace(deletion, stored={series: _limit_range_count(spans) for series, spans in stored.items()})
+        )
 
     def delete(self, name: str, deletion: Deletion) -> None:
         """Record a deletion under an id, and carry it out. It can be repeated after an interruption.
 
-        Of two processes that do so at once, the slower one stops when it finds the work done. So it cannot take rows
-        that were stored after that.
+        If two processes do so at once, the slower one stops when it finds the work done. So it cannot delete rows that
+        were stored after that.
         """
         key = DELETED_PREFIX + name
         done = replace(deletion, is_done=True)
@@ -115,7 +120,7 @@ class TableDeleter(TableRewriter):
 
         for table in deletion.tables:
             self._commit(table, properties={key: deletion.text()}, is_due=is_new)
-        cuts = self._cuts(deletion)
+        cuts = self._evidence_ranges_to_remove(deletion)
         withdraw_verdicts(
             self._catalog,
             deletion.range_of(0),
@@ -168,18 +173,20 @@ class TableDeleter(TableRewriter):
         own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
         later = AlwaysTrue() if deletion.of_source else since_filter("end", deletion.start_ns)
         found = {
-            COVERAGE_TABLE: Removal(own, partial(_of_ticker, deletion.ticker, partial(_coverage_left, cuts, deletion))),
+            COVERAGE_TABLE: Removal(
+                own, partial(_apply_to_ticker, deletion.ticker, partial(_coverage_left, cuts, deletion))
+            ),
             SPANS_TABLE: Removal(
-                And(own, later), partial(_of_ticker, deletion.ticker, partial(_spans_left, cuts, deletion))
+                And(own, later), partial(_apply_to_ticker, deletion.ticker, partial(_spans_left, cuts, deletion))
             ),
         }
         for table in KIND_OF_TABLE:
             if (rows := deletion.rows(table)) is not None:
                 keep = partial(_rows_left, rows & deletion.known_rows(table), deletion)
-                found[table] = Removal(_filter(table, deletion), keep, self._is_gone(table, deletion))
+                found[table] = Removal(_filter(table, deletion), keep, self._whole_file_predicate(table, deletion))
         return found
 
-    def _stored(self, deletion: Deletion) -> defaultdict[str, list[Range]]:
+    def _stored_ranges(self, deletion: Deletion) -> defaultdict[str, list[Range]]:
         """Return the time in which a deletion finds rows or coverage, by series."""
         found = defaultdict[str, list[Range]](list)
         for name, storage in SERIES_TABLES.items():
@@ -191,7 +198,7 @@ class TableDeleter(TableRewriter):
             for rows in self._batches(OHLC_TABLE, deletion, ("period_seconds", "start")):
                 for period in pc.unique(rows["period_seconds"]).to_pylist():
                     starts = rows["start"].filter(pc.equal(rows["period_seconds"], period))
-                    found[series_name(BARS, period)] += _buckets(starts, period)
+                    found[series_name(BARS, period)] += _bar_ranges(starts, period)
         with storage_errors("reading market.coverage"):
             scan = self._table(COVERAGE_TABLE).scan(tickers_filter([deletion.ticker]), ("period_seconds", "covered"))
             coverage = scan.to_arrow().to_pylist()
@@ -203,7 +210,7 @@ class TableDeleter(TableRewriter):
                     found[series_name(kind, period)].append(span)
         return found
 
-    def _cuts(self, deletion: Deletion) -> Callable[[_Series], Sequence[Range]]:
+    def _evidence_ranges_to_remove(self, deletion: Deletion) -> Callable[[_Series], Sequence[Range]]:
         """Return a function that gives the time for which a series loses its evidence."""
         if not deletion.of_source:
             return lambda series: [deletion.range_of(series[2])] if deletion.concerns(*series) else []
@@ -213,7 +220,7 @@ class TableDeleter(TableRewriter):
                 cuts[one.ticker, one.kind, one.period_seconds] = subtract(one.span, self._other_bars(deletion, one))
         for name in SERIES_TABLES:
             kind = KINDS[KIND_OF_TABLE[name]]
-            # Another source may vouch for the same record at a slightly other time.
+            # Widen the range, because another source's span may cover the same record at a slightly different time.
             near_ns = matching_of(kind).near_ns if kind.no_feed else 0
             for ticker, _, _, first_ns, last_ns in self._tallies(name, deletion):
                 key = ticker, KIND_OF_TABLE[name], 0
@@ -221,11 +228,11 @@ class TableDeleter(TableRewriter):
         return cuts.__getitem__
 
     def _other_bars(self, deletion: Deletion, taken: DeletedRows) -> Iterator[Range]:
-        """Yield the buckets among a source's whose bars came from elsewhere, and so stay covered."""
+        """Yield the time of other sources' bars within the deleted range, which stays covered."""
         every = Deletion(taken.ticker, BARS, taken.period_seconds, taken.span.start_ns, taken.span.end_ns, 0)
         for rows in self._batches(OHLC_TABLE, every, ("start", "is_fetched", *PROVENANCE)):
             others = rows.filter(~source_rows(OHLC_TABLE, deletion.of_source))["start"]
-            yield from _buckets(others, taken.period_seconds)
+            yield from _bar_ranges(others, taken.period_seconds)
 
     def _tallies(self, name: str, deletion: Deletion) -> Iterator[tuple[str, int, int, int, int]]:
         if deletion.rows(name) is None:
@@ -248,7 +255,7 @@ class TableDeleter(TableRewriter):
                 for batch in reader.to_record_batches(plan_files(scan, window.manifests)):
                     yield fitted(pa.table(batch), schema)
 
-    def _is_gone(self, name: str, deletion: Deletion) -> Callable[[DataFile], bool]:
+    def _whole_file_predicate(self, name: str, deletion: Deletion) -> Callable[[DataFile], bool]:
         if {"start", "time_ns"}.isdisjoint(TABLE_COLUMNS[name].names):
             return lambda _: False
         matching = _filter(name, deletion)
@@ -265,7 +272,7 @@ def _time_column(name: str) -> tuple[str, int]:
 
 
 def _filter(name: str, deletion: Deletion) -> BooleanExpression:
-    """Return what :meth:`Deletion.rows` matches; for gaps, more."""
+    """Return the Iceberg filter for a deletion's rows. For gaps, it matches more than :meth:`Deletion.rows`."""
     columns = TABLE_COLUMNS[name].names
     given = ("ticker", "period_seconds")
     parts = [equal_filter(column, value) for column in given if (value := getattr(deletion, column))]
@@ -274,13 +281,13 @@ def _filter(name: str, deletion: Deletion) -> BooleanExpression:
     if "start" in columns:
         parts += [since_filter("start", deletion.start_ns + 999), before_filter("start", deletion.end_ns + 999)]
     elif "time_ns" in columns:
-        # The table is partitioned by the coarser column.
+        # Filter on `time` too, because the table is partitioned by it.
         parts += [since_filter("time", deletion.start_ns), before_filter("time", deletion.end_ns + 999)]
         parts += [numbers_filter("time_ns", deletion.start_ns, deletion.end_ns - 1)]
     return And(AlwaysTrue(), AlwaysTrue(), *parts)
 
 
-def _buckets(starts: pa.ChunkedArray, period_seconds: int) -> list[Range]:
+def _bar_ranges(starts: pa.ChunkedArray, period_seconds: int) -> list[Range]:
     """Return the time of the bars with these starts."""
     if not len(starts):
         return []
@@ -290,8 +297,8 @@ def _buckets(starts: pa.ChunkedArray, period_seconds: int) -> list[Range]:
     return [Range(int(run[0]), int(run[-1]) + period_ns) for run in runs]
 
 
-def _few(spans: Sequence[Range]) -> list[list[int]]:
-    """Return the bounds of ranges. Of too many, those with the shortest holes between them are joined."""
+def _limit_range_count(spans: Sequence[Range]) -> list[list[int]]:
+    """Return at most ``_RANGES_MAX`` ranges as [start, end], merging across the shortest holes if necessary."""
     merged = union(spans)
     holes = [Range(before.end_ns, after.start_ns) for before, after in pairwise(merged)]
     holes.sort(key=lambda hole: hole.start_ns - hole.end_ns)
@@ -305,7 +312,7 @@ def _spared_times(deletion: Deletion) -> Range:
     return Range(deletion.at_ns + 1, max(deletion.at_ns + 1, time.time_ns()))
 
 
-def _of_ticker(ticker: str, keep: Callable[[pa.Table], pa.Table], rows: pa.Table) -> pa.Table:
+def _apply_to_ticker(ticker: str, keep: Callable[[pa.Table], pa.Table], rows: pa.Table) -> pa.Table:
     """Apply ``keep``, which works row by row, to the rows of one ticker alone, or of all if it is empty."""
     if not ticker:
         return keep(rows)

@@ -18,7 +18,7 @@ __all__ = ["expirable_snapshots", "expire_snapshots"]
 
 
 def expirable_snapshots(table: Table, *, older_than: datetime, count_max: int) -> list[int]:
-    """Return the ids of the snapshots that may go.
+    """Return the ids of the snapshots that may be expired.
 
     The head stays, so does what a branch or tag names, and the last snapshot of each job: it keeps the offsets from
     which the job begins.
@@ -47,7 +47,7 @@ def expire_snapshots(
     at_least: int = 1,
     on_expired: Callable[[Table, list[Snapshot]], None] | None = None,
 ) -> int:
-    """Forget old snapshots; return how many. Their files stay.
+    """Expire old snapshots; return how many. Their files are not removed.
 
     Args:
         older_than, count_max: see :func:`expirable_snapshots`.

@@ -1,4 +1,4 @@
-"""Finds the doubts of files that came without them, from an older release, another engine or a moved folder."""
+"""Computes the uncertain ranges of book files that lack them: from an older release, another engine or a move."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _LOG.addHandler(logging.NullHandler())
 def checked_files(
     table: Table, kind: Kind, tasks: Sequence[FileScanTask], stopping: threading.Event
 ) -> dict[str, FileDoubts]:
-    """Return by file name what its rows leave unknown, when they are rebuilt together with those of other files.
+    """Rebuild the books around some files, and return by file name the ranges in which they are unknown.
 
     A file that cannot be read is left out, and so are all once ``stopping`` is set.
     """
@@ -48,29 +48,29 @@ def checked_files(
             continue
         found[name] = {}
         for row in summary.select(["ticker", "min_ns", "max_ns"]).to_pylist():
-            # The time between the rows of two files can be missing too.
+            # Widen the range by an instant on each side, because the time between two files can be missing too.
             held[row["ticker"]].append((name, Range(max(0, row["min_ns"] - 1), row["max_ns"] + 2)))
     snapshot = SeriesSnapshot(table, kind.storage)
     for ticker, parts in held.items():
         if stopping.is_set():
             return {}
         try:
-            notes = _notes(snapshot, kind, ticker, [span for _, span in parts])
+            notes = _find_unknown_ranges(snapshot, kind, ticker, [span for _, span in parts])
         except RelayError as error:
             _LOG.error("file_not_checked ticker=%s error=%s", ticker, str(error)[:500])
             for name, _ in parts:
                 found.pop(name, None)
             continue
         for (name, span), (key, ranges) in product(parts, notes.items()):
-            # A best level stays outside until the next row, which may be in another file.
+            # A best level stays outside the known price range until the next row, which may be in another file.
             reach = span if key == ticker else Range(span.start_ns, span.end_ns + CHECKPOINT_NS)
             if name in found and (own := intersect(reach, ranges)):
                 found[name].setdefault(key, []).extend(own)
     return found
 
 
-def _notes(snapshot: SeriesSnapshot, kind: Kind, ticker: str, spans: Sequence[Range]) -> FileDoubts:
-    """Return what is missing of some ranges, whatever runs there are: they count as one that is in doubt there."""
+def _find_unknown_ranges(snapshot: SeriesSnapshot, kind: Kind, ticker: str, spans: Sequence[Range]) -> FileDoubts:
+    """Rebuild a ticker's book in some ranges; return its holes, and when a best level is outside the known range."""
     hull = Range(min(one.start_ns for one in spans), max(one.end_ns for one in spans))
     run = Run(0, 0, hull.start_ns, hull.end_ns - 1)
     read = snapshot.pages_of(ticker)

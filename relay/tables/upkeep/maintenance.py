@@ -59,7 +59,7 @@ class RemovedFiles:
 
 @dataclass(frozen=True, slots=True)
 class MaintenancePlan:
-    """What there is to do at a table.
+    """The maintenance work that a table needs.
 
     Attributes:
         files, small_files: data files of the head that may be compacted, and those that would be.
@@ -81,11 +81,11 @@ class MaintenancePlan:
 
 
 class TableMaintenance:
-    """Does one kind of work at one table at a time; its commits are conflict-safe. One thread.
+    """Runs maintenance steps, one table at a time. Its commits tolerate concurrent writers. Not thread-safe.
 
     Args:
         journals: a folder for the lists of dead files, so that they outlast this object.
-        settled: what earlier runs have found without work.
+        settled: the time windows in which earlier runs have found no work.
 
     Raises:
         RetryableError: the catalog does not answer.
@@ -178,7 +178,7 @@ class TableMaintenance:
     def expire(
         self, name: str, *, older_than: datetime, count_max: int, at_least: int = 1, now: datetime | None = None
     ) -> int:
-        """Forget old snapshots. With ``now``, their files are noted for :meth:`remove_dead`."""
+        """Expire old snapshots. With ``now``, their files are scheduled for :meth:`remove_dead`."""
         note = None if now is None else partial(self._dead_of(name).note, now=now)
         return expire_snapshots(
             self._catalog, name, older_than=older_than, count_max=count_max, at_least=at_least, on_expired=note
@@ -215,7 +215,7 @@ class TableMaintenance:
         orphans_before: datetime,
         now_ns: int = 0,
     ) -> MaintenancePlan | None:
-        """Return what there is to do at a table, and do nothing; None for a table that does not exist."""
+        """Return the work that a table needs, without doing it; None if the table does not exist."""
         with storage_errors(f"looking at market.{name}"):
             table = open_table(self._catalog, name)
             if table is None:

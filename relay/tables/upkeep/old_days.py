@@ -1,4 +1,4 @@
-"""Writes finished days and months once more, a part at a time, until each file is compact and has checksums.
+"""Gradually rewrites finished days and months, until each file is fully compressed and has checksums.
 
 That concerns the files of older releases, imports and other engines, and partitions with too few files for compaction.
 """

@@ -44,7 +44,7 @@ _GZIP_MAGIC = b"\x1f\x8b"
 
 @dataclass(frozen=True, slots=True)
 class Orphan:
-    """A file that no snapshot names; ``path`` is the file system's own."""
+    """A file that no snapshot refers to. ``path`` has no URI scheme."""
 
     path: str
     size_bytes: int
@@ -65,9 +65,9 @@ def find_orphans(
     """
     with storage_errors(f"looking for orphans of market.{name}"):
         table = open_table(catalog, name)
-        if table is None or not _is_alone(catalog, table):
+        if table is None or not _has_exclusive_folder(catalog, table):
             return []
-        suspects = _suspects(table, older_than, settled or SettledWindows())
+        suspects = _orphan_candidates(table, older_than, settled or SettledWindows())
         if all(file.changed_at >= older_than for file in suspects):
             return []
         table = open_table(catalog, name)
@@ -76,7 +76,7 @@ def find_orphans(
         manifests = _all_manifests(table)
         suspects = _without(suspects, _metadata_files(table, manifests))
         if not all(map(_is_metadata, (one for one in suspects if one.changed_at < older_than))):
-            # Another engine may have put a file into the folder of another day.
+            # Compare with all manifests, because another engine may have put a file into another day's folder.
             suspects = _without(suspects, _data_files(table, manifests))
         unnamed = _own_files(table, suspects)
         old = (orphan for orphan in unnamed if orphan.changed_at < older_than)
@@ -92,14 +92,14 @@ def remove_orphans(catalog: Catalog, name: str, orphans: Sequence[Orphan]) -> in
         if files is None:
             return 0
         for orphan in orphans:
-            # Another run may have been quicker.
+            # Another maintenance run may have removed the file already.
             with suppress(FileNotFoundError):
                 files.delete_file(orphan.path)
                 removed += 1
     return removed
 
 
-def _suspects(table: Table, older_than: datetime, settled: SettledWindows) -> list[Orphan]:
+def _orphan_candidates(table: Table, older_than: datetime, settled: SettledWindows) -> list[Orphan]:
     """Return the files that may be orphans. Writers use only two subfolders, and anything else is left alone."""
     files = _file_system(table)
     if files is None:
@@ -107,7 +107,7 @@ def _suspects(table: Table, older_than: datetime, settled: SettledWindows) -> li
     folder = plain_path(table.location()).rstrip("/")
     days = _by_window(table, list_folder(files, f"{folder}/data"))
     others = _files_among(list_folder(files, f"{folder}/metadata", is_recursive=True))
-    others += _files_among(_expanded(table, files, days.pop(None, []), is_recursive=True))
+    others += _files_among(_expand_folders(table, files, days.pop(None, []), is_recursive=True))
     calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     manifests = _all_manifests(table)
     numbered = [(calendars[one.partition_spec_id].window_of(one), one) for one in manifests]
@@ -115,13 +115,13 @@ def _suspects(table: Table, older_than: datetime, settled: SettledWindows) -> li
     for number, folders in days.items():
         own = [one for its_number, one in numbered if its_number == number]
         window = Window(table.name()[-1], number, own, is_closed=True)
-        # A local folder's time changes with its entries, so its files need not be listed.
-        entries = _expanded(table, files, folders, is_recursive=not is_local(table.location()))
+        # A local folder's mtime changes with its entries, so changes are detected without listing its files.
+        entries = _expand_folders(table, files, folders, is_recursive=not is_local(table.location()))
         state = sorted((one.path, one.mtime_ns) for one in entries)
         if settled.has(_STEP, window, state):
             continue
         if is_local(table.location()):
-            entries = _expanded(table, files, entries, is_recursive=True)
+            entries = _expand_folders(table, files, entries, is_recursive=True)
         if unnamed := _without(_files_among(entries), _data_files(table, own)):
             suspects += [one for one in unnamed if one.changed_at < older_than]
         else:
@@ -142,8 +142,10 @@ def _by_window(table: Table, entries: Iterable[FileInfo]) -> dict[int | None, li
     return found
 
 
-def _expanded(table: Table, files: FileSystem, entries: Sequence[FileInfo], *, is_recursive: bool) -> list[FileInfo]:
-    """Return some entries with each folder replaced by its own."""
+def _expand_folders(
+    table: Table, files: FileSystem, entries: Sequence[FileInfo], *, is_recursive: bool
+) -> list[FileInfo]:
+    """Return directory entries with each folder replaced by its contents."""
     folders = [one.path for one in entries if one.type is FileType.Directory]
     listings = in_parallel(partial(list_folder, files, is_recursive=is_recursive), folders, location=table.location())
     return [*(one for one in entries if one.type is FileType.File), *(one for listing in listings for one in listing)]
@@ -211,7 +213,7 @@ def _own_files(table: Table, orphans: Sequence[Orphan]) -> list[Orphan]:
         with suppress(FileNotFoundError):
             found = _table_uuid(files.open_input_file(orphan.path).readall())
             if found not in ("", own) and orphan.path.rpartition("/")[2].startswith("00000-"):
-                # An empty table, such as the loser of two simultaneous first starts leaves. It names no other file.
+                # Keep just this file: it is an empty table, as left when two processes create the table at once.
                 spared.add(orphan)
             elif found not in ("", own):
                 _LOG.error(
@@ -236,7 +238,7 @@ def _table_uuid(metadata: bytes) -> str:
     return str(found.get("table-uuid", "")).lower() if isinstance(found, dict) else ""
 
 
-def _is_alone(catalog: Catalog, table: Table) -> bool:
+def _has_exclusive_folder(catalog: Catalog, table: Table) -> bool:
     """Return whether no other table's folder equals, contains or lies inside this table's."""
     own = plain_path(table.location()).rstrip("/") + "/"
     for namespace in catalog.list_namespaces():

@@ -1,6 +1,6 @@
-"""Frees the files of a table that its current version does not need, at once. It is for a disk that is running out.
+"""Immediately deletes the files that a table's current version does not need, when the disk is nearly full.
 
-Earlier snapshots go, but for those that a tag names, as during a backup. A read of one of them fails.
+Earlier snapshots are expired unless they are tagged, as during a backup. A read of an expired snapshot fails.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def reclaim(catalog: Catalog, name: str, dead: DeadFiles) -> int:
 
 
 def release_pinned(catalog: Catalog, name: str, *, older_than: datetime) -> None:
-    """Let old snapshots expire that stay only for the offsets of an idle job, and keep replaced files alive.
+    """Copy idle jobs' offsets into new snapshots, so that the old snapshots and their replaced files can expire.
 
     Raises:
         RetryableError: the table is unavailable.
@@ -60,7 +60,7 @@ def _release(catalog: Catalog, name: str, table: Table, older_than: datetime) ->
     if _is_pinned(table, older_than):
         # Oldest first, so that the jobs and logs keep their order.
         for owner in _offsets_by_owner(table):
-            commit(catalog, name, partial(_carry, owner))
+            commit(catalog, name, partial(_recommit_offsets, owner))
 
 
 def _is_pinned(table: Table, older_than: datetime) -> bool:
@@ -74,7 +74,7 @@ def _is_pinned(table: Table, older_than: datetime) -> bool:
     return head is not None and any(not manifests(one) <= manifests(head) for one in old)
 
 
-def _carry(owner: tuple[str, ...], table: Table) -> None:
+def _recommit_offsets(owner: tuple[str, ...], table: Table) -> None:
     if offsets := _offsets_by_owner(table).get(owner):
         FileChange(keeps_rows=True).commit(table, offsets)
 

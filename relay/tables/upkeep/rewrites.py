@@ -74,7 +74,8 @@ class TableRewriter:
 
     def _windows(self, name: str, removal: Removal) -> list[Window]:
         if name not in SERIES_TABLES:
-            # These have few files, and a merge may move a span to another window meanwhile.
+            # Process these tables as one window: they have few files, and a merge may move a span to another window
+            # meanwhile.
             return [Window(name, None, (), is_closed=False)]
         with storage_errors(f"removing rows from market.{name}"):
             return matching_windows(self._table(name), removal.matching)
@@ -107,7 +108,8 @@ class TableRewriter:
 
         for tries in range(_TRIES):
             with storage_errors(f"removing rows from market.{name}"):
-                # A job may replace its newest files with every commit, so rewrite those while it waits for its turn.
+                # A job may replace its newest files with every commit, so a retry rewrites those under the priority
+                # lock.
                 with take_turn(self._catalog, name) if tries else contextlib.nullcontext():
                     table = self._table(name)
                     if not is_due(table):
@@ -148,10 +150,10 @@ class TableRewriter:
         new: Sequence[DataFile] = (),
         is_due: Callable[[Table], bool] = lambda _: True,
     ) -> bool:
-        """Return False, with nothing committed, if it is not due or another writer has replaced an old file."""
-        # Even without files there is a snapshot: only a new one makes a concurrent commit fail.
+        """Commit files and properties. Return False instead if ``is_due`` is false or an old file was replaced."""
+        # Create a snapshot even without files, because only a new snapshot makes a concurrent commit fail.
         change = FileChange(new, old)
-        # Properties decide which rows a writer admits. Fewer rows in the table change nothing for it.
+        # Make streaming writers filter again only if properties change, since those decide which rows they accept.
         marked = {**(properties or {}), BULK_WRITE_PROPERTY: uuid.uuid4().hex} if properties or unset else None
 
         def attempt(table: Table) -> bool:

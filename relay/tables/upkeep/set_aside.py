@@ -1,4 +1,4 @@
-"""Takes damaged and lost files out of their tables, with the evidence that vouches for their rows (decision 0077).
+"""Removes damaged and lost files from their tables, with the spans and coverage of their rows (decision 0077).
 
 Unlike a deletion it leaves no record that keeps rows out, so their time can be filled. It can be repeated after a kill.
 """
@@ -52,7 +52,7 @@ __all__ = ["DamagedFile", "DamagedFiles", "LostRows"]
 
 _BLOCK_BYTES = 8 << 20
 _QUIET_ROWS_MAX = 100_000
-"""A day of a quiet book has fewer rows."""
+"""An upper bound for the rows of a day in which a book has no updates."""
 _EVIDENCE = (COVERAGE_TABLE, SPANS_TABLE)
 
 
@@ -81,21 +81,21 @@ class DamagedFile:
 
     @property
     def absent_folder(self) -> Path | None:
-        """Its local folder, if that is gone too, as on a disk that is not mounted."""
+        """The file's local folder if that is missing too, as on a disk that is not mounted; otherwise None."""
         folder = Path(plain_path(self.file.file_path)).parent
         return folder if is_local(self.file.file_path) and not folder.is_dir() else None
 
 
 class DamagedFiles(TableRewriter):
-    """Finds such files and sets them aside. It may run concurrently with the jobs."""
+    """Finds damaged and lost files and sets them aside. It may run concurrently with the jobs."""
 
     def find(self, names: Sequence[str] = ()) -> list[DamagedFile]:
-        """Return those that are damaged or lost, of some files or of all. Only the last part of a name counts.
+        """Return the damaged or lost files among those named, or among all. Only base names are compared.
 
         Raises:
             SettingsError: no table has a file of a name.
         """
-        wanted = {_last_part(name) for name in names}
+        wanted = {_base_name(name) for name in names}
         unknown = set(wanted)
         found = []
         for name in TABLE_COLUMNS:
@@ -113,23 +113,23 @@ class DamagedFiles(TableRewriter):
         return self._still_listed(found)
 
     def set_aside(self, damaged: Sequence[DamagedFile]) -> list[str]:
-        """Take the files out of their tables; return where each is kept. Of a lost one, an empty file is.
+        """Remove the files from their tables; return where each is kept. A lost file gets an empty placeholder.
 
         Raises:
-            RetryableError: the tables are unavailable, a file is sound by now, or another file of evidence is damaged.
+            RetryableError: the tables are unavailable, a file is intact by now, or another file of evidence is damaged.
         """
         with storage_errors("keeping the damaged files"):
             for one in damaged:
                 if not verdict_of(self._table(one.table), one.file).problem:
                     raise RetryableError(f"nothing was set aside, because {_name(one.file)} is sound by now; try again")
-            kept = [_keep(self._table(one.table), one.file) for one in damaged]
-            cuts = _Cuts(damaged, {one.table: self._table(one.table) for one in damaged})
+            kept = [_copy_aside(self._table(one.table), one.file) for one in damaged]
+            cuts = _LostTimeRanges(damaged, {one.table: self._table(one.table) for one in damaged})
         withdraw_verdicts(self._catalog, Range(0, TIME_NS_MAX), partial(cuts.of_series, period=0))
-        # Files of evidence go first, because the cuts read those that stay.
+        # Drop damaged files of spans and coverage first, because the next step reads those tables.
         self._drop([one for one in damaged if one.table in _EVIDENCE])
         self._remove(cuts.removals())
         self._drop([one for one in damaged if one.table not in _EVIDENCE])
-        # A fetch may have found its rows in the files meanwhile, and vouched for them again.
+        # Repeat, because a fetch may have found its rows in the files meanwhile, and recorded them as complete again.
         self._remove(cuts.removals())
         return kept
 
@@ -151,41 +151,43 @@ class DamagedFiles(TableRewriter):
         return [one for one in found if one.file.file_path in listed]
 
 
-class _Cuts:
-    """The time for which spans and coverage may no longer vouch. Without a summary, a file's bounds must do."""
+class _LostTimeRanges:
+    """The time to remove from spans and coverage for damaged files, by their summaries or else their column bounds."""
 
     def __init__(self, damaged: Sequence[DamagedFile], tables: Mapping[str, Table]) -> None:
         self._tables = tables
-        self._known = defaultdict[tuple[str, str, int], list[Range]](list)
+        self._summarized_ranges = defaultdict[tuple[str, str, int], list[Range]](list)
         for rows in (rows for one in damaged for rows in one.series):
-            self._known[rows.ticker, rows.kind, rows.period_seconds].append(rows.span)
-        self._bounded = [one for one in damaged if not one.series and one.table in (OHLC_TABLE, *SERIES_TABLES)]
+            self._summarized_ranges[rows.ticker, rows.kind, rows.period_seconds].append(rows.span)
+        self._unsummarized_files = [
+            one for one in damaged if not one.series and one.table in (OHLC_TABLE, *SERIES_TABLES)
+        ]
         self._gaps = [one for one in damaged if one.table == GAPS_TABLE]
 
     def removals(self) -> dict[str, Removal]:
-        if not (self._known or self._bounded or self._gaps):
+        if not (self._summarized_ranges or self._unsummarized_files or self._gaps):
             return {}
         return {
-            COVERAGE_TABLE: Removal(AlwaysTrue(), partial(cut_coverage, self._of_coverage)),
-            SPANS_TABLE: Removal(AlwaysTrue(), partial(cut_spans, self._of_span)),
+            COVERAGE_TABLE: Removal(AlwaysTrue(), partial(cut_coverage, self._for_coverage_row)),
+            SPANS_TABLE: Removal(AlwaysTrue(), partial(cut_spans, self._for_span_row)),
         }
 
-    def _of_coverage(self, row: Mapping[str, Any]) -> Sequence[Range]:
+    def _for_coverage_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
         period = row["period_seconds"]
         return self.of_series(row["ticker"], BARS if period else TICK.name, period)
 
-    def _of_span(self, row: Mapping[str, Any]) -> Sequence[Range]:
-        # A lost gap may have refuted what a feed says of the time after a trade.
+    def _for_span_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
+        # Drop a feed's span if a file of gaps is lost, because one of those gaps may have refuted it.
         is_refutable = (row["source"], row["kind"]) == (SpanSource.FEED, TICK.name) and row["last_number"] is not None
         if is_refutable and any(self._may_hold(one, row["ticker"], 0) for one in self._gaps):
             return [Range(row["start_ns"], row["end_ns"])]
         return self.of_series(row["ticker"], row["kind"], 0)
 
     def of_series(self, ticker: str, kind: str, period: int) -> list[Range]:
-        spans = list(self._known.get((ticker, kind, period), ()))
-        own = (one for one in self._bounded if KIND_OF_TABLE[one.table] == kind)
-        spans += [_to_the_end(one.verdict.span, period) for one in own if self._may_hold(one, ticker, period)]
-        # Another source may vouch for the same record at a slightly other time.
+        spans = list(self._summarized_ranges.get((ticker, kind, period), ()))
+        own = (one for one in self._unsummarized_files if KIND_OF_TABLE[one.table] == kind)
+        spans += [_extend_to_bar_end(one.verdict.span, period) for one in own if self._may_hold(one, ticker, period)]
+        # Widen the range, because another source's span may cover the same record at a slightly different time.
         near_ns = matching_of(KINDS[kind]).near_ns if spans and kind != BARS and KINDS[kind].no_feed else 0
         return [Range(one.start_ns - near_ns, one.end_ns + near_ns) for one in spans]
 
@@ -202,9 +204,10 @@ class _Cuts:
 
 
 def _loss_markers(table: Table, files: Sequence[DataFile]) -> list[DataFile]:
-    """Write a row in place of the first of each run of a book that may have ended for lost updates.
+    """Write an INVALID row in place of each removed book run that may have ended because updates were lost.
 
-    The row that said so has withdrawn the quiet time before it, which would otherwise count as known again.
+    The original INVALID row invalidated the time since the last update, which would otherwise be treated as known
+    again.
     """
     parts = [summaries_in(one, table.io) for one in head_manifests(table) if one.content == ManifestContent.DATA]
     summaries = pa.concat_tables(parts).filter(pc.field("first") != NO_RUN)
@@ -212,12 +215,12 @@ def _loss_markers(table: Table, files: Sequence[DataFile]) -> list[DataFile]:
     rows = [
         _loss_marker(run)
         for run in summaries.filter(pc.field("file").isin([file_name(one) for one in files])).to_pylist()
-        if any(_may_end(loss, run) for loss in losses)
+        if any(_loss_may_end_run(loss, run) for loss in losses)
     ]
     return write_files(table.metadata, pa.Table.from_pylist(rows, BOOK.storage.columns), table.io) if rows else []
 
 
-def _may_end(loss: Mapping[str, Any], run: Mapping[str, Any]) -> bool:
+def _loss_may_end_run(loss: Mapping[str, Any], run: Mapping[str, Any]) -> bool:
     """Return whether a loss is in a file's run, or in a later file of the same run, whose numbers are near."""
     return bool(loss["ticker"] == run["ticker"] and run["first"] <= loss["first"] <= run["last"] + _QUIET_ROWS_MAX)
 
@@ -256,19 +259,19 @@ def _series(table: Table, manifest: ManifestFile, file: DataFile) -> list[LostRo
     found = []
     for row in totals.sort_by("ticker").to_pylist():
         period = row["period_seconds"]
-        span = _to_the_end(Range(row["min_ns_min"], row["max_ns_max"] + 1), period)
+        span = _extend_to_bar_end(Range(row["min_ns_min"], row["max_ns_max"] + 1), period)
         found.append(LostRows(row["ticker"], KIND_OF_TABLE[table.name()[-1]], period, row["rows_sum"], span))
     return found
 
 
-def _to_the_end(times: Range, period_seconds: int) -> Range:
-    """Return the time of rows, which for bars reaches to the end of the last."""
+def _extend_to_bar_end(times: Range, period_seconds: int) -> Range:
+    """Extend a range of bar starts to the end of the last bar. A range of other rows is returned unchanged."""
     return Range(times.start_ns, times.end_ns - 1 + period_seconds * SECOND_NS) if period_seconds else times
 
 
-def _keep(table: Table, file: DataFile) -> str:
+def _copy_aside(table: Table, file: DataFile) -> str:
     target = f"{set_aside_folder(table.location())}/{_name(file)}"
-    if is_local(target) and _is_linked(Path(plain_path(file.file_path)), Path(plain_path(target))):
+    if is_local(target) and _try_hard_link(Path(plain_path(file.file_path)), Path(plain_path(target))):
         return target
     with (
         table.io.new_output(target).create(overwrite=True) as output,
@@ -280,7 +283,7 @@ def _keep(table: Table, file: DataFile) -> str:
     return target
 
 
-def _is_linked(path: Path, target: Path) -> bool:
+def _try_hard_link(path: Path, target: Path) -> bool:
     """Try a hard link, which needs no room and also keeps what the disk cannot read."""
     target.parent.mkdir(exist_ok=True)
     # An interrupted run may have left half a copy.
@@ -294,8 +297,8 @@ def _is_linked(path: Path, target: Path) -> bool:
 
 
 def _name(file: DataFile) -> str:
-    return _last_part(file.file_path)
+    return _base_name(file.file_path)
 
 
-def _last_part(location: str) -> str:
+def _base_name(location: str) -> str:
     return location.rpartition("/")[2]

@@ -17,7 +17,9 @@ __all__ = ["SettledWindows"]
 
 
 class SettledWindows:
-    """Of all tables and steps. ``basis`` is whatever else decides a step's work, with a stable ``repr``.
+    """Remembers the time windows of each table in which a maintenance step has found no work.
+
+    ``basis`` is any other input that decides a step's work. It must have a stable ``repr``.
 
     Args:
         journal: a file that carries them over a restart. If it is lost, each window is looked at once more.
@@ -32,7 +34,7 @@ class SettledWindows:
         return self._digests.get(_key(step, window)) == _digest(window, basis)
 
     def add(self, step: str, window: Window, basis: object = None) -> None:
-        """Note that a step has no work in a window. An open one gets work by the mere passing of time."""
+        """Record that a step has no work in a window. An open window is not recorded, as work may become due later."""
         if window.is_closed:
             self._digests[_key(step, window)] = _digest(window, basis)
             self._save()
@@ -52,7 +54,7 @@ def _key(step: str, window: Window) -> str:
 
 
 def _digest(window: Window, basis: object) -> str:
-    # Another release may find work where this one has none.
+    # Include the version, because another release may find work where this one finds none.
     state = __version__, basis, sorted(one.manifest_path for one in window.manifests)
     return hashlib.blake2b(repr(state).encode(), digest_size=16).hexdigest()
 

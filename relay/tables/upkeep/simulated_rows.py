@@ -29,14 +29,14 @@ _IMPORTED = parse("log_partition < 0")
 
 
 class SimulatedRows(TableRewriter):
-    """Opens the catalog of a platform whose event log carries simulated data."""
+    """Flags tickers as imported and removes their simulated rows, on a platform with simulated data."""
 
     def marks(self) -> dict[str, ImportMark]:
-        """Return the marks that every table has."""
+        """Return the import flags by ticker. They are read from ``market.ohlc``, which is flagged last."""
         return import_marks(self._table(OHLC_TABLE).properties)
 
     def mark(self, marks: Mapping[str, ImportMark]) -> None:
-        """Set marks; from then on the jobs store nothing simulated of these tickers."""
+        """Flag tickers as imported, so that the jobs no longer store their simulated rows."""
         properties = {MARK_PREFIX + ticker: mark.text() for ticker, mark in marks.items()}
         if marks:
             for name in sorted(MARKED_TABLES, key=OHLC_TABLE.__eq__):
@@ -49,7 +49,7 @@ class SimulatedRows(TableRewriter):
             self._commit(name, unset=names, is_due=lambda table: not names.isdisjoint(table.properties))
 
     def imported(self) -> dict[str, ImportMark]:
-        """Return marks for the tickers that have imported rows, found from the rows."""
+        """Scan the tables, and return an import flag for each ticker that has imported rows."""
         found: dict[str, ImportMark] = {}
         with storage_errors("looking for imported rows"):
             for batch in self._table(OHLC_TABLE).scan(_IMPORTED, ("ticker",)).to_arrow_batch_reader():
@@ -66,22 +66,27 @@ class SimulatedRows(TableRewriter):
         counts = {}
         with storage_errors("counting simulated rows"):
             for name in names:
-                batches = self._table(name).scan(_logged(ticker), ("ticker",)).to_arrow_batch_reader()
+                batches = self._table(name).scan(_logged_rows_filter(ticker), ("ticker",)).to_arrow_batch_reader()
                 counts[name] = sum(map(len, batches))
         return counts
 
     def remove(self, ticker: str) -> None:
         """Remove every row of a marked ticker that was not imported. Can be repeated after an interruption."""
         own = tickers_filter([ticker])
-        removals = {name: Removal(_logged(ticker), partial(_real, name, ticker, {})) for name in MARKED_TABLES}
-        removals[COVERAGE_TABLE] = Removal(own, partial(_real, COVERAGE_TABLE, ticker, self._simulated_times(ticker)))
-        removals[SPANS_TABLE] = Removal(own, partial(_real, SPANS_TABLE, ticker, {}))
+        removals = {
+            name: Removal(_logged_rows_filter(ticker), partial(_drop_simulated, name, ticker, {}))
+            for name in MARKED_TABLES
+        }
+        removals[COVERAGE_TABLE] = Removal(
+            own, partial(_drop_simulated, COVERAGE_TABLE, ticker, self._simulated_times(ticker))
+        )
+        removals[SPANS_TABLE] = Removal(own, partial(_drop_simulated, SPANS_TABLE, ticker, {}))
         self._remove(removals)
 
     def _simulated_times(self, ticker: str) -> dict[int, IntervalSet]:
         """Return the time of a ticker's simulated bars, by period. Imports of 0.2.0 marked that time as covered."""
         with storage_errors("reading market.ohlc"):
-            bars = self._table(OHLC_TABLE).scan(_logged(ticker), ("period_seconds", "start")).to_arrow()
+            bars = self._table(OHLC_TABLE).scan(_logged_rows_filter(ticker), ("period_seconds", "start")).to_arrow()
         times: dict[int, IntervalSet] = {}
         starts_us = bars["start"].cast(pa.int64()).to_pylist()
         for period, start_us in sorted(zip(bars["period_seconds"].to_pylist(), starts_us, strict=True)):
@@ -90,11 +95,11 @@ class SimulatedRows(TableRewriter):
         return times
 
 
-def _logged(ticker: str) -> BooleanExpression:
+def _logged_rows_filter(ticker: str) -> BooleanExpression:
     return And(tickers_filter([ticker]), _LOGGED)
 
 
-def _real(name: str, ticker: str, unknown: Mapping[int, IntervalSet], rows: pa.Table) -> pa.Table:
+def _drop_simulated(name: str, ticker: str, unknown: Mapping[int, IntervalSet], rows: pa.Table) -> pa.Table:
     is_imported = pc.field("source") == str(SpanSource.IMPORT) if name == SPANS_TABLE else pc.field("log_partition") < 0
     kept = rows.filter((pc.field("ticker") != ticker) | is_imported)
     cuts = {(ticker, period): [Range(a, b + 1) for a, b in times.spans] for period, times in unknown.items()}

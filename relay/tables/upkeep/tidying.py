@@ -45,16 +45,16 @@ __all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
-_JOB_NS = 6 * 3_600 * SECOND_NS
+_JOB_IDLE_MAX_NS = 6 * 3_600 * SECOND_NS
 """A job that has stored nothing for this long counts as ended. If it has not, it only fetches its range again."""
 _OPEN_SPANS_NS = 2 * 86_400 * SECOND_NS
 _SPANS_STEP = "spans"
 _MANIFESTS_STEP = "manifests"
-_WORTH_A_COMMIT = 100
+_SAVED_ROWS_MIN = 100
 """The fewest rows that a merge must save to be committed."""
 _ROWS_AT_ONCE = 500_000
 _CHECKED_ROWS_MAX = 20_000_000
-"""In one run, so that years of unchecked books do not hold up the other work."""
+"""The most book rows that one run checks, so that years of unchecked books do not hold up other work."""
 
 
 def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) -> int:
@@ -62,7 +62,9 @@ def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) 
     with storage_errors("merging market.coverage"):
         if (table := open_table(catalog, COVERAGE_TABLE)) is None:
             return 0
-        recent = table.scan(parse(f"fetched_at_ns >= {now_ns - _JOB_NS} AND job_id != '{MERGED_JOB}'"), ("job_id",))
+        recent = table.scan(
+            parse(f"fetched_at_ns >= {now_ns - _JOB_IDLE_MAX_NS} AND job_id != '{MERGED_JOB}'"), ("job_id",)
+        )
         running = pc.unique(recent.to_arrow()["job_id"]).cast(pa.string())
         periods = defaultdict[str, list[FileScanTask]](list)
         for task in files_in(table):
@@ -70,14 +72,14 @@ def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) 
         saved = 0
         for tasks in periods.values():
             count = sum(task.file.record_count for task in tasks)
-            if count < _WORTH_A_COMMIT:
+            if count < _SAVED_ROWS_MIN:
                 continue
             rows = COVERAGE_COLUMNS.empty_table()
             for some in _in_parts(tasks):
                 if stopping.is_set():
                     return saved
                 rows = merged_coverage(pa.concat_tables([rows, file_rows(table, some)]), running)
-            if count - len(rows) >= _WORTH_A_COMMIT:
+            if count - len(rows) >= _SAVED_ROWS_MIN:
                 # Keep recent jobs in separate files, so that the manager's lookup of running jobs can skip the others.
                 is_recent = pc.is_in(rows["job_id"], running)
                 parts = (rows.filter(mask).sort_by("ticker") for mask in (is_recent, pc.invert(is_recent)))
@@ -98,7 +100,7 @@ def merge_spans(catalog: Catalog, *, now_ns: int, settled: SettledWindows) -> in
         windows = windows_of(table, before_ns)[::-1]
         is_due = [not settled.has(_SPANS_STEP, window) for window in windows]
         for place, window in enumerate(windows):
-            # A joined span lies in the window of its end, so a stretch is carried forward from window to window.
+            # Merge two adjacent windows at a time, because a merged span is stored in the window of its end.
             pair = slice(max(0, place - 1), place + 1)
             if not any(is_due[pair]):
                 continue
@@ -135,7 +137,7 @@ def _runs_near(catalog: Catalog, spans: pa.Table) -> pa.Table:
         if kind.storage.number:
             totals = SUMMARY_COLUMNS.empty_table()
             own = spans.filter((pc.field("kind") == kind.name) & pc.field("last_number").is_valid())
-            # The spans of a damaged table stay.
+            # Without a damaged table's runs, the spans that depend on them are kept.
             with suppress(DamagedTableError):
                 if len(own) and (table := open_table(catalog, kind.storage.table)) is not None:
                     lead_ns = max(0, pc.min(own["end_ns"]).as_py() - _OPEN_SPANS_NS)
@@ -160,7 +162,7 @@ def _in_parts(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
 
 
 def _swap(catalog: Catalog, table: Table, old: Sequence[FileScanTask], new: Sequence[DataFile]) -> bool:
-    if _is_committed(catalog, table, FileChange(new, (task.file for task in old))):
+    if _try_commit(catalog, table, FileChange(new, (task.file for task in old))):
         return True
     for file in new:
         with suppress(OSError):
@@ -168,7 +170,7 @@ def _swap(catalog: Catalog, table: Table, old: Sequence[FileScanTask], new: Sequ
     return False
 
 
-def _is_committed(catalog: Catalog, table: Table, change: FileChange) -> bool:
+def _try_commit(catalog: Catalog, table: Table, change: FileChange) -> bool:
     try:
         commit(catalog, table.name()[-1], lambda head: change.commit(head, carried_offsets(head)))
     except FilesGoneError as error:
@@ -185,13 +187,13 @@ def tidy_manifests(
     stopping: threading.Event,
     settled: SettledWindows | None = None,
 ) -> int:
-    """Give each past window full manifests, and each file its summary and doubts; count the replaced manifests."""
+    """Merge past windows' manifests, and add missing summaries and uncertain ranges; return how many were replaced."""
     settled = settled or SettledWindows()
     with storage_errors(f"tidying the manifests of market.{name}"):
         table = open_table(catalog, name)
         if table is None or any(one.content != ManifestContent.DATA for one in head_manifests(table)):
             return 0
-        tidying = _Tidying(catalog, table, closed_before_ns, stopping)
+        tidying = _ManifestTidier(catalog, table, closed_before_ns, stopping)
         for window in windows_of(table, closed_before_ns):
             if stopping.is_set() or settled.has(_MANIFESTS_STEP, window):
                 continue
@@ -200,8 +202,8 @@ def tidy_manifests(
     return tidying.replaced
 
 
-class _Tidying:
-    """One run at one table. Each step returns whether it has found work."""
+class _ManifestTidier:
+    """One pass over a table's manifests. Each step returns whether it has found work."""
 
     def __init__(self, catalog: Catalog, table: Table, closed_before_ns: int, stopping: threading.Event) -> None:
         self._catalog = catalog
@@ -213,14 +215,16 @@ class _Tidying:
         self.replaced = 0
 
     def tidy(self, window: Window) -> bool:
-        """Return whether a window was tidy already."""
+        """Complete and merge a window's manifests; return True if there was nothing to do."""
         has_work = False
         for step in (self._summarize, self._check_files):
             for manifest in sorted(window.at(self._table).manifests, key=self._end_of, reverse=True):
                 if self._stopping.is_set():
                     return False
                 has_work |= step(manifest)
-        for scattered in _of_past_windows(window.at(self._table).manifests, self._calendars, self._closed_before_ns):
+        for scattered in _mergeable_manifests(
+            window.at(self._table).manifests, self._calendars, self._closed_before_ns
+        ):
             self._commit(FileChange(keeps_rows=True, regrouped=scattered), len(scattered))
             has_work = True
         return not has_work
@@ -237,7 +241,7 @@ class _Tidying:
         return bool(tasks) or is_wide
 
     def _check_files(self, manifest: ManifestFile) -> bool:
-        """Note the doubts of unchecked files, the newest first."""
+        """Compute and record the uncertain ranges of unchecked book files, the newest first."""
         table = self._table
         if (kind := rebuilt_kind(table.schema().column_names)) is None:
             return False
@@ -256,7 +260,7 @@ class _Tidying:
         return True
 
     def _commit(self, change: FileChange, count: int = 1) -> None:
-        if _is_committed(self._catalog, self._table, change):
+        if _try_commit(self._catalog, self._table, change):
             self.replaced += count
         self._table.refresh()
 
@@ -280,7 +284,7 @@ def _summaries_of(table: Table, tasks: Sequence[FileScanTask]) -> list[pa.Table]
     return found
 
 
-def _of_past_windows(
+def _mergeable_manifests(
     manifests: Sequence[ManifestFile], calendars: dict[int, WindowScheme], closed_before_ns: int
 ) -> list[list[ManifestFile]]:
     windows = defaultdict[tuple[int, int], list[ManifestFile]](list)

@@ -31,9 +31,9 @@ class TickerScope(Enum):
     SEVERAL = auto()
     """The user's list must allow each of the argument ``tickers``."""
     ONE_OR_ALL = auto()
-    """Without a ticker, it is as ``ALL``."""
+    """Like ``ONE`` if the request names a ticker, and otherwise like ``ALL``."""
     ALL = auto()
-    """A user whose list is restricted is refused."""
+    """The read covers all tickers, so a user with a restricted ticker list is refused."""
     ALLOWED = auto()
     """The local method gets the user's list as ``allowed``, and leaves out other tickers."""
     NONE = auto()

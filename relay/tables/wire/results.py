@@ -135,7 +135,7 @@ class AsSnapshotId(ResultCodec["int"]):
 
 
 class AsCount(ResultCodec["int"]):
-    """One row for each page, which the client adds up."""
+    """A count, sent as one row for each page, which the client adds up."""
 
     def encode(self, value: int, _header: ReadPart, /) -> pa.Table:
         return _columns(count=[value])
@@ -175,7 +175,7 @@ class AsRanges(ResultCodec["list[Range]"]):
 
 
 class AsCheckedRanges(ResultCodec["list[Range]"]):
-    """The longest ranges, in the header. A client rebuilds the book in those that are left out."""
+    """Sends only the longest checked ranges, in the header. The client rebuilds the book in all other time."""
 
     def encode(self, value: list[Range], header: ReadPart, /) -> pa.Table:
         longest = sorted(value, key=lambda one: one.start_ns - one.end_ns)[:_CHECKED_MAX]
@@ -283,7 +283,7 @@ class AsMarketsAtSnapshot(ResultCodec["tuple[Sequence[Market], int]"]):
 
 
 class AsFlag(ResultCodec[bool]):
-    """One column of a single row."""
+    """A boolean, sent as one column of a single row."""
 
     def __init__(self, column: str) -> None:
         self._column = column

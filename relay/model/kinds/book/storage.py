@@ -19,9 +19,9 @@ __all__ = ["LEVEL_COLUMNS", "STORAGE"]
 LEVEL_COLUMNS = ("bid_prices", "bid_amounts", "ask_prices", "ask_amounts")
 _LEVELS = pa.list_(pa.field("element", pa.int64(), nullable=False))
 _OPTIONAL = ("sequence", "complete_from", "complete_to", "depth")
-_PLAIN = ("price_decimals", "amount_decimals", "part", "more")
+_COPIED_FIELDS = ("price_decimals", "amount_decimals", "part", "more")
 _KINDS = {number: name for name, number in BookUpdate.Kind.items()}
-_OWN = (
+_BOOK_COLUMNS = (
     required("kind", pa.string()),
     pa.field("sequence", pa.int64()),
     required("price_decimals", pa.int32()),
@@ -37,7 +37,7 @@ _OWN = (
 
 
 def _to_columns(updates: MessageColumns) -> dict[str, Any]:
-    columns: dict[str, Any] = {name: updates.numbers(name) for name in _PLAIN}
+    columns: dict[str, Any] = {name: updates.numbers(name) for name in _COPIED_FIELDS}
     kinds = updates.numbers("kind")
     decimals = max(columns["price_decimals"].max(), columns["amount_decimals"].max())
     if kinds.min() < 0 or kinds.max() >= len(_KINDS) or decimals > STORED_DECIMALS:
@@ -58,7 +58,7 @@ def _to_columns(updates: MessageColumns) -> dict[str, Any]:
 
 def _to_row(message: BookUpdate) -> dict[str, Any]:
     return {
-        **{name: getattr(message, name) for name in _PLAIN},
+        **{name: getattr(message, name) for name in _COPIED_FIELDS},
         **{name: getattr(message, name) if message.HasField(name) else None for name in _OPTIONAL},
         **{name: list(accumulate(getattr(message, name))) for name in LEVEL_COLUMNS[::2]},
         **{name: list(getattr(message, name)) for name in LEVEL_COLUMNS[1::2]},
@@ -69,7 +69,7 @@ def _to_row(message: BookUpdate) -> dict[str, Any]:
 
 def _to_fields(row: Mapping[str, Any]) -> dict[str, Any]:
     steps = {name: [price - before for before, price in pairwise([0, *row[name]])] for name in LEVEL_COLUMNS[::2]}
-    return {field.name: row[field.name] for field in _OWN} | steps
+    return {field.name: row[field.name] for field in _BOOK_COLUMNS} | steps
 
 
-STORAGE = series("books", _OWN, to_row=_to_row, to_fields=_to_fields, to_columns=_to_columns)
+STORAGE = series("books", _BOOK_COLUMNS, to_row=_to_row, to_fields=_to_fields, to_columns=_to_columns)

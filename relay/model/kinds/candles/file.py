@@ -17,7 +17,7 @@ def _number(rows: pa.Table) -> Any:
     return candle_number(rows["time_ns"].to_numpy(), rows["period_seconds"].to_numpy().astype(np.int64))
 
 
-def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
+def _complete_ranges(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
     starts = rows["time_ns"].to_numpy()[rows["period_seconds"].to_numpy() == FETCHED_SECONDS]
     ends = starts + FETCHED_SECONDS * 10**9
     if is_complete:
@@ -35,5 +35,5 @@ def candle_form(word: str) -> FileForm:
         folders=rf"{compound}.*",
         is_candles=True,
         number=_number,
-        proved=_proved,
+        proved=_complete_ranges,
     )

@@ -11,7 +11,7 @@ from relay.model.scaled import stored_number
 __all__ = ["FORMS"]
 
 
-def _finish(values: Columns) -> Columns:
+def _to_table_columns(values: Columns) -> Columns:
     if "funding_rate" not in values:
         return values
     texts = values["funding_rate"]
@@ -33,7 +33,7 @@ FORMS = (
         marks="markprice markpx indexprice indexpx nextfundingtime",
         names=r"derivative_?ticker",
         folders=r"derivative_?tickers?",
-        finish=_finish,
+        finish=_to_table_columns,
         silence_ns=60 * 10**9,
     ),
 )

@@ -19,7 +19,7 @@ __all__ = ["FORMS"]
 _IS_SPECIAL = (("true", "1", "t", "yes", "wahr", "special"), ("false", "0", "f", "no", "falsch", "regular"))
 
 
-def _finish(values: Columns) -> Columns:
+def _to_table_columns(values: Columns) -> Columns:
     texts = values["rate"]
     rows = values | {"rate": pa.array(map(stored_number, texts.to_pylist()), STORED_NUMBER), "rate_text": texts}
     if "interval_hours" in values:
@@ -39,7 +39,7 @@ def _number(rows: pa.Table) -> Any:
     return time_number(times) + (is_special & np.isin(times, times[~is_special]))
 
 
-def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
+def _complete_ranges(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
     """Return the proved ranges. A settlement that states its interval proves that none is missing before it."""
     regular = rows.filter(pc.invert(rows["is_special"]))
     times = regular["time_ns"].to_numpy()
@@ -69,11 +69,11 @@ FORMS = (
         names=r"funding|swaprate",
         folders=r"funding[-_]?rates?|swaprates",
         time_aliases="calctime fundingtime fundingratetimestamp settletime",
-        finish=_finish,
+        finish=_to_table_columns,
         role_in_open="rate",
         distance_ns=30 * MINUTE_NS,
         if_denser="derivative",
         number=_number,
-        proved=_proved,
+        proved=_complete_ranges,
     ),
 )

@@ -12,7 +12,7 @@ __all__ = ["FORMS"]
 _IS_LONG = (("sell", "s", "long"), ("buy", "b", "short"))
 
 
-def _finish(values: Columns) -> Columns:
+def _to_table_columns(values: Columns) -> Columns:
     # Treat the rows as a sample unless the file states otherwise, because it may lack liquidations.
     is_sample = values.get("is_sample", pa.nulls(len(values["side"]), pa.bool_())).fill_null(True)
     return values | {"position_side": pc.if_else(values["side"], "long", "short"), "is_sample": is_sample}
@@ -31,6 +31,6 @@ FORMS = (
         words="liquidation liquidations liquidated",
         names=r"liquidation|force_?order|(?<![a-z])liqs(?![a-z])",
         folders=r"liquidations|liquidationsnapshot",
-        finish=_finish,
+        finish=_to_table_columns,
     ),
 )

@@ -15,7 +15,7 @@ __all__ = ["FORMS"]
 _AMOUNTS = "singleopeninterest sumopeninterest openinterestamount openinterest oi"
 
 
-def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
+def _complete_ranges(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
     times = rows["time_ns"].to_numpy()
     ends = times + SAMPLE_SECONDS * 10**9
     if is_complete:
@@ -38,6 +38,6 @@ FORMS = (
         marks=_AMOUNTS,
         names=r"open[-_ ]?interest|(?<![a-z])(oi|metrics)(?![a-z])",
         folders=r"open[-_]?interest",
-        proved=_proved,
+        proved=_complete_ranges,
     ),
 )

@@ -25,11 +25,11 @@ _ROLES = tuple(
     for what, names in _NAMES.items()
 )
 _ZERO = pa.scalar(Decimal(0), STORED_NUMBER)
-_FITTING = pa.scalar(Decimal(9 * 10**9), STORED_NUMBER)
+_SAFE_NUMBER_MAX = pa.scalar(Decimal(9 * 10**9), STORED_NUMBER)
 """A smaller number with at most nine decimals fits a message's integers."""
 
 
-def _finish(values: Columns) -> Columns:
+def _to_table_columns(values: Columns) -> Columns:
     """Make a side with the amount 0 empty. A side with only one of its values stays, and is refused later."""
     rows = dict(values)
     for side in ("bid", "ask"):
@@ -39,11 +39,11 @@ def _finish(values: Columns) -> Columns:
     return rows
 
 
-def _suspects(rows: Columns) -> pa.Array:
+def _possibly_invalid_mask(rows: Columns) -> pa.Array:
     masks = [pc.xor(rows[f"{side}_price"].is_null(), rows[f"{side}_amount"].is_null()) for side in ("bid", "ask")]
     for name in QUOTE_NUMBERS:
         short = rows[name].cast(pa.decimal128(38, 9), safe=False).cast(STORED_NUMBER)
-        masks += [pc.not_equal(short, rows[name]), pc.greater(rows[name], _FITTING)]
+        masks += [pc.not_equal(short, rows[name]), pc.greater(rows[name], _SAFE_NUMBER_MAX)]
     return reduce(pc.or_kleene, masks).fill_null(False)
 
 
@@ -54,8 +54,8 @@ FORMS = (
         marks="bidprice bestbidprice bidpx bidpx00 bestbid bid askprice bestaskprice askpx askpx00 bestask ask",
         names=r"book_?ticker|(?<![a-z])(quotes|bbo)(?![a-z])",
         folders=r"book_?ticker",
-        finish=_finish,
-        suspects=_suspects,
+        finish=_to_table_columns,
+        suspects=_possibly_invalid_mask,
         silence_ns=10 * 10**9,
     ),
 )

@@ -16,10 +16,13 @@ __all__ = ["check_zone", "unexpected_error"]
 _QUARTER_NS = 900 * SECOND_NS
 _ZONE_QUARTERS = sorted(range(-14 * 4, 14 * 4 + 1), key=abs)[1:]
 _ROWS_MIN = 10
-"""Fewer rows may equal others by chance."""
+"""The fewest equal rows that indicate a time shift. Fewer may be equal by chance."""
 _SAMPLE_ROWS = 2_000
 _CHANCE_SHARE = 0.75
-"""If a smaller share agrees without a shift, a part of the file may be shifted, as by daylight saving time."""
+"""Only if more than this share of rows agrees without a shift can a matching shift be dismissed as chance.
+
+Otherwise a part of the file may be shifted, as by daylight saving time.
+"""
 _REMEDY = "pass --replace to store the file's rows instead, or --fill for only the missing time. Nothing was stored"
 
 

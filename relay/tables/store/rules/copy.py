@@ -24,7 +24,7 @@ _WRITTEN_BYTES = 64 * 2**20
 def fill_copied(batch: CopyBatch) -> Iterator[MatchedRows]:
     """Yield the rows in parts. The last part has only the evidence, which is known once all rows are compared."""
     fill = _fill_of(batch)
-    for rows in _gathered(fill.tables()):
+    for rows in _concat_small_tables(fill.tables()):
         yield MatchedRows(_labelled(rows, batch.name), PendingWrite(counts=Counter({ADDED: len(rows)})))
     offered = batch.offered
     evidence = PendingWrite(covered=fill.filled)
@@ -41,7 +41,7 @@ def _fill_of(batch: CopyBatch) -> BarFill | BookFill | RowFill:
     return BookFill(batch) if batch.offered.kind == BOOK.name else RowFill(batch, KINDS[batch.offered.kind])
 
 
-def _gathered(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
+def _concat_small_tables(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
     """Join small tables, so that a thousand holes do not become a thousand files."""
     waiting: list[pa.Table] = []
     size_bytes = 0

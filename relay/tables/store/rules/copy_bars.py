@@ -37,9 +37,9 @@ class BarFill:
         step_ns = _PAGE_BARS * self._period * SECOND_NS
         within = self._batch.within
         for start_ns in range(within.start_ns, within.end_ns, step_ns):
-            yield self._lacking(Range(start_ns, min(within.end_ns, start_ns + step_ns)))
+            yield self._bars_to_add(Range(start_ns, min(within.end_ns, start_ns + step_ns)))
 
-    def _lacking(self, page: Range) -> pa.Table:
+    def _bars_to_add(self, page: Range) -> pa.Table:
         batch = self._batch
         offered = batch.source.read_bars(batch.offered.ticker, self._period, within=page)
         offered = offered.filter(places_in(batch.offered.covered, bar_starts_ns(offered)) >= 0)
@@ -57,6 +57,6 @@ class BarFill:
         for what, starts_ns in found.items():
             if len(starts_ns):
                 batch.on_disagreement(len(starts_ns), int(starts_ns.min()), what)
-        doubtful = np.concatenate([bar_starts_ns(stored.filter(is_unsettled)), *found.values()])
-        self.filled = subtract_all(self.filled, bar_spans(pa.chunked_array([np.unique(doubtful)]), self._period))
+        unconfirmed = np.concatenate([bar_starts_ns(stored.filter(is_unsettled)), *found.values()])
+        self.filled = subtract_all(self.filled, bar_spans(pa.chunked_array([np.unique(unconfirmed)]), self._period))
         return offered.filter(is_new & (places_in(batch.missing, bar_starts_ns(offered)) >= 0))

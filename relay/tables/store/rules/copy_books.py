@@ -44,7 +44,7 @@ class BookFill:
         for shared in self._batch.shared:
             self._compare(shared)
         numbers = FreeNumbers(self._stored, self._ticker, BOOK.storage.number)
-        for missing in self._wanted():
+        for missing in self._fillable_ranges():
             holes = book_holes(self._stored, self._ticker, [missing])
             # The book is known at the first and the last row of a run, although its numbers do not prove that.
             known = subtract(missing, holes)
@@ -54,7 +54,7 @@ class BookFill:
             self.filled += union(known)
         self.filled = union(self.filled)
 
-    def _wanted(self) -> list[Range]:
+    def _fillable_ranges(self) -> list[Range]:
         """Return the missing time that the source covers, including the instants at both ends of its runs."""
         offered = union(Range(one.start_ns - 1, one.end_ns + 1) for one in self._batch.offered.covered)
         return common(self._batch.missing, offered)

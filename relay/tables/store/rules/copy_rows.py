@@ -61,13 +61,13 @@ class RowFill:
             ends_ns = [one.page(self._ticker, left, _PAGE_ROWS, columns)[1] for one in (self._source, self._stored)]
             page = Range(left.start_ns, min(ends_ns))
             left = Range(page.end_ns, left.end_ns)
-            yield self._lacking(page)
+            yield self._rows_to_add(page)
         if self._kind is TICK and self._has_disagreed and not self._agreed:
             raise IncompatibleRowsError(
                 f"expected some trades in common in the time that both claim, found none, {_OTHER_IDS}"
             )
 
-    def _lacking(self, page: Range) -> pa.Table:
+    def _rows_to_add(self, page: Range) -> pa.Table:
         near = Range(max(0, page.start_ns - SAME_RECORD_NS), page.end_ns + SAME_RECORD_NS)
         offered = self._source.read(self._ticker, near)
         stored = self._stored.read(self._ticker, near)

@@ -42,7 +42,7 @@ _EARLIER_IDS = (
 
 
 def append_fetched(batch: FetchBatch) -> MatchedRows:
-    """Select among rows that have numbers of their own, such as trades with the exchange's consecutive ids."""
+    """Select the fetched rows that are not stored, if they have their own numbers, such as consecutive trade ids."""
     _check_no_running_deletion(batch)
     table = batch.table
     kind = KINDS[batch.records[0].kind]
@@ -54,7 +54,7 @@ def append_fetched(batch: FetchBatch) -> MatchedRows:
 
 
 def fill_fetched(batch: FetchBatch) -> MatchedRows:
-    """Select among books, or trades without consecutive ids, and give the selected rows free numbers."""
+    """Select the fetched books, or trades without consecutive ids, that fill holes, and give them unused numbers."""
     _check_no_running_deletion(batch)
     first = batch.records[0]
     stored = batch.table.snapshot()

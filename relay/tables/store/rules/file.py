@@ -75,8 +75,8 @@ def _match_bars(batch: FileBatch, *, replace: bool) -> MatchedRows:
     if replace:
         is_replaced |= matches.is_offered & (_stored_mask(matches, matches.differs) | is_provisional)
     selected = _selected(batch.span, new, stored, matches, is_replaced, order="start")
-    doubtful_ns = stored_ns[(is_provisional | is_partial) & ~is_replaced]
-    selected.pending.unsettled.extend(bar_spans(pa.chunked_array([doubtful_ns]), batch.period_seconds))
+    unsettled_ns = stored_ns[(is_provisional | is_partial) & ~is_replaced]
+    selected.pending.unsettled.extend(bar_spans(pa.chunked_array([unsettled_ns]), batch.period_seconds))
     return selected
 
 
@@ -92,7 +92,8 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
     numbers = new["trade_number"].to_numpy()
     stored = _read_stored(batch, batch.span, or_numbers=(int(numbers.min()), int(numbers.max())))
     stored_numbers = stored["trade_number"].to_numpy()
-    # Trades with the exchange's ids and trades without never share a period, because a later fetch would double these.
+    # Match only trades with the same kind of id. Trades with and without exchange ids must not share a period, because
+    # a later fetch would duplicate those without.
     is_alike = has_exchange_ids(stored_numbers) == has_exchange_ids(numbers[0])
     matches = match_rows(TICK, new, stored, among=is_alike)
     is_beyond = np.zeros(len(stored), bool)
@@ -115,7 +116,9 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
         )
     elif (is_unexpected := contradicting(TICK, new, matches, batch.proved)).any():
         raise unexpected_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
-    new = _with_free_numbers(new, stored_numbers[~is_replaced], _is_taken(matches, is_replaced), batch.starts_ns)
+    new = _with_free_numbers(
+        new, stored_numbers[~is_replaced], _rows_to_write_mask(matches, is_replaced), batch.starts_ns
+    )
     return _selected(batch.span, new, stored, matches, is_replaced, is_inside, order="trade_number")
 
 
@@ -187,7 +190,7 @@ def _match_by_time(batch: FileBatch, kind: Kind, *, replace: bool) -> MatchedRow
         times_ns = new["time_ns"].to_numpy()[is_unexpected]
         raise unexpected_error(forms_of(kind)[0].noun, times_ns, stored["time_ns"].to_numpy())
     elif matches.differs.any():
-        check_zone(*(_series_of(kind, rows) for rows in (new, stored)))
+        check_zone(*(_times_and_values(kind, rows) for rows in (new, stored)))
     return _selected(batch.span, new, stored, matches, is_replaced & is_inside, is_inside, order="number")
 
 
@@ -205,7 +208,7 @@ def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, matches: Matches) ->
     return is_unmatched & is_alone & is_new[places] & is_new[places + 1]
 
 
-def _series_of(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]:
+def _times_and_values(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]:
     """Return the rows' times in whole seconds, on which all sources agree, and their first value column."""
     return rows["time_ns"].to_numpy() // SECOND_NS * SECOND_NS, rows[matching_of(kind).values[0]]
 
@@ -221,7 +224,7 @@ def _selected(
     order: str,
 ) -> MatchedRows:
     """Select the new rows that match no stored row, or whose match is replaced."""
-    is_taken = _is_taken(matches, is_replaced)
+    is_taken = _rows_to_write_mask(matches, is_replaced)
     masks = {
         ADDED: ~matches.is_stored,
         UNCHANGED: ~is_taken & ~matches.differs,
@@ -237,7 +240,7 @@ def _selected(
     return MatchedRows(taken, pending)
 
 
-def _is_taken(matches: Matches, is_replaced: Any) -> Any:
+def _rows_to_write_mask(matches: Matches, is_replaced: Any) -> Any:
     # The index -1, of a row without a match, selects the appended value.
     return np.append(is_replaced, True)[matches.stored_index]
 

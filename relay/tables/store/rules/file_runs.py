@@ -28,7 +28,7 @@ __all__ = ["match_runs"]
 
 _PAGE_ROWS = 16_384
 _NOT_COMPARED = {"depth", "reason", *(column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS))}
-"""Ignored so that a file equals its import by an older release, which stored no depth or differently worded reasons."""
+"""Columns that are ignored when rows are compared. Older releases stored no depth, and worded reasons differently."""
 
 
 def match_runs(batch: FileRunBatch, *, replace: bool) -> MatchedRows:

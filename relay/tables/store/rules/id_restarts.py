@@ -28,7 +28,7 @@ def fit_to_stored(records: Sequence[PastRows], stored: SeriesSnapshot) -> int | 
     listed_ns = max(record.listed_at for record in records)
     if listed_ns and stored.having_rows([(ticker, Range(0, listed_ns))]):
         for record in records:
-            _claim_from(record, listed_ns)
+            _clip_spans(record, listed_ns)
     trade = next(filter(None, map(_first_trade, records)), None)
     if trade is None or trade[0] >= SERIES_STEP:
         return 0
@@ -66,7 +66,7 @@ def _by_time(trade: _Trade) -> _Trade:
     return trade[1], trade[0]
 
 
-def _claim_from(record: PastRows, start_ns: int) -> None:
+def _clip_spans(record: PastRows, start_ns: int) -> None:
     """Clip a record's spans to start at ``start_ns``: the exchange no longer serves the market's earlier trades."""
     for span in list(record.spans):
         if span.end <= start_ns:

@@ -16,7 +16,7 @@ from relay.tables.store.rules.overlapping_runs import DeduplicatedRows, interrup
 __all__ = ["without_timely_copies"]
 
 _LATE_MAX_NS = 15 * MINUTE_NS
-"""Exchanges close a connection that has not answered their pings for ten minutes."""
+"""How late a state can arrive. Exchanges close a connection that has not answered their pings for ten minutes."""
 _READ = ("ticker", "number", "time_ns", "sequence")
 
 

@@ -65,10 +65,10 @@ def without_overlaps(
     recent = np.maximum(times, pc.fill_null(offered["received_ns"], 0).to_numpy() - _LATE_NS)
     start_ns = int(min(recent.min(), times.max()))
     stored = read(tickers, Range(max(0, start_ns - RECEIPT_LAG_NS), int(times.max()) + RECEIPT_LAG_NS))
-    stored_places = _places(stored)
+    stored_places = _indices_by_ticker(stored)
     is_kept = np.ones(len(rows), bool)
     reach = {}
-    for ticker, own in _places(offered).items():
+    for ticker, own in _indices_by_ticker(offered).items():
         runs = _TickerRuns(kind, stored, stored_places.get(ticker, own[:0]), offered, own)
         is_kept[places[own]] = runs.resolve()
         if contested_ns := runs.contested_ns(highest.get(ticker, 0)):
@@ -94,7 +94,7 @@ def interrupted_tickers(
     return found
 
 
-def _places(rows: pa.Table) -> dict[str, Any]:
+def _indices_by_ticker(rows: pa.Table) -> dict[str, Any]:
     """Return the indexes of each ticker's rows."""
     if not len(rows):
         return {}
@@ -149,7 +149,8 @@ class _TickerRuns:
             first_ns = self._times[theirs].min()
             last_ns = self._times[theirs].max()
             if other.start > run.start:
-                # Otherwise the older attempt would store a fragment at the end of each micro-batch.
+                # Also drop rows just past the newer run's end, or the older attempt would store a fragment in each
+                # micro-batch.
                 is_just_ahead = first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS
                 is_in_other_run |= (times > first_ns) & ((times < last_ns) | is_just_ahead)
             is_in_other_run |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
