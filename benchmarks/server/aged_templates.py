@@ -62,7 +62,7 @@ class FileTemplate:
         )
         file.spec_id = self._first.spec_id
         file.summary = self._summary(steps)
-        file.doubts = extrapolated(self._first.doubts, self._second.doubts, steps)
+        file.uncertain_ranges = extrapolated(self._first.uncertain_ranges, self._second.uncertain_ranges, steps)
         return cast("SummarizedFile", file)
 
     def _place(self, day: int) -> tuple[Record, str]:

@@ -8,7 +8,7 @@ import pyarrow.compute as pc
 from relay.files.cells.numbers import NUMBER
 from relay.model.periods import MILLISECOND_NS
 from relay.model.tickers import Ticker
-from relay.model.venues import counts_base
+from relay.model.venues import has_base_amounts
 
 __all__ = ["cut_to_milliseconds", "with_quote_amounts"]
 
@@ -16,7 +16,7 @@ __all__ = ["cut_to_milliseconds", "with_quote_amounts"]
 def with_quote_amounts(trades: pa.Table, ticker: Ticker) -> pa.Table:
     """Fill absent quote amounts where they are price times amount. One that no column holds exactly stays null."""
     stated = trades["quote_amount"]
-    if not stated.null_count or not counts_base(ticker):
+    if not stated.null_count or not has_base_amounts(ticker):
         return trades
     # The two precisions add up to the most that a product may have.
     prices = trades["price"].cast(pa.decimal256(38, 18))

@@ -9,7 +9,7 @@ from itertools import combinations
 
 from relay.model.tickers import ASSET_ALIASES, TICKER_BYTES_MAX, Ticker
 
-__all__ = ["is_name_of", "is_respelling", "is_telling", "matches_search", "suggestion"]
+__all__ = ["identifies_market", "is_name_of", "is_respelling", "matches_search", "suggestion"]
 
 _NATIVE_ASSET_NAMES = {usual: own for own, usual in ASSET_ALIASES.items()}
 
@@ -21,7 +21,7 @@ def is_name_of(name: str, ticker: Ticker) -> bool:
     }
 
 
-def is_telling(native_symbol: str, ticker: str) -> bool:
+def identifies_market(native_symbol: str, ticker: str) -> bool:
     """Return whether a stored native symbol identifies a market. Early releases stored ccxt's unified symbol."""
     return native_symbol not in ("", ticker.rpartition(".")[0])
 

@@ -1,7 +1,7 @@
 """Many messages of one type, read as a column for each field.
 
 The accelerator reads them from their bytes, without a Python object for each. It declines what ingestors do not write,
-such as an unknown field or a negative number. Those messages are decoded by protobuf and read as :class:`OfMessages`.
+such as an unknown field or a negative number. Protobuf decodes those messages for :class:`DecodedMessageColumns`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from relay.model.scaled import INT64_MAX
 if TYPE_CHECKING:
     from relay_accel import Batch
 
-__all__ = ["MessageColumns", "OfMessages", "columns_of_records", "columns_of_runs"]
+__all__ = ["DecodedMessageColumns", "MessageColumns", "columns_of_records", "columns_of_runs"]
 
 Numbers = NDArray[np.int64]
 _LIMITS = {
@@ -55,7 +55,7 @@ class MessageColumns(Protocol):
         """Return the offsets and the values of a repeated field. Signed ones are differences, and are summed up."""
 
 
-class OfMessages:
+class DecodedMessageColumns:
     """The columns of decoded messages."""
 
     def __init__(self, messages: Sequence[Any]) -> None:
@@ -148,7 +148,7 @@ def columns_of_runs(message: type[Message], runs: Sequence[Batch]) -> MessageCol
     fields = _fields_of(message.DESCRIPTOR, "text")
     if (buffers := run_fields(list(fields.values()), runs)) is not None:
         return _BufferColumns(list(fields), buffers)
-    return OfMessages([message.FromString(body) for run in runs for body in run.payloads()])
+    return DecodedMessageColumns([message.FromString(body) for run in runs for body in run.payloads()])
 
 
 @cache

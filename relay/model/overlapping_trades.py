@@ -32,7 +32,7 @@ class OverlappingTrades:
 
     runs: list[_Run] = field(default_factory=list)
 
-    def take(self, number: int, time_ns: int) -> bool:
+    def accept(self, number: int, time_ns: int) -> bool:
         """Record a trade; return False if another run has already delivered the trades of its time."""
         if number not in LOCAL_NUMBERS:
             return True
@@ -43,7 +43,7 @@ class OverlappingTrades:
         own.last_ns = max(own.last_ns, time_ns)
         return True
 
-    def is_clear(self, number: int, time_ns: int) -> bool:
+    def is_after_other_runs(self, number: int, time_ns: int) -> bool:
         """Return whether a trade is later than all other runs, so that the rest of its run has no duplicates.
 
         The caller then needs to record only the first and the last trade of a batch.

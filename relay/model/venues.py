@@ -11,9 +11,9 @@ from relay.model.tickers import Ticker
 __all__ = [
     "AGGREGATE_MARK",
     "EXCHANGES_WITH_VENUES",
-    "counts_base",
     "expiry_of",
     "has_aggregate_ids",
+    "has_base_amounts",
     "is_inverse_future",
     "market_of_venue",
     "own_symbols",
@@ -82,7 +82,7 @@ def venue_of(ticker: Ticker) -> str:
     return names[-1 if is_second else 0] if names else ticker.exchange.lower()
 
 
-def counts_base(ticker: Ticker) -> bool:
+def has_base_amounts(ticker: Ticker) -> bool:
     """Return whether a market's amounts are known to be in the base asset, and its prices in the quote asset."""
     if not ticker.settle:
         return True

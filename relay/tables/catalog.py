@@ -166,7 +166,7 @@ def check_catalog_name(catalog: Catalog) -> None:
     if names and catalog.name not in names:
         raise SettingsError(
             f"expected catalog_name {' or '.join(sorted(names))}, under which the catalog holds the tables, got "
-            f"{catalog.name}; give every part the same catalog_name"
+            f"{catalog.name}; give every process the same catalog_name"
         )
 
 

@@ -61,7 +61,7 @@ class SourceOffsets:
 
     @property
     def digest(self) -> str:
-        """A hash of the offsets, kept short because every snapshot repeats it and every commit rewrites all snapshots."""
+        """A hash of the offsets, short because every snapshot repeats it and every commit rewrites all snapshots."""
         return hashlib.sha256(_text_of(self.end_offsets).encode()).hexdigest()[:16]
 
     def summary(self, *, batch_id: int, covered: SourceOffsets | None = None) -> dict[str, str]:

@@ -280,7 +280,7 @@ class TableReader(ReadSender):
         page, end_ns = self._first_page(kind, ticker, within=within, rows=rows, names=columns.names if columns else ())
         return _fitted(page, columns or kind.storage.columns), end_ns
 
-    def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+    def read_uncertain_ranges(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
         """Return the ranges in which a book must be rebuilt to find its holes."""
         return subtract(within, self.read_checked(kind, ticker, within=within))
 

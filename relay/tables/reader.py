@@ -325,12 +325,12 @@ class LocalTableReader(FeedReads, TableReader):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
         found = [one for one in deletions(table.properties if table else {}).values() if not one.of_source]
 
-        def kept_empty(asked: SeriesRange | FeedRange) -> list[Range]:
+        def blocked_ranges(asked: SeriesRange | FeedRange) -> list[Range]:
             kind, period = (asked.kind, 0) if isinstance(asked, FeedRange) else (BARS, asked.period_seconds)
             own = (one for one in found if one.concerns(asked.ticker, kind, period))
-            return [span for one in own for span in one.kept_empty(kind, period)]
+            return [span for one in own for span in one.blocked_ranges(kind, period)]
 
-        return [intersect(asked.within, kept_empty(asked)) for asked in wanted]
+        return [intersect(asked.within, blocked_ranges(asked)) for asked in wanted]
 
     def imported_markets(self) -> frozenset[str]:
         return self._imported_markets.tickers(self._catalog.current())

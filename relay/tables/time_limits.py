@@ -16,7 +16,7 @@ from typing import ParamSpec, TypeVar
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["allowed_s", "check_time", "time_left_s", "time_limit", "uncounted", "under_this_limit"]
+__all__ = ["allowed_s", "check_time", "pause_time_limit", "time_left_s", "time_limit", "under_this_limit"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -49,7 +49,7 @@ def time_limit(seconds: float) -> Iterator[None]:
 
 
 @contextmanager
-def uncounted() -> Iterator[None]:
+def pause_time_limit() -> Iterator[None]:
     """Exclude the time spent in the block from the time limit."""
     began_s = time.monotonic()
     yield

@@ -30,15 +30,15 @@ from relay.tables.catalog import (
 from relay.tables.commits import transaction
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
-from relay.tables.commits.turns import one_thread_at_a_time
+from relay.tables.commits.priority_lock import one_thread_at_a_time
 from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days_filter, union
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.recovery import sync_newest_commit
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
-from relay.tables.read.damage import require_sound
+from relay.tables.read.damage import require_intact_files
 from relay.tables.read.newest_ticks import newest_live_ns, newest_ticks
 from relay.tables.read.scans import read_scan
-from relay.tables.rows.deleted import DELETED_PREFIX, admitted
+from relay.tables.rows.deleted import DELETED_PREFIX, without_blocked_rows
 from relay.tables.rows.imported import MARK_PREFIX, without_simulated
 from relay.tables.rows.listings import merge_listings
 from relay.tables.rows.merge import contradictions, latest_bars, series_spans
@@ -117,7 +117,7 @@ class TableWriter:
 
         def merge(existing: pa.Table, properties: Mapping[str, str]) -> pa.Table:
             contradicted[:] = [contradictions(existing, rows)] if on_contradicted is not None else []
-            return latest_bars(pa.concat_tables([existing, admitted(OHLC_TABLE, latest, properties)]))
+            return latest_bars(pa.concat_tables([existing, without_blocked_rows(OHLC_TABLE, latest, properties)]))
 
         snapshot_id = self._replace(
             OHLC_TABLE,
@@ -134,7 +134,7 @@ class TableWriter:
     def check_bars(self, within: Range) -> None:
         """Raise if a file with bars that start in a range is damaged or lost."""
         with storage_errors("checking the files of market.ohlc"):
-            require_sound(self._table(OHLC_TABLE), (), within)
+            require_intact_files(self._table(OHLC_TABLE), (), within)
 
     def import_marks(self) -> dict[str, str]:
         """Return the properties of ``market.ohlc`` that mark tickers as imported, or rows as deleted."""
@@ -190,9 +190,11 @@ class TableWriter:
         fence = _Fence(known, reached)
 
         def commit(table: Table) -> None:
-            if fence.is_passed(table):
+            if fence.is_already_committed(table):
                 return
-            files = write_files(table.metadata, admitted(name, rows.cast(columns), table.properties), table.io)
+            files = write_files(
+                table.metadata, without_blocked_rows(name, rows.cast(columns), table.properties), table.io
+            )
             FileChange(files).commit(table, kept)
 
         return self._commit(name, commit)
@@ -254,7 +256,7 @@ class TableWriter:
 
         def commit(table: Table) -> None:
             nonlocal is_stale
-            if reached is not None and _Fence(known, reached).is_passed(table):
+            if reached is not None and _Fence(known, reached).is_already_committed(table):
                 return
             if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write.get(name):
                 is_stale = True
@@ -300,7 +302,7 @@ class TableWriter:
 
         def commit(table: Table) -> None:
             nonlocal changed
-            if fence is not None and fence.is_passed(table):
+            if fence is not None and fence.is_already_committed(table):
                 return
             existing = read_scan(table.scan(row_filter=matching), columns, order_by=key[-1])
             merged = merge(existing, table.properties)
@@ -333,7 +335,7 @@ class _Fence:
     known: SourceOffsets | None
     reached: SourceOffsets
 
-    def is_passed(self, table: Table) -> bool:
+    def is_already_committed(self, table: Table) -> bool:
         """Return whether the table already holds this commit.
 
         Raises:

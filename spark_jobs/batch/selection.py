@@ -12,7 +12,7 @@ from relay.model.evidence import REACH_NS
 from relay.model.ranges import Range
 from relay.tables.catalog import open_table
 from relay.tables.read.catalog_file import FollowedCatalog
-from relay.tables.read.damage import require_sound
+from relay.tables.read.damage import require_intact_files
 from relay.tables.schema import (
     COVERAGE_TABLE,
     GAPS_TABLE,
@@ -32,7 +32,7 @@ def check_selected(catalog: FollowedCatalog, tickers: Sequence[str], within: Ran
     wider = Range(max(0, within.start_ns - REACH_NS), within.end_ns + REACH_NS)
     for name in (TICKS_TABLE, TICK_BARS_TABLE, OHLC_TABLE, COVERAGE_TABLE, SPANS_TABLE, GAPS_TABLE):
         if (table := open_table(catalog.current(), name)) is not None:
-            require_sound(table, tickers, within if name == OHLC_TABLE else wider)
+            require_intact_files(table, tickers, within if name == OHLC_TABLE else wider)
 
 
 @dataclass(frozen=True, slots=True)

@@ -89,10 +89,10 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
     for repair in repairs:
         state = "outdated" if repair.was else "missing"
         click.echo(f"{repair.table}: {state}; {'would use' if dry_run else 'now at'} version {repair.version.number}")
-        if repair.rival is not None:
+        if repair.competing_version is not None:
             click.echo(
-                f"warning: {repair.rival.location} has the same number and was written later. It is left out; repeat "
-                "any import or deletion that ran when the catalog was lost",
+                f"warning: {repair.competing_version.location} has the same number and was written later. "
+                "It is left out; repeat any import or deletion that ran when the catalog was lost",
                 err=True,
             )
     if not repairs:

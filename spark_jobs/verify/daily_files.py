@@ -18,7 +18,7 @@ from relay.plugins import entry_points_of
 from relay.protocol.past_rows import covered_by
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.check_results import CheckResult, DifferenceCollector
-from relay.tables.read.matching import unequaled_rows
+from relay.tables.read.matching import rows_without_equal
 from relay.tables.verify.reads import MarketReads
 from relay.tables.verify.row_pairs import note_rows, rows_in, whole_steps
 from relay.tables.verify.verdicts import ARCHIVE
@@ -114,7 +114,7 @@ class _Comparison:
             stored = rows_in(page, shared)
             # Rows that came from the file itself confirm nothing.
             self._is_independent |= bool(set(pc.unique(stored["fetched_from"]).to_pylist()) - {self._source})
-            absent, extra = unequaled_rows(TICK, absent, stored)
+            absent, extra = rows_without_equal(TICK, absent, stored)
             is_passed = pc.field("time_ns") < page["time_ns"][-1].as_py() // TIME_STEP_NS * TIME_STEP_NS
             note_rows(self._findings, TICK, stored=extra, witnessed=absent.filter(is_passed))
             absent = absent.filter(~is_passed)

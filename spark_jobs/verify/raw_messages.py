@@ -23,7 +23,7 @@ from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range, common, intersect, union
 from relay.tables import TableSettings
 from relay.tables.check_results import CheckResult, DifferenceCollector
-from relay.tables.read.matching import places_in, unequaled_rows
+from relay.tables.read.matching import range_indices, rows_without_equal
 from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
 from relay.tables.verify.row_pairs import note_rows, whole_steps
@@ -103,11 +103,11 @@ def _compare(
             complete = whole_steps(intersect(part, common(proved, whole))) if kind is TICK else []
             wider = Range(max(0, part.start_ns - RECEIPT_LAG_NS), part.end_ns + RECEIPT_LAG_NS)
             absent, extra = _unequaled(kind, rows, reads.pages(kind, wider), complete)
-            is_proved = places_in(proved, absent["time_ns"]) >= 0
+            is_proved = range_indices(proved, absent["time_ns"]) >= 0
             is_altered = _is_same_message(absent, extra)
             # Another connection begins with a state of its own, and may bundle the changes differently.
             absent = absent.filter(is_proved & is_altered if kind.has_state else is_proved | is_altered)
-            is_reported = _is_same_message(extra, absent) | (places_in(complete, extra["time_ns"]) >= 0)
+            is_reported = _is_same_message(extra, absent) | (range_indices(complete, extra["time_ns"]) >= 0)
             note_rows(findings, kind, stored=extra.filter(is_reported), witnessed=absent)
     numbered = (Range(run.first_ns, run.last_ns + 1) for run in runs if run.first_ns <= run.last_ns)
     return common(proved, [*whole, *numbered])
@@ -124,8 +124,8 @@ def _unequaled(
     extras = [kind.storage.columns.empty_table()]
     for page in pages:
         sides = _equally_scaled([absent, page]) if kind is BOOK else [absent, page]
-        absent, extra = unequaled_rows(kind, *sides)
-        extras.append(extra.filter(_is_same_message(extra, absent) | (places_in(complete, extra["time_ns"]) >= 0)))
+        absent, extra = rows_without_equal(kind, *sides)
+        extras.append(extra.filter(_is_same_message(extra, absent) | (range_indices(complete, extra["time_ns"]) >= 0)))
     return absent, pa.concat_tables(extras)
 
 

@@ -190,7 +190,7 @@ def test_a_list_reads_rows_only_for_quotes_and_then_once(tmp_path, monkeypatch):
 def test_unchecked_files_give_the_same_answer_before_and_after_maintenance(tmp_path, monkeypatch):
     tables = lake_in(tmp_path)
     with monkeypatch.context() as older:
-        older.setattr(manifests, "_DOUBTS_KEY", "unknown")
+        older.setattr(manifests, "_UNCERTAIN_RANGES_KEY", "unknown")
         store(tables, BOOK, [LEFT])
     lake = open_tables(tables)
     assert lake.inventory("*")[0].missing == LEFT.missing

@@ -244,11 +244,11 @@ def test_the_command_that_lists_what_is_stored(world):
 
 def test_files_of_an_older_release_give_the_same_answer_before_and_after_maintenance(tmp_path, monkeypatch):
     """Its journal has not marked the crossing, which lies in files without a whole book."""
-    monkeypatch.setattr(BookJournal, "_mark_crossing", lambda *_: None)
+    monkeypatch.setattr(BookJournal, "_checkpoint_long_crossing", lambda *_: None)
     cases = [book_case(*scenario) for scenario in SCENARIOS]
     tables = TableSettings(f"sqlite:///{tmp_path}/catalog.db", f"file://{tmp_path}/warehouse")
     with monkeypatch.context() as older:
-        older.setattr(manifests, "_DOUBTS_KEY", "unknown")
+        older.setattr(manifests, "_UNCERTAIN_RANGES_KEY", "unknown")
         store(tables, BOOK, cases)
     lake = open_tables(tables)
 
@@ -262,7 +262,7 @@ def test_files_of_an_older_release_give_the_same_answer_before_and_after_mainten
         assert [series.covered for series in lake.inventory("*")] == [()] * len(cases)
     assert tidy_manifests(open_catalog(tables), "books", closed_before_ns=0, stopping=threading.Event()) == 1
     monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
-    assert not lake.snapshot(BOOK).doubts(BOOK, WITHIN).unchecked
+    assert not lake.snapshot(BOOK).uncertain_ranges(BOOK, WITHIN).unchecked
     check_all()
 
     # Another commit writes the manifest again, and must carry what was found.
@@ -288,7 +288,7 @@ def test_a_row_that_fits_no_book_is_missing_time_and_hides_no_other_books_crossi
     if is_maintained:
         tidy_manifests(open_catalog(tables), "books", closed_before_ns=0, stopping=threading.Event())
         monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
-    assert bool(lake.snapshot(BOOK).doubts(BOOK, WITHIN).unchecked) != is_maintained
+    assert bool(lake.snapshot(BOOK).uncertain_ranges(BOOK, WITHIN).unchecked) != is_maintained
     check(crossed, summaries(lake, crossed))
     for holes in summaries(lake, broken).values():
         assert not subtract(Range(at(30), at(40)), holes)

@@ -74,7 +74,7 @@ def test_each_file_is_read_once_until_maintenance_has_stored_its_summary(name, t
 
         tidy_manifests(catalog, "ticks", closed_before_ns=0, stopping=threading.Event())
         reads.clear()
-        summary_reads._KEPT.clear()
+        summary_reads._SUMMARY_CACHE.clear()
         assert [proved(day) for day in (1, 1, 5, 20)] == answers
         assert not reads
 

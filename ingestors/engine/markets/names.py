@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
-from relay.model.market_names import is_respelling, is_telling
+from relay.model.market_names import identifies_market, is_respelling
 from relay.model.tickers import Ticker, parse_ticker
 
 __all__ = ["MarketNames", "NamedMarkets", "StoredName"]
@@ -95,7 +95,7 @@ class MarketNames:
             if name is None or _key_of_name(name) in markets:
                 continue
             old = name.exchange_id
-            if not is_telling(old, name.ticker) or is_respelling(old, market.exchange_id, name.ticker):
+            if not identifies_market(old, name.ticker) or is_respelling(old, market.exchange_id, name.ticker):
                 del self._known[name.ticker]
 
     def _give(self, ticker: Ticker, market: Listing, names: list[StoredName]) -> None:

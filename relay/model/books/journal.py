@@ -371,7 +371,7 @@ class BookJournal:
 
     def _check_time(self, time_ns: int, received_ns: int, *, earliest_ns: int) -> None:
         """Hold back the rows of a suspect timestamp. If it was wrong, drop them and start a run at the next one."""
-        is_confirmed = self._timestamps.take(time_ns, received_ns)
+        is_confirmed = self._timestamps.check_next(time_ns, received_ns)
         held = self._unconfirmed_rows
         self._unconfirmed_rows = None
         is_lost = held is not None and (self._is_misdated or not is_confirmed)

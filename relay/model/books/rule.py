@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from relay.model.books.doubts import doubts_of, is_fresh
 from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.model.books.stored import ReadPage, begins_whole, missing_of
+from relay.model.books.uncertain_ranges import find_uncertain_ranges, may_begin_run
 from relay.model.evidence import Run, Span
 from relay.model.intervals import IntervalSet
 from relay.model.kinds.rule import Rebuilding, Rule
@@ -26,12 +26,12 @@ def _run_time_ranges(runs: Sequence[Run], _spans: Iterable[Span] = ()) -> list[R
     return union(Range(run.first_ns, run.last_ns + 1) for run in runs)
 
 
-def _missing(read: ReadPage, within: Range, runs: Sequence[Run], doubts: Sequence[Range]) -> list[Range]:
+def _missing(read: ReadPage, within: Range, runs: Sequence[Run], uncertain_ranges: Sequence[Range]) -> list[Range]:
     """Return the time within the runs at which the book cannot be rebuilt.
 
     Rows are read only around uncertain ranges, overlapping runs, and runs that may have lost their first rows.
     """
-    suspects = [*doubts, *_overlaps(runs), *_starts_without_snapshot(read, within, runs)]
+    suspects = [*uncertain_ranges, *_overlaps(runs), *_starts_without_snapshot(read, within, runs)]
     times = IntervalSet((one.start_ns, one.end_ns - 1) for one in suspects if one)
     found = []
     for part in intersect(within, _run_time_ranges(runs)):
@@ -61,7 +61,7 @@ def _starts_without_snapshot(read: ReadPage, within: Range, runs: Sequence[Run])
     """Yield the first instant of each run that may have lost its first rows, and so is unknown until a checkpoint."""
     for run in runs:
         for head in intersect(within, [Range(run.first_ns, min(run.last_ns + 1, run.first_ns + CHECKPOINT_NS))]):
-            if not is_fresh(run.first, run.first_ns) and not begins_whole(read, run.first, run.first_ns):
+            if not may_begin_run(run.first, run.first_ns) and not begins_whole(read, run.first, run.first_ns):
                 yield Range(head.start_ns, head.start_ns + 1)
 
 
@@ -95,4 +95,4 @@ def _missing_in(read: ReadPage, window: Range) -> list[Range]:
     return union(hole for half in halves for hole in _missing_in(read, half))
 
 
-RULE = Rule(_run_time_ranges, rebuilding=Rebuilding(doubts_of, _missing, CHECKPOINT_NS))
+RULE = Rule(_run_time_ranges, rebuilding=Rebuilding(find_uncertain_ranges, _missing, CHECKPOINT_NS))

@@ -142,7 +142,7 @@ def _cursors(
 
 
 def _group_boundaries(times: Sequence[int]) -> Sequence[int]:
-    """Return the indexes that split the times into groups more than ``_SEEK_DISTANCE_NS`` apart, including 0 and the length."""
+    """Return the indexes that split the times into widely separated groups, including 0 and the length."""
     if isinstance(times, range):
         return range(len(times) + 1) if times.step > _SEEK_DISTANCE_NS else (0, len(times))
     return [0, *(np.flatnonzero(np.diff(times) > _SEEK_DISTANCE_NS) + 1).tolist(), len(times)]

@@ -21,7 +21,7 @@ from relay.model.books.confirmation import StoredQuotes
 from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
 from relay.model.books.validity import CROSSED_NS, is_crossed
-from relay.model.books.withdrawals import ReadPage, Withdrawals, by_number, is_update, tables_of
+from relay.model.books.withdrawals import ReadPage, WithdrawnRowFilter, by_number, is_update, tables_of
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, intersect, subtract, union
@@ -252,7 +252,7 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
     held: list[pa.Table] = []
     next_number = None
     newest_ns = 0
-    withdrawals = Withdrawals(read)
+    withdrawals = WithdrawnRowFilter(read)
     crossings = _CrossedBookFilter()
     for limit_ns in limits_ns:
         while start_ns < limit_ns and newest_ns < span.end_ns - 1:
@@ -262,7 +262,7 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
                 # Defer this page, because only the next rows show which of two overlapping runs continues.
                 held.append(rows)
                 continue
-            rows = withdrawals.upheld(rows, start_ns) if len(rows) else rows
+            rows = withdrawals.without_withdrawn(rows, start_ns) if len(rows) else rows
             stretches = _disjoint_stretches(BookPage(rows), next_number) if len(rows) else []
             if stretches:
                 next_number = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1

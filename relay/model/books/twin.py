@@ -144,7 +144,7 @@ class PriceLevels:
         return self._encoded(*(self.side(is_ask, 0, depth or LEVELS_MAX) for is_ask in (False, True)))
 
     def take_changes(self) -> list[bytes]:
-        """Return and clear the last changes of :meth:`apply_json`, including cut levels, encoded as by :meth:`encode`."""
+        """Return and clear the last changes of :meth:`apply_json`, with cut levels, encoded as by :meth:`encode`."""
         (bids, asks) = self._changes
         self._changes = [{}, {}]
         return self._encoded(sorted(bids.items(), reverse=True), sorted(asks.items()))

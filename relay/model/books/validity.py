@@ -81,7 +81,7 @@ class TimestampCheck:
         """Return the latest exchange time at which a message that was received then can have been sent."""
         return received_ns + self._at_least_connection_lead(max(self._lead_ns, self._previous_ns))
 
-    def take(self, time_ns: int, received_ns: int) -> bool:
+    def check_next(self, time_ns: int, received_ns: int) -> bool:
         """Check the next message's times; return False if they show that the previous timestamp was wrong."""
         lead_ns = time_ns - received_ns
         is_refuted = self.is_suspect and lead_ns < self._previous_ns - STEP_NS

@@ -16,7 +16,7 @@ from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.model.books.validity import STEP_NS, shows_loss
 from relay.model.ranges import Range
 
-__all__ = ["ReadPage", "Withdrawals", "by_number", "is_raised", "is_update", "tables_of"]
+__all__ = ["ReadPage", "WithdrawnRowFilter", "by_number", "has_clamped_time", "is_update", "tables_of"]
 
 ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
 """A function that reads a range's first page, by time and number. It returns the rows and the page's end time."""
@@ -44,7 +44,7 @@ def is_update(rows: pa.Table) -> Any:
     return _is_kind(rows, "SNAPSHOT") | (_is_kind(rows, "DELTA") & (sizes > 0))
 
 
-class Withdrawals:
+class WithdrawnRowFilter:
     """Removes the rows that a later row disproves from the consecutive pages of one read.
 
     Quiet rows (checkpoints and empty deltas) are removed if the next other row of their run shows that updates were
@@ -55,7 +55,7 @@ class Withdrawals:
         self._read = read
         self._lookahead_cache: list[tuple[range, bool]] = []
 
-    def upheld(self, rows: pa.Table, end_ns: int) -> pa.Table:
+    def without_withdrawn(self, rows: pa.Table, end_ns: int) -> pa.Table:
         """Return a page's rows without the withdrawn ones. ``end_ns`` is the time that the page reaches."""
         page = _ClassifiedPage(rows)
         is_withdrawn = page.is_fault & ~_is_kind(page.rows, "INVALID")
@@ -67,7 +67,7 @@ class Withdrawals:
         return page.rows.filter(~is_withdrawn) if is_withdrawn.any() else page.rows
 
     def _ends_in_fault(self, page: _ClassifiedPage, index: int, start_ns: int) -> bool:
-        """Read beyond the page, and return whether its last quiet rows are followed by a row that shows lost updates."""
+        """Read beyond the page; return whether its last quiet rows are followed by a row that shows lost updates."""
         first = last = int(page.numbers[index])
         for numbers, is_fault in self._lookahead_cache:
             if first in numbers:
@@ -109,7 +109,7 @@ class _ClassifiedPage:
         is_changed = is_update(self.rows)
         is_end = _is_kind(self.rows, "INVALID")
         self._is_quiet = ~(is_changed | is_end)
-        self.is_fault = is_raised(self.rows, self._is_linked, is_changed)
+        self.is_fault = has_clamped_time(self.rows, self._is_linked, is_changed)
         for index in np.flatnonzero(is_end).tolist():
             self.is_fault[index] = shows_loss(self.rows["reason"][index].as_py() or "")
 
@@ -127,7 +127,7 @@ class _ClassifiedPage:
         return next((end for start, end in self.quiet_stretches() if start <= index < end), index)
 
 
-def is_raised(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
+def has_clamped_time(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
     """Return a mask of the deltas that have the same timestamp as a row that was received seconds apart.
 
     Up to release 0.3.0, a delta got the time of the row before it if that was later than its own.

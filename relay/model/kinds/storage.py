@@ -106,7 +106,7 @@ class Storage:
         Raises:
             ValueError: one of them is invalid, or fits no column.
         """
-        from relay.model.message_columns import OfMessages
+        from relay.model.message_columns import DecodedMessageColumns
 
         if not messages:
             return self.columns.empty_table()
@@ -118,7 +118,7 @@ class Storage:
         if self.to_columns is None:
             rows = list(map(self.to_row, messages))
             given = {name: [row.get(name) for row in rows] for name in self.columns.names} | given
-        return self.columns_table(OfMessages(messages), given)
+        return self.columns_table(DecodedMessageColumns(messages), given)
 
     def columns_table(self, fields: MessageColumns, given: Mapping[str, Any]) -> pa.Table:
         """Like :meth:`series_table`, from the messages' columns. ``given`` holds their tickers and log positions.

@@ -36,7 +36,7 @@ class Repair:
     was: str | None
     """The metadata file that the catalog named."""
     version: Version
-    rival: Version | None
+    competing_version: Version | None
     """Another complete version with that number. Only the lost catalog knew which of the two commits had won."""
 
 

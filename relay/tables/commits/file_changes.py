@@ -29,18 +29,18 @@ from pyiceberg.table.update import AddSnapshotUpdate, AssertRefSnapshotId, SetSn
 from relay.tables.commits.manifests import (
     FILE_SUMMARIES,
     WindowScheme,
-    doubts_in,
     file_name,
     live_count,
     named,
     summaries_in,
+    uncertain_ranges_in,
     write_manifest,
 )
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.checked_scans import checked_entries
 from relay.tables.iceberg.internals import LeanTransaction, ListWriter, fields_of
 from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.rows.summaries import FileDoubts, SummarizedFile, rebuilt_kind, source_columns
+from relay.tables.rows.summaries import FileUncertainRanges, SummarizedFile, rebuilt_kind, source_columns
 
 __all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError", "last_removal"]
 
@@ -62,7 +62,7 @@ class FileChange:
         keeps_rows: whether the table has the same rows afterwards.
         regrouped: manifests to write again, by window.
         summaries: new summaries for existing files, in the columns of ``FILE_SUMMARIES``.
-        doubts: by file name, the uncertain ranges of existing book files that have now been checked.
+        uncertain_ranges: by file name, the uncertain ranges of existing book files that have now been checked.
     """
 
     def __init__(
@@ -73,18 +73,18 @@ class FileChange:
         keeps_rows: bool = False,
         regrouped: Iterable[ManifestFile] = (),
         summaries: Iterable[pa.Table] = (),
-        doubts: Mapping[str, FileDoubts] | None = None,
+        uncertain_ranges: Mapping[str, FileUncertainRanges] | None = None,
     ) -> None:
         self._added = list(added)
         self._removed = {file.file_path: file for file in removed}
         self._keeps_rows = keeps_rows
         self._regrouped = {manifest.manifest_path for manifest in regrouped}
         self._summaries = [FILE_SUMMARIES.empty_table(), *summaries]
-        self._uncertain_ranges: dict[str, FileDoubts | None] = dict(doubts or {})
+        self._uncertain_ranges: dict[str, FileUncertainRanges | None] = dict(uncertain_ranges or {})
         for file in self._added:
             if isinstance(file, SummarizedFile) and file.summary is not None:
                 self._summaries.append(named(file.summary, file))
-                self._uncertain_ranges[file_name(file)] = file.doubts
+                self._uncertain_ranges[file_name(file)] = file.uncertain_ranges
         self._snapshot_id = 0
         self._counts: dict[str, str] | None = None
         self._entries: dict[str, list[ManifestEntry]] = {}
@@ -178,11 +178,11 @@ class FileChange:
         if source_columns(table.schema().column_names):
             summaries += in_parallel(lambda one: summaries_in(one, table.io), sources, location=table.location())
         known = pa.concat_tables(summaries)
-        doubts = self._existing_uncertain_ranges(table, sources) | self._uncertain_ranges
+        uncertain_ranges = self._existing_uncertain_ranges(table, sources) | self._uncertain_ranges
         entries = [self._entry(file) for file in self._added]
         entries += [self._rewritten_entry(entry) for one in sources for entry in self._entries[one.manifest_path]]
         self._written = in_parallel(
-            lambda group: write_manifest(table, self._snapshot_id, group, known, doubts),
+            lambda group: write_manifest(table, self._snapshot_id, group, known, uncertain_ranges),
             _by_manifest(entries, calendars),
             location=table.location(),
         )
@@ -190,12 +190,12 @@ class FileChange:
 
     def _existing_uncertain_ranges(
         self, table: Table, manifests: Sequence[ManifestFile]
-    ) -> dict[str, FileDoubts | None]:
-        found: dict[str, FileDoubts | None] = {}
+    ) -> dict[str, FileUncertainRanges | None]:
+        found: dict[str, FileUncertainRanges | None] = {}
         if not rebuilt_kind(table.schema().column_names):
             return found
         for manifest in manifests:
-            if (note := doubts_in(manifest, table.io)) is not None:
+            if (note := uncertain_ranges_in(manifest, table.io)) is not None:
                 names = (file_name(entry.data_file) for entry in self._entries[manifest.manifest_path])
                 found |= {name: note.get(name, {}) for name in names}
         return found

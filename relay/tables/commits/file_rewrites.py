@@ -20,7 +20,7 @@ from relay.tables.iceberg.internals import all_rows_match
 from relay.tables.iceberg.parallel import in_parallel, prefetch
 from relay.tables.schema import TABLE_COLUMNS, fitted
 
-__all__ = ["file_rows", "rewritten", "scanned", "without"]
+__all__ = ["file_rows", "read_verified_files", "rewritten", "without"]
 
 _ROWS_AT_ONCE = 1_000_000
 
@@ -33,10 +33,10 @@ def file_rows(table: Table, tasks: Sequence[FileScanTask], names: Sequence[str] 
     schema = table.schema()
     present = schema.select(*(field.name for field in schema.fields if field.name in columns.names))
 
-    return fitted(scanned(table, tasks, present), columns)
+    return fitted(read_verified_files(table, tasks, present), columns)
 
 
-def scanned(table: Table, tasks: Sequence[FileScanTask], schema: Schema) -> pa.Table:
+def read_verified_files(table: Table, tasks: Sequence[FileScanTask], schema: Schema) -> pa.Table:
     """Return all rows of some files, verifying their checksums even if that was done recently."""
     forget_checks(plain_path(task.file.file_path) for task in tasks)
     prefetch(table.io, [task.file.file_path for task in tasks])

@@ -31,7 +31,7 @@ from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.internals import HeaderManifestWriter
 from relay.tables.rows.summaries import (
     SUMMARY_COLUMNS,
-    FileDoubts,
+    FileUncertainRanges,
     is_too_scattered,
     rebuilt_kind,
     source_columns,
@@ -41,14 +41,14 @@ from relay.tables.rows.summaries import (
 __all__ = [
     "FILE_SUMMARIES",
     "WindowScheme",
-    "doubt_edges_in",
-    "doubts_in",
     "file_name",
     "live_count",
     "name_of_path",
     "named",
     "summaries_in",
     "totals_in",
+    "uncertain_bounds_in",
+    "uncertain_ranges_in",
     "write_manifest",
 ]
 
@@ -144,7 +144,7 @@ def write_manifest(
     snapshot_id: int,
     entries: Sequence[ManifestEntry],
     summaries: pa.Table,
-    doubts: Mapping[str, FileDoubts | None],
+    uncertain_ranges: Mapping[str, FileUncertainRanges | None],
 ) -> ManifestFile:
     """Write a manifest of one partition spec, with its live files' summaries and uncertain ranges in the header."""
     location = table.location_provider().new_metadata_location(f"{uuid.uuid4()}-m0.avro")
@@ -157,7 +157,7 @@ def write_manifest(
         if not own["ticker"].null_count and len(pc.unique(own["file"])) == len(names):
             header[_TOTALS_KEY] = _encode_table(totals_of(own))
         if rebuilt_kind(table.schema().column_names):
-            noted = {name: doubts.get(name) for name in sorted(names) if doubts.get(name) != {}}
+            noted = {name: uncertain_ranges.get(name) for name in sorted(names) if uncertain_ranges.get(name) != {}}
             header[_UNCERTAIN_RANGES_KEY] = json.dumps(noted, default=lambda one: (one.start_ns, one.end_ns))
         writer.header = header
     with writer:
@@ -183,29 +183,33 @@ def totals_in(manifest: ManifestFile, io: FileIO) -> pa.Table | None:
     return None if text is None else _decode_table(text)
 
 
-def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
+def _size_of(note: Mapping[str, FileUncertainRanges | None] | None) -> int:
     files = (note or {}).values()
-    return 10 + len(files) + sum(len(doubts) for of_file in files if of_file for doubts in of_file.values())
+    return (
+        10
+        + len(files)
+        + sum(len(uncertain_ranges) for of_file in files if of_file for uncertain_ranges in of_file.values())
+    )
 
 
 @cached(FileCache(_CACHED_RANGES_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
-def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | None] | None:
+def uncertain_ranges_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileUncertainRanges | None] | None:
     """Return a manifest's uncertain ranges by file name; None if none of its files was checked.
 
     An unchecked file maps to None, and a file without uncertain ranges is omitted.
     """
-    note = doubt_edges_in(manifest, io)
+    note = uncertain_bounds_in(manifest, io)
     if note is None:
         return None
     return {name: None if of_file is None else _with_ranges(of_file) for name, of_file in note.items()}
 
 
-def _with_ranges(edges: Mapping[str, list[int]]) -> FileDoubts:
+def _with_ranges(edges: Mapping[str, list[int]]) -> FileUncertainRanges:
     return {ticker: list(map(Range, own[::2], own[1::2])) for ticker, own in edges.items()}
 
 
-def doubt_edges_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[int]] | None] | None:
-    """Like :func:`doubts_in`, but uncached, and with flat lists of alternating starts and ends instead of ranges."""
+def uncertain_bounds_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[int]] | None] | None:
+    """Like :func:`uncertain_ranges_in`, but uncached, and with flat lists of alternating starts and ends."""
     text = _header(manifest, io).get(_UNCERTAIN_RANGES_KEY)
     return None if text is None else dict(json.loads(text, object_hook=_flattened))
 

@@ -14,7 +14,7 @@ from pyiceberg.table import Table
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.tables.catalog import existing_table, storage_errors
-from relay.tables.commits.turns import give_way, take_turn
+from relay.tables.commits.priority_lock import hold_priority_lock, wait_for_priority_lock
 from relay.tables.iceberg.internals import LeanTransaction
 
 __all__ = ["LeanTransaction", "TableBusyError", "commit"]
@@ -36,14 +36,14 @@ def commit(catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
         RetryableError: the table is unavailable, or a writer that ignores the priority lock kept winning.
     """
     with storage_errors(f"committing to market.{name}"), ExitStack() as locks:
-        give_way(catalog, name)
+        wait_for_priority_lock(catalog, name)
         for tries in range(_TRIES_MAX):
             try:
                 return attempt(existing_table(catalog, name))
             except (CommitFailedException, ValidationException) as error:
                 _LOG.info("commit_lost_a_race table=%s error=%s", name, error)
             if not tries:
-                locks.enter_context(take_turn(catalog, name))
+                locks.enter_context(hold_priority_lock(catalog, name))
     raise TableBusyError(
         f"market.{name}: {_TRIES_MAX} commits in a row lost against another committer; is a second writer running?",
         code=ErrorCode.STORAGE,

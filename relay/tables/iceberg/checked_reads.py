@@ -30,8 +30,8 @@ __all__ = [
     "Protection",
     "check_file",
     "check_local_file",
+    "errors_naming_file",
     "forget_checks",
-    "naming",
     "read_extents",
     "read_tail",
     "unchecked",
@@ -70,7 +70,7 @@ class FileTail(NamedTuple):
 
 
 @contextmanager
-def naming(location: str) -> Iterator[None]:
+def errors_naming_file(location: str) -> Iterator[None]:
     """Add a file's location to the errors that reading it raises.
 
     Raises:
@@ -125,9 +125,9 @@ def check_file(file: InputFile, *, is_thorough: bool = False) -> Protection:
     """Check all of a file. With ``is_thorough``, one without checksums is decoded, which finds some damage.
 
     Raises:
-        DamagedFileError, FileNotFoundError: as :func:`naming`.
+        DamagedFileError, FileNotFoundError: as :func:`errors_naming_file`.
     """
-    with naming(file.location), unchecked(file).open() as source:
+    with errors_naming_file(file.location), unchecked(file).open() as source:
         protection = _check(source, read_tail(source, file.location), file.location)
         if is_thorough and protection is Protection.NONE:
             _decode(source)
@@ -136,7 +136,7 @@ def check_file(file: InputFile, *, is_thorough: bool = False) -> Protection:
 
 def check_local_file(path: str) -> None:
     """Verify a file's checksums for a reader that does not. A large file is not verified again for ten minutes."""
-    with naming(path), pa.OSFile(path) as source:
+    with errors_naming_file(path), pa.OSFile(path) as source:
         _check_once(source, path)
 
 
@@ -228,7 +228,7 @@ class CheckedFile(InputFile):
 
     @contextmanager
     def _opened(self) -> Iterator[pa.NativeFile]:
-        with naming(self.location), self.unchecked.open() as source:
+        with errors_naming_file(self.location), self.unchecked.open() as source:
             if self._path is not None:
                 # Not a CheckedStream: pyarrow's threads can abort a process that ends while they hold a Python file.
                 _check_once(source, self._path)

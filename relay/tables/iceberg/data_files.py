@@ -26,7 +26,7 @@ from pyiceberg.typedef import Record
 
 from relay.model.periods import DAY_US
 from relay.model.row_bytes import RowBytes
-from relay.tables.iceberg.checked_reads import naming, read_tail, unchecked
+from relay.tables.iceberg.checked_reads import errors_naming_file, read_tail, unchecked
 from relay.tables.iceberg.checksums import with_checksums
 from relay.tables.iceberg.encodings import (
     Candidates,
@@ -38,7 +38,7 @@ from relay.tables.iceberg.encodings import (
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.internals import parquet_options, partitions_of
 from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.rows.summaries import SummarizedFile, file_doubts, source_columns, summarize
+from relay.tables.rows.summaries import SummarizedFile, file_uncertain_ranges, source_columns, summarize
 from relay.tables.schema import SERIES_TABLES, STORED_TIME, fitted
 
 __all__ = ["ORDERED_KEY", "SHARED_PARTS_MIN", "has_compact_name", "shared_spec", "write_file", "write_files"]
@@ -128,7 +128,7 @@ def _was_unchecked(io: FileIO, file: DataFile) -> bool:
     """Return whether a file's rows have ever been stored without checksums of every byte."""
     if file.file_format is not FileFormat.PARQUET:
         return True
-    with naming(file.file_path), unchecked(io.new_input(file.file_path)).open() as source:
+    with errors_naming_file(file.file_path), unchecked(io.new_input(file.file_path)).open() as source:
         checksums = read_tail(source, file.file_path).checksums
     return checksums is None or checksums.was_unchecked
 
@@ -199,7 +199,7 @@ def write_file(
     file.spec_id = partition.partition_spec.spec_id if partition else metadata.default_spec_id
     if isinstance(file, SummarizedFile) and source_columns(rows.column_names):
         file.summary = summarize(rows, file.file_size_in_bytes)
-        file.doubts = file_doubts(rows)
+        file.uncertain_ranges = file_uncertain_ranges(rows)
     return file
 
 

@@ -12,7 +12,7 @@ from typing import TypeVar
 import pyarrow as pa
 from pyiceberg.io import FileIO
 
-from relay.tables.iceberg.checked_reads import naming, unchecked
+from relay.tables.iceberg.checked_reads import errors_naming_file, unchecked
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.object_store import ObjectStoreIO
 from relay.tables.time_limits import check_time, under_this_limit
@@ -62,7 +62,7 @@ def _call_within_time_limit(function: Callable[[T], R], item: T) -> R:
 
 
 def _open(io: FileIO, location: str) -> None:
-    with naming(location):
+    with errors_naming_file(location):
         unchecked(io.new_input(location)).open().close()
 
 

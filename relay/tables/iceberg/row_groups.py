@@ -18,7 +18,7 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from relay.model.evidence import Run
 from relay.model.kinds.storage import STORED_NUMBER
 from relay.model.row_bytes import value_bytes
-from relay.tables.iceberg.checked_reads import CheckedStream, naming, read_extents, read_tail, unchecked
+from relay.tables.iceberg.checked_reads import CheckedStream, errors_naming_file, read_extents, read_tail, unchecked
 from relay.tables.iceberg.checksums import Checksums, chunk_start
 from relay.tables.iceberg.data_files import ORDERED_KEY
 from relay.tables.iceberg.decimal_pages import may_be_one_page, read_decimal_page
@@ -26,7 +26,7 @@ from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.files import is_local
 from relay.tables.schema import fitted
 
-__all__ = ["RowGroup", "Width", "row_groups"]
+__all__ = ["ColumnSizes", "RowGroup", "row_groups"]
 
 Indices = npt.NDArray[np.int64]
 Choose = Callable[[npt.NDArray[np.int64]], Indices]
@@ -41,14 +41,14 @@ _CONSTANT_TYPES = frozenset(kind.id for kind in (pa.string(), pa.int32(), pa.int
 
 
 @dataclass(frozen=True, slots=True)
-class Width:
+class ColumnSizes:
     """The memory that some columns need: bytes per row, and for each list column the bytes per item."""
 
     row_bytes: int
     item_bytes: Mapping[str, int]
 
     @classmethod
-    def of(cls, columns: pa.Schema) -> Width:
+    def of(cls, columns: pa.Schema) -> ColumnSizes:
         types = dict(zip(columns.names, columns.types, strict=True))
         items = {name: value_bytes(kind.value_type) for name, kind in types.items() if pa.types.is_list(kind)}
         return cls(sum(map(value_bytes, types.values())), items)
@@ -84,7 +84,7 @@ class RowGroup:
         """The ticker of all its rows, if they have the same."""
         return self.tickers[0] if self.tickers and self.tickers[0] == self.tickers[1] else None
 
-    def decoded_bytes(self, width: Width) -> int:
+    def decoded_bytes(self, width: ColumnSizes) -> int:
         """Return the approximate memory that the columns of ``width`` need once decoded."""
         size = self.rows * width.row_bytes
         if self.footer is None or not self.lists or not width.item_bytes:
@@ -97,7 +97,7 @@ class RowGroup:
     def batches(self, io: FileIO, columns: pa.Schema, rows: int) -> Iterator[pa.Table]:
         """Yield all rows, decoding ``rows`` at a time."""
         names = [name for name in columns.names if name in (self.places or ())]
-        with naming(self.path), self._open(io) as stored:
+        with errors_naming_file(self.path), self._open(io) as stored:
             source = self._verified_source(stored, columns)
             file = pq.ParquetFile(
                 source, metadata=self.footer, pre_buffer=False, page_checksum_verification=self.checksums is None
@@ -110,7 +110,7 @@ class RowGroup:
         found, pages = self._plan(columns)
         is_here = is_local(self.path)
         is_checked = self.checksums is not None
-        with naming(self.path), self._open(io) as stored:
+        with errors_naming_file(self.path), self._open(io) as stored:
             source = self._verified_source(stored, columns)
             file = pq.ParquetFile(
                 source, metadata=self.footer, pre_buffer=not is_here, page_checksum_verification=not is_checked
@@ -206,7 +206,7 @@ def _cached_constant_column(value: object, kind: pa.DataType) -> pa.Array:
 )
 def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], ...]) -> list[RowGroup]:
     """Return a file's row groups, or none if it lacks statistics or its columns differ from the table's ``ids``."""
-    with naming(path), unchecked(io.new_input(path)).open() as source:
+    with errors_naming_file(path), unchecked(io.new_input(path)).open() as source:
         tail = read_tail(source, path)
         file = pq.ParquetFile(pa.BufferReader(tail.data))
         footer = file.metadata

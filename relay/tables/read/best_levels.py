@@ -19,8 +19,8 @@ from relay.model.evidence import Run, joined
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, intersect, union
 from relay.tables.read.book_proofs import rebuilt_once
-from relay.tables.read.doubts import Doubts
 from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.read.uncertain_ranges import UncertainRanges
 
 __all__ = ["incomplete_time"]
 
@@ -32,7 +32,7 @@ def incomplete_time(
     books: SeriesSnapshot,
     open_quotes: Callable[[], SeriesSnapshot],
     ticker: str,
-    doubts: Doubts,
+    uncertain_ranges: UncertainRanges,
     *,
     others: Sequence[Range],
     list_runs: Callable[[], Sequence[Run]],
@@ -43,15 +43,15 @@ def incomplete_time(
         others: ranges to rebuild in addition to those recorded in the manifests.
         list_runs: returns the ticker's runs in and around the range.
     """
-    outside = doubts.outside(ticker)
-    maybe = doubts.maybe_outside(ticker)
-    if not RangeArray.of(outside, maybe, others).inside(doubts.within):
+    outside = uncertain_ranges.outside(ticker)
+    maybe = uncertain_ranges.maybe_outside(ticker)
+    if not RangeArray.of(outside, maybe, others).inside(uncertain_ranges.within):
         return []
     quotes = open_quotes()
     runs = joined(list_runs())
     # Drop the ranges just before a run's start. One file alone does not show whether its first snapshot begins a run.
     maybe = maybe[~np.isin(maybe.ends, [run.first_ns for run in runs])]
-    suspects = RangeArray.of(outside, maybe, others).inside(doubts.within)
+    suspects = RangeArray.of(outside, maybe, others).inside(uncertain_ranges.within)
     shared = [Range(max(one.first_ns, kept.first_ns), one.last_ns + 1) for one, kept in overlapping(runs)]
     unsure = RangeArray.of(maybe, others, shared).united()
     found: list[Range] = []
@@ -65,7 +65,7 @@ def incomplete_time(
         key = books.table_id, ticker, window, hash(frozenset(files))
         rebuild = partial(incomplete_of, books.pages_of(ticker), window, StoredQuotes(quotes.pages_of(ticker)))
         found += rebuilt_once(key, rebuild)
-    return intersect(doubts.within, union(found))
+    return intersect(uncertain_ranges.within, union(found))
 
 
 def _padded(span: Range, by_ns: int) -> Range:

@@ -14,17 +14,17 @@ import numpy as np
 import numpy.typing as npt
 from cachetools import LRUCache
 
-from relay.model.books.doubts import is_fresh
 from relay.model.books.journal import CHECKPOINT_NS
 from relay.model.books.overlaps import repeated_numbers
+from relay.model.books.uncertain_ranges import may_begin_run
 from relay.model.evidence import Run
 from relay.model.kinds.registry import BOOK
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, intersect
 from relay.model.scaled import INT64_MAX
-from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.read.uncertain_ranges import UncertainRanges
 
 __all__ = ["RUN_COLUMNS", "Runs", "proved_book", "rebuilt_once", "repeats_in"]
 
@@ -37,7 +37,13 @@ _REBUILT_LOCK = threading.Lock()
 
 
 def proved_book(
-    snapshot: SeriesSnapshot, ticker: str, runs: Runs, doubts: Doubts, *, others: Sequence[Range], within: Range
+    snapshot: SeriesSnapshot,
+    ticker: str,
+    runs: Runs,
+    uncertain_ranges: UncertainRanges,
+    *,
+    others: Sequence[Range],
+    within: Range,
 ) -> RangeArray:
     """Return the time in which a book is complete, like :func:`~relay.tables.read.missing.proved_time`.
 
@@ -48,12 +54,12 @@ def proved_book(
     firsts, _, first_ns, last_ns, _ = runs
     parts = RangeArray(first_ns, last_ns + 1).united()
     bounds = np.append(first_ns.searchsorted(parts.starts), len(firsts))
-    wholes = np.sort(doubts.whole_numbers(ticker))
-    has_head = is_fresh(firsts, first_ns) | (wholes.searchsorted(firsts, "right") > wholes.searchsorted(firsts))
-    unsettled = RangeArray.of(doubts.unsettled(ticker, others))
+    wholes = np.sort(uncertain_ranges.whole_numbers(ticker))
+    has_head = may_begin_run(firsts, first_ns) | (wholes.searchsorted(firsts, "right") > wholes.searchsorted(firsts))
+    unsettled = RangeArray.of(uncertain_ranges.unsettled(ticker, others))
     is_uncertain = parts.overlap(unsettled)
     is_plain = (np.diff(bounds) == 1) & has_head[bounds[:-1]] & ~is_uncertain
-    withdrawn = doubts.withdrawn(ticker)
+    withdrawn = uncertain_ranges.withdrawn(ticker)
     suspects = RangeArray.of(unsettled, withdrawn).united()
     rebuilt: list[Range] = []
     for place in np.flatnonzero(~is_plain).tolist():

@@ -24,13 +24,13 @@ from relay.tables.iceberg.parallel import read_each
 __all__ = [
     "FileVerdict",
     "check_range",
-    "has_come_back",
-    "require_sound",
+    "require_intact_files",
     "set_aside_folder",
     "still_damaged",
     "time_of",
     "verdict_of",
     "verdicts_of",
+    "was_set_aside_as_lost",
 ]
 
 _UNITS_NS = {"time_ns": 1, "start": 1_000}
@@ -64,7 +64,7 @@ def check_range(table: Table, tickers: Sequence[str], within: Range) -> list[Fil
     return sorted(verdicts, key=lambda one: (one.span.start_ns, one.location))
 
 
-def has_come_back(table_location: str, location: str) -> bool:
+def was_set_aside_as_lost(table_location: str, location: str) -> bool:
     """Return whether a local file was set aside as lost. If it is there after all, it may be the only copy."""
     if not is_local(table_location):
         return False
@@ -72,7 +72,7 @@ def has_come_back(table_location: str, location: str) -> bool:
     return kept.is_file() and not kept.stat().st_size
 
 
-def require_sound(table: Table, tickers: Sequence[str], within: Range) -> None:
+def require_intact_files(table: Table, tickers: Sequence[str], within: Range) -> None:
     """Verify the checksums of a range's files before Spark, which does not, reads them. No tickers means all.
 
     Raises:

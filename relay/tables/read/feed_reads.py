@@ -19,9 +19,9 @@ from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import repeats_in
 from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.read.completeness_cache import CompletenessCache
 from relay.tables.read.damage import FileVerdict, check_range
 from relay.tables.read.inventory import inventory, proved_of
-from relay.tables.read.kept_proofs import KeptProofs
 from relay.tables.read.missing import evidence_in, missing
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import holds_ticker
@@ -46,7 +46,7 @@ class FeedReads:
 
     def __init__(self, catalog: FollowedCatalog) -> None:
         self._catalog = catalog
-        self._proofs = KeptProofs()
+        self._proofs = CompletenessCache()
 
     def has_rows(self, name: str, ticker: str) -> bool:
         """Return whether a table holds any row of a ticker."""
@@ -85,7 +85,7 @@ class FeedReads:
             snapshot = self.snapshot(KINDS[kind])
             held = snapshot.having_rows(asked)
             for deletion in deletions(snapshot.properties).values():
-                held.update(one for one in asked if deletion.has_taken(one[0], kind, one[1].start_ns))
+                held.update(one for one in asked if deletion.has_deleted_feed_row(one[0], kind, one[1].start_ns))
             found += [FeedRange(ticker, kind, within) for ticker, within in held]
         return found
 
@@ -148,22 +148,22 @@ class FeedReads:
     def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self.snapshot(kind).neighbors(ticker, within)
 
-    def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
-        return self.snapshot(kind).doubts(kind, within).of(ticker)
+    def read_uncertain_ranges(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        return self.snapshot(kind).uncertain_ranges(kind, within).of(ticker)
 
     def read_checked(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
-        return subtract(within, self.read_doubts(kind, ticker, within=within))
+        return subtract(within, self.read_uncertain_ranges(kind, ticker, within=within))
 
     def read_incomplete(self, ticker: str, *, within: Range) -> list[Range]:
         books = self.snapshot(BOOK)
-        doubts = books.doubts(BOOK, within)
+        uncertain_ranges = books.uncertain_ranges(BOOK, within)
         return incomplete_time(
             books,
             lambda: self.snapshot(QUOTE),
             ticker,
-            doubts,
-            others=doubts.unchecked_time(ticker),
-            list_runs=lambda: books.summarized_runs(ticker, doubts.around).get(ticker, []),
+            uncertain_ranges,
+            others=uncertain_ranges.unchecked_time(ticker),
+            list_runs=lambda: books.summarized_runs(ticker, uncertain_ranges.around).get(ticker, []),
         )
 
     def read_repeats(self, ticker: str, *, within: Range) -> list[Range]:

@@ -33,10 +33,10 @@ from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, proved_book
-from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import SummaryQuery, summary_batches, summary_parts
+from relay.tables.read.uncertain_ranges import UncertainRanges
 from relay.tables.rows.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
 from relay.tables.rows.source_rows import ONLY_FETCHED
 from relay.tables.rows.summaries import NO_RUN
@@ -272,27 +272,29 @@ def _completeness_by_ticker(
     gaps = tables.by_ticker(GAPS_TABLE, _UNNOTICED_GAP_FILTER, ("first_number", "cause")) if kind.rule.has_gaps else {}
     tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
     snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
-    doubts = snapshot.doubts(kind, within) if snapshot else Doubts(within, within)
-    unchecked_rows = min(sum(file.rows for file in doubts.unchecked), sum(tally.rows for tally in tallies.values()))
+    uncertain_ranges = snapshot.uncertain_ranges(kind, within) if snapshot else UncertainRanges(within, within)
+    unchecked_rows = min(
+        sum(file.rows for file in uncertain_ranges.unchecked), sum(tally.rows for tally in tallies.values())
+    )
     quotes = cache(partial(tables.snapshot, QUOTE))
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
         tally = tallies.pop((ticker, 0), _Tally())
-        others = doubts.unchecked_time(ticker)
+        others = uncertain_ranges.unchecked_time(ticker)
         unchecked: list[Range] = []
         if kind.rule.rebuilding and unchecked_rows > _UNCHECKED_ROWS_MAX:
             others = [Range(loss_ns - 1, loss_ns + 1) for part in tally.losses_ns for loss_ns in part.tolist()]
-            unchecked = doubts.unchecked_time(ticker, kind.rule.rebuilding.lasting_ns)
+            unchecked = uncertain_ranges.unchecked_time(ticker, kind.rule.rebuilding.lasting_ns)
         incomplete: Callable[[], list[Range]] = list
         if kind is BOOK and snapshot:
-            unnoted = [] if unchecked else doubts.unchecked_time(ticker)
+            unnoted = [] if unchecked else uncertain_ranges.unchecked_time(ticker)
             incomplete = partial(
-                incomplete_time, snapshot, quotes, ticker, doubts, others=unnoted, list_runs=tally.run_list
+                incomplete_time, snapshot, quotes, ticker, uncertain_ranges, others=unnoted, list_runs=tally.run_list
             )
-            proved = proved_book(snapshot, ticker, tally.runs, doubts, others=others, within=checked)
+            proved = proved_book(snapshot, ticker, tally.runs, uncertain_ranges, others=others, within=checked)
         else:
             claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
             read = snapshot.pages_of(ticker) if snapshot else None
-            evidence = Evidence(tally.run_list(), claims, read, doubts.unsettled(ticker, others))
+            evidence = Evidence(tally.run_list(), claims, read, uncertain_ranges.unsettled(ticker, others))
             proved = RangeArray.of(proved_time(kind, evidence, checked))
         imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
         end_ns = max(imported, default=0) if kind.rule.rebuilding else 0

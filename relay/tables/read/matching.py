@@ -30,9 +30,9 @@ __all__ = [
     "doubled_trades",
     "is_well_inside",
     "match_rows",
-    "places_in",
+    "range_indices",
+    "rows_without_equal",
     "stored_near",
-    "unequaled_rows",
     "without_edge_matches",
 ]
 
@@ -169,10 +169,10 @@ def without_edge_matches(offered: pa.Table, stored: pa.Table, matches: Matches) 
 def is_well_inside(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
     """Return a mask of the times that lie at least ``DISORDER_NS`` inside one of the ascending ranges."""
     inner = [Range(one.start_ns + DISORDER_NS, one.end_ns - DISORDER_NS) for one in ranges]
-    return places_in([one for one in inner if one], times) >= 0
+    return range_indices([one for one in inner if one], times) >= 0
 
 
-def places_in(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
+def range_indices(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
     """Return for each time the index of the ascending range that holds it, or -1."""
     edges = np.array([edge for one in ranges for edge in (one.start_ns, one.end_ns)], np.int64)
     after = edges.searchsorted(np.asarray(times), "right")
@@ -190,7 +190,7 @@ def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[
     return pc.is_in(theirs, ours).false_count, pc.is_in(ours, theirs).false_count
 
 
-def unequaled_rows(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[pa.Table, pa.Table]:
+def rows_without_equal(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[pa.Table, pa.Table]:
     """Return the rows that :func:`count_differences` counts. Trades pair one for one, by their times and values."""
     sides = [_compared_rows(kind, rows) for rows in (offered, stored)]
     texts = [_trade_contents(rows) if kind is TICK else _contents(kind, rows) for rows in sides]

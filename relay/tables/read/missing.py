@@ -29,13 +29,13 @@ class Evidence:
         spans: those that touch it and that no gap refutes. Read them before the rows: what is committed in between can
             then only leave the answer too cautious.
         read: reads the rows. Without it, a book is judged by its row numbers alone.
-        doubts: where a book must be rebuilt; see :mod:`relay.tables.read.doubts`. By default everywhere.
+        uncertain_ranges: where a book must be rebuilt to find its holes. By default everywhere.
     """
 
     runs: Sequence[Run]
     spans: Sequence[Span] = ()
     read: ReadPage | None = None
-    doubts: Sequence[Range] | None = None
+    uncertain_ranges: Sequence[Range] | None = None
 
 
 def missing(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
@@ -50,8 +50,8 @@ def proved_time(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
     proved = kind.rule.proved(runs, evidence.spans)
     if rebuilding is None or evidence.read is None or not proved:
         return proved
-    doubts = [within] if evidence.doubts is None else evidence.doubts
-    unknown = rebuilding.missing(evidence.read, within, runs, doubts)
+    uncertain_ranges = [within] if evidence.uncertain_ranges is None else evidence.uncertain_ranges
+    unknown = rebuilding.missing(evidence.read, within, runs, uncertain_ranges)
     return subtract(ALL_TIME, [*subtract(ALL_TIME, proved), *unknown])
 
 
@@ -59,4 +59,6 @@ def evidence_in(snapshot: SeriesSnapshot, kind: Kind, ticker: str, within: Range
     """Return the evidence about a range in one version of a kind's table."""
     runs, _ = snapshot.runs(ticker, within)
     neighbors = runs_of(snapshot.neighbors(ticker, within), kind.storage.number)
-    return Evidence([*runs, *neighbors], spans, snapshot.pages_of(ticker), snapshot.doubts(kind, within).of(ticker))
+    return Evidence(
+        [*runs, *neighbors], spans, snapshot.pages_of(ticker), snapshot.uncertain_ranges(kind, within).of(ticker)
+    )

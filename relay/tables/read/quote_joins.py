@@ -211,7 +211,7 @@ class _MatchedQuotes:
         return self.times[np.flatnonzero(self.clocks == _NOTHING)]
 
     def filled(self, rows: pa.Table, places: Times, clock: int) -> _MatchedQuotes:
-        """Return a copy in which each unresolved time has the row at its index in ``places``, unless that is negative."""
+        """Return a copy in which each unresolved time has the row at its index in ``places``, if not negative."""
         if not (is_given := places >= 0).any():
             return self
         given = np.flatnonzero(self.clocks == _NOTHING)[is_given]

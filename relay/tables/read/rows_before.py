@@ -11,7 +11,7 @@ import pyarrow as pa
 from relay.model.ranges import Range
 from relay.tables.iceberg.row_groups import RowGroup
 
-__all__ = ["Times", "lone_groups", "page_before", "places_before", "times_until"]
+__all__ = ["Times", "indices_before", "leading_disjoint_groups", "page_before", "times_until"]
 
 Times = npt.NDArray[np.int64]
 _GROUPS_MAX = 64
@@ -24,7 +24,7 @@ def times_until(times: Times, end_ns: int) -> Times:
     return np.append(times[: times.searchsorted(end_ns, "right")], end_ns)
 
 
-def places_before(row_times: Times, *, times: Times, start_ns: int = 0) -> Times:
+def indices_before(row_times: Times, *, times: Times, start_ns: int = 0) -> Times:
     """Return the index of the last row before each ascending time. Times with no row since ``start_ns`` are omitted."""
     if _MERGE_RATIO * len(times) < len(row_times):
         places = row_times.searchsorted(times) - 1
@@ -37,10 +37,10 @@ def places_before(row_times: Times, *, times: Times, start_ns: int = 0) -> Times
 
 def page_before(page: pa.Table, times: Times, end_ns: int) -> pa.Table:
     """Return a page's last row before each time, like :meth:`SeriesSnapshot.before`."""
-    return page.take(places_before(page["time_ns"].to_numpy(), times=times_until(times, end_ns)))
+    return page.take(indices_before(page["time_ns"].to_numpy(), times=times_until(times, end_ns)))
 
 
-def lone_groups(groups: Iterable[RowGroup], ticker: str, within: Range) -> tuple[list[RowGroup], int]:
+def leading_disjoint_groups(groups: Iterable[RowGroup], ticker: str, within: Range) -> tuple[list[RowGroup], int]:
     """Return the leading row groups that are sorted, hold only this ticker and do not overlap, and their end time."""
     lone: list[RowGroup] = []
     for group in groups:

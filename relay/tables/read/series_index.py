@@ -26,7 +26,7 @@ from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.parallel import in_parallel
 
-__all__ = ["IndexedFile", "days_of", "files_in_turn", "files_of", "indexed_files", "may_touch"]
+__all__ = ["IndexedFile", "days_of", "files_in_time_order", "files_of", "indexed_files", "may_touch"]
 
 _FILES_MAX = 20_000
 """The most file entries to cache, which take about 12 MiB."""
@@ -57,10 +57,10 @@ class IndexedFile(NamedTuple):
 
 def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
     """Return the files that may hold rows of a ticker (None for any) in a range, ascending by their first time."""
-    return sorted(files_in_turn(table, ticker, within))
+    return sorted(files_in_time_order(table, ticker, within))
 
 
-def files_in_turn(table: Table, ticker: str | None, within: Range, sign: int = 1) -> Iterator[IndexedFile]:
+def files_in_time_order(table: Table, ticker: str | None, within: Range, sign: int = 1) -> Iterator[IndexedFile]:
     """Yield the files that may hold a ticker's rows in a range, oldest first, or newest first if ``sign`` is -1.
 
     Manifests are read lazily, so the first page of a year costs no more than that of a day.

@@ -26,11 +26,11 @@ from relay.tables.commits.scan_cache import manifests_of
 from relay.tables.iceberg.checked_reads import check_local_file
 from relay.tables.iceberg.files import is_local, plain_path
 from relay.tables.iceberg.parallel import REQUESTS_MAX, in_parallel, read_each
-from relay.tables.iceberg.row_groups import RowGroup, Width, row_groups
-from relay.tables.read.doubts import Doubts, doubts_near
-from relay.tables.read.rows_before import Times, lone_groups, page_before, places_before, times_until
-from relay.tables.read.series_index import IndexedFile, files_in_turn, indexed_files
+from relay.tables.iceberg.row_groups import ColumnSizes, RowGroup, row_groups
+from relay.tables.read.rows_before import Times, indices_before, leading_disjoint_groups, page_before, times_until
+from relay.tables.read.series_index import IndexedFile, files_in_time_order, indexed_files
 from relay.tables.read.summary_reads import SummaryQuery, summary_batches
+from relay.tables.read.uncertain_ranges import UncertainRanges, uncertain_ranges_near
 from relay.tables.rows.summaries import NO_RUN
 from relay.tables.schema import fitted
 from relay.tables.time_limits import check_time
@@ -79,7 +79,7 @@ class SeriesSnapshot:
     def locations(self, ticker: str, within: Range) -> set[str]:
         """Return the files that may hold a ticker's rows of a range."""
         with storage_errors(self._error_context):
-            return {file.path for file in files_in_turn(self._table, ticker, within)} if self._table else set()
+            return {file.path for file in files_in_time_order(self._table, ticker, within)} if self._table else set()
 
     def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
         """Return the paths of the files that may hold rows of some ranges, each of a ticker or of any.
@@ -91,7 +91,7 @@ class SeriesSnapshot:
         with storage_errors(self._error_context):
             if table is None or self._has_deletes:
                 return []
-            found = {file.path: None for ticker, span in wanted for file in files_in_turn(table, ticker, span)}
+            found = {file.path: None for ticker, span in wanted for file in files_in_time_order(table, ticker, span)}
         is_plain = all(is_local(location) and location.endswith(".parquet") for location in found)
         paths = [plain_path(location) for location in found] if is_plain else []
         with storage_errors(self._error_context):
@@ -129,7 +129,7 @@ class SeriesSnapshot:
         Only a row group that is far larger than a page is split. Rows of one time stay together.
         """
         columns = columns or self._storage.columns
-        width = Width.of(columns)
+        width = ColumnSizes.of(columns)
         bytes_max = _LIST_PAGE_BYTES if width.item_bytes else _PAGE_BYTES
         taken = list[RowGroup]()
         batch_rows: dict[tuple[str, int], int] = {}
@@ -163,7 +163,7 @@ class SeriesSnapshot:
         One more row is appended: the last before that end. Times before the range's first row get no row.
         """
         with storage_errors(self._error_context):
-            lone, end_ns = lone_groups(self.groups(ticker, within), ticker, within)
+            lone, end_ns = leading_disjoint_groups(self.groups(ticker, within), ticker, within)
             if self._table is None or not lone:
                 page, end_ns = self.page(ticker, within, rows, columns)
                 return page_before(page, times, end_ns), end_ns
@@ -173,7 +173,7 @@ class SeriesSnapshot:
             work = [(group, own) for group, own in zip(lone, np.split(asked, cuts), strict=True) if len(own)]
 
             def read(one: tuple[RowGroup, Times]) -> pa.Table:
-                return one[0].read(io, columns, partial(places_before, times=one[1], start_ns=within.start_ns))
+                return one[0].read(io, columns, partial(indices_before, times=one[1], start_ns=within.start_ns))
 
             return pa.concat_tables(read_each(read, work, location=lone[0].path)), end_ns
 
@@ -223,15 +223,15 @@ class SeriesSnapshot:
         with storage_errors(self._error_context):
             return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
 
-    def doubts(self, kind: Kind, within: Range) -> Doubts:
+    def uncertain_ranges(self, kind: Kind, within: Range) -> UncertainRanges:
         """Return where a book must be rebuilt to find its holes.
 
         The result is empty for kinds with independent rows.
         """
         if kind.rule.rebuilding is None:
-            return Doubts(within, within)
+            return UncertainRanges(within, within)
         with storage_errors(self._error_context):
-            return doubts_near(self._table, within, kind.rule.rebuilding.lasting_ns)
+            return uncertain_ranges_near(self._table, within, kind.rule.rebuilding.lasting_ns)
 
     def prepare(self, ticker: str, within: Range) -> None:
         """Prefetch from an object store the first files of a range, and the file on either side of it."""
@@ -252,7 +252,7 @@ class SeriesSnapshot:
             return set()
         with storage_errors(self._error_context):
             for span in union(within for _, within in wanted):
-                for file in files_in_turn(self._table, None, span, -1):
+                for file in files_in_time_order(self._table, None, span, -1):
                     if not waiting:
                         break
                     if asked := [one for one in waiting if file.may_hold(*one)]:
@@ -270,7 +270,7 @@ class SeriesSnapshot:
         if self._table is None:
             return
         waiting: list[tuple[int, str, int, RowGroup]] = []
-        files = files_in_turn(self._table, ticker, within, sign)
+        files = files_in_time_order(self._table, ticker, within, sign)
         ahead_max = 1 if is_local(self._table.location()) else REQUESTS_MAX
         ahead = list(islice(files, ahead_max))
         place = opened = 0

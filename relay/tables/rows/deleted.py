@@ -27,11 +27,11 @@ __all__ = [
     "DELETED_PREFIX",
     "KIND_OF_TABLE",
     "Deletion",
-    "admitted",
+    "coverage_without",
     "deletions",
     "is_being_deleted",
     "series_name",
-    "uncovered",
+    "without_blocked_rows",
 ]
 
 DELETED_PREFIX = "market-relay.deleted."
@@ -99,13 +99,13 @@ class Deletion:
         bounds = (align_up_ns(one, period_seconds) if period_seconds else one for one in (self.start_ns, self.end_ns))
         return Range(*(max(0, one) for one in bounds))
 
-    def kept_empty(self, kind: str, period_seconds: int = 0) -> list[Range]:
+    def blocked_ranges(self, kind: str, period_seconds: int = 0) -> list[Range]:
         """Return the deleted time of a series that feeds and recordings must not store again."""
         if self.stored is None:
             return [self.range_of(period_seconds)]
         return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
 
-    def has_taken(self, ticker: str, kind: str, time_ns: int) -> bool:
+    def has_deleted_feed_row(self, ticker: str, kind: str, time_ns: int) -> bool:
         """Return whether this deletion explains why a feed's row of this time is not stored."""
         if self.of_source not in ("", FEED) or not self.concerns(ticker, kind):
             return False
@@ -119,7 +119,7 @@ class Deletion:
         if self.stored is None or "received_ns" not in TABLE_COLUMNS[name].names:
             return pc.scalar(True)
         known = pc.field("received_ns") <= self.at_ns
-        for span in self.kept_empty(KIND_OF_TABLE[name]):
+        for span in self.blocked_ranges(KIND_OF_TABLE[name]):
             known |= (pc.field("time_ns") >= span.start_ns) & (pc.field("time_ns") < span.end_ns)
         return known
 
@@ -158,7 +158,7 @@ def deletions(properties: Mapping[str, str]) -> dict[str, Deletion]:
     return {name.removeprefix(DELETED_PREFIX): Deletion(**json.loads(text)) for name, text in found}
 
 
-def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int = 0) -> pa.Table:
+def without_blocked_rows(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int = 0) -> pa.Table:
     """Filter rows from the event log: drop deleted rows, and simulated rows of imported tickers.
 
     Args:
@@ -170,7 +170,7 @@ def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetche
             if one.of_source or fetched_ns > one.at_ns:
                 continue
             if name == COVERAGE_TABLE:
-                rows = uncovered(rows, lambda row, one=one: _deleted_ranges(one, row))  # type: ignore[misc]
+                rows = coverage_without(rows, lambda row, one=one: _deleted_ranges(one, row))  # type: ignore[misc]
             elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
                 if "is_fetched" in rows.column_names:
                     deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
@@ -198,7 +198,7 @@ def _deleted_ranges(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Rang
     return [deletion.range_of(period)] if is_hit and row["fetched_at_ns"] <= deletion.at_ns else []
 
 
-def uncovered(coverage: pa.Table, cut_of: Callable[[Mapping[str, Any]], Iterable[Range]]) -> pa.Table:
+def coverage_without(coverage: pa.Table, cut_of: Callable[[Mapping[str, Any]], Iterable[Range]]) -> pa.Table:
     """Return rows of ``market.coverage`` without the ranges that ``cut_of`` names for each."""
     rows = coverage.to_pylist()
     for row in rows:

@@ -17,12 +17,12 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.model.market_names import is_respelling, is_telling
+from relay.model.market_names import identifies_market, is_respelling
 from relay.tables.schema import SYMBOL_COLUMNS
 
-__all__ = ["FACTS", "MergedListings", "merge_listings"]
+__all__ = ["TRACKED_COLUMNS", "MergedListings", "merge_listings"]
 
-FACTS = (
+TRACKED_COLUMNS = (
     "exchange",
     "native_symbol",
     "base_asset",
@@ -114,7 +114,7 @@ def _apply_record(record: Row, present: dict[str, Row], changes: list[Row]) -> N
         # Rows older than the change history: their values become the first entry.
         before = {**before, "valid_from_ns": before["updated_at_ns"]}
         changes.append(_with_log_position(before, place))
-    is_same = before is not None and all(before[name] == record[name] for name in FACTS)
+    is_same = before is not None and all(before[name] == record[name] for name in TRACKED_COLUMNS)
     since_ns = before["valid_from_ns"] if before is not None and is_same else record["updated_at_ns"]
     present[record["ticker"]] = row = {**record, "valid_from_ns": since_ns}
     if not is_same:
@@ -129,7 +129,12 @@ def _is_other_market(before: Row, record: Row) -> bool:
     ticker = record["ticker"]
     old = before["native_symbol"]
     new = record["native_symbol"]
-    return old != new and is_telling(old, ticker) and is_telling(new, ticker) and not is_respelling(old, new, ticker)
+    return (
+        old != new
+        and identifies_market(old, ticker)
+        and identifies_market(new, ticker)
+        and not is_respelling(old, new, ticker)
+    )
 
 
 def _listings(records: Iterable[Row]) -> list[_Listing]:

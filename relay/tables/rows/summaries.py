@@ -24,9 +24,9 @@ from relay.tables.schema import SERIES_TABLES
 __all__ = [
     "NO_RUN",
     "SUMMARY_COLUMNS",
-    "FileDoubts",
+    "FileUncertainRanges",
     "SummarizedFile",
-    "file_doubts",
+    "file_uncertain_ranges",
     "is_too_scattered",
     "rebuilt_kind",
     "source_columns",
@@ -55,10 +55,10 @@ _RUNS_MAX = 2_000
 """The most runs in a file's summary, in addition to one for each ticker and day."""
 
 
-FileDoubts = dict[str, list[Range]]
+FileUncertainRanges = dict[str, list[Range]]
 """By ticker, where a file's rows may leave time unknown although their numbers have no hole.
 
-Keys with a suffix hold further ranges; see :mod:`relay.model.books.doubts`.
+Keys with a suffix hold further ranges; see :mod:`relay.model.books.uncertain_ranges`.
 """
 
 
@@ -66,7 +66,7 @@ class SummarizedFile(DataFile):
     """A newly written file, with the summary and the uncertain ranges that its commit puts into the manifest."""
 
     summary: pa.Table | None = None
-    doubts: FileDoubts | None = None
+    uncertain_ranges: FileUncertainRanges | None = None
 
 
 def rebuilt_kind(names: Sequence[str]) -> Kind | None:
@@ -77,13 +77,13 @@ def rebuilt_kind(names: Sequence[str]) -> Kind | None:
     return None
 
 
-def file_doubts(rows: pa.Table) -> FileDoubts | None:
+def file_uncertain_ranges(rows: pa.Table) -> FileUncertainRanges | None:
     """Return the ranges in which a file's books may be unknown; None for other kinds, or if the rows are invalid."""
     kind = rebuilt_kind(rows.column_names)
     if kind is None or kind.rule.rebuilding is None:
         return None
     try:
-        return kind.rule.rebuilding.doubts(rows)
+        return kind.rule.rebuilding.uncertain_ranges(rows)
     except ValueError:
         # Store invalid rows as unchecked, because an error would stop the sink for all tickers.
         return None

@@ -33,7 +33,7 @@ from pyiceberg.types import PrimitiveType
 from relay.model.periods import DAY_NS, HOUR_US
 from relay.tables.catalog import existing_table, open_table, storage_errors
 from relay.tables.commits.file_changes import FileChange, FilesGoneError
-from relay.tables.commits.file_rewrites import scanned
+from relay.tables.commits.file_rewrites import read_verified_files
 from relay.tables.commits.transaction import TableBusyError, commit
 from relay.tables.commits.windows import Window, each_file, still_listed, windows_of
 from relay.tables.errors import DamagedFileError
@@ -394,7 +394,7 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
 
 def _sorted_rows(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> pa.Table:
     """Sort one column at a time, so that the rows are never in memory twice."""
-    rows = scanned(table, tasks, table.schema())
+    rows = read_verified_files(table, tasks, table.schema())
     order = pc.sort_indices(rows, [(column, "ascending") for column in layout.sorted_by])
     for place, column in enumerate(rows.schema):
         rows = rows.set_column(place, column, rows[place].take(order))

@@ -16,7 +16,7 @@ from pyiceberg.table.snapshots import Snapshot
 from relay.tables.iceberg.checked_scans import check_all_listed, checked_entries, checked_manifests
 from relay.tables.iceberg.files import plain_path
 from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.read.damage import has_come_back
+from relay.tables.read.damage import was_set_aside_as_lost
 
 __all__ = ["DeadFiles"]
 
@@ -68,7 +68,7 @@ class DeadFiles:
         """Remove the files whose grace is over; return how many."""
 
         def delete(location: str) -> bool:
-            if has_come_back(table.location(), location):
+            if was_set_aside_as_lost(table.location(), location):
                 return False
             with suppress(FileNotFoundError):
                 table.io.delete(location)

@@ -11,9 +11,9 @@ from itertools import product
 from pyiceberg.table import FileScanTask, Table
 
 from relay.errors import RelayError
-from relay.model.books.doubts import OUTSIDE
 from relay.model.books.journal import CHECKPOINT_NS
 from relay.model.books.stored import incomplete_of
+from relay.model.books.uncertain_ranges import OUTSIDE
 from relay.model.evidence import Run
 from relay.model.kinds.kind import Kind
 from relay.model.ranges import Range, intersect
@@ -22,7 +22,7 @@ from relay.tables.errors import DamagedFileError
 from relay.tables.read.missing import Evidence, missing
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import read_summaries
-from relay.tables.rows.summaries import FileDoubts
+from relay.tables.rows.summaries import FileUncertainRanges
 
 __all__ = ["checked_files"]
 
@@ -32,12 +32,12 @@ _LOG.addHandler(logging.NullHandler())
 
 def checked_files(
     table: Table, kind: Kind, tasks: Sequence[FileScanTask], stopping: threading.Event
-) -> dict[str, FileDoubts]:
+) -> dict[str, FileUncertainRanges]:
     """Rebuild the books around some files, and return by file name the ranges in which they are unknown.
 
     A file that cannot be read is left out, and so are all once ``stopping`` is set.
     """
-    found: dict[str, FileDoubts] = {}
+    found: dict[str, FileUncertainRanges] = {}
     held = defaultdict[str, list[tuple[str, Range]]](list)
     for task in tasks:
         name = file_name(task.file)
@@ -69,7 +69,9 @@ def checked_files(
     return found
 
 
-def _find_unknown_ranges(snapshot: SeriesSnapshot, kind: Kind, ticker: str, spans: Sequence[Range]) -> FileDoubts:
+def _find_unknown_ranges(
+    snapshot: SeriesSnapshot, kind: Kind, ticker: str, spans: Sequence[Range]
+) -> FileUncertainRanges:
     """Rebuild a ticker's book in some ranges; return its holes, and when a best level is outside the known range."""
     hull = Range(min(one.start_ns for one in spans), max(one.end_ns for one in spans))
     run = Run(0, 0, hull.start_ns, hull.end_ns - 1)

@@ -30,7 +30,7 @@ from relay.tables.commits.windows import Window
 from relay.tables.iceberg.checked_scans import check_all_listed, checked_entries, checked_manifests
 from relay.tables.iceberg.files import is_local, list_folder, plain_path
 from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.read.damage import has_come_back
+from relay.tables.read.damage import was_set_aside_as_lost
 from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = ["Orphan", "find_orphans", "remove_orphans"]
@@ -80,7 +80,7 @@ def find_orphans(
             suspects = _without(suspects, _data_files(table, manifests))
         unnamed = _own_files(table, suspects)
         old = (orphan for orphan in unnamed if orphan.changed_at < older_than)
-        return [orphan for orphan in old if not has_come_back(table.location(), orphan.path)]
+        return [orphan for orphan in old if not was_set_aside_as_lost(table.location(), orphan.path)]
 
 
 def remove_orphans(catalog: Catalog, name: str, orphans: Sequence[Orphan]) -> int:

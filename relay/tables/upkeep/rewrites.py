@@ -17,9 +17,9 @@ from relay.errors import RetryableError
 from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, storage_errors
 from relay.tables.commits.file_changes import FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import rewritten
+from relay.tables.commits.priority_lock import hold_priority_lock
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.transaction import commit
-from relay.tables.commits.turns import take_turn
 from relay.tables.commits.windows import Window, matching_windows
 from relay.tables.schema import COVERAGE_TABLE, SERIES_TABLES, SPANS_TABLE
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY
@@ -110,7 +110,7 @@ class TableRewriter:
             with storage_errors(f"removing rows from market.{name}"):
                 # A job may replace its newest files with every commit, so a retry rewrites those under the priority
                 # lock.
-                with take_turn(self._catalog, name) if tries else contextlib.nullcontext():
+                with hold_priority_lock(self._catalog, name) if tries else contextlib.nullcontext():
                     table = self._table(name)
                     if not is_due(table):
                         return

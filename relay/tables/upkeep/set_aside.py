@@ -121,7 +121,9 @@ class DamagedFiles(TableRewriter):
         with storage_errors("keeping the damaged files"):
             for one in damaged:
                 if not verdict_of(self._table(one.table), one.file).problem:
-                    raise RetryableError(f"nothing was set aside, because {_name(one.file)} is sound by now; try again")
+                    raise RetryableError(
+                        f"nothing was set aside, because {_name(one.file)} is intact by now; try again"
+                    )
             kept = [_copy_aside(self._table(one.table), one.file) for one in damaged]
             cuts = _LostTimeRanges(damaged, {one.table: self._table(one.table) for one in damaged})
         withdraw_verdicts(self._catalog, Range(0, TIME_NS_MAX), partial(cuts.of_series, period=0))

@@ -16,7 +16,7 @@ from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.tables.catalog import storage_errors
 from relay.tables.filters import tickers_filter
-from relay.tables.rows.deleted import uncovered
+from relay.tables.rows.deleted import coverage_without
 from relay.tables.rows.imported import MARK_PREFIX, MARKED_TABLES, ImportMark, import_marks
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE, TICKS_TABLE
 from relay.tables.upkeep.rewrites import Removal, TableRewriter
@@ -103,4 +103,4 @@ def _drop_simulated(name: str, ticker: str, unknown: Mapping[int, IntervalSet], 
     is_imported = pc.field("source") == str(SpanSource.IMPORT) if name == SPANS_TABLE else pc.field("log_partition") < 0
     kept = rows.filter((pc.field("ticker") != ticker) | is_imported)
     cuts = {(ticker, period): [Range(a, b + 1) for a, b in times.spans] for period, times in unknown.items()}
-    return uncovered(kept, lambda row: cuts.get((row["ticker"], row["period_seconds"]), ())) if cuts else kept
+    return coverage_without(kept, lambda row: cuts.get((row["ticker"], row["period_seconds"]), ())) if cuts else kept

@@ -32,8 +32,8 @@ from relay.tables.errors import DamagedFileError
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.parallel import prefetch
 from relay.tables.offsets import carried_offsets
-from relay.tables.read.doubts import unchecked_files
 from relay.tables.read.summary_reads import SummaryQuery, read_summaries, summary_of
+from relay.tables.read.uncertain_ranges import unchecked_files
 from relay.tables.rows.coverage import MERGED_JOB
 from relay.tables.rows.evidence_merges import merged_coverage, merged_spans
 from relay.tables.rows.summaries import NO_RUN, SUMMARY_COLUMNS, rebuilt_kind, source_columns
@@ -255,8 +255,8 @@ class _ManifestTidier:
         if not paths:
             return False
         tasks = [task for task in files_in(table, [manifest]) if task.file.file_path in paths]
-        if doubts := checked_files(table, kind, tasks, self._stopping):
-            self._commit(FileChange(keeps_rows=True, regrouped=[manifest], doubts=doubts))
+        if uncertain_ranges := checked_files(table, kind, tasks, self._stopping):
+            self._commit(FileChange(keeps_rows=True, regrouped=[manifest], uncertain_ranges=uncertain_ranges))
         return True
 
     def _commit(self, change: FileChange, count: int = 1) -> None:

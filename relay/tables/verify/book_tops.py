@@ -14,7 +14,7 @@ from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import QUOTE
 from relay.model.kinds.storage import stored_numbers
 from relay.model.ranges import Range
-from relay.tables.read.matching import places_in
+from relay.tables.read.matching import range_indices
 from relay.tables.verify.best_levels import first_of_steps
 
 __all__ = ["SEQUENCED_COLUMNS", "quotes_at_sequences", "tops_of"]
@@ -55,7 +55,7 @@ def quotes_at_sequences(sequences: np.ndarray, pages: Iterable[pa.Table], proved
     places = np.full(len(sequences), -1)
     for page in pages:
         own = page["sequence"].fill_null(0).to_numpy()
-        ranges = places_in(proved, page["time_ns"])
+        ranges = range_indices(proved, page["time_ns"])
         is_followed = (np.diff(page["number"].to_numpy()) == 1) & (np.diff(ranges) == 0) & (ranges[1:] >= 0)
         is_followed = np.append(is_followed, False) & (own > 0)
         at = np.maximum.accumulate(own).searchsorted(sequences, "right") - 1

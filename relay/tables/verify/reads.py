@@ -55,10 +55,14 @@ class MarketReads:
         claims = spans_of(spans, tables.read_gaps(self.ticker)) if len(spans) else []
         runs, _ = tables.read_runs(kind, self.ticker, within=within)
         near = runs_of(tables.read_neighbors(kind, self.ticker, within=within), kind.storage.number)
-        doubts = tables.read_doubts(kind, self.ticker, within=within) if kind.rule.rebuilding else None
+        uncertain_ranges = (
+            tables.read_uncertain_ranges(kind, self.ticker, within=within) if kind.rule.rebuilding else None
+        )
         # Drop the cached snapshot, so that later reads see rows that are at least as new as this evidence.
         self._snapshots.pop(kind.name, None)
-        return intersect(within, proved_time(kind, Evidence([*runs, *near], claims, self.reader(kind), doubts), within))
+        return intersect(
+            within, proved_time(kind, Evidence([*runs, *near], claims, self.reader(kind), uncertain_ranges), within)
+        )
 
     def quote_sources(self, proved: list[Range]) -> QuoteSources:
         """Return the sources from which best prices are looked up, given the time whose quotes are proved."""

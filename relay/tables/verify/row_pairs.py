@@ -17,7 +17,7 @@ from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import plain_text
 from relay.tables.check_results import Difference, DifferenceCollector
-from relay.tables.read.matching import places_in
+from relay.tables.read.matching import range_indices
 
 __all__ = ["note_rows", "rows_in", "whole_steps"]
 
@@ -26,7 +26,7 @@ _TEXT_LENGTH_MAX = 200
 
 def rows_in(rows: pa.Table, ranges: Sequence[Range]) -> pa.Table:
     """Return the rows of ascending ranges."""
-    return rows.filter(places_in(ranges, rows["time_ns"]) >= 0)
+    return rows.filter(range_indices(ranges, rows["time_ns"]) >= 0)
 
 
 def whole_steps(ranges: Iterable[Range]) -> list[Range]:

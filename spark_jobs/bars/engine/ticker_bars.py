@@ -67,7 +67,7 @@ class TickerBars(msgspec.Struct):
         """Take a trade; a repeat is dropped by its number."""
         self.trade_offset = trade.offset
         is_new = self.numbers.take(trade.number, spans_max=rules.spans_max)
-        if not (is_new and self.rivals.take(trade.number, trade.time_ns)):
+        if not (is_new and self.rivals.accept(trade.number, trade.time_ns)):
             self.repeats += 1
             return
         self._add(Accumulator.of(trade), rules)
@@ -76,9 +76,9 @@ class TickerBars(msgspec.Struct):
         """Take several trades: at once if they follow the highest id, else one by one."""
         first_ns, first, _ = run.sums.first
         last_ns, last, self.trade_offset = run.sums.last
-        if self.rivals.is_clear(first, first_ns) and self.numbers.extend(first, last):
-            self.rivals.take(first, first_ns)
-            self.rivals.take(last, last_ns)
+        if self.rivals.is_after_other_runs(first, first_ns) and self.numbers.extend(first, last):
+            self.rivals.accept(first, first_ns)
+            self.rivals.accept(last, last_ns)
             self._add(run.sums, rules)
         else:
             for trade in run.trades():

@@ -23,7 +23,7 @@ from pyspark.sql.pandas.types import from_arrow_schema
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.tables.offsets import SourceOffsets
-from relay.tables.rows.deleted import admitted
+from relay.tables.rows.deleted import without_blocked_rows
 from relay.tables.rows.merge import BAR_NUMBERS
 from relay.tables.schema import NAMESPACE, OHLC_COLUMNS, OHLC_KEY, OHLC_TABLE
 from relay.tables.writer import TableWriter
@@ -213,7 +213,7 @@ def _ranks(bar: str) -> tuple[str, str, str]:
 def _decode_bars(import_marks: Mapping[str, str], batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     for batch in batches:
         decoded = decode_records(pa.Table.from_batches([batch]), seen_at_us=time.time_ns() // 1000)
-        yield from admitted(OHLC_TABLE, decoded.bars, import_marks).to_batches()
+        yield from without_blocked_rows(OHLC_TABLE, decoded.bars, import_marks).to_batches()
 
 
 def _by_key(bars: DataFrame) -> DataFrame:

@@ -137,7 +137,7 @@ class TickEventSource:
         if not (0 <= tick.price_decimals <= EXACT_DECIMALS and 0 <= tick.amount_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
             return
-        if self._is_trades and not self.state.rivals.take(tick.number, tick.time_ns):
+        if self._is_trades and not self.state.rivals.accept(tick.number, tick.time_ns):
             self._counts["repeats"] += 1
             return
         buffer = self.state.buffer

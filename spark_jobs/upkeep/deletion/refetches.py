@@ -31,7 +31,7 @@ def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> b
         series = [*((kind, 0) for kind in recording.kinds), *((BARS, period) for period in recording.periods)]
         for kind, period in series:
             is_concerned = deletion.concerns(deletion.ticker, kind, period)
-            if is_concerned and any(span.end_ns > start_ns for span in deletion.kept_empty(kind, period)):
+            if is_concerned and any(span.end_ns > start_ns for span in deletion.blocked_ranges(kind, period)):
                 return True
     return False
 

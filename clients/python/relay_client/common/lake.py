@@ -15,7 +15,7 @@ from relay.observability.hosts import is_loopback
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
 from relay.tables import TableSettings
-from relay.tables.time_limits import check_time, uncounted
+from relay.tables.time_limits import check_time, pause_time_limit
 from relay_client.common.settings import ClientSettings
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def reader_endpoints(reply: request_pb2.ProbeReply, settings: ClientSettings) ->
 
 def load_readers(reply: request_pb2.ProbeReply, settings: ClientSettings) -> None:
     """Import what reads the tables, so that no deadline pays for it later."""
-    with uncounted(), suppress(ImportError):
+    with pause_time_limit(), suppress(ImportError):
         import_module(
             "relay_client.common.remote_tables" if reader_endpoints(reply, settings) else "relay.tables.reader"
         )

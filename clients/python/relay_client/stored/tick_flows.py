@@ -216,16 +216,18 @@ def reports_of(
 
 
 def _rebuilt(tables: Tables, snapshot: SeriesSnapshot | None, kind: Kind, ticker: str, span: Range) -> Evidence:
-    """Return the reader and the doubts of a kind that is rebuilt. Ask after the runs, so that the doubts cover them."""
+    """Return a book's page reader and uncertain ranges. Call it after reading the runs, so that these are covered."""
     if kind.rule.rebuilding is None:
         return Evidence(())
     if snapshot is not None:
-        return Evidence((), read=snapshot.pages_of(ticker), doubts=snapshot.doubts(kind, span).of(ticker))
+        return Evidence(
+            (), read=snapshot.pages_of(ticker), uncertain_ranges=snapshot.uncertain_ranges(kind, span).of(ticker)
+        )
 
     def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         return tables.read_page(kind, ticker, within=within, rows=_CACHED_ROWS, columns=columns)
 
-    return Evidence((), read=read, doubts=tables.read_doubts(kind, ticker, within=span))
+    return Evidence((), read=read, uncertain_ranges=tables.read_uncertain_ranges(kind, ticker, within=span))
 
 
 def _claims(tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now_ns: int) -> dict[str, _Report]:

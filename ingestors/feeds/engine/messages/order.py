@@ -51,7 +51,7 @@ class MessageOrder:
         """Take a message's time. Return whether it confirms that of the one before; None if it says nothing."""
         if self.timestamps is None or not is_dated(message):
             return None
-        return self.timestamps.take(message.timestamp, message.received_at)
+        return self.timestamps.check_next(message.timestamp, message.received_at)
 
     def take(self, message: Any, newest_ns: int, *, is_new: bool = False) -> Sequence[Any]:
         """Return what follows from a message, after :meth:`check_time`.

@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, subtract_all
-from relay.tables.read.matching import places_in
+from relay.tables.read.matching import range_indices
 from relay.tables.rows.merge import differing_bars
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.spans import bar_spans, bar_starts_ns
@@ -42,7 +42,7 @@ class BarFill:
     def _bars_to_add(self, page: Range) -> pa.Table:
         batch = self._batch
         offered = batch.source.read_bars(batch.offered.ticker, self._period, within=page)
-        offered = offered.filter(places_in(batch.offered.covered, bar_starts_ns(offered)) >= 0)
+        offered = offered.filter(range_indices(batch.offered.covered, bar_starts_ns(offered)) >= 0)
         stored = batch.table.read(page)
         is_unsettled = pc.or_(stored["incomplete"], stored["is_provisional"].fill_null(False))
         settled = stored.filter(pc.invert(is_unsettled))
@@ -51,12 +51,12 @@ class BarFill:
         only_offered = bar_starts_ns(offered)[is_new]
         found = {
             "bars with other values": bar_starts_ns(differing_bars(offered, settled)),
-            "bars that only the source has": only_offered[places_in(batch.proved, only_offered) >= 0],
-            "bars that only the tables have": only_stored[places_in(batch.offered.covered, only_stored) >= 0],
+            "bars that only the source has": only_offered[range_indices(batch.proved, only_offered) >= 0],
+            "bars that only the tables have": only_stored[range_indices(batch.offered.covered, only_stored) >= 0],
         }
         for what, starts_ns in found.items():
             if len(starts_ns):
                 batch.on_disagreement(len(starts_ns), int(starts_ns.min()), what)
         unconfirmed = np.concatenate([bar_starts_ns(stored.filter(is_unsettled)), *found.values()])
         self.filled = subtract_all(self.filled, bar_spans(pa.chunked_array([np.unique(unconfirmed)]), self._period))
-        return offered.filter(is_new & (places_in(batch.missing, bar_starts_ns(offered)) >= 0))
+        return offered.filter(is_new & (range_indices(batch.missing, bar_starts_ns(offered)) >= 0))

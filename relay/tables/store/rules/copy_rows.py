@@ -15,7 +15,7 @@ from relay.model.kinds.registry import TICK
 from relay.model.kinds.tick.matching import has_exchange_ids, is_local
 from relay.model.ranges import Range, union
 from relay.model.times import format_ns
-from relay.tables.read.matching import Matches, match_rows, places_in
+from relay.tables.read.matching import Matches, match_rows, range_indices
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.hole_fills import FreeNumbers
 from relay.tables.store.pending import IncompatibleRowsError
@@ -77,10 +77,10 @@ class RowFill:
             is_numbered = has_exchange_ids(offered[self._number].to_numpy())
         matches = match_rows(self._kind, offered, stored)
         times = offered["time_ns"].to_numpy()
-        is_in_page = places_in([page], times) == 0
-        holes = places_in(self._batch.missing, times)
+        is_in_page = range_indices([page], times) == 0
+        holes = range_indices(self._batch.missing, times)
         is_near_hole = (
-            is_numbered & (places_in(self._widened, times) >= 0) & (places_in(self._batch.proved, times) >= 0)
+            is_numbered & (range_indices(self._widened, times) >= 0) & (range_indices(self._batch.proved, times) >= 0)
         )
         is_taken = is_in_page & ~matches.is_stored & ((holes >= 0) | is_near_hole)
         self._compare(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
@@ -88,9 +88,9 @@ class RowFill:
 
     def _compare(self, page: Range, times: Any, stored_times: Any, matches: Matches, is_taken: Any) -> None:
         def is_shared(some: Any) -> Any:
-            return (places_in([page], some) == 0) & (places_in(self._shared, some) >= 0)
+            return (range_indices([page], some) == 0) & (range_indices(self._shared, some) >= 0)
 
-        found = {"rows with other values": times[matches.differs & (places_in([page], times) == 0)]}
+        found = {"rows with other values": times[matches.differs & (range_indices([page], times) == 0)]}
         # Two connections may receive different updates of a state, so a missing update is no disagreement.
         if not self._kind.has_state:
             found["rows that only the source has"] = times[is_shared(times) & ~matches.is_stored & ~is_taken]

@@ -16,7 +16,7 @@ from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.model.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
-from relay.tables.rows.deleted import KIND_OF_TABLE, admitted
+from relay.tables.rows.deleted import KIND_OF_TABLE, without_blocked_rows
 from relay.tables.schema import SERIES_TABLES
 from relay.tables.store.batches import FeedBatch, LateStateBatch, StaleBatch
 from relay.tables.store.pending import MatchedRows, PendingWrite
@@ -35,7 +35,7 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
     """Select the rows that are not deleted, and not stored from a file, by another ingestor or under their number."""
     table = batch.table
     kind = KINDS[KIND_OF_TABLE[table.name]]
-    rows = admitted(table.name, batch.rows, table.metadata.properties)
+    rows = without_blocked_rows(table.name, batch.rows, table.metadata.properties)
     # The table of late states is exempt, because their times do not show which runs overlap.
     if not batch.late_before_ns or kind.storage.table != table.name:
         return _deduplicated(table, rows, PendingWrite())
@@ -55,7 +55,7 @@ def append_late_states(batch: LateStateBatch) -> MatchedRows:
     rows, contested = without_timely_copies(
         batch.rows, batch.timely.rows, read_timely, highest=table.highest, contested=table.contested
     )
-    rows = admitted(table.name, rows, table.metadata.properties)
+    rows = without_blocked_rows(table.name, rows, table.metadata.properties)
     return _deduplicated(table, rows, PendingWrite(contested=contested))
 
 
@@ -69,7 +69,7 @@ def append_again(batch: StaleBatch) -> MatchedRows:
 
 def deduplicate_fetched(table: TableVersion, rows: pa.Table, pending: PendingWrite) -> MatchedRows:
     """Select the fetched rows that were not deleted after their fetch, and whose numbers are not stored."""
-    rows = admitted(table.name, rows, table.metadata.properties, fetched_ns=pending.fetched_ns)
+    rows = without_blocked_rows(table.name, rows, table.metadata.properties, fetched_ns=pending.fetched_ns)
     return _deduplicated(_with_full_lookup(table, rows), rows, pending)
 
 

@@ -24,7 +24,7 @@ from relay.tables.read.matching import (
     contradicting,
     doubled_trades,
     match_rows,
-    places_in,
+    range_indices,
     without_edge_matches,
 )
 from relay.tables.rows.merge import differing_bars, fetched_mask
@@ -66,7 +66,7 @@ def _match_bars(batch: FileBatch, *, replace: bool) -> MatchedRows:
         check_zone((new_ns, new["close"]), (stored_ns, stored["close"]))
         # Some sources have a bar without volume for each period without trades.
         is_traded = pc.greater(pc.sign(pc.coalesce(new["volume"], new["quote_volume"])), 0).fill_null(False).to_numpy()
-        is_unexpected = is_traded & ~matches.is_stored & (places_in(batch.proved, new_ns) >= 0)
+        is_unexpected = is_traded & ~matches.is_stored & (range_indices(batch.proved, new_ns) >= 0)
         if is_unexpected.any():
             raise unexpected_error("bars", new_ns[is_unexpected], stored_ns)
     is_provisional = stored["is_provisional"].fill_null(False).to_numpy()
@@ -101,7 +101,7 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
         matches, is_beyond = without_edge_matches(new, stored, matches)
     _check_times(new, stored, matches)
     disorder_ns = SAME_RECORD_NS if matches.is_stored.any() else 0
-    is_inside = places_in([batch.span], stored["time_ns"]) == 0
+    is_inside = range_indices([batch.span], stored["time_ns"]) == 0
     is_doubled = is_inside & ~is_beyond & doubled_trades(new, stored, matches, disorder_ns=disorder_ns)
     is_replaced = np.zeros(len(stored), bool)
     if replace:
@@ -179,7 +179,7 @@ def _match_by_time(batch: FileBatch, kind: Kind, *, replace: bool) -> MatchedRow
     near_ns = matching_of(kind).near_ns
     stored = _read_stored(batch, Range(batch.span.start_ns - near_ns, batch.span.end_ns + near_ns))
     matches = match_rows(kind, new, stored)
-    is_inside = places_in([batch.span], stored["time_ns"]) == 0
+    is_inside = range_indices([batch.span], stored["time_ns"]) == 0
     is_unexpected = contradicting(kind, new, matches, batch.proved)
     is_replaced = np.zeros(len(stored), bool)
     if replace:

@@ -18,7 +18,7 @@ from relay.errors import SettingsError
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
 from relay.model.ranges import Range, describe, intersect
-from relay.tables.read.matching import is_well_inside, match_rows, places_in
+from relay.tables.read.matching import is_well_inside, match_rows, range_indices
 from relay.tables.store.batches import FileRunBatch
 from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, overlap_error
 from relay.tables.store.pending import ADDED, REPLACED, UNCHANGED, MatchedRows, PendingWrite
@@ -134,9 +134,9 @@ class _Comparison:
         held = page.filter(self.holds(page))
         self.held += len(held)
         self._ticker = self._ticker or (held["ticker"][0].as_py() if len(held) else "")
-        self._has_neighbors |= bool((places_in([self.extent.span], page["time_ns"]) == 0).any())
+        self._has_neighbors |= bool((range_indices([self.extent.span], page["time_ns"]) == 0).any())
         if self.is_equal:
-            self.is_equal = self._equals(places_in([within], self.rows["time_ns"]) == 0, held, is_strict=is_strict)
+            self.is_equal = self._equals(range_indices([within], self.rows["time_ns"]) == 0, held, is_strict=is_strict)
 
     def check_vacant(self, proved: Sequence[Range]) -> None:
         """Raise if the rows cannot be added to the stored ones."""

@@ -300,7 +300,7 @@ def test_an_export_of_books_is_joined_at_whole_books(ours, tmp_path):
 def test_the_books_of_an_older_release_fill_holes_although_they_are_unchecked(ours, theirs, monkeypatch):
     ours.store(BOOK, book_rows(OURS))
     with monkeypatch.context() as older:
-        older.setattr(manifests, "_DOUBTS_KEY", "unknown")
+        older.setattr(manifests, "_UNCERTAIN_RANGES_KEY", "unknown")
         theirs.store(BOOK, book_rows(THEIRS))
     monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
     ours.fill(theirs.data)

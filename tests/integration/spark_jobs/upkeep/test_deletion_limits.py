@@ -71,7 +71,7 @@ def fill(lake, numbers, *, ahead_ns=0):
     lake.writer.append_ticks(rows, reached=TICKS, batch_id=1)
 
 
-def kept_empty(lake, period=0):
+def blocked_ranges(lake, period=0):
     asked = SeriesRange(BTC, period, EVERYTHING) if period else FeedRange(BTC, "tick", EVERYTHING)
     return lake.reader.deleted_of([asked])[0]
 
@@ -130,20 +130,20 @@ def test_only_stored_time_is_kept_empty_and_a_feed_still_fills_a_hole(lake):
     add_ticks(lake.writer, range(30, 40))
     lake.load(bar_file([2, 3, 7]))
     lake.delete("--yes")
-    assert kept_empty(lake) == [traded(10, 19), traded(30, 39)]
-    assert kept_empty(lake, 60) == [span(2, 4), span(7, 8)]
-    assert kept_empty(lake, 300) == []
+    assert blocked_ranges(lake) == [traded(10, 19), traded(30, 39)]
+    assert blocked_ranges(lake, 60) == [span(2, 4), span(7, 8)]
+    assert blocked_ranges(lake, 300) == []
 
     fill(lake, range(15, 35))
     assert lake.ticks("trade_number") == list(range(20, 30))
     lake.delete("--yes")
-    assert kept_empty(lake) == [traded(10, 19), traded(20, 29), traded(30, 39)]
+    assert blocked_ranges(lake) == [traded(10, 19), traded(20, 29), traded(30, 39)]
 
 
 def test_a_record_stays_small_however_many_holes_there_were(lake):
     lake.load(bar_file([0, *range(1, 600, 2), 5_000]))
     lake.delete("--yes")
-    found = kept_empty(lake, 60)
+    found = blocked_ranges(lake, 60)
     assert (len(found), found[0].start_ns, found[-1]) == (100, span(0, 1).start_ns, span(5_000, 5_001))
 
 
@@ -160,7 +160,7 @@ def test_records_are_listed_and_dropped_also_those_of_format_4(lake, tables):
         lake.run(data, "deletions", "--drop", "typo")
     for one in listed:
         lake.run(data, "deletions", "--drop", one["id"])
-    assert (tables.records(), kept_empty(lake)) == ({}, [])
+    assert (tables.records(), blocked_ranges(lake)) == ({}, [])
     add_ticks(lake.writer, range(5))
     assert len(lake.ticks("price")) == 5
     assert next((lake.folder / "audit").iterdir()).read_text().count("deletion_dropped") == 2
@@ -174,7 +174,7 @@ def test_a_record_lasts_while_a_recording_promises_its_time(lake, tables):
     tend_deletions(tables, list, now_ns=time.time_ns())
     tend_deletions(tables, lambda: None, now_ns=later_ns)
     tend_deletions(tables, lambda: [promise], now_ns=later_ns)
-    assert kept_empty(lake) == [traded(0, 4)]
+    assert blocked_ranges(lake) == [traded(0, 4)]
     others = [
         Recording(name=ETH, kinds=["tick"], since=FIRST_DAY_NS),
         Recording(name=BTC, kinds=["quote"], periods=[60], since=FIRST_DAY_NS),
@@ -242,7 +242,7 @@ def expire(tables, days, *, today):
 def test_a_fast_clock_expires_nothing_that_the_newest_row_keeps(lake, tables):
     add_days(lake, [0, 5, 9])
     assert expire(tables, 5, today=400) == []
-    assert (lake.ticks("trade_number"), kept_empty(lake)) == ([5, 9], [Range(0, FIRST_DAY_NS + 4 * DAY_NS)])
+    assert (lake.ticks("trade_number"), blocked_ranges(lake)) == ([5, 9], [Range(0, FIRST_DAY_NS + 4 * DAY_NS)])
 
 
 def test_a_jump_waits_for_the_operator_although_rows_carry_the_same_clock(tmp_path, monkeypatch):
@@ -270,4 +270,4 @@ def test_only_a_new_setting_moves_the_cut_off_back_or_far_ahead(lake, tables):
     assert expire(tables, 30, today=-300) == expire(tables, 30, today=30) == expire(tables, 5, today=30) == []
     assert lake.ticks("trade_number") == [29, 30]
     expire(tables, 20, today=30)
-    assert kept_empty(lake) == [Range(0, FIRST_DAY_NS + 10 * DAY_NS)]
+    assert blocked_ranges(lake) == [Range(0, FIRST_DAY_NS + 10 * DAY_NS)]

@@ -180,7 +180,7 @@ def site(tmp_path):
 def compared(monkeypatch):
     """The numbers of stored rows that were compared at once."""
     sizes = []
-    compare = daily_files.unequaled_rows
+    compare = daily_files.rows_without_equal
 
     def watched(kind, offered, stored):
         sizes.append(len(stored))
@@ -188,7 +188,7 @@ def compared(monkeypatch):
 
     monkeypatch.setattr(reads, "PAGE_ROWS", 100)
     for module in (daily_files, raw_messages):
-        monkeypatch.setattr(module, "unequaled_rows", watched)
+        monkeypatch.setattr(module, "rows_without_equal", watched)
     return sizes
 
 

@@ -1,4 +1,4 @@
-"""Rebuilding a book only around the doubts of its files finds what rebuilding all of it finds."""
+"""Rebuilding a book only around its files' uncertain ranges finds what rebuilding all of it finds."""
 
 import json
 import random
@@ -10,16 +10,16 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from relay.model.books.doubts import doubts_of, without_settled
 from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.books.levels import PriceLevels
 from relay.model.books.stored import missing_of
+from relay.model.books.uncertain_ranges import find_uncertain_ranges, without_withdrawn_duplicates
 from relay.model.evidence import runs_of
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
 from relay.tables.read.book_proofs import proved_book
-from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, missing
+from relay.tables.read.uncertain_ranges import UncertainRanges
 from tests.support.feeds.books import pager, table_of
 
 MS = 10**6
@@ -66,9 +66,9 @@ def test_however_the_rows_are_divided_into_files(seed):
         bodies += own[lost:]
     rows = table_of(bodies)
     cuts = [0, *sorted(chance.sample(range(1, len(rows)), chance.choice([0, 10, 60]))), len(rows)]
-    notes = [doubts_of(rows[start:end]) for start, end in pairwise(cuts)]
+    notes = [find_uncertain_ranges(rows[start:end]) for start, end in pairwise(cuts)]
     noted = defaultdict(list)
-    for key, ranges in (pair for note in notes for pair in without_settled(note)):
+    for key, ranges in (pair for note in notes for pair in without_withdrawn_duplicates(note)):
         noted[key] += ranges
     as_older_readers_see_them = {BTC: [one for note in notes for one in note.get(BTC, ())]}
     read = pager(rows)
@@ -78,9 +78,11 @@ def test_however_the_rows_are_divided_into_files(seed):
         within = Range(start_ns, until_ns)
         expected = missing_of(read, within)
         for known in (as_older_readers_see_them, noted):
-            doubts = Doubts(within, Range(start_ns - CHECKPOINT_NS, 2**62), [known])
-            assert missing(BOOK, Evidence(runs, (), read, doubts.of(BTC)), within) == expected
-        proved = proved_book(snapshot, BTC, np.array([(*run, 0) for run in runs]).T, doubts, others=(), within=within)
+            uncertain_ranges = UncertainRanges(within, Range(start_ns - CHECKPOINT_NS, 2**62), [known])
+            assert missing(BOOK, Evidence(runs, (), read, uncertain_ranges.of(BTC)), within) == expected
+        proved = proved_book(
+            snapshot, BTC, np.array([(*run, 0) for run in runs]).T, uncertain_ranges, others=(), within=within
+        )
         assert list(proved.holes(within)) == expected
 
 
@@ -89,7 +91,9 @@ def test_rows_in_any_order_have_the_same_doubts_and_a_sound_book_has_none():
     sound, _ = one_run(random.Random(1), T0, crossing=0, ticker="ETH/USD.KRAKEN")
     rows = table_of([*crossed, *sound[:-1]])
     shuffled = pa.concat_tables([rows, rows[:5]]).take(random.Random(2).sample(range(len(rows) + 5), len(rows) + 5))
-    assert doubts_of(shuffled) == doubts_of(rows) == doubts_of(table_of(crossed)) != {}
+    assert (
+        find_uncertain_ranges(shuffled) == find_uncertain_ranges(rows) == find_uncertain_ranges(table_of(crossed)) != {}
+    )
 
 
 def test_updates_that_release_0_3_0_moved_to_one_time_are_a_doubt():
@@ -98,5 +102,5 @@ def test_updates_that_release_0_3_0_moved_to_one_time_are_a_doubt():
     times[5:15] = times[15]
     moved = rows.set_column(rows.schema.get_field_index("time_ns"), rows.schema.field("time_ns"), pa.array(times))
     within = Range(T0, int(times[-1]))
-    evidence = Evidence(runs_of(moved, "number"), (), pager(moved), doubts_of(moved)[BTC])
+    evidence = Evidence(runs_of(moved, "number"), (), pager(moved), find_uncertain_ranges(moved)[BTC])
     assert missing(BOOK, evidence, within) == missing_of(pager(moved), within) != []

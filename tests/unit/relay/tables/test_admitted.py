@@ -3,7 +3,7 @@
 import pytest
 
 from benchmarks.trades import START_NS, invented
-from relay.tables.rows.deleted import DELETED_PREFIX, Deletion, admitted
+from relay.tables.rows.deleted import DELETED_PREFIX, Deletion, without_blocked_rows
 from relay.tables.schema import TICKS_TABLE
 
 TICKER = "BTC/USDT.BINANCE"
@@ -15,4 +15,4 @@ def test_only_trades_that_are_fetched_after_a_deletion_undo_it(fetched_ns, count
     rows = invented(TICKER, 10, first=1, start_ns=START_NS, span_ns=10**9)
     deletion = Deletion(TICKER, "tick", 0, START_NS, START_NS + 10**10, DELETED_NS)
     properties = {f"{DELETED_PREFIX}1": deletion.text()}
-    assert len(admitted(TICKS_TABLE, rows, properties, fetched_ns=fetched_ns)) == count
+    assert len(without_blocked_rows(TICKS_TABLE, rows, properties, fetched_ns=fetched_ns)) == count

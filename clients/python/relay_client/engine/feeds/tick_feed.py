@@ -163,7 +163,7 @@ class TickFeed:
         self._close_lane()
         if heartbeat.last_trade_time:
             # A lane does not tell the times of its ticks.
-            self._rivals.take(number, heartbeat.last_trade_time)
+            self._rivals.accept(number, heartbeat.last_trade_time)
         if self._join is not None:
             self._join.on_published(heartbeat.last_trade_time)
             self._join.heartbeat = number if self._join.heartbeat is None else max(number, self._join.heartbeat)
@@ -345,7 +345,7 @@ class TickFeed:
             self._ids.backfilled.add(number)
         if number is not None and self._ids.lost and self._ids.lost.remove(number):
             counters.lost -= 1
-        if number is not None and not self._rivals.take(number, message.timestamp):
+        if number is not None and not self._rivals.accept(number, message.timestamp):
             counters.repeated += origin is Origin.LIVE
             if self._order is not None:
                 self._order.skip([(number, number)], now_ns)

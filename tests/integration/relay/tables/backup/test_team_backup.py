@@ -204,7 +204,7 @@ def test_of_two_commits_with_one_number_the_catalog_decides_or_the_user_is_warne
     assert not rebuild_catalog(settings, wait=at_once)
     set_heads(settings, {})
     [repair] = [one for one in rebuild_catalog(settings, wait=at_once) if one.table == "ticks"]
-    assert (repair.version, repair.rival) == (first, second)
+    assert (repair.version, repair.competing_version) == (first, second)
 
 
 def test_the_catalog_of_a_data_folder_is_rebuilt_also_at_another_path(tmp_path):

@@ -72,7 +72,7 @@ def test_a_busy_book_beside_a_quiet_one_has_small_row_groups_and_pages(tmp_path)
 
 @pytest.mark.parametrize("step", [1, -1], ids=["ordered", "unordered"])
 def test_a_huge_row_group_of_an_older_release_is_never_decoded_at_once(tmp_path, monkeypatch, step):
-    monkeypatch.setattr(data_files, "_cuts", lambda starts, *_: [0, starts[-1]])
+    monkeypatch.setattr(data_files, "_row_group_boundaries", lambda starts, *_: [0, starts[-1]])
     where = stored(tmp_path, book_rows(BUSY, UPDATES, 310)[::step], book_rows(QUIET, 10, 2))
     read = RowGroup.read
 

@@ -440,7 +440,7 @@ def test_a_file_that_is_back_before_the_answer_stays(lake):
     with closing(DamagedFiles(lake.settings)) as files:
         found = files.find()
         away.rename(path)
-        with pytest.raises(RetryableError, match="is sound by now"):
+        with pytest.raises(RetryableError, match="is intact by now"):
             files.set_aside(found)
     assert lake.ticks("trade_number") == list(range(30))
 

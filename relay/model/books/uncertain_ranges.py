@@ -23,12 +23,20 @@ from relay.model.books.journal import CHECKPOINT_NS
 from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, is_within
 from relay.model.books.stored import level_rows, whole_starts
 from relay.model.books.validity import CROSSED_NS, is_crossed, shows_loss
-from relay.model.books.withdrawals import is_raised, is_update
+from relay.model.books.withdrawals import has_clamped_time, is_update
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, union
 from relay.model.row_bytes import RowBytes
 
-__all__ = ["MAYBE_OUTSIDE", "OUTSIDE", "WHOLE", "WITHDRAWN", "doubts_of", "is_fresh", "without_settled"]
+__all__ = [
+    "MAYBE_OUTSIDE",
+    "OUTSIDE",
+    "WHOLE",
+    "WITHDRAWN",
+    "find_uncertain_ranges",
+    "may_begin_run",
+    "without_withdrawn_duplicates",
+]
 
 T = TypeVar("T")
 WITHDRAWN = "|withdrawn"
@@ -37,7 +45,7 @@ WITHDRAWN = "|withdrawn"
 That row is also listed as an uncertain range, for readers of older releases.
 """
 WHOLE = "|whole"
-"""Key suffix for the row numbers (not times) of whole books that begin a run, where :func:`is_fresh` is false."""
+"""Key suffix for the row numbers (not times) of whole books that begin a run, where :func:`may_begin_run` is false."""
 OUTSIDE = "|outside"
 """Key suffix for the time in which a best level lies outside the known price range."""
 MAYBE_OUTSIDE = "|maybe-outside"
@@ -58,7 +66,7 @@ It holds the run, the first and last time, whether a row is a whole book, and wh
 """
 
 
-def is_fresh(number: Any, time_ns: Any) -> Any:
+def may_begin_run(number: Any, time_ns: Any) -> Any:
     """Return whether a row may be the first of its run.
 
     A run's first number is its start time in microseconds. Later numbers grow more slowly than the time.
@@ -66,7 +74,7 @@ def is_fresh(number: Any, time_ns: Any) -> Any:
     return abs(number - time_ns // 1_000) <= _FRESH_MICROSECONDS
 
 
-def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
+def find_uncertain_ranges(rows: pa.Table) -> dict[str, list[Range]]:
     """Return each ticker's uncertain ranges, and further ranges under keys with a suffix such as :data:`WITHDRAWN`.
 
     Raises:
@@ -76,7 +84,7 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     codes = tickers.indices.to_numpy()
     numbers = rows["number"].to_numpy()
     if not ((np.diff(codes) > 0) | ((np.diff(codes) == 0) & (np.diff(numbers) > 0))).all():
-        return doubts_of(rows.take(_sorted_unique_indices(codes, numbers)))
+        return find_uncertain_ranges(rows.take(_sorted_unique_indices(codes, numbers)))
     is_linked = (np.diff(codes) == 0) & (np.diff(numbers) == 1)
     times = rows["time_ns"].to_numpy()
     wholes = whole_starts(rows)
@@ -100,19 +108,19 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     is_outside &= ~rows["more"].to_numpy()
     for index, span in _possibly_out_of_bounds_ranges(rows, codes, runs, wholes, is_outside):
         found[names[codes[index]] + MAYBE_OUTSIDE].append(span)
-    found.update({ticker: union(doubts) for ticker, doubts in found.items()})
+    found.update({ticker: union(uncertain_ranges) for ticker, uncertain_ranges in found.items()})
     for index, withdrawn in losses.items():
         if withdrawn:
-            # This range is not merged with the others, so that `without_settled` can remove it again.
+            # This range is not merged with the others, so that `without_withdrawn_duplicates` can remove it again.
             found[names[codes[index]]].append(_uncertain_range(withdrawn.end_ns - 1, withdrawn.end_ns - 1))
             found[names[codes[index]] + WITHDRAWN].append(withdrawn)
-    is_unexpected = np.append(True, ~is_linked) & ~is_fresh(numbers, times)
+    is_unexpected = np.append(True, ~is_linked) & ~may_begin_run(numbers, times)
     for index in wholes[is_unexpected[wholes]].tolist():
         found[names[codes[index]] + WHOLE].append(Range(int(numbers[index]), int(numbers[index]) + 1))
     return dict(found)
 
 
-def without_settled(noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Sequence[T]]]:
+def without_withdrawn_duplicates(noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Sequence[T]]]:
     """Yield a file's ranges by key, without each ticker's last ones, which duplicate its :data:`WITHDRAWN` ranges."""
     for key, ranges in noted.items():
         yield key, ranges[: len(ranges) - len(noted.get(key + WITHDRAWN, ()))]
@@ -159,9 +167,9 @@ def _uncertain_row_mask(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
     is_headless = np.append(True, ~is_linked)
     is_headless[wholes] = False
     # Flag a run without an initial whole book only if its number suggests no earlier row. Readers check the other runs.
-    found = is_headless & is_fresh(rows["number"].to_numpy(), times)
+    found = is_headless & may_begin_run(rows["number"].to_numpy(), times)
     found |= is_last & rows["more"].to_numpy()
-    found |= is_raised(rows, is_linked, is_update(rows))
+    found |= has_clamped_time(rows, is_linked, is_update(rows))
     for index in np.flatnonzero(pc.equal(rows["kind"], "INVALID").to_numpy()).tolist():
         is_plain_end = is_last[index] and not is_headless[index] and times[index] == times[index - 1]
         found[index] |= not is_plain_end or shows_loss(rows["reason"][index].as_py() or "")
@@ -196,7 +204,7 @@ def _possibly_out_of_bounds_ranges(
         first = own[0]
         start, end = runs.searchsorted([run, run + 1]).tolist()
         begins_ticker = first == 0 or codes[first - 1] != codes[first]
-        may_continue = first > start or (begins_ticker and not is_fresh(numbers[first], times[first]))
+        may_continue = first > start or (begins_ticker and not may_begin_run(numbers[first], times[first]))
         second = own[1] if len(own) > 1 else end
         if may_continue and (rows["kind"][first].as_py() == "SNAPSHOT" or is_outside[first:second].any()):
             yield first, Range(max(0, int(times[first]) - CHECKPOINT_NS), int(times[first]))

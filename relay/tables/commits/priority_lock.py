@@ -21,19 +21,19 @@ from sqlalchemy import func, select
 
 from relay.access.locks import lock_file
 
-__all__ = ["give_way", "one_thread_at_a_time", "take_turn"]
+__all__ = ["hold_priority_lock", "one_thread_at_a_time", "wait_for_priority_lock"]
 
 _WAIT_S = 10.0
 _POLL_S = 0.02
 _IN_PROCESS_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
 """In-process locks by table, for a REST catalog, which has none. They coordinate only the jobs of one driver."""
 _WRITER_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
-_HELD_LOCKS = ContextVar[frozenset[str]]("turns", default=frozenset())
+_HELD_LOCKS = ContextVar[frozenset[str]]("held_locks", default=frozenset())
 """The tables whose priority lock this thread holds, so that it does not wait for itself."""
 
 
 @contextmanager
-def take_turn(catalog: Catalog, name: str) -> Iterator[None]:
+def hold_priority_lock(catalog: Catalog, name: str) -> Iterator[None]:
     """Hold a table's priority lock, so that other writers wait before they start a commit."""
     with ExitStack() as held:
         if name not in _HELD_LOCKS.get():
@@ -42,7 +42,7 @@ def take_turn(catalog: Catalog, name: str) -> Iterator[None]:
         yield
 
 
-def give_way(catalog: Catalog, name: str) -> None:
+def wait_for_priority_lock(catalog: Catalog, name: str) -> None:
     """Wait while another writer holds a table's priority lock."""
     if name in _HELD_LOCKS.get():
         return

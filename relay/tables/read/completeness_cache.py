@@ -22,7 +22,7 @@ from relay.tables.read.inventory import proved_of
 from relay.tables.read.series_index import days_of
 from relay.tables.values import FeedRange
 
-__all__ = ["KeptProofs"]
+__all__ = ["CompletenessCache"]
 
 _CACHE_BYTES_MAX = 32 << 20
 _ENTRY_BYTES = 1_000
@@ -42,7 +42,7 @@ class _CacheEntry(NamedTuple):
         return min([self.end_ns, *(start_ns - REACH_NS for _, start_ns in self.manifests ^ manifests)])
 
 
-class KeptProofs:
+class CompletenessCache:
     """Caches a book's complete time by ticker and start of the range. Not thread-safe."""
 
     def __init__(self) -> None:

@@ -18,25 +18,25 @@ from cachetools import cached
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import Table
 
-from relay.model.books.doubts import MAYBE_OUTSIDE, OUTSIDE, WHOLE, WITHDRAWN, without_settled
+from relay.model.books.uncertain_ranges import MAYBE_OUTSIDE, OUTSIDE, WHOLE, WITHDRAWN, without_withdrawn_duplicates
 from relay.model.evidence import REACH_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, union
 from relay.model.scaled import INT64_MAX
-from relay.tables.commits.manifests import doubt_edges_in, name_of_path
+from relay.tables.commits.manifests import name_of_path, uncertain_bounds_in
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.read.series_index import IndexedFile, files_of, may_touch
 
-__all__ = ["Doubts", "doubts_near", "unchecked_files"]
+__all__ = ["UncertainRanges", "uncertain_ranges_near", "unchecked_files"]
 
 _NOTES_BYTES_MAX = 32 << 20
 _KEY_BYTES = 400
 
 
 @dataclass(frozen=True, slots=True)
-class Doubts:
+class UncertainRanges:
     """The ranges in which stored books may be unknown, as the manifests around ``within`` record them.
 
     Attributes:
@@ -88,11 +88,11 @@ class Doubts:
         return RangeArray.of(*(notes[key] for notes in self.noted if key in notes))
 
 
-def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
+def uncertain_ranges_near(table: Table | None, within: Range, lasting_ns: int) -> UncertainRanges:
     """Return the uncertain ranges that can affect a range. No data file is opened."""
     around = Range(max(0, within.start_ns - lasting_ns), min(within.end_ns + REACH_NS, INT64_MAX))
     if table is None or not within:
-        return Doubts(within, around)
+        return UncertainRanges(within, around)
     head = head_manifests(table)
     manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, around)]
     notes = in_parallel(partial(_read_manifest_ranges, table), manifests, location=table.location())
@@ -100,7 +100,9 @@ def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
     # Treat all files as unchecked if another engine has written delete files, which change their rows.
     listed = unchecked_files if all(one.content == ManifestContent.DATA for one in head) else files_of
     unchecked = in_parallel(partial(listed, table), manifests, location=table.location())
-    return Doubts(within, around, noted, [file for files in unchecked for file in files if file.may_hold(None, around)])
+    return UncertainRanges(
+        within, around, noted, [file for files in unchecked for file in files if file.may_hold(None, around)]
+    )
 
 
 def unchecked_files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
@@ -128,12 +130,12 @@ class _ManifestRanges(NamedTuple):
     lock=threading.Lock(),
 )
 def _read_manifest_ranges(table: Table, manifest: ManifestFile) -> _ManifestRanges:
-    note = doubt_edges_in(manifest, table.io)
+    note = uncertain_bounds_in(manifest, table.io)
     if note is None:
         return _ManifestRanges({}, None)
     found = defaultdict[str, list[int]](list)
     for of_file in filter(None, note.values()):
-        for key, edges in without_settled(of_file):
+        for key, edges in without_withdrawn_duplicates(of_file):
             found[key] += edges
     unchecked = {name for name, of_file in note.items() if of_file is None}
     return _ManifestRanges(
