@@ -262,12 +262,13 @@ class OfflineMessages:
     def on_messages(self, messages: Sequence[Any], now_ns: int, silence: RecordedSilence = NO_SILENCE) -> None:
         """Take the messages of one frame. ``silence`` is the last one of their connection."""
         engine = self._engine
-        if silence.is_late(now_ns) and self._kind.has_state:
+        may_be_late = silence.may_be_late(now_ns)
+        if may_be_late and silence.is_late(now_ns) and self._kind.has_state:
             engine.on_stalled()
-        else:
+        elif engine.doubt.reason:
             self.flush()
         self._now_ns = now_ns
-        if silence.may_be_late(now_ns) and not all(map(is_dated, messages)):
+        if may_be_late and not all(map(is_dated, messages)):
             self._break_run("messages without an exchange time after a silence, stored with gaps")
         self.polled.add_to(messages, now_ns)
         gaps_before = engine.gap_count

@@ -34,6 +34,8 @@ class PolledFields:
 
     def add_to(self, messages: Iterable[Any], now_ns: int) -> None:
         """Set the polled fields in each message. An expired field is set empty, which removes it from the state."""
+        if not self._values:
+            return
         is_valid = now_ns - self._polled_ns < self._valid_ns
         for message in messages:
             for name, value in self._values.items():
