@@ -20,6 +20,7 @@ from ingestors.feeds.engine.values import BadMessage, Disconnected, Refused, Soc
 from ingestors.feeds.kinds.books import BookFeed
 from ingestors.feeds.kinds.feed import Feed
 from ingestors.feeds.kinds.trades import TradeFeed
+from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.live_market import LiveMarket
 from ingestors.feeds.witnesses import WatchedChannel
 from ingestors.slots.engine.job_state import JobResult
@@ -78,7 +79,7 @@ class Attempt:
     def channel(self) -> WatchedChannel | None:
         """Return its subscription for the witnesses, if it has best levels that they could check."""
         market = self.market
-        if self._kind not in (BOOK, QUOTE) or self._own is None:
+        if self._kind not in (BOOK, QUOTE) or self._own is None or not isinstance(self.feed, WitnessedFeed):
             return None
         return WatchedChannel(
             listing=self._listing,

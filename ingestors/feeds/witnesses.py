@@ -19,6 +19,7 @@ from ingestors.exchanges.quotes import best_of
 from ingestors.feeds.engine.values import Connected, Messages, SocketEvent, Stalled
 from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, Best, ChannelWatch, Sighting
 from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from relay.errors import RelayError
 from relay.model.kinds.registry import BOOK, QUOTE
 from relay.model.periods import SECOND_NS
@@ -60,7 +61,7 @@ class WatchedChannel:
 
     listing: Listing
     kind: str
-    feed: Feed
+    feed: WitnessedFeed
     source: str
     prices: BestPrices | None
     begins_empty: bool

@@ -26,7 +26,7 @@ from ingestors.feeds.engine.values import Carried, SocketEvent
 from ingestors.feeds.engine.witness import Best
 from ingestors.feeds.kinds.book_driver import BookDriver
 from ingestors.feeds.kinds.book_topics import BookTopics
-from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.lanes import Lane
 from relay.model.books.journal import BookJournal, RunState
 from relay.model.books.levels import is_within
@@ -40,7 +40,7 @@ _LOG = structlog.get_logger(__name__)
 _TYPE_ID = bytes([BOOK.type_id])
 
 
-class BookFeed(Feed):
+class BookFeed(WitnessedFeed):
     """Publishes and logs one book. Its heartbeats are not logged, because its rows prove quiet time themselves."""
 
     def __init__(

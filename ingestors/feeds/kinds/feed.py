@@ -5,8 +5,8 @@
     source ─► ordering ─► joiner ─► output
       └──────── lane ────────────────┘
 
-Trades are held before their ordering, because that finds the cut by the ids. Of a book, only the rows to store pass
-the joiner: its readers start again from a whole book.
+During a handover, trades are buffered before the ordering stage, which finds the cut by their ids. For a book, only
+the rows to store pass the joiner, because its subscribers restart from a full book.
 """
 
 from __future__ import annotations
@@ -25,7 +25,6 @@ from ingestors.feeds.engine.market_end import MarketWatch
 from ingestors.feeds.engine.proof import ConnectionProof
 from ingestors.feeds.engine.records import FeedRecords
 from ingestors.feeds.engine.values import BadMessage, SocketEvent
-from ingestors.feeds.engine.witness import Best
 from ingestors.feeds.kinds.lane_gate import LaneGate
 from ingestors.feeds.kinds.output import Output
 from ingestors.feeds.lanes import Lane, Terms
@@ -51,13 +50,13 @@ class Feed(ABC):
         lease_end_ns: returns when the attempt's lease ends by the monotonic clock, for a feed that must end with it.
 
     Attributes:
-        proof: of the connection that carries its state, if it has a state.
+        proof: tells whether the feed's connection is current. Only kinds with a state use it.
         rests_while: :meth:`on_timer` is skipped while ``proof.doubt`` equals this; None to always call it.
-        on_activated: called when its timer or a heartbeat may be due, or it has had messages outside its lane.
-        passed_ns: returns the wall time before which all that the exchange has sent on its connection has come.
+        on_activated: tells the scheduler that a timer, a heartbeat or a flush of this feed may be due.
+        passed_ns: returns the wall time up to which the feed's connection has delivered everything.
         is_log_awaited: whether bars, triggers or repairs may wait for its log records, and not only the sink.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
-        is_connection_in_doubt: for a kind without a state. It is known only while a handover depends on it.
+        is_connection_in_doubt: replaces ``proof`` for kinds without a state. It is updated only during a handover.
         is_overtaken: another attempt has the feed, and this one only reads what has waited in its connection.
         witnessed_ns: the wall time until which its channel is known not to have been mute.
     """
@@ -89,10 +88,10 @@ class Feed(ABC):
         self.is_overtaken = False
         self.witnessed_ns = INT64_MAX
 
-    # Its life
+    # Life cycle
 
     def start(self) -> None:  # noqa: B027
-        """Begin, before the first heartbeat."""
+        """Start the feed. This is called before the first heartbeat."""
 
     @abstractmethod
     def on_event(self, event: SocketEvent) -> None:
@@ -100,7 +99,7 @@ class Feed(ABC):
 
     @abstractmethod
     def on_timer(self, now_ns: int) -> None:
-        """Do what is due."""
+        """Handle the feed's deadlines that have passed."""
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         """Take how far the ticker's connection has been processed (0 without one), and how far behind it is."""
@@ -116,14 +115,14 @@ class Feed(ABC):
 
     @abstractmethod
     def stop(self) -> None:
-        """End with a heartbeat that says DOWN."""
+        """Stop the feed with a heartbeat that says DOWN."""
 
-    # Its readers, and the log
+    # Subscribers and the event log
 
     def awaited_from_ns(self) -> int:
-        """Return 0 if anybody waits for its next heartbeat.
+        """Return the wall time from which a reader waits for the next heartbeat; 0 if one waits now.
 
-        Otherwise return the wall time before which nobody will, unless the feed is stirred.
+        The result holds until the feed calls ``on_activated``.
         """
         return 0 if self._shared.sink.is_read(self.output.heartbeat_topic) else INT64_MAX
 
@@ -135,7 +134,7 @@ class Feed(ABC):
         """One of the feed's depth or snapshot topics has gained its first subscriber, or lost its last."""
 
     def on_readers(self) -> None:
-        """The subscribers of its topic may have changed, which a lane learns when it opens."""
+        """Reopen the lane after the topic's subscribers have changed, because it checks for them only when it opens."""
         with self.gate.closed():
             self.on_activated()
 
@@ -144,11 +143,11 @@ class Feed(ABC):
         """Append the published messages that wait for the log; return whether there were any."""
 
     def may_hold_back(self, *, are_many: bool) -> bool:
-        """Return whether one :meth:`flush` a second is enough, in a process with many feeds or with few."""
+        """Return whether one :meth:`flush` a second is enough. ``are_many`` says that the process has many feeds."""
         return are_many and not self.is_log_awaited
 
     def on_acknowledged(self, entry: LogEntry) -> None:  # noqa: B027
-        """The log has a record of this feed."""
+        """Note that the event log has acknowledged a record of this feed."""
 
     @property
     def logged(self) -> Logged:
@@ -157,10 +156,10 @@ class Feed(ABC):
 
     @property
     def is_logged(self) -> bool:
-        """Whether the log is known to have all that it has published."""
+        """Whether the log is known to have all that the feed has published."""
         return False
 
-    # Its health
+    # Health
 
     @property
     @abstractmethod
@@ -168,7 +167,7 @@ class Feed(ABC):
         """The phase on the status page."""
 
     def reason(self, phase: FeedPhase) -> str:
-        """Return why it is in a phase; empty if it works, or if no more is known."""
+        """Return why the feed is in a phase; empty if it works, or if no more is known."""
         return self.fault if phase in (FeedPhase.CONNECTING, FeedPhase.MUTE) else ""
 
     def status(self) -> dict[str, Any]:
@@ -183,52 +182,11 @@ class Feed(ABC):
             "reason": self.reason(phase),
         }
 
-    # Its witnesses
-
-    @property
-    def best(self) -> Best | None:
-        """The best levels that the channel of a book or of quotes has sent; None if they are not known."""
-        return None
-
-    @property
-    def is_waiting(self) -> bool:
-        """Whether a subscription to quotes has sent nothing yet."""
-        return False
+    # Handovers
 
     def newest_sequence(self) -> int | None:
         """Return the exchange's sequence of its newest state; None if it does not order states by one."""
         return None
-
-    def heard(self, before: int | None) -> int | None:
-        """Return a number that changes with each message of the channel; None if no message can be expected.
-
-        Args:
-            before: the last result. The lane is only asked if the engine has nothing newer.
-        """
-        if self._heard() == before and self.gate.collect():
-            self.on_activated()
-        return self._heard()
-
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:  # noqa: B027
-        """Take until when the channel is known not to have been mute, and how far the clock may be ahead."""
-
-    @property
-    def awaits_witness(self) -> bool:
-        """Whether messages have ended an unproved silence, and wait for :meth:`settle` to be stored."""
-        return False
-
-    def settle(self, *, is_proved: bool) -> None:  # noqa: B027
-        """Store the messages that wait for a witness: in their run if the silence is proved, or else in a new one."""
-
-    @property
-    def chain(self) -> int | None:
-        """A number that stays while each update comes promptly and proves that none was missed; None if none does."""
-        return None
-
-    def on_mute(self) -> None:  # noqa: B027
-        """The channel has left out a change. A ``Stalled`` event follows."""
-
-    # Handovers
 
     @property
     @abstractmethod
@@ -286,11 +244,11 @@ class Feed(ABC):
 
     @abstractmethod
     def _hold(self) -> None:
-        """Let the joiner hold messages."""
+        """Make the joiner buffer messages until the takeover."""
 
     @abstractmethod
     def _join(self, cut: FeedCut) -> None:
-        """Let the joiner pass on what follows a cut."""
+        """Publish and store the buffered messages that follow the predecessor's cut."""
 
     @abstractmethod
     def _position(self, *, is_proved: bool) -> FeedCut:
@@ -298,14 +256,11 @@ class Feed(ABC):
 
     @abstractmethod
     def _open(self, lane: Lane) -> bool:
-        """Open the lane where the engine stands; return whether it is open."""
+        """Open the lane with the engine's current state; return whether it is open."""
 
     @abstractmethod
     def _drain(self, lane: Lane) -> bool:
-        """Account for what the lane has taken since the last call; return whether there was any."""
-
-    def _heard(self) -> int | None:
-        return None
+        """Update the engine with the messages that the lane has processed; return whether there were any."""
 
     # What the kinds share
 
@@ -320,7 +275,7 @@ class Feed(ABC):
         return self._shared.monotonic_ns() < self._lease_end_ns()
 
     def _open_if_active(self, lane: Lane) -> bool:
-        """A lane publishes by itself, past the output."""
+        """Open the lane only while the output is open, because a lane publishes without going through the output."""
         return self.output.is_open and self._open(lane)
 
     def _terms(self, *, is_withheld: bool = False) -> Terms:

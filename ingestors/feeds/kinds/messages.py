@@ -17,7 +17,7 @@ from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.records import FeedRecords
 from ingestors.feeds.engine.values import BadMessage, Carried, Connected, Disconnected, Messages, SocketEvent, Stalled
 from ingestors.feeds.engine.witness import Best
-from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.lanes import Lane
 from relay.model.kinds.registry import KINDS, QUOTE
 from relay.protocol.deadlines import LEASE_NS, WORK_HEARTBEAT_NS
@@ -30,7 +30,7 @@ __all__ = ["MessageFeed"]
 _LOG = structlog.get_logger(__name__)
 
 
-class MessageFeed(Feed):
+class MessageFeed(WitnessedFeed):
     """Drives a :class:`MessageEngine`; ``resubscribe`` makes the exchange start the ticker again.
 
     Nothing is published once the lease has ended, because the next attempt may publish the same messages.

@@ -6,15 +6,15 @@
     ticker       asked for ──(confirmed on one)──► Connected ──(confirmed on none)──► Disconnected
                  silent although newer trades exist ──► Stalled, subscribed again; the second time on a new connection
 
-A connection that is to end while it still works is replaced first: its successor confirms everything, both run for a
-while, then the old one is closed; the tickers are not interrupted. They are if the old one is stalled, because
-the trades that it holds back are on neither. One that stays far behind is replaced in the same way, and read up to its
-successor's start. Busy markets are parted by two successors.
+A working connection is replaced before it is closed: its successor confirms all subscriptions, and both run for a
+while, so the tickers have no gap. They do have one if the old connection stalls, because neither then delivers the
+trades in transit. A connection that stays far behind is replaced in the same way. ``overlap.py`` moves the tickers
+over, and ``splitting.py`` decides when a busy connection gets two successors.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 
 from ingestors.engine.budget import Jitter
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
@@ -29,10 +29,12 @@ from ingestors.feeds.engine.connections.commands import (
     PollLatest,
 )
 from ingestors.feeds.engine.connections.drain import Drain
+from ingestors.feeds.engine.connections.overlap import ConnectionOverlaps
 from ingestors.feeds.engine.connections.reconnect import Rank, retry_wait_ns
+from ingestors.feeds.engine.connections.splitting import SplitPolicy
 from ingestors.feeds.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.feeds.engine.connections.ticker_watch import TickerWatch
-from ingestors.feeds.engine.connections.traffic import BUSY_MESSAGES, WINDOW_NS
+from ingestors.feeds.engine.connections.traffic import BUSY_MESSAGES
 from ingestors.feeds.engine.proof import ConnectionProof
 from ingestors.feeds.engine.values import (
     BadMessage,
@@ -53,19 +55,15 @@ from ingestors.feeds.engine.values import (
     Trades,
 )
 from relay.model.scaled import INT64_MAX
-from relay.protocol.deadlines import DOUBT_NS, SKEW_NS
+from relay.protocol.deadlines import DOUBT_NS
 
 __all__ = ["ConnectionPlan"]
 
 _REJECTIONS_MAX = 6
 _MARGIN_MAX_NS = 600_000_000_000
-_LATE_NS = 1_000_000_000
-_PARTED_MAX = 4
-"""Parting busy markets takes at most so many connections beyond those that the markets need."""
-
 _SWEPT_TICKERS = 250
 _SWEEP_FACTOR_MAX = 4
-"""Many tickers are checked less often, but still well within the deadlines that a sweep watches."""
+"""With many tickers, their deadlines are checked up to this many times less often, which is still early enough."""
 
 
 class ConnectionPlan:
@@ -74,7 +72,7 @@ class ConnectionPlan:
     Args:
         make_protocol: makes one connection's protocol.
         jitter: returns a whole number of [0, n).
-        address: shared with the other kinds and segments on this host.
+        address: the exchange's limits for this host, which the plans of all kinds and segments share.
     """
 
     def __init__(
@@ -97,7 +95,14 @@ class ConnectionPlan:
         self._made = 0
         self._swept_ns = 0
         self._now_ns = 0
-        self._behind_ns: int | None = None
+        self._overlaps = ConnectionOverlaps(self._connections, self._watches, rules)
+        self._splits = SplitPolicy(
+            self._connections,
+            self._watches,
+            self._address,
+            tickers_max=self._tickers_max,
+            is_enabled=self._limits.connections_max is None,
+        )
 
     @property
     def open_connections(self) -> int:
@@ -139,7 +144,7 @@ class ConnectionPlan:
         return max((proof.lateness_ns(now_ns) for proof in self._proofs(ticker, now_ns)), default=0)
 
     def has_ended(self, number: int) -> bool:
-        """Return whether a connection's further messages count for nothing."""
+        """Return whether a connection has ended, so that its remaining messages are ignored."""
         return number not in self._connections
 
     def is_held(self, number: int) -> bool:
@@ -147,7 +152,7 @@ class ConnectionPlan:
         connection = self._connections.get(number)
         if connection is None or connection.replaces is None:
             return False
-        # Trades count even before their subscription is confirmed, and states do not.
+        # Trades are accepted even before their subscription is confirmed, but states are not.
         return not self._rules.needs_proof or bool(self._connections[connection.replaces].drain.joined_ns)
 
     def is_repeating(self, number: int) -> bool:
@@ -158,11 +163,11 @@ class ConnectionPlan:
         return connection.is_complete and not (self._rules.has_books or self._rules.has_local_numbers)
 
     def speaks_for_successors(self, number: int) -> bool:
-        """Return whether all states on a connection count, also in the feeds that follow its successors by now."""
+        """Return whether a replaced connection's states are still valid for feeds that have moved to its successors."""
         old = self._connections.get(number)
         if old is None or not (old.successors and old.has_states and old.is_complete):
             return False
-        is_doubted = any(one.proof is not None and one.proof.doubt for one in self._successors(old))
+        is_doubted = any(one.proof is not None and one.proof.doubt for one in self._overlaps.successors(old))
         return not is_doubted and self._watches.keys().isdisjoint(old.unsubscribed)
 
     def fault(self, ticker: str) -> str:
@@ -180,7 +185,7 @@ class ConnectionPlan:
 
         Args:
             count: returns how many messages its feed has had. The plan does not see those that lanes take.
-            sequence: returns that of its feed's newest state, if they have one.
+            sequence: returns the sequence number of the feed's newest state, or None.
         """
         ticker = str(listing.ticker)
         if ticker in self._watches:
@@ -188,7 +193,7 @@ class ConnectionPlan:
         self._watches[ticker] = TickerWatch(listing, count, sequence, active_ns=now_ns)
         roomy = (one for one in self._connections.values() if one.has_room(self._tickers_max))
         calmest = min(roomy, key=lambda one: one.activity, default=None)
-        # Where connections are scarce, each is filled.
+        # If the exchange limits the number of connections, even a busy one is filled first.
         if calmest is None or (calmest.activity >= BUSY_MESSAGES and self._limits.connections_max is None):
             self._new_connection({ticker: listing}, due_ns=now_ns)
         else:
@@ -210,7 +215,7 @@ class ConnectionPlan:
         return self._stall(watch, serving, now_ns)
 
     def on_opened(self, number: int, received_ns: int, now_ns: int) -> list[PlanCommand]:
-        """A connection is up: subscribe what belongs on it."""
+        """Subscribe the tickers of a connection that has opened."""
         connection = self._connections.get(number)
         if connection is None:
             return []
@@ -227,13 +232,13 @@ class ConnectionPlan:
         return connection.send_due(now_ns)
 
     def on_open_failed(self, number: int, outcome: CallOutcome, now_ns: int) -> list[PlanCommand]:
-        """A connection did not come up. The others of the address wait until one has."""
+        """Retry a connection that failed to open. The host's other attempts wait until one succeeds."""
         connection = self._connections.get(number)
         if connection is None:
             return []
         self._address.gate.failed(connection.key, outcome, now_ns, rules=self._rules, jitter=self._jitter)
         if outcome.is_unreachable or outcome.kind is OutcomeKind.MAINTENANCE:
-            # It is not this connection's fault, and the gate spaces the probes.
+            # The whole exchange is down. The host's gate backs off, so this connection need not.
             connection.failures = 0
         commands = self._lost(connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=outcome.wait_ns or 0)
         if outcome.kind is OutcomeKind.BLOCKED:
@@ -242,7 +247,7 @@ class ConnectionPlan:
         return commands
 
     def on_read(self, number: int, read_ns: int, messages: int = 0) -> bool:
-        """The next frames were read at this time. Return whether that was on time, however long they waited since."""
+        """Note when the next frames were read. Return whether that was on time, even if they are processed late."""
         connection = self._connections.get(number)
         if connection is None:
             return False
@@ -253,7 +258,7 @@ class ConnectionPlan:
         return connection.proof.is_read_promptly
 
     def on_alive(self, number: int, received_ns: int, now_ns: int) -> int:
-        """A frame came. Return the earliest exchange time at which a state in it is current; 0 if none is proved."""
+        """Note a frame. Return the earliest exchange time that is not late in it; 0 if delays are not measured."""
         connection = self._connections.get(number)
         if connection is None:
             return INT64_MAX
@@ -271,7 +276,7 @@ class ConnectionPlan:
             connection.on_trade(time_ns, received_ns, now_ns)
 
     def on_pong(self, number: int, ping_number: int, received_ns: int, now_ns: int) -> None:
-        """The answer to a ping came."""
+        """Note the answer to a ping."""
         connection = self._connections.get(number)
         if connection is None:
             return
@@ -286,7 +291,7 @@ class ConnectionPlan:
             watch.on_trades(last_number, now_ns)
 
     def on_message(self, number: int, data: bytes, received_ns: int, now_ns: int) -> list[PlanCommand]:
-        """A message came."""
+        """Parse a message, and return its events and the commands that it causes."""
         connection = self._connections.get(number)
         if connection is None:
             return []
@@ -294,7 +299,7 @@ class ConnectionPlan:
         commands: list[PlanCommand] = []
         for event in connection.protocol.on_message(data, received_ns):
             if number not in self._connections:
-                # An earlier event of the message ended it.
+                # An earlier event of this message has ended the connection.
                 break
             if type(event) is BookChange:
                 if event.ticker in connection.listings:
@@ -310,7 +315,7 @@ class ConnectionPlan:
         return commands
 
     def on_closed(self, number: int, now_ns: int, text: str = "the connection ended") -> list[PlanCommand]:
-        """A connection has ended, whoever ended it and however."""
+        """Reconnect the tickers of a connection that either side has closed."""
         connection = self._connections.get(number)
         if connection is None:
             return []
@@ -330,7 +335,7 @@ class ConnectionPlan:
             watch.on_poll_failed()
 
     def on_timer(self, now_ns: int, *, is_behind: bool = False, waited_ns: int = 0) -> list[PlanCommand]:
-        """Do what is due.
+        """Open, ping, replace and close the connections that are due, and check silent tickers.
 
         Args:
             is_behind: messages wait to be processed, so silence proves nothing.
@@ -338,21 +343,21 @@ class ConnectionPlan:
         """
         self._now_ns = now_ns
         if is_behind:
-            self._behind_ns = now_ns
+            self._splits.on_own_backlog(now_ns)
         commands: list[PlanCommand] = []
         for connection in tuple(self._connections.values()):
             if connection.number not in self._connections:
                 continue
             if connection.proof is not None:
-                # Feeds at rest look only at the result.
+                # Idle feeds read ``proof.doubt`` without updating it.
                 connection.proof.check(now_ns)
             if connection.drain.joined_ns:
-                commands += self._drain(connection, now_ns, is_behind=is_behind)
-            # Also while it is behind: an overlap costs more, and could keep it behind for good.
+                commands += self._overlaps.release_due(connection, now_ns, is_behind=is_behind)
+            # Close it even while the ingestor is behind, because the overlap's load could keep the ingestor behind.
             if connection.is_replaced(now_ns - waited_ns):
                 commands += self._retire(connection)
             elif connection.phase is ConnectionPhase.OPEN:
-                self._plan_retirement(connection, now_ns - waited_ns)
+                self._overlaps.schedule_close(connection, now_ns - waited_ns)
                 commands += self._maintain(connection, now_ns, is_behind=is_behind)
             elif connection.due_ns <= now_ns:
                 commands += self._connect(connection, now_ns)
@@ -364,7 +369,7 @@ class ConnectionPlan:
         return commands
 
     def close(self) -> list[PlanCommand]:
-        """End everything."""
+        """Close all connections, and forget their tickers."""
         numbers = list(self._connections)
         for connection in self._connections.values():
             self._address.disconnect(connection.key, self._now_ns)
@@ -377,7 +382,7 @@ class ConnectionPlan:
         return [] if watch is None else [self._connections[number] for number in watch.serving]
 
     def _proofs(self, ticker: str, now_ns: int) -> list[ConnectionProof]:
-        """A connection without a state gets its proof, and the pings for it, only when that is first asked for."""
+        """Return the proofs of a ticker's connections. For events, the first call creates them and starts the pings."""
         proofs = []
         for connection in self._serving(ticker):
             connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
@@ -415,96 +420,12 @@ class ConnectionPlan:
             connection.delay.on_own_backlog()
             return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
         if not connection.is_in_handover and connection.delay.is_due(connection.backlog_ns(now_ns), now_ns):
-            self._replace_late(connection, now_ns)
-        if connection.traffic.is_due(now_ns):
-            self._measure(connection, now_ns)
-        return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
-
-    def _plan_retirement(self, successor: ConnectionState, processed_ns: int) -> None:
-        """Begin the overlap of the connection that one replaces, once all its successors have confirmed everything."""
-        old = self._connections.get(successor.replaces) if successor.replaces is not None else None
-        if old is not None and old.retire_ns is None and all(one.is_complete for one in self._successors(old)):
-            overlap_ns = self._rules.overlap_ns
-            old.retire_ns = processed_ns + (min(overlap_ns, SKEW_NS) if old.traffic.is_busy else overlap_ns)
-
-    def _measure(self, connection: ConnectionState, now_ns: int) -> None:
-        """Take a connection's traffic, and part its markets if they delay each other."""
-        traffic = connection.traffic
-        traffic.measure({ticker: self._watches[ticker].count() for ticker in connection.listings}, now_ns)
-        if traffic.may_be_parted and len(connection.listings) > 1 and self._may_part(connection, now_ns):
-            for tickers in traffic.halves(list(connection.listings)):
+            for tickers in self._splits.groups_of_late(connection):
                 self._add_successor(connection, tickers, due_ns=now_ns)
-
-    def _replace_late(self, connection: ConnectionState, now_ns: int) -> None:
-        """Replace a connection that stays far behind; a busy one by two, because its throughput may be the cause."""
-        groups: Iterable[Sequence[str]] = [list(connection.listings)]
-        if connection.traffic.is_busy and len(connection.listings) > 1 and self._has_room_to_part():
-            groups = connection.traffic.halves(list(connection.listings))
-        for tickers in groups:
-            self._add_successor(connection, tickers, due_ns=now_ns)
-
-    def _has_room_to_part(self) -> bool:
-        needed = -(-len(self._watches) // self._tickers_max)
-        return self._limits.connections_max is None and len(self._connections) < needed + _PARTED_MAX
-
-    def _may_part(self, connection: ConnectionState, now_ns: int) -> bool:
-        """Return whether one more connection fits the limits, and a replacement is unlikely to cost a hole now."""
-        if not self._has_room_to_part():
-            return False
-        if self._behind_ns is not None and now_ns - self._behind_ns < WINDOW_NS:
-            return False
-        if not connection.is_complete or connection.lag_ns(now_ns) >= _LATE_NS:
-            return False
-        is_replacing = any(one.is_in_handover for one in self._connections.values())
-        return not is_replacing and self._address.has_spare_attempts(now_ns)
-
-    def _successors(self, old: ConnectionState) -> list[ConnectionState]:
-        return [self._connections[number] for number in old.successors]
-
-    def _drain(self, old: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
-        """Pass on the events that need not wait for a replaced connection any longer."""
-        # Only a successor shows that a connection has been late from its start.
-        leads_ns = [old.delay_ns(now_ns) - one.delay_ns(now_ns) for one in self._successors(old)]
-        lag_ns = max(old.lag_ns(now_ns), old.backlog_ns(now_ns), max(leads_ns, default=0))
-        self._note_backlog(old, now_ns)
-        commands: list[PlanCommand] = []
-        old.drain.compare(lambda ticker: self._watches[ticker].sequence())
-        for ticker in old.drain.drained(now_ns, lag_ns):
-            commands += old.drain.release(ticker)
-            if old.drain.late_ns is not None:
-                self._stop_serving(old, ticker)
-        given_up = old.drain.overdue(now_ns)
-        if old.drain.is_full:
-            given_up = list(old.drain.joined_ns)
-        elif is_behind:
-            return commands
-        elif self._rules.needs_proof and old.proof is not None and old.drain.late_ns is None:
-            if old.proof.doubt:
-                given_up = list(old.drain.joined_ns)
-            else:
-                # It would be in doubt by now if it held back a dated state of that age.
-                level = [ticker for ticker in given_up if ticker not in old.drain.owed]
-                given_up = [ticker for ticker in given_up if ticker in old.drain.owed]
-                commands += [event for ticker in level for event in old.drain.release(ticker)]
-        for ticker in given_up:
-            commands += self._abandon(old, ticker, LostCause.SILENCE)
-        return commands
-
-    def _abandon(self, old: ConnectionState, ticker: str, cause: LostCause) -> list[PlanCommand]:
-        """Go on with the successor alone, after a gap for what the old connection has not delivered."""
-        self._stop_serving(old, ticker)
-        return [Disconnected(ticker, cause), Connected(ticker), *old.drain.release(ticker)]
-
-    def _stop_serving(self, old: ConnectionState, ticker: str) -> None:
-        old.confirmed.discard(ticker)
-        self._watches[ticker].serving.discard(old.number)
-
-    def _note_backlog(self, old: ConnectionState, now_ns: int) -> bool:
-        """Return whether a replaced connection is late and still delivers, which is worth waiting for."""
-        if old.backlog_ns(now_ns) < DOUBT_NS:
-            return False
-        old.drain.late_ns = now_ns
-        return True
+        if connection.traffic.is_due(now_ns):
+            for tickers in self._splits.groups_by_traffic(connection, now_ns):
+                self._add_successor(connection, tickers, due_ns=now_ns)
+        return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
 
     def _due_tickers(self, now_ns: int) -> dict[str, list[ConnectionState]]:
         """Return the tickers of which a deadline may have passed, each with its open connections."""
@@ -535,14 +456,14 @@ class ConnectionPlan:
     def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
         """Report a stalled ticker and resubscribe it, on a new connection if that has failed before."""
         ticker = str(watch.listing.ticker)
-        # The newest, because it is the one that stays.
+        # Use the newest connection, because an older one is being replaced.
         connection = max(connections, key=lambda one: one.number)
         watch.stalled(now_ns)
         held: list[PlanCommand] = []
         for each in connections:
             each.confirmed.discard(ticker)
             if ticker in each.drain.joined_ns:
-                held += self._abandon(each, ticker, LostCause.SILENCE)
+                held += self._overlaps.abandon(each, ticker, LostCause.SILENCE)
         connection.subscribe_again(ticker, now_ns)
         if watch.stalls > 1:
             self._hand_over(connection, due_ns=now_ns)
@@ -612,12 +533,12 @@ class ConnectionPlan:
             connection.window.rejections = 0
         watch = self._watches[ticker]
         if not connection.successors.isdisjoint(watch.serving):
-            # What comes here now may be older than the successor's subscription, with a hole between.
+            # A successor has the ticker already. Messages here may end before its subscription began, leaving a gap.
             return []
         connection.confirmed.add(ticker)
         is_new = connection.number not in watch.serving
         for old in self._serving(ticker) if is_new else ():
-            self._join(old, ticker, connection.active_ns)
+            self._overlaps.begin(old, ticker, connection.active_ns)
         watch.serving.add(connection.number)
         watch.fault = ""
         commands: list[PlanCommand] = []
@@ -630,17 +551,6 @@ class ConnectionPlan:
             commands.append(Replaced(ticker))
         return commands
 
-    def _join(self, old: ConnectionState, ticker: str, now_ns: int) -> None:
-        """A successor begins to serve a ticker beside the old connection."""
-        if self._note_backlog(old, now_ns):
-            old.drain.joined_ns[ticker] = now_ns
-        elif self._rules.needs_proof and old.proof is not None and old.proof.check(now_ns):
-            # The feed follows the successor's proof from here on, under which a late state would pass for current.
-            old.confirmed.discard(ticker)
-        elif old.has_states or not self._rules.needs_proof:
-            # Books need no wait: their sequence numbers or snapshots show what is missing.
-            old.drain.joined_ns[ticker] = now_ns
-
     def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
         self._watches.pop(ticker, None)
         commands: list[PlanCommand] = []
@@ -652,7 +562,7 @@ class ConnectionPlan:
 
     def _hand_over(self, connection: ConnectionState, *, due_ns: int) -> None:
         connection.end_ns = None
-        # One that is itself still taking over is left to its end.
+        # A connection takes part in only one replacement at a time.
         if not connection.is_in_handover:
             self._add_successor(connection, list(connection.listings), due_ns=due_ns)
 
@@ -683,7 +593,7 @@ class ConnectionPlan:
             watch.on_failed(text)
             watch.serving.discard(connection.number)
             if ticker in connection.drain.joined_ns:
-                commands += self._abandon(connection, ticker, cause)
+                commands += self._overlaps.abandon(connection, ticker, cause)
             elif watch.is_connected and not watch.serving:
                 watch.is_connected = False
                 commands.append(Disconnected(ticker, cause))
@@ -716,7 +626,7 @@ class ConnectionPlan:
                 old.drain.release(ticker)
             if not old.successors:
                 old.drain = Drain()
-        for successor in self._successors(connection):
+        for successor in self._overlaps.successors(connection):
             successor.replaces = None
             successor.repeats_until_ns = now_ns + DOUBT_NS
             self._address.end_overlap(successor.key)

@@ -8,10 +8,11 @@ from typing import Any, NamedTuple
 from ingestors.feeds.engine.joining import Held, JoinPoint
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.positions import is_shared
+from relay.model.periods import SECOND_NS
 
 __all__ = ["MessageJoiner", "NewEvents"]
 
-_OVERLAP_NS = 10 * 10**9
+_OVERLAP_NS = 10 * SECOND_NS
 
 
 class NewEvents(NamedTuple):
@@ -25,7 +26,7 @@ class MessageJoiner:
     """Holds ordered messages until the predecessor's cut is known, and then skips those that it has had.
 
     Attributes:
-        held: None unless it waits for a cut.
+        held: the buffered messages; None unless the feed waits for a cut.
         is_waiting: a subscription to states has not sent its first one yet.
     """
 
@@ -50,7 +51,7 @@ class MessageJoiner:
             self.held.add(message, message.received_at)
 
     def discard(self) -> None:
-        """A message is missing, or cannot be stored. The held ones before it cannot continue a run."""
+        """Drop the held messages, because the next one is missing or unusable and they cannot continue a run."""
         if self.held is not None:
             self.held.clear()
 
@@ -100,29 +101,33 @@ class MessageJoiner:
         return True
 
     def new_events(self, frame: Sequence[Any]) -> NewEvents:
-        """Take a whole frame, because events may be equal, or out of the order of their times."""
-        if (seam := self._join_point) is None:
+        """Return a frame's new events. It is compared as a whole, because events may be equal or out of time order."""
+        if (join_point := self._join_point) is None:
             return NewEvents(frame)
-        indexes = seam.events_after([(self._order.position(one), _identity(one)) for one in frame])
-        if not seam.is_passed:
+        indexes = join_point.events_after([(self._order.position(one), _identity(one)) for one in frame])
+        if not join_point.is_passed:
             return NewEvents(())
         self._join_point = None
-        return NewEvents([frame[index] for index in indexes], seam.may_have_lost)
+        return NewEvents([frame[index] for index in indexes], join_point.may_have_lost)
 
-    def _is_outdated(self, state: Any, last: Any) -> bool:
+    def _is_outdated(self, state: Any, last: Any) -> bool:  # noqa: PLR0911 - one case a line
         """Return whether a replaced connection or a predecessor has delivered a newer state."""
         order = self._order
         if last is None or not order.is_placed(state) or order.has_positions:
             return False
-        lead_ns = last.received_at - state.received_at
-        has_waited = 0 <= lead_ns < _OVERLAP_NS
-        # A later time shows that the exchange has restarted its sequence.
-        is_newer = is_dated(state) and state.timestamp > last.timestamp
-        may_be_late = self._join_point is not None or not is_dated(state)
-        # A state from REST has no sequence, and so cannot be behind.
-        is_behind = may_be_late and order.position(state) > 0 and not is_newer
-        is_late = is_behind and -_OVERLAP_NS < lead_ns < 0
-        return (has_waited or is_late) and order.position(state) < order.position(last)
+        if order.position(state) >= order.position(last):
+            return False
+        delay_ns = state.received_at - last.received_at
+        if abs(delay_ns) >= _OVERLAP_NS:
+            return False  # Two connections never overlap for that long.
+        if delay_ns <= 0:
+            return True  # The state arrived first, and has waited in a buffer.
+        if order.position(state) <= 0:
+            return False  # A state from REST has no sequence number.
+        if not is_dated(state):
+            return True
+        # A lower sequence with a later time means that the exchange has restarted its sequence.
+        return self._join_point is not None and state.timestamp <= last.timestamp
 
 
 def _identity(message: Any) -> list[tuple[str, Any]]:
