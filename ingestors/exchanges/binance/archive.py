@@ -7,7 +7,6 @@ import zipfile
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime, timedelta
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -219,20 +218,9 @@ class _Bars:
 
 def _months(name: str, within: Range, now_ns: int) -> Iterator[ArchiveFile]:
     """Yield the months that touch a range, each with those of its days that have ended."""
-    month = datetime.fromtimestamp(within.start_ns // SECOND_NS // 86_400 * 86_400, UTC).replace(day=1)
-    while _ns(month) < min(within.end_ns, now_ns):
-        following = (month + timedelta(days=32)).replace(day=1)
-        days = [
-            ArchiveFile(f"daily/{name}-{day:%Y-%m-%d}.zip", Range(_ns(day), _ns(day) + DAY_NS))
-            for day in (month + timedelta(days=index) for index in range((following - month).days))
-            if _ns(day) + DAY_NS <= now_ns
-        ]
-        yield ArchiveFile(f"monthly/{name}-{month:%Y-%m}.zip", Range(_ns(month), _ns(following)), days)
-        month = following
-
-
-def _ns(time: datetime) -> int:
-    return int(time.timestamp()) * SECOND_NS
+    for month, span in months_of(Range(within.start_ns, min(within.end_ns, now_ns))):
+        days = [ArchiveFile(f"daily/{name}-{day}.zip", part) for day, part in days_of(span) if part.end_ns <= now_ns]
+        yield ArchiveFile(f"monthly/{name}-{month:%Y-%m}.zip", span, days)
 
 
 def _overlap_ns(one: Range, other: Range) -> int:
