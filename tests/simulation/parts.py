@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from operator import attrgetter
 from types import SimpleNamespace
@@ -38,11 +38,11 @@ from relay.protocol.topics import feed_name
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.transport import SendOutcome
-from relay.transport.broadcast import split_record
 from tests.simulation.exchange import LIMITS, Socket
 from tests.simulation.past import fetch_past
 from tests.simulation.scheduler import MS, SECOND, Host, Pipe, Process
 from tests.simulation.storage import LogClient
+from tests.support.feeds.in_memory import NullSink
 from tests.support.store_memory import MemoryJobStore
 
 RECORDED_KINDS = ("tick", "book", "quote")
@@ -295,37 +295,16 @@ class _Spill:
         pass
 
 
-class _Sink:
+class _Sink(NullSink):
     """The fast path. Its subscribers see everything at once."""
 
     def __init__(self, world, process):
         self._world = world
         self._process = process
 
-    knows_readers = False
-
-    def is_read(self, topic):
-        return True
-
     def publish(self, topic, body):
         if not self._process.is_dead:
             self._world.on_published(topic, body, self._process)
-
-    def publish_records(self, records):
-        for topic, _, body in map(split_record, records):
-            self.publish(topic, body)
-
-    def batched(self):
-        return nullcontext()
-
-    def turn(self, now_ns):
-        pass
-
-    def take_subscriptions(self):
-        return []
-
-    def close(self):
-        pass
 
 
 class Ingestor:

@@ -18,7 +18,7 @@ from ingestors.exchanges.kraken.books import KrakenBookProtocol
 from ingestors.exchanges.okx.socket import OkxBooks
 from ingestors.feeds.engine.books.engine import BookEngine
 from ingestors.feeds.engine.books.schedule import BookAction
-from ingestors.feeds.engine.connections.commands import CloseSocket, OpenSocket, PlanRules, SendPing, SendText
+from ingestors.feeds.engine.connections.commands import PlanRules
 from ingestors.feeds.engine.connections.isolation import IsolatedBooks
 from ingestors.feeds.engine.connections.plan import ConnectionPlan
 from ingestors.feeds.engine.values import BadMessage, BookChange, Connected, Disconnected, Stalled
@@ -31,6 +31,7 @@ from ingestors.simulation.stand_in import stand_ins
 from relay.model.books.journal import BookJournal
 from relay.model.tickers import parse_ticker
 from relay.protocol.v1.book_pb2 import BookUpdate
+from tests.support.feeds.in_memory import MemorySockets
 
 START_NS = 1_750_000_000 * 10**9
 TURN_NS = 100_000_000
@@ -48,14 +49,36 @@ _ALL = PROTOCOLS | {"hyperliquid": HyperliquidBooks}
 _QUOTES = {"kraken": "USD", "coinbase": "USD", "coinbase-advanced": "USD", "hyperliquid": "USDC:USDC"}
 
 
-class _Connection:
+class _Link:
+    """A connection to the simulated exchange's hub."""
+
     unsent_bytes = 0
 
-    def __init__(self, session):
-        self.session, self.inbox = session, deque()
+    def __init__(self, hub, session):
+        self.session = session
+        self.inbox = deque()
+        self._hub = hub
 
     def send(self, items):
         self.inbox.extend(items)
+
+    def on_text(self, data, now_ns):
+        self._hub.say(self, list(self.session.received(data, Moment(now_ns, now_ns))))
+
+    def on_ping(self, number, now_ns):
+        if number:
+            self.inbox.appendleft(number)
+
+    def due(self, now_ns):
+        while self.inbox:
+            item = self.inbox.popleft()
+            if isinstance(item, Ping):
+                self.session.ponged(item.payload, Moment(now_ns, now_ns))
+            else:
+                yield None if isinstance(item, CloseSession) else item
+
+    def close(self):
+        self._hub.remove(self)
 
 
 class Kept:
@@ -93,7 +116,9 @@ class BookWorld:
             rules=PlanRules(tickers_max=tickers_max),
             jitter=random.Random(seed).randrange,
         )
-        self.connections, self.books, self.markets = {}, {}, {}
+        self.sockets = MemorySockets(self.plan, self, self._connect, self._on_event)
+        self.books = {}
+        self.markets = {}
         self._later = []
         for symbol in symbols:
             ticker, own = f"{symbol}.{exchange}", markets[symbol].listing
@@ -123,12 +148,12 @@ class BookWorld:
                 self._later.remove(due)
                 self.plan.add(due[1], self.now_ns)
             self.hub.turn(self._moment)
-            self._execute(self.plan.on_timer(self.now_ns))
-            self._receive()
+            self.sockets.on_timer()
+            self.sockets.receive()
             for ticker, kept in self.books.items():
                 action = kept.engine.on_timer(self.now_ns) if kept.engine.has_deadline else None
                 if action is BookAction.RESUBSCRIBE:
-                    self._execute(self.plan.resubscribe(ticker, self.now_ns))
+                    self.sockets.resubscribe(ticker)
                 elif action is BookAction.FETCH:
                     step = self.markets[ticker].book.fetched(self.now_ns - self.fetch_age_ns, self.limit)
                     self.fetches.append((self.now_ns + self.fetch_turns * TURN_NS, ticker, depth_answer(step)))
@@ -144,38 +169,22 @@ class BookWorld:
     def _moment(self):
         return Moment(self.now_ns, self.now_ns)
 
-    def _receive(self):
-        for number, connection in list(self.connections.items()):
-            while connection.inbox and number in self.connections:
-                item = connection.inbox.popleft()
-                if isinstance(item, CloseSession):
-                    del self.connections[number]
-                    self._execute(self.plan.on_closed(number, self.now_ns))
-                elif isinstance(item, Ping):
-                    connection.session.ponged(item.payload, self._moment)
-                else:
-                    self._execute(self.plan.on_message(number, item, self.now_ns, self.now_ns))
+    def wall_ns(self):
+        return self.now_ns
 
-    def _execute(self, commands):
-        for command in commands:
-            match command:
-                case OpenSocket(number):
-                    request = SimpleNamespace(match_info={}, path=self._path, query={})
-                    session = self._stand_in.session(self.hub.feeds, self.hub.limits, request)
-                    self.connections[number] = _Connection(session)
-                    self.hub.add(self.connections[number], self._moment)
-                    self._execute(self.plan.on_opened(number, self.now_ns, self.now_ns))
-                case CloseSocket(number) if number in self.connections:
-                    self.hub.remove(self.connections.pop(number))
-                case SendText(number, data) if connection := self.connections.get(number):
-                    self.hub.say(connection, list(connection.session.received(data, self._moment)))
-                case SendPing(number, ping_number) if ping_number:
-                    self.plan.on_pong(number, ping_number, self.now_ns, self.now_ns)
-                case BookChange():
-                    self.books[command.ticker].engine.on_change(command)
-                case Connected(ticker):
-                    self.books[ticker].engine.on_connected(self.now_ns)
-                case Disconnected(ticker) | Stalled(ticker):
-                    self.books[ticker].engine.on_disconnected("disconnected", self.now_ns)
-                case BadMessage(ticker, text):
-                    self.books[ticker].engine.fail(text, self.now_ns)
+    def _connect(self):
+        request = SimpleNamespace(match_info={}, path=self._path, query={})
+        link = _Link(self.hub, self._stand_in.session(self.hub.feeds, self.hub.limits, request))
+        self.hub.add(link, self._moment)
+        return link
+
+    def _on_event(self, event):
+        match event:
+            case BookChange():
+                self.books[event.ticker].engine.on_change(event)
+            case Connected(ticker):
+                self.books[ticker].engine.on_connected(self.now_ns)
+            case Disconnected(ticker) | Stalled(ticker):
+                self.books[ticker].engine.on_disconnected("disconnected", self.now_ns)
+            case BadMessage(ticker, text):
+                self.books[ticker].engine.fail(text, self.now_ns)

@@ -1,6 +1,5 @@
 """One feed behind its real connections and protocol, on a clock that a test moves, with its outputs in lists."""
 
-from contextlib import nullcontext
 from dataclasses import replace
 from decimal import Decimal
 from types import SimpleNamespace
@@ -27,6 +26,7 @@ from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport.broadcast import record_of
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
+from tests.support.feeds.in_memory import NullForwarder, NullSink
 from tests.support.feeds.lane_frames import SYMBOL
 
 EPOCH = 2**63 + 5
@@ -69,18 +69,13 @@ class _Connections(LiveConnections):
         pass
 
 
-class Ingestor:
+class Ingestor(NullSink, NullForwarder):
     """It is its feed's fast path and log, too."""
 
-    is_straight = True
-    is_crowded = False
-    knows_readers = False
-    has_readers = True
-
     def __init__(self, ticker, kind, *, is_native, is_batched=True, own=None, unit=None, exchange=None):
+        super().__init__()
         self.published = []
         self.records = []
-        self.partitions = {}
         self.counters = Counters()
         self.now_ns = 0
         self.lease_end_ns = 2**62
@@ -148,9 +143,6 @@ class Ingestor:
     def monotonic_ns(self):
         return self.now_ns
 
-    def is_read(self, topic):
-        return self.has_readers
-
     def publish(self, topic, body):
         if not topic.endswith(b"|heartbeat"):
             self.published.append(record_of(topic, body))
@@ -158,16 +150,10 @@ class Ingestor:
     def publish_records(self, records):
         self.published += records
 
-    def batched(self):
-        return nullcontext()
-
     def append(self, entry, is_kept=False):
         self.records.append((entry.key, entry.value))
         self.feed.on_acknowledged(entry)
         return True
-
-    def take_recovery(self, topic, key):
-        return False
 
     def receive(self, *messages):
         self.connections._on_messages(self.connections.number, list(messages), self.wall_ns() - 5)

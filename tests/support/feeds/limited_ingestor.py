@@ -2,7 +2,6 @@
 
 import asyncio
 import random
-from contextlib import nullcontext
 
 import httpx
 
@@ -21,6 +20,7 @@ from relay.observability import Counters
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.work_pb2 import DataRequest, FeedCut
+from tests.support.feeds.in_memory import NullForwarder, NullSink
 from tests.support.virtual_time import CLOCK, seconds_until
 
 KINDS = ("tick", "quote", "book")
@@ -108,33 +108,17 @@ class Subscriber(Process):
             up.discard(event.ticker)
 
 
-class _Nowhere:
-    """A fast path and a log that take everything."""
+class _Nowhere(NullSink, NullForwarder):
+    """A fast path without readers, a forwarder and a log."""
 
-    is_straight = knows_readers = True
-    is_crowded = False
-    outstanding = 0
-
-    def __init__(self):
-        self.partitions = {}
+    knows_readers = True
+    has_readers = False
 
     def __getattr__(self, _name):
         return lambda *_, **__: None
 
-    def batched(self):
-        return nullcontext()
-
-    def take_subscriptions(self):
-        return []
-
     def prepare(self, _topic):
         return 1
-
-    def is_read(self, _topic):
-        return False
-
-    def append(self, *_, **__):
-        return True
 
 
 class Recorder(Process):

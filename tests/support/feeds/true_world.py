@@ -12,12 +12,11 @@ from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteP
 from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmQuotes
 from ingestors.exchanges.definition import BookSync
 from ingestors.feeds.dependencies import FeedDependencies
-from ingestors.feeds.engine.connections.commands import CloseSocket, OpenSocket, PlanRules, SendPing, SendText
+from ingestors.feeds.engine.connections.commands import PlanRules
 from ingestors.feeds.engine.connections.plan import ConnectionPlan
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.ordering import Rising
 from ingestors.feeds.engine.records import FeedRecords
-from ingestors.feeds.engine.values import SocketEvent
 from ingestors.feeds.kinds.books import BookFeed
 from ingestors.feeds.kinds.messages import MessageFeed
 from relay.model.books.samples import sample_table
@@ -48,6 +47,7 @@ from tests.support.exchanges.true_exchange import (
     sides_of,
 )
 from tests.support.feeds.books import pager
+from tests.support.feeds.in_memory import MemorySockets, NullForwarder, NullSink
 
 START_NS = 1_750_000_000 * S
 TURN_NS = S // 10
@@ -57,6 +57,21 @@ _PROTOCOLS = {
     ("book", True): UsdmBooks,
     ("quote", True): UsdmQuotes,
 }
+
+
+class _Link:
+    """A connection to the true exchange, in the form that ``MemorySockets`` takes."""
+
+    def __init__(self, exchange):
+        self._link = exchange.connect()
+        self.on_text = self._link.on_text
+        self.on_ping = self._link.on_ping
+        self.close = partial(exchange.links.remove, self._link)
+
+    def due(self, now_ns):
+        if self._link.is_cut:
+            return [None]
+        return [one.payload if isinstance(one, Pong) else one.encode() for one in self._link.due(now_ns)]
 
 
 class _Subscriber:
@@ -83,39 +98,35 @@ class _Subscriber:
         return self._value if is_up or isinstance(self._value, Book) else None
 
 
-class TrueWorld:
+class TrueWorld(NullSink, NullForwarder):
     """Follows and records books and quotes. Use it inside a running event loop.
 
     Attributes:
         offset_ns: of the host's clock from the exchange's.
     """
 
-    is_crowded = False
-
     def __init__(self, bases=("BTC", "ETH"), *, is_contract=False, offset_ns=0, seed=1, expires_ns=None):
+        super().__init__()
         self.now_ns = START_NS
         self.offset_ns = offset_ns
         self.exchange = TrueExchange(START_NS, seed=seed)
         self.judge = Judge(self.exchange)
         self.tickers = [f"{base}/USDT{':USDT' if is_contract else ''}.BINANCE" for base in bases]
-        self.listings, self.feeds, self.pings = {}, {}, defaultdict(list)
+        self.listings = {}
+        self.feeds = {}
         self._is_contract = is_contract
         self._paused_until_ns = 0
-        self._links = {}
         self._rows = defaultdict(list)
-        self._plans = {
-            kind: ConnectionPlan(_PROTOCOLS[kind, is_contract], rules=PlanRules(needs_proof=True), jitter=lambda _: 0)
-            for kind in ("book", "quote")
-        }
-        shared = FeedDependencies(self, Stamper(1), self, "", self._wall_ns, lambda: self.now_ns, Counters())
+        self._sockets = {kind: self._open(kind) for kind in ("book", "quote")}
+        shared = FeedDependencies(self, Stamper(1), self, "", self.wall_ns, lambda: self.now_ns, Counters())
         for ticker, base in zip(self.tickers, bases, strict=True):
             steps = {"price_increment": Decimal(1), "amount_increment": Decimal(1)}
             listing = Listing(parse_ticker(ticker), f"{base}USDT", expires_ns=expires_ns, **steps)
             self.listings[ticker] = listing
-            for kind, plan in self._plans.items():
-                plan.add(listing, self.now_ns)
+            for kind, sockets in self._sockets.items():
+                sockets.plan.add(listing, self.now_ns)
                 records = FeedRecords(ticker, "a", 1, 1, kind)
-                again = partial(self._resubscribe, kind, ticker)
+                again = partial(sockets.resubscribe, ticker)
                 if kind == "book":
                     feed = BookFeed(listing, BookSync(self._fetch), records, shared, again)
                 else:
@@ -175,10 +186,9 @@ class TrueWorld:
         messages = self._rows[kind.name, ticker]
         return kind.storage.series_table(messages, [0] * len(messages), [0] * len(messages))
 
-    knows_readers = False
-
-    def is_read(self, topic):
-        return True
+    @property
+    def pings(self):
+        return {(kind, number): times for kind, one in self._sockets.items() for number, times in one.pings.items()}
 
     def publish(self, topic, body):
         """The fast path."""
@@ -196,10 +206,6 @@ class TrueWorld:
             self._rows[kind.name, message.ticker].append(message)
         return True
 
-    def take_recovery(self, *_):
-        """The event log refuses nothing."""
-        return False
-
     def _judge_quotes(self, ticker, times):
         """Spot quotes have the host's time of receipt."""
         rows = self.table(QUOTE, ticker).sort_by([("time_ns", "ascending"), ("number", "ascending")])
@@ -212,13 +218,13 @@ class TrueWorld:
             shown = sides_of(quotes[stamps.searchsorted(at_ns, "right") - 1]) if is_known else None
             self.judge.stored("quotes", ticker, shown, time_ns, within_ns=0 if self._is_contract else GRACE_NS)
 
-    def _wall_ns(self):
+    def wall_ns(self):
         # No message is received in the very millisecond of its timestamp.
         return self.now_ns + self.offset_ns + 1_000
 
     async def _fetch(self, listing):
         answer = self.exchange.markets[listing.native_symbol].snapshot(is_dated=self._is_contract)
-        return read_snapshot(str(listing.ticker), answer, self._wall_ns(), SNAPSHOT_LEVELS)
+        return read_snapshot(str(listing.ticker), answer, self.wall_ns(), SNAPSHOT_LEVELS)
 
     async def _turn_ingestor(self):
         """Requests and timers come before the sockets, which is the worst order after a pause."""
@@ -229,41 +235,18 @@ class TrueWorld:
             ticker, kind = name.split("|")
             feed.on_timer(self.now_ns)
             if self.now_ns % S == 0:
-                feed.on_alive(self._plans[kind].alive_ns(ticker))
+                feed.on_alive(self._sockets[kind].plan.alive_ns(ticker))
                 feed.heartbeat()
         await asyncio.sleep(0)
-        for (kind, number), link in list(self._links.items()):
-            self._receive(kind, number, link)
-        for kind, plan in self._plans.items():
-            self._execute(kind, plan.on_timer(self.now_ns))
+        for sockets in self._sockets.values():
+            sockets.receive()
+        for sockets in self._sockets.values():
+            sockets.on_timer()
 
-    def _receive(self, kind, number, link):
-        plan = self._plans[kind]
-        if link.is_cut:
-            self.exchange.links.remove(self._links.pop((kind, number)))
-            self._execute(kind, plan.on_closed(number, self.now_ns))
-            return
-        for frame in link.due(self.now_ns):
-            if isinstance(frame, Pong):
-                plan.on_pong(number, frame.payload, self._wall_ns(), self.now_ns)
-            else:
-                self._execute(kind, plan.on_message(number, frame.encode(), self._wall_ns(), self.now_ns))
+    def _open(self, kind):
+        def deliver(event):
+            self.feeds[feed_name(event.ticker, kind)].on_event(event)
 
-    def _resubscribe(self, kind, ticker):
-        self._execute(kind, self._plans[kind].resubscribe(ticker, self.now_ns))
-
-    def _execute(self, kind, commands):
-        for command in commands:
-            match command:
-                case OpenSocket(number):
-                    self._links[kind, number] = self.exchange.connect()
-                    self._execute(kind, self._plans[kind].on_opened(number, self._wall_ns(), self.now_ns))
-                case CloseSocket(number) if (kind, number) in self._links:
-                    self.exchange.links.remove(self._links.pop((kind, number)))
-                case SendText(number, data):
-                    self._links[kind, number].on_text(data, self.now_ns)
-                case SendPing(number, payload):
-                    self.pings[kind, number].append(self.now_ns)
-                    self._links[kind, number].on_ping(payload, self.now_ns)
-                case _ if isinstance(command, SocketEvent):
-                    self.feeds[feed_name(command.ticker, kind)].on_event(command)
+        protocol = _PROTOCOLS[kind, self._is_contract]
+        plan = ConnectionPlan(protocol, rules=PlanRules(needs_proof=True), jitter=lambda _: 0)
+        return MemorySockets(plan, self, partial(_Link, self.exchange), deliver)

@@ -42,16 +42,13 @@ class TradeWorld(BookWorld):
         super().__init__("bybit", ("BTC",))
         self.trades = []
         self.books = {}
-        self.plan = ConnectionPlan(BybitTrades, rules=PlanRules(), jitter=random.Random(1).randrange)
-        self.plan.add(replace(listing(TICKER, "BTCUSDT"), socket_symbol="BTCUSDT"), 0)
+        self.sockets.plan = ConnectionPlan(BybitTrades, rules=PlanRules(), jitter=random.Random(1).randrange)
+        self.sockets.plan.add(replace(listing(TICKER, "BTCUSDT"), socket_symbol="BTCUSDT"), 0)
         self._numbering = LocalNumbering()
 
-    def _execute(self, commands):
-        for command in commands:
-            if isinstance(command, Trades):
-                self.trades += self._numbering.on_live(command.trades)
-            elif not hasattr(command, "ticker"):
-                super()._execute([command])
+    def _on_event(self, event):
+        if isinstance(event, Trades):
+            self.trades += self._numbering.on_live(event.trades)
 
 
 def record(lake, within, monkeypatch):

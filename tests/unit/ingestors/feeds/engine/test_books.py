@@ -105,8 +105,7 @@ def test_a_book_is_not_left_on_a_new_connection_that_ends_while_it_takes_over():
     [connection] = world.plan._connections.values()
     world.plan._leave(connection, Leave(LostCause.DISCONNECT, "", is_planned=True), world.now_ns)
     world.run(3)
-    world.hub.remove(world.connections.pop(2))
-    world._execute(world.plan.on_closed(2, world.now_ns))
+    world.sockets.cut(2)
     assert not world.is_valid
     assert world.run(40).is_valid
     check(world)
@@ -228,7 +227,7 @@ def test_retries_back_off_to_a_minute_and_waiting_deltas_are_bounded(monkeypatch
 @pytest.mark.parametrize("api", APIS)
 def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(api):
     world, rng = BookWorld(api, ["BTC"]).run(6), random.Random(1)
-    [connection], [(ticker, kept)] = world.connections.values(), world.books.items()
+    [connection], [(ticker, kept)] = world.sockets.links.values(), world.books.items()
     [listing] = world.plan._connections[1].listings.values()
     world.now_ns += TURN_NS
     world.hub.turn(world._moment)
