@@ -58,7 +58,7 @@ def test_the_sink_shares_files_after_its_first_commit_of_many_tickers_also_acros
 
 
 def test_a_small_machine_divides_the_running_hour_a_quarter_of_a_million_rows_at_a_time(world, monkeypatch):
-    def scanned(*arguments, read=compaction.scanned):
+    def scanned(*arguments, read=compaction.read_verified_files):
         rows = read(*arguments)
         held.append(len(rows))
         return rows
@@ -69,7 +69,7 @@ def test_a_small_machine_divides_the_running_hour_a_quarter_of_a_million_rows_at
         rows = feed_rows("quote", TICKERS, range(BASE_NS + first, BASE_NS + first + 1_500), first)
         tables.commit_series("quotes", [store(FeedBatch(tables.version("quotes"), rows), Policy.APPEND)])
     held = []
-    monkeypatch.setattr(compaction, "scanned", scanned)
+    monkeypatch.setattr(compaction, "read_verified_files", scanned)
     chosen = {"maintenance_tables": ("quotes",), "maintenance_small_files_min": 10}
     settings = world.settings.model_copy(update=Sizing(2 * 2**30).part_settings()["job"] | chosen)
     now = datetime.fromtimestamp(BASE_NS // 10**9 + 1, UTC)
