@@ -229,7 +229,6 @@ class OfflineMessages:
     Args:
         store: gets each numbered message, serialized.
         count: counts why a run has ended.
-        on_late: gets each state that a live feed would store apart, because it came late without an exchange time.
 
     Attributes:
         polled: the fields from REST that are added to each message.
@@ -242,39 +241,29 @@ class OfflineMessages:
         store: Callable[[bytes], None],
         *,
         count: _Count = _uncounted,
-        on_late: Callable[[Any], None] = lambda _: None,
     ) -> None:
         self._kind = KINDS[kind]
         self._store = store
         self._count = count
-        self._on_late = on_late
         self.polled = PolledFields()
         self.restart(make_sequencer)
 
     def restart(self, make_sequencer: Callable[[], Sequencer]) -> None:
         """Begin with a new engine, for a connection that may repeat the time of earlier ones."""
         self._engine = MessageEngine(make_sequencer, quiet_ns=0)
-        if self._kind.has_state:
-            self._engine.follow_state()
         self._is_in_run = False
-        self._now_ns = 0
 
     def on_messages(self, messages: Sequence[Any], now_ns: int, silence: RecordedSilence = NO_SILENCE) -> None:
         """Take the messages of one frame. ``silence`` is the last one of their connection."""
         engine = self._engine
-        may_be_late = silence.may_be_late(now_ns)
-        if may_be_late and silence.is_late(now_ns) and self._kind.has_state:
-            engine.on_stalled()
-        elif engine.doubt.reason:
-            self.flush()
-        self._now_ns = now_ns
-        if may_be_late and not all(map(is_dated, messages)):
-            self._break_run("messages without an exchange time after a silence, stored with gaps")
+        # Imports do not write the table of late states, so these are kept here, each as a run that proves no time.
+        if silence.may_be_late(now_ns) and not all(map(is_dated, messages)):
+            self.break_run("messages without an exchange time after a silence, stored with gaps")
         self.polled.add_to(messages, now_ns)
         gaps_before = engine.gap_count
         _, fault = engine.on_messages(messages, now_ns, are_new=True)
         if fault:
-            self._break_run("messages out of sequence, stored as gaps")
+            self.break_run("messages out of sequence, stored as gaps")
         elif self._is_in_run and engine.gap_count > gaps_before:
             self._count(f"{self._kind.name} messages with a contradicted timestamp, stored as gaps")
         self._store_rows()
@@ -285,30 +274,17 @@ class OfflineMessages:
 
     def break_run(self, reason: str) -> None:
         """End the run because messages may be missing, and count the reason."""
-        self.flush()
-        self._break_run(reason)
-
-    def interrupt(self) -> None:
-        """End the run because the subscription has ended."""
-        self.flush()
-        self._engine.on_interrupted()
-        self._is_in_run = False
-
-    def flush(self) -> None:
-        """End the doubt after a stall. As in a live feed, the newest late state then begins the next run."""
-        if self._engine.doubt.reason:
-            self._engine.check(self._now_ns, self._now_ns)
-            self._store_rows()
-
-    def _break_run(self, reason: str) -> None:
         self._engine.break_run()
         if self._is_in_run:
             self._count(f"{self._kind.name} {reason}")
+        self._is_in_run = False
+
+    def interrupt(self) -> None:
+        """End the run because the subscription has ended."""
+        self._engine.on_interrupted()
         self._is_in_run = False
 
     def _store_rows(self) -> None:
         for row in self._engine.take_rows():
             self._is_in_run = True
             self._store(row.SerializeToString())
-        for state in self._engine.numbering.take_late():
-            self._on_late(state)

@@ -236,14 +236,13 @@ class _MessageParts(_Parts):
         super().__init__(listing, kind, side, within, sink)
         store = partial(sink.on_row, self._ticker, kind)
         self._merger = MessageMerger(within, store, has_sequence=side.live.ordering is Rising)
-        self._messages = OfflineMessages(kind, InOrder, self._merge, on_late=self._count_late)
+        self._messages = OfflineMessages(kind, InOrder, self._merge)
         self._book: OfflineBook | None = None
         self._silence = NO_SILENCE
 
     def begin(self, listing: Listing, side: RecordedSide, stream: str, time_ns: int) -> None:
         super().begin(listing, side, stream, time_ns)
         ordering = side.live.ordering
-        self._messages.flush()
         self._messages.restart(InOrder if isinstance(ordering, BookSync | ConsecutiveIds | LocalNumbers) else ordering)
         self._merger.begin()
         self._silence = NO_SILENCE
@@ -253,17 +252,11 @@ class _MessageParts(_Parts):
             self._book.derive_quotes(self._ticker, lambda quote: self._on_messages([quote]), self._messages.interrupt)
 
     def end(self) -> None:
-        self._messages.flush()
         for proved in self._merger.proved:
             self._sink.on_proved(self._ticker, self._kind, proved)
 
     def _merge(self, body: bytes) -> None:
         self._merger.add(KINDS[self._kind].message.FromString(body))
-
-    def _count_late(self, state: Any) -> None:
-        """The live feed has stored late states in their own table, which an import does not write."""
-        if self._within.start_ns <= state.timestamp < self._within.end_ns:
-            self._count(f"late {self._kind} messages without an exchange time, skipped")
 
     def _interrupt(self, reason: str) -> None:
         self._messages.interrupt()
@@ -283,8 +276,7 @@ class _MessageParts(_Parts):
 
     def _on_answer_or_note(self, line: CaptureLine, note: Mapping[str, Any]) -> None:
         if "silent_ns" in note:
-            self._messages.flush()
-            self._silence = RecordedSilence(line.time_ns, is_stall=True)
+            self._silence = RecordedSilence(line.time_ns)
         elif "is_unproved" in note:
             self._messages.on_witnessed(line.time_ns, is_recent=not note["is_unproved"])
         elif "quote" in note:

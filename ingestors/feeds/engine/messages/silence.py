@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from ingestors.feeds.engine.proof import SETTLE_NS
 from relay.model.periods import SECOND_NS
 
 __all__ = ["NO_SILENCE", "SILENCE_NS", "RecordedSilence"]
@@ -15,18 +14,9 @@ _BACKLOG_NS = SECOND_NS
 
 
 class RecordedSilence(NamedTuple):
-    """A connection has delivered nothing for more than ``SILENCE_NS``.
-
-    Attributes:
-        is_stall: no pong came either, so a quiet market is not the cause.
-    """
+    """A connection has delivered nothing for more than ``SILENCE_NS``."""
 
     end_ns: int
-    is_stall: bool = False
-
-    def is_late(self, received_ns: int) -> bool:
-        """Return whether a live feed still has the connection in doubt at this time, however fast it recovers."""
-        return self.is_stall and 0 <= received_ns - self.end_ns < SETTLE_NS
 
     def may_be_late(self, received_ns: int) -> bool:
         """Return whether a message follows the silence so closely that it may be part of a backlog."""

@@ -16,10 +16,10 @@ from typing import NamedTuple
 from relay.manager.recordings.engine.loss_causes import LossCause
 from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.model.periods import MINUTE_NS, SECOND_NS
-from relay.model.ranges import Range, union
+from relay.model.ranges import Range, length_ns, union
 from relay.protocol.backoff import backoff_ns
 
-__all__ = ["LossNotice", "LossPacer", "Spans", "joined", "length_ns", "total_ns"]
+__all__ = ["LossNotice", "LossPacer", "Spans", "joined", "total_ns"]
 
 _APART_NS = 5 * SECOND_NS
 _STEADY_NS = 80 * SECOND_NS
@@ -124,11 +124,6 @@ def joined(parts: Iterable[Spans]) -> Spans:
         for series, own in part.items():
             found[series] += own
     return {series: union(own) for series, own in found.items()}
-
-
-def length_ns(spans: Iterable[Range]) -> int:
-    """Return the lost time of one series."""
-    return sum(span.end_ns - span.start_ns for span in spans)
 
 
 def total_ns(spans: Spans) -> int:

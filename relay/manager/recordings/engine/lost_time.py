@@ -12,12 +12,12 @@ from operator import attrgetter
 
 from relay.manager.recordings.engine.holes import Hole, HoleState
 from relay.manager.recordings.engine.loss_causes import LossCauses
-from relay.manager.recordings.engine.loss_pacing import LossNotice, LossPacer, Spans, joined, length_ns, total_ns
+from relay.manager.recordings.engine.loss_pacing import LossNotice, LossPacer, Spans, joined, total_ns
 from relay.manager.recordings.engine.recording_events import RecordingNotice, by_user, joint_events
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.model.periods import MINUTE_NS, SECOND_NS
-from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import format_ns
 from relay.protocol.v1.user_event_pb2 import UserEvent
 

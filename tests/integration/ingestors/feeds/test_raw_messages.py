@@ -267,7 +267,7 @@ def parsed_again(folder, ticker, segment, kind, lines):
     return rows, counts
 
 
-def test_parsing_again_leaves_out_the_late_quotes_of_a_stall_and_begins_a_run_with_the_newest(tmp_path):
+def test_parsing_again_keeps_the_late_quotes_of_a_stall_and_proves_no_time_between_them(tmp_path):
     def quote(seconds, sequence):
         data = {"u": sequence, "s": "BTCUSDT", "b": "1", "B": str(sequence), "a": "2", "A": "1"}
         return b"", seconds, {"stream": "btcusdt@bookTicker", "data": data}, ""
@@ -276,8 +276,8 @@ def test_parsing_again_leaves_out_the_late_quotes_of_a_stall_and_begins_a_run_wi
     lines = [quote(1, 1), quote(2, 2), stall, quote(9, 3), quote(9, 4), quote(9.1, 5), quote(11, 6)]
     rows, counts = parsed_again(tmp_path, "BTC/USDT.BINANCE", "", "quote", lines)
     runs = [[row.sequence for _, row in run] for _, run in groupby(enumerate(rows), lambda one: one[1].number - one[0])]
-    assert runs == [[1, 2], [5, 6]]
-    assert counts == ["late quote messages without an exchange time, skipped"] * 2
+    assert runs == [[1, 2], [3], [4], [5, 6]]
+    assert counts == []
 
 
 def test_parsing_again_keeps_polled_open_interest_for_three_minutes_as_the_feed_does(tmp_path):
