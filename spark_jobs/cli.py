@@ -14,16 +14,16 @@ from click.core import ParameterSource
 
 __all__ = ["command"]
 
-_BATCH = ("rebuild-bars", "audit", "verify", "book-bars", "sample-books", "join-quotes", "trade-bars")
-_ALONE = (*_BATCH, "class-archive", "archive")
-"""``archive`` is the released name of ``class-archive``."""
-_NAMES = ["history", "ticks", "bars", "triggers", "maintenance", *_ALONE]
-_ONLY_FOR = {
+_BATCH_JOBS = ("rebuild-bars", "audit", "verify", "book-bars", "sample-books", "join-quotes", "trade-bars")
+_STANDALONE_JOBS = (*_BATCH_JOBS, "class-archive", "archive")
+"""The jobs that cannot be combined with others. ``archive`` is the released name of ``class-archive``."""
+_NAMES = ["history", "ticks", "bars", "triggers", "maintenance", *_STANDALONE_JOBS]
+_JOBS_BY_OPTION = {
     **dict.fromkeys(("once", "dry_run"), ("maintenance",)),
-    **dict.fromkeys(("tickers", "start", "end", "as_json"), _BATCH),
+    **dict.fromkeys(("tickers", "start", "end", "as_json"), _BATCH_JOBS),
     **dict.fromkeys(("every", "depth"), ("sample-books",)),
     "period": ("rebuild-bars", "audit", "book-bars"),
-    "output": tuple(name for name in _BATCH if name not in ("audit", "verify")),
+    "output": tuple(name for name in _BATCH_JOBS if name not in ("audit", "verify")),
     **dict.fromkeys(("markouts", "mid_of"), ("join-quotes",)),
     **dict.fromkeys(("by", "size"), ("trade-bars",)),
     "store": ("rebuild-bars", "verify"),
@@ -121,14 +121,14 @@ def command(
 
     names = tuple(dict.fromkeys(names))
     _check_usage(names)
-    if standby and (names[0] in _ALONE or once or dry_run):
+    if standby and (names[0] in _STANDALONE_JOBS or once or dry_run):
         raise click.UsageError("--standby is for jobs that keep running")
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
-    config = config or written_config(data, is_batch=names[0] in _BATCH or dry_run)
+    config = config or written_config(data, is_batch=names[0] in _BATCH_JOBS or dry_run)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
     stopping = threading.Event()
-    watch_parent(parent_pid, end_group if names[0] in _ALONE else stopping.set)
-    if names[0] in _BATCH:
+    watch_parent(parent_pid, end_group if names[0] in _STANDALONE_JOBS else stopping.set)
+    if names[0] in _BATCH_JOBS:
         from spark_jobs.batch.command import BatchOptions, run_batch_job
 
         raise SystemExit(run_batch_job(names[0], settings, BatchOptions(**batch_options, config=config)))
@@ -136,7 +136,7 @@ def command(
         from spark_jobs.runtime.class_archive import write_archive
 
         if parent_pid is not None:
-            # Yields to the platform. On Linux, the thread that watches the parent keeps its priority.
+            # Lower the CPU priority in favor of the platform. On Linux, the thread watching the parent is unaffected.
             os.nice(19)
         raise SystemExit(write_archive(settings))
 
@@ -157,7 +157,7 @@ def command(
     gc.freeze()
     code = run(lambda: run_jobs(settings, names, stopping=stopping))
     if is_orphaned(parent_pid):
-        # The JVM may be waiting for a Kafka that died with the parent.
+        # End the process group, because the JVM may be waiting for a Kafka that died with the parent.
         end_group()
     raise SystemExit(code)
 
@@ -165,9 +165,9 @@ def command(
 def _check_usage(names: tuple[str, ...]) -> None:
     context = click.get_current_context()
     for name in names:
-        if name in _ALONE and len(names) > 1:
+        if name in _STANDALONE_JOBS and len(names) > 1:
             raise click.UsageError(f"expected {name} by itself: it exits when it is done")
     for option in context.command.params:
-        jobs = _ONLY_FOR.get(str(option.name), names)
+        jobs = _JOBS_BY_OPTION.get(str(option.name), names)
         if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE and set(names) - set(jobs):
             raise click.UsageError(f"expected {option.opts[0]} only with {' or '.join(jobs)} by itself")

@@ -1,4 +1,4 @@
-"""Maintenance by schedule: a thread of the driver, or the whole of a process of its own."""
+"""Runs table maintenance on a schedule, as a thread of the Spark driver or as a separate process."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ __all__ = ["MAINTENANCE", "MaintenanceThread", "WorkSchedule", "keep_maintaining
 
 MAINTENANCE = "maintenance"
 _LOG = structlog.get_logger(__name__)
-_LOOK_EVERY_S = 5.0
+_POLL_S = 5.0
 _FULL_DISK_EVERY_S = 60.0
 _OLD_DAYS_AFTER_S = 3_600.0
-"""After a start, catching up with the log comes first."""
+"""The delay after a start before files of old days are rewritten, so that the jobs catch up with the log first."""
 
 
 class WorkSchedule:
-    """Decides which work is due; the first run does everything but the old days."""
+    """Decides which maintenance work is due. The first run does everything except rewriting old days."""
 
     def __init__(self, settings: JobSettings) -> None:
         self._compaction_s = settings.maintenance_compaction_seconds
@@ -59,7 +59,7 @@ class MaintenanceThread:
 
     def __init__(self, settings: JobSettings, counters: Counters) -> None:
         self._settings = settings
-        self._turns = MaintenanceRunner(settings, counters)
+        self._runner = MaintenanceRunner(settings, counters)
         self._schedule = WorkSchedule(settings)
         self._verification = DailyVerification(settings, counters, now_s=time.time())
         self._counters = counters
@@ -68,8 +68,8 @@ class MaintenanceThread:
         self._thread.start()
 
     def warnings(self) -> list[str]:
-        """Return its lines for ``relay status``."""
-        return [*self._turns.warnings, *self._verification.warnings]
+        """Return the warnings of maintenance and daily verification, for ``relay status``."""
+        return [*self._runner.warnings, *self._verification.warnings]
 
     def close(self) -> None:
         """Stop the thread, abandoning any group of files that is being rewritten."""
@@ -81,21 +81,22 @@ class MaintenanceThread:
         interval_s = self._settings.maintenance_expiry_seconds
         due_s = time.monotonic() + interval_s
         urgent_s = 0.0
-        while not self._closing.wait(min(interval_s, _LOOK_EVERY_S)):
-            # Compaction leaves holes in the heap, whose pages the micro-batches would take again one by one.
+        while not self._closing.wait(min(interval_s, _POLL_S)):
+            # Release the memory that compaction has freed. Otherwise micro-batches would touch its pages again one by
+            # one.
             pa.default_memory_pool().release_unused()
             self._verification.poll(time.time())
             now_s = time.monotonic()
-            if now_s < due_s and not (now_s >= urgent_s and self._turns.is_disk_full()):
+            if now_s < due_s and not (now_s >= urgent_s and self._runner.is_disk_full()):
                 continue
             try:
-                self._turns.run(self._schedule.due(time.monotonic()), stopping=self._closing)
+                self._runner.run(self._schedule.due(time.monotonic()), stopping=self._closing)
             except Exception:  # noqa: BLE001 - a dead thread would let files and snapshots grow unnoticed
                 self._counters.add("maintenance.failures")
                 _LOG.exception("maintenance_turn_failed")
             due_s = time.monotonic() + interval_s
             urgent_s = time.monotonic() + _FULL_DISK_EVERY_S
-        self._turns.close()
+        self._runner.close()
 
 
 def keep_maintaining(settings: JobSettings, *, stopping: threading.Event) -> int:
@@ -138,14 +139,14 @@ def maintain_once(settings: JobSettings, *, stopping: threading.Event) -> int:
         signal.signal(number, lambda *_: stopping.set())
     counters = Counters()
     lock = lock_checkpoints(settings.checkpoint_folder, job=MAINTENANCE)
-    turns = MaintenanceRunner(settings, counters)
+    maintenance_runner = MaintenanceRunner(settings, counters)
     try:
-        is_whole = turns.run(MaintenanceWork(is_rewriting_old_days=True), stopping=stopping)
+        has_succeeded = maintenance_runner.run(MaintenanceWork(is_rewriting_old_days=True), stopping=stopping)
     finally:
-        turns.close()
+        maintenance_runner.close()
         lock.close()
     _LOG.info("maintenance_done", **{name.replace(".", "_"): count for name, count in counters.snapshot().items()})
-    return 0 if is_whole else 1
+    return 0 if has_succeeded else 1
 
 
 def print_plan(settings: JobSettings, *, report: Callable[[str], None]) -> int:
@@ -154,14 +155,14 @@ def print_plan(settings: JobSettings, *, report: Callable[[str], None]) -> int:
     Raises:
         RetryableError: the tables are unavailable.
     """
-    turns = MaintenanceRunner(settings, Counters())
+    maintenance_runner = MaintenanceRunner(settings, Counters())
     try:
-        for table in turns.plans():
+        for table in maintenance_runner.plans():
             report(
                 f"market.{table.name}: {table.small_files} of {table.files} files become {table.files_after}; "
                 f"{table.snapshots_old} of {table.snapshots} snapshots expire; {table.orphans} orphans "
                 f"({table.orphan_bytes / 1e6:.1f} MB) are removed; {table.manifests} manifests stay"
             )
     finally:
-        turns.close()
+        maintenance_runner.close()
     return 0

@@ -57,14 +57,14 @@ STREAMING_JOBS: Mapping[str, Callable[[JobContext], StreamJob[Any, Any]]] = {
 _LOG = structlog.get_logger()
 _POLL_S = 0.2
 _EARLY_INTERVAL_SHARE = 0.2
-"""The feeds begin while Spark starts, and their first rows should not wait for a whole interval."""
+"""The fraction of the sink's commit interval that is used while Spark starts, so that first rows are stored early."""
 
 
 def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading.Event) -> int:
     """Run jobs in one session until ``stopping`` is set; return the exit code, 1 if a job keeps failing.
 
     Args:
-        names: of :data:`STREAMING_JOBS`, and ``maintenance``.
+        names: the jobs to run, which are keys of :data:`STREAMING_JOBS` or ``maintenance``.
         stopping: also set by SIGTERM and SIGINT.
 
     Raises:
@@ -95,7 +95,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         )
         opened.callback(log.close)
         sockets = new_context(key=settings.own_key())
-        # libzmq's thread blocks in name lookups, for a minute when the manager's container has stopped first.
+        # Terminate in the background: libzmq can block for a minute in a DNS lookup if the manager's container is gone.
         opened.callback(threading.Thread(target=sockets.term, name="sockets-close", daemon=True).start)
         contexts = {}
         for name in _query_names(names):
@@ -139,12 +139,15 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
 
 
 def _query_names(jobs: Sequence[str]) -> list[str]:
-    """The job ``ticks`` is the sink, with one query for each log topic, and one for fetched trades."""
+    """Return the streaming queries of some jobs. ``ticks`` has one for each log topic and one for fetched rows."""
     return [name for job in jobs if job != MAINTENANCE for name in ([*SINKS, PAST] if job == "ticks" else [job])]
 
 
 def _head_start(settings: JobSettings, contexts: Mapping[str, JobContext]) -> HeadStart:
-    """On a cluster the sinks run no micro-batch in the driver, so they wait for Spark."""
+    """Return the sinks that run in the driver while Spark starts.
+
+    There are none on a cluster, where sinks need Spark.
+    """
     names = [name for name in contexts if name in SINKS] if settings.master.startswith("local") else []
     sinks = {name: partial(STREAMING_JOBS[name], contexts[name]) for name in names}
     return HeadStart(sinks, interval_s=settings.sink_seconds() * _EARLY_INTERVAL_SHARE)
@@ -179,11 +182,11 @@ def keep_running(
     stopping: threading.Event,
     warners: Sequence[Callable[[], list[str]]] = (),
 ) -> SupervisedQuery | None:
-    """Poll the queries until a stop is requested, or return the one that ends the driver."""
+    """Poll the queries until a stop is requested, or return the first query whose failure must stop the driver."""
     while not stopping.is_set():
         for query in queries:
             query.poll()
-            # A damaged table stops only its own jobs. But no request ends without the history job.
+            # A damaged table stops only its own jobs, but history is essential: no request completes without it.
             is_essential = query.name == "history" or len(queries) == 1
             if query.has_given_up or (query.is_blocked and is_essential and not query.has_run):
                 return query

@@ -19,7 +19,7 @@ from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
 from relay.files.capture_lines import CONNECTED, parse_line
 from relay.files.captures import CaptureOptions, CaptureSink
-from relay.files.collector_lines import Addresses, as_capture, is_collected
+from relay.files.collector_lines import Addresses, as_capture, is_collector_file
 from relay.files.content import FileContent
 
 __all__ = ["read_captures"]
@@ -48,7 +48,7 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
 
 def _lines(path: Path) -> Iterable[bytes]:
     content = FileContent(path)
-    return as_capture(_own_lines(content), _collected_from) if is_collected(content.head) else _own_lines(content)
+    return as_capture(_own_lines(content), _collected_from) if is_collector_file(content.head) else _own_lines(content)
 
 
 def _own_lines(content: FileContent) -> Iterator[bytes]:

@@ -25,7 +25,7 @@ class BadRows:
 
     Attributes:
         first: row number and description, ascending.
-        times_ns: of those whose time could be read.
+        times_ns: the times of the bad rows whose time could be read.
     """
 
     count: int = 0
@@ -40,12 +40,12 @@ class BadRows:
             self.times_ns += [time for time in times_ns if time is not None]
 
     def error(self, good: int) -> BadRowsError:
-        """Return the refusal of a file that has ``good`` other rows."""
+        """Return the error that lists the bad rows. ``good`` is the number of the file's valid rows."""
         return BadRowsError(listing([text for _, text in self.first], self.count, good))
 
 
 def listing(lines: Sequence[str], count: int, good: int) -> str:
-    """Return the text of a refusal. Skipping is advised only where it keeps most of the file."""
+    """Return the error message for bad rows. It advises skipping them only if that keeps most of the file."""
     if good <= count:
         advice = "too few rows are left to skip these; correct the file, or check --columns"
         if count == 1 or not good:

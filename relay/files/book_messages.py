@@ -1,6 +1,6 @@
 """Reads the book files of Bybit's and OKX's archives, one message a line, into a book's journal.
 
-A fetch and ``relay import`` both read them here. They have no times of receipt.
+Both a fetch and ``relay import`` use this module. The files have no times of receipt.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ def _okx_update(text: bytes) -> _Update:
 
 
 def is_book_file(path: Path) -> bool:
-    """Return whether a file is one of these, plain or packed."""
+    """Return whether a file, plain or compressed, holds book messages of Bybit's or OKX's archive."""
     try:
         head = FileContent(path).head
     except (*UNPACKING_ERRORS, SettingsError):
@@ -97,14 +97,17 @@ def is_book_file(path: Path) -> bool:
 
 
 def book_content(path: Path, ticker: Ticker, *, symbol: str = "") -> FileContent:
-    """Open a file for a market. OKX packs the books of all futures of a family into one, with a member for each."""
+    """Open one market's content of a book file.
+
+    OKX packs the books of all futures of a family into one tar archive, with a member for each.
+    """
 
     def is_wanted(member: str) -> bool:
         found = _MEMBER.match(member)
         return found is None or _is_market(found[1], ticker, symbol)
 
     content = FileContent(path, is_wanted=is_wanted)
-    # Without the market's member, another one shows the user what the file holds.
+    # If the market has no member, open another member, so that the error can show what the file holds.
     return content if content.head else FileContent(path)
 
 
@@ -115,7 +118,7 @@ def line_blocks(text: IO[bytes]) -> Iterator[list[bytes]]:
 
 
 class BookMessages:
-    """Follows the book of one file. After a missing or bad line it is unknown until the next snapshot.
+    """Rebuilds the book from one file. After a missing or bad line, the book is unknown until the next snapshot.
 
     Args:
         store: gets the serialized, numbered rows. Their ``received_at`` is the time of sending, by which the journal
@@ -123,7 +126,7 @@ class BookMessages:
         symbol: the exchange's name of the market, if the caller knows it.
 
     Attributes:
-        counts: what a report should say.
+        counts: the numbers of snapshots, skipped updates and losses, by their description in the report.
         lost_until_ns: the time of the last line so far, if the book is unknown there.
 
     Raises:
@@ -155,29 +158,29 @@ class BookMessages:
         self.counts: Counter[str] = Counter()
         self.lost_until_ns = 0
         self._journal = BookJournal(str(ticker), store=store)
-        self._recent: set[int] = set()
-        self._earlier: set[int] = set()
+        self._recent_hashes: set[int] = set()
+        self._earlier_hashes: set[int] = set()
 
     @property
     def time_ns(self) -> int:
-        """How far the book has been followed."""
+        """The exchange time up to which updates have been applied to the book."""
         return self._journal.time_ns
 
-    def take(self, lines: Iterable[bytes]) -> None:
-        """Take the next lines."""
+    def apply_lines(self, lines: Iterable[bytes]) -> None:
+        """Apply the next lines to the book. A line that cannot be parsed invalidates the book."""
         for line in lines:
             try:
-                self._take(line)
+                self._apply_line(line)
             except ValueError:
                 if line.strip():
-                    self._lose("a bad line")
+                    self._invalidate_book("a bad line")
 
     def end(self) -> None:
         """Mark the end of the file, after which the book is unknown."""
         self._journal.invalidate("the file ends", self._journal.received_ns)
         self.counts += misdated_counts(self._journal)
 
-    def _take(self, line: bytes) -> None:
+    def _apply_line(self, line: bytes) -> None:
         symbol, is_snapshot, time_ms, sent_ms, sequence, bids, asks = self._parse(line)
         time_ns = time_ms * MILLISECOND_NS
         sent_ns = sent_ms * MILLISECOND_NS
@@ -189,7 +192,7 @@ class BookMessages:
         if sequence is None and self._is_repeated(line, time_ns):
             self.counts["repeated updates, skipped"] += 1
         elif is_snapshot:
-            self._replace(bytes(bids), bytes(asks), time_ns, sent_ns, sequence)
+            self._apply_snapshot(bytes(bids), bytes(asks), time_ns, sent_ns, sequence)
         elif levels is None:
             self.counts["updates without a known book, skipped"] += 1
         elif sequence is None or sequence - 1 == journal.sequence:
@@ -201,40 +204,40 @@ class BookMessages:
         elif sequence <= (journal.sequence or 0) and time_ns <= journal.time_ns:
             self.counts["repeated updates, skipped"] += 1
         else:
-            self._lose("a missing update")
+            self._invalidate_book("a missing update")
         self.lost_until_ns = time_ns if journal.levels is None else 0
 
     def _is_repeated(self, line: bytes, time_ns: int) -> bool:
         """Return whether an out-of-order line is a repeat. Without sequence numbers, only its text can show that."""
         key = hash(line)
-        if time_ns < self._journal.time_ns and (key in self._recent or key in self._earlier):
+        if time_ns < self._journal.time_ns and (key in self._recent_hashes or key in self._earlier_hashes):
             return True
-        if len(self._recent) == _REMEMBERED_LINES:
-            self._earlier = self._recent
-            self._recent = set()
-        self._recent.add(key)
+        if len(self._recent_hashes) == _REMEMBERED_LINES:
+            self._earlier_hashes = self._recent_hashes
+            self._recent_hashes = set()
+        self._recent_hashes.add(key)
         return False
 
-    def _replace(self, bids: bytes, asks: bytes, time_ns: int, sent_ns: int, sequence: int | None) -> None:
+    def _apply_snapshot(self, bids: bytes, asks: bytes, time_ns: int, sent_ns: int, sequence: int | None) -> None:
         journal = self._journal
         before = journal.levels
         levels = PriceLevels(0, 0) if before is None else PriceLevels(*before.decimals)
         levels.apply_json(bids, asks, self._depth)
         levels.take_changes()
-        if before is not None and not self._follows(before, levels, time_ns, sequence):
+        if before is not None and not self._is_continuous(before, levels, time_ns, sequence):
             self.counts["snapshots after lost updates, with a gap before them"] += 1
             journal.invalidate("updates are missing before a snapshot", sent_ns)
         journal.snapshot(levels, time_ns, sent_ns, sequence, depth=self._depth)
         self.counts["book snapshots"] += 1
 
-    def _follows(self, before: PriceLevels, snapshot: PriceLevels, time_ns: int, sequence: int | None) -> bool:
-        """Return whether nothing was lost between the last update and a snapshot, which may stand for an update."""
+    def _is_continuous(self, before: PriceLevels, snapshot: PriceLevels, time_ns: int, sequence: int | None) -> bool:
+        """Return whether no update is missing before a snapshot. The snapshot may itself replace one update."""
         journal = self._journal
         if sequence is not None:
             return sequence - (journal.sequence or 0) in (0, 1)
         return time_ns - journal.time_ns <= STEP_NS or snapshot.encode(0) == before.encode(0)
 
-    def _lose(self, cause: str) -> None:
+    def _invalidate_book(self, cause: str) -> None:
         if self._journal.levels is not None:
             self.counts[f"books lost to {cause}, unavailable until the next snapshot"] += 1
             self._journal.invalidate(f"the file has {cause}", self._journal.received_ns)
@@ -258,7 +261,7 @@ class BookFile:
         try:
             with self.content.open() as text:
                 for lines in line_blocks(text):
-                    self.book.take(lines)
+                    self.book.apply_lines(lines)
                     if self._rows.is_full:
                         yield without_receipts(self._rows.take())
         except UNPACKING_ERRORS as error:

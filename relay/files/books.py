@@ -25,21 +25,24 @@ from relay.model.times import format_ns
 __all__ = ["SILENCE_MAX_NS", "BookReader", "losses_in", "misdated_counts"]
 
 _SIDES = ("bids", "asks")
-_BESIDE_BAD = ("is_after_bad", "is_before_bad")
-_LOST = "the file has"
+_BAD_NEIGHBOR_FLAGS = ("is_after_bad", "is_before_bad")
+_LOSS_REASON_PREFIX = "the file has"
 _UPDATE_ROWS_MAX = 1_000_000
 _CLOCK_STEP_MAX_NS = 10**9
 _STEPS_BACK_MAX = 5
-"""More updates in a row mean that the exchange's clock was set back."""
+"""If more consecutive updates than this step back in time, the exchange's clock was set back."""
 SILENCE_MAX_NS = 10 * 10**9
 """The longest silence allowed between whole books. Files do not mark disconnections; only a delta proves continuity."""
-_WHOLE_BOOKS = ("deribit", "coinbase", "bitmex")
+_FULL_DEPTH_VENUES = ("deribit", "coinbase", "bitmex")
 """The venues whose snapshots contain every level."""
-_CUT_LEVELS_MIN = 20
-"""A file does not say whether its snapshot was cut short. No feed is cut to fewer levels than this."""
+_TRUNCATED_LEVELS_MIN = 20
+"""A snapshot with fewer levels than this is assumed to be the whole book.
+
+Files do not state whether a snapshot was truncated, but no feed is truncated to so few levels.
+"""
 _WIDEN_NS = 10**9
-"""The minimum interval between widenings of the known range, each of which stores a whole book."""
-_ROUTINE = ("book snapshots", "book refreshed", "checksums that agree")
+"""The minimum interval between extensions of the book's known price range, since each stores a snapshot."""
+_ROUTINE_COUNTS = ("book snapshots", "book refreshed", "checksums that agree")
 
 
 def misdated_counts(journal: BookJournal) -> Counter[str]:
@@ -50,15 +53,15 @@ def misdated_counts(journal: BookJournal) -> Counter[str]:
 
 
 def losses_in(counts: Counter[str]) -> Counter[str]:
-    """Return a reader's counts without those of what went well."""
-    return Counter({name: count for name, count in counts.items() if name not in _ROUTINE})
+    """Return the report counts that indicate a problem, without routine ones such as the number of snapshots."""
+    return Counter({name: count for name, count in counts.items() if name not in _ROUTINE_COUNTS})
 
 
 class BookReader:
-    """Reads one file, oldest row first. Nothing is known about the time before or after it.
+    """Rebuilds the book from one file's rows, oldest first. The book is unknown before and after the file.
 
     Args:
-        counts: takes what the report should say.
+        counts: the report's counters, to which snapshots, skipped updates and losses are added.
 
     Attributes:
         lost_until_ns: the time of the file's last row, if the book is unknown there.
@@ -79,12 +82,12 @@ class BookReader:
         self.lost_until_ns = 0
 
     def tables(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
-        """Yield the table's rows, given the file's.
+        """Convert batches of the file's rows to rows of ``market.books``.
 
         Raises:
-            SettingsError: they are out of order, or fit no book.
+            SettingsError: the rows are out of order, or do not form a valid book.
         """
-        read = self._increments if "side" in self._file.columns else self._snapshots
+        read = self._apply_level_rows if "side" in self._file.columns else self._apply_snapshot_rows
         received_ns = 0
         try:
             for rows in self._whole_updates(batches):
@@ -92,22 +95,25 @@ class BookReader:
                     self._venue = (rows["exchange"][0].as_py() or self._venue).lower()
                 for received_ns in read(rows):  # noqa: B007 - for the end and for the error
                     if self._rows.is_full:
-                        yield self._taken()
+                        yield self._flush_rows()
             self.lost_until_ns = received_ns if self._journal.levels is None else 0
             self._journal.invalidate("the file ends", received_ns)
             self._counts += misdated_counts(self._journal)
             if len(self._rows):
-                yield self._taken()
+                yield self._flush_rows()
         except ValueError as error:
             where = f", after {format_ns(received_ns)}" if received_ns else ""
             raise SettingsError(f"{self._file.path}{where}: {error!s:.300}; nothing was stored") from error
 
-    def _taken(self) -> pa.Table:
+    def _flush_rows(self) -> pa.Table:
         rows = self._rows.take()
         return rows if "received" in self._file.columns else without_receipts(rows)
 
     def _whole_updates(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
-        """Yield rows with the column ``clock``. Those of one moment stay together."""
+        """Regroup the batches so that rows with the same time are in the same batch.
+
+        That time is added as the column ``clock``: the time of receipt, or else the exchange's time.
+        """
         name = self._file.columns.get("received", self._file.columns["time"])
         waiting = None
         for batch in batches:
@@ -124,12 +130,12 @@ class BookReader:
             if len(waiting) > _UPDATE_ROWS_MAX:
                 raise ValueError(f"expected at most {_UPDATE_ROWS_MAX} rows with one {name}")
             if end:
-                # The update before a bad row may have lost that row.
-                yield _with_neighbors(rows).slice(0, end).combine_chunks()
+                # Flag the rows that precede a bad row, because the bad row may have been part of their update.
+                yield _flag_before_bad_rows(rows).slice(0, end).combine_chunks()
         if waiting is not None:
-            yield _with_neighbors(waiting, is_last_bad=self._file.ends_with_bad_row).combine_chunks()
+            yield _flag_before_bad_rows(waiting, is_last_bad=self._file.ends_with_bad_row).combine_chunks()
 
-    def _increments(self, rows: pa.Table) -> Iterator[int]:
+    def _apply_level_rows(self, rows: pa.Table) -> Iterator[int]:
         times, received, is_whole = (rows[name].to_numpy() for name in ("time", "clock", "is_snapshot"))
         is_cut = (np.diff(received) != 0) | np.diff(is_whole)
         sequences, previous = (_numbers(rows, name) for name in ("sequence", "previous"))
@@ -139,7 +145,7 @@ class BookReader:
         _, offsets, data = texts.chunk(0).buffers()
         places = np.frombuffer(offsets, np.int32)[[*starts, len(rows)]].tolist()
         text = data.to_pybytes()
-        after_bad, before_bad = (np.logical_or.reduceat(rows[name].to_numpy(), starts) for name in _BESIDE_BAD)
+        after_bad, before_bad = (np.logical_or.reduceat(rows[name].to_numpy(), starts) for name in _BAD_NEIGHBOR_FLAGS)
         heads = np.maximum.reduceat(times, starts), received[starts], is_whole[starts], after_bad, before_bad
         updates = zip(*(one.tolist() for one in (*heads, sequences[starts], previous[starts])), strict=True)
         for (start, end), update in zip(pairwise(places), updates, strict=True):
@@ -147,27 +153,27 @@ class BookReader:
             changes = b"[%b]" % text[start + 1 : end]
             is_damaged = (is_after_bad or is_before_bad) and self._may_lack_a_row(time_ns)
             if is_after_bad or is_damaged:
-                self._lose("a bad row", received_ns)
+                self._invalidate_book("a bad row", received_ns)
             if self._follows_delta and not is_snapshot and before >= 0 and self._sequence not in (-1, before):
-                self._lose("a missing update", received_ns)
+                self._invalidate_book("a missing update", received_ns)
             if not is_snapshot:
-                self._delta(changes, time_ns, received_ns)
+                self._apply_delta(changes, time_ns, received_ns)
             elif not is_damaged:
                 if self._follows_delta and self._journal.levels is not None:
                     self._counts["snapshots after updates, with a gap before them"] += 1
                     # The files do not mark disconnections, and a snapshot usually follows one.
                     self._journal.invalidate("a new snapshot follows in the file", received_ns)
-                self._replace(changes, None, time_ns, received_ns)
+                self._apply_snapshot(changes, None, time_ns, received_ns)
             self._follows_delta = not is_snapshot
             self._sequence = sequence
             yield received_ns
 
-    def _delta(self, changes: bytes, time_ns: int, received_ns: int) -> None:
+    def _apply_delta(self, changes: bytes, time_ns: int, received_ns: int) -> None:
         journal = self._journal
         levels = journal.levels
         if levels is None:
             state = "of a crossed book" if journal.reason == CROSSED else "before the first snapshot"
-            if journal.reason.startswith(_LOST):
+            if journal.reason.startswith(_LOSS_REASON_PREFIX):
                 state = "of a lost book"
             self._counts[f"updates {state}, skipped"] += 1
             return
@@ -175,13 +181,13 @@ class BookReader:
         journal.advance(time_ns, received_ns)
         levels.apply_json(changes, None, 0)
         journal.delta(levels, time_ns, received_ns, None)
-        self._widen()
+        self._widen_known_range()
         self._count_faults(was_valid=True)
 
     def _ordered_ns(self, time_ns: int, received_ns: int) -> int:
-        """Date an update whose time steps back by its receipt, with the delay of the update before it."""
+        """Return an update's time. If it steps back, use its time of receipt minus the previous update's delay."""
         journal = self._journal
-        # While the journal doubts the time before, it is that one which is wrong.
+        # If the journal has not confirmed the previous time, a step back means that the previous time is wrong.
         steps_back = journal.is_settled and time_ns < journal.time_ns - STEP_NS
         self._steps_back = self._steps_back + 1 if steps_back else 0
         if not 0 < self._steps_back <= _STEPS_BACK_MAX:
@@ -189,29 +195,33 @@ class BookReader:
         self._counts["updates whose time steps back, dated by their receipt"] += 1
         return journal.time_ns + max(0, received_ns - journal.received_ns)
 
-    def _snapshots(self, rows: pa.Table) -> Iterator[int]:
+    def _apply_snapshot_rows(self, rows: pa.Table) -> Iterator[int]:
         names = set(rows.column_names)
         depth = 0
-        while depth < LEVELS_IN_A_ROW and names.issuperset(_level(side, depth)[at] for side in _SIDES for at in (0, 1)):
+        while depth < LEVELS_IN_A_ROW and names.issuperset(
+            _level_columns(side, depth)[at] for side in _SIDES for at in (0, 1)
+        ):
             depth += 1
-        sides = (_arrays(rows, [_level(side, at) for at in range(depth)]) for side in _SIDES)
+        sides = (_levels_as_json(rows, [_level_columns(side, at) for at in range(depth)]) for side in _SIDES)
         heads = (rows[name].to_pylist() for name in ("time", "clock", "is_after_bad"))
         for bids, asks, time_ns, received_ns, is_after_bad in zip(*sides, *heads, strict=True):
             if is_after_bad:
-                self._lose("a bad row", received_ns)
-            self._replace(bids, asks, time_ns, received_ns, depth=depth)
+                self._invalidate_book("a bad row", received_ns)
+            self._apply_snapshot(bids, asks, time_ns, received_ns, depth=depth)
             yield received_ns
 
     def _may_lack_a_row(self, time_ns: int) -> bool:
         bad = self._file.bad_rows
         return len(bad.times_ns) < bad.count or time_ns in bad.times_ns
 
-    def _lose(self, cause: str, received_ns: int) -> None:
+    def _invalidate_book(self, cause: str, received_ns: int) -> None:
         if self._journal.levels is not None:
             self._counts[f"books lost to {cause}, unavailable until the next snapshot"] += 1
-            self._journal.invalidate(f"{_LOST} {cause}", received_ns)
+            self._journal.invalidate(f"{_LOSS_REASON_PREFIX} {cause}", received_ns)
 
-    def _replace(self, bids: bytes, asks: bytes | None, time_ns: int, received_ns: int, *, depth: int = 0) -> None:
+    def _apply_snapshot(
+        self, bids: bytes, asks: bytes | None, time_ns: int, received_ns: int, *, depth: int = 0
+    ) -> None:
         levels = PriceLevels(0, 0)
         levels.apply_json(bids, asks, 0)
         if self._journal.levels is not None and self._is_gap(received_ns - self._journal.received_ns):
@@ -225,17 +235,17 @@ class BookReader:
 
     def _limits(self, levels: PriceLevels) -> tuple[Bounds, int]:
         """Return the bounds and the depth of an incremental file's snapshot."""
-        if self._venue.startswith(_WHOLE_BOOKS) or max(levels.counts) < _CUT_LEVELS_MIN:
+        if self._venue.startswith(_FULL_DEPTH_VENUES) or max(levels.counts) < _TRUNCATED_LEVELS_MIN:
             return UNBOUNDED, 0
-        bids, asks = (max(count, _CUT_LEVELS_MIN) for count in levels.counts)
+        bids, asks = (max(count, _TRUNCATED_LEVELS_MIN) for count in levels.counts)
         if self._venue.startswith("binance"):
-            # Its deltas cover all prices, but a level outside the snapshot is unknown until it changes.
+            # Binance's deltas cover all prices, but a level outside the snapshot is unknown until it changes.
             return (narrowed(levels, UNBOUNDED, bids)[0], narrowed(levels, UNBOUNDED, asks)[1]), 0
-        # A feed cuts both sides at the same depth, so a shorter side is whole.
+        # A feed truncates both sides at the same depth, so the side with fewer levels is complete.
         return UNBOUNDED, max(bids, asks)
 
-    def _widen(self) -> None:
-        """Add the prices that the market has passed through to the known range, once it has turned back from them.
+    def _widen_known_range(self) -> None:
+        """Extend the book's known price range by the prices that the market has moved through and left again.
 
         A file has about one snapshot a day, and the price often leaves its range within minutes.
         """
@@ -244,7 +254,7 @@ class BookReader:
         if levels is None or journal.bounds == UNBOUNDED:
             return
         if journal.bounds != self._swept_from:
-            # Also after a change of the prices' decimals.
+            # Restart from the journal's new bounds. They also change when the prices' decimals do.
             self._swept = journal.bounds
             self._swept_from = journal.bounds
         best = levels.best()
@@ -268,7 +278,7 @@ class BookReader:
         return silence_ns > SILENCE_MAX_NS
 
 
-def _level(side: str, at: int) -> tuple[str, str]:
+def _level_columns(side: str, at: int) -> tuple[str, str]:
     return f"{side}[{at}].price", f"{side}[{at}].amount"
 
 
@@ -276,11 +286,11 @@ def _numbers(rows: pa.Table, name: str) -> Any:
     return rows[name].fill_null(-1).to_numpy() if name in rows.column_names else np.full(len(rows), -1)
 
 
-def _with_neighbors(rows: pa.Table, *, is_last_bad: bool = False) -> pa.Table:
+def _flag_before_bad_rows(rows: pa.Table, *, is_last_bad: bool = False) -> pa.Table:
     return rows.append_column("is_before_bad", pa.array(np.append(rows["is_after_bad"].to_numpy()[1:], is_last_bad)))
 
 
-def _arrays(rows: pa.Table, columns: list[tuple[str, str]]) -> Any:
+def _levels_as_json(rows: pa.Table, columns: list[tuple[str, str]]) -> Any:
     """Return each row's levels as a JSON array. An empty price is no level."""
     levels = [
         pc.binary_join_element_wise(',["', rows[price], '","', rows[amount], '"]', "").fill_null("")

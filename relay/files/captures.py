@@ -1,4 +1,4 @@
-"""Captures of exchange traffic, as their readers and the import both see them.
+"""The types and functions that the capture readers and ``relay import`` share.
 
 The lines are described in ``capture_lines``. The exchanges' adapters read them; see ``ingestors/captures/reader.py``.
 """
@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from relay.errors import SettingsError
-from relay.files.collector_lines import is_collected
+from relay.files.collector_lines import is_collector_file
 from relay.files.content import FileContent
 from relay.model.ranges import Range
 from relay.plugins import entry_points_of
@@ -37,7 +37,7 @@ class CaptureOptions(NamedTuple):
     """Facts that a capture may lack. A value of None is inferred from its messages.
 
     Attributes:
-        depth: of the subscription, or the limit of a snapshot from REST.
+        depth: the book depth of the subscription, or the level limit of a REST snapshot.
         price_decimals, amount_decimals: the precisions at which a checksum writes numbers.
     """
 
@@ -62,16 +62,16 @@ class CapturedTick(NamedTuple):
 
 
 class CaptureSink(Protocol):
-    """Takes what a capture holds, in its order."""
+    """Receives the records of a capture, in the capture's order."""
 
     def on_tick(self, ticker: str, tick: CapturedTick) -> None:
-        """Take a trade, which may be a repeat."""
+        """Receive a trade, which may be a duplicate."""
 
     def on_row(self, ticker: str, kind: str, body: bytes) -> None:
-        """Take a numbered, serialized message of another kind."""
+        """Receive a numbered, serialized message of a data kind other than trades."""
 
     def on_count(self, ticker: str, name: str) -> None:
-        """Count something for the report; the ticker is empty if it is not known."""
+        """Increment the report's counter ``name``. The ticker is empty if it is not known."""
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
         """Record a time range in which no row is missing."""
@@ -88,11 +88,11 @@ def is_capture(path: Path) -> bool:
     try:
         head = FileContent(path).head
     except FileNotFoundError:
-        # Loading it reports the missing file, which helps more than a request for --ticker.
+        # Treat a missing .gz file as a capture, so that the error says it is missing instead of asking for --ticker.
         return path.suffix == ".gz"
     except (OSError, EOFError, zlib.error, zipfile.BadZipFile, SettingsError):
         return False
-    return _FIRST_LINE.match(head) is not None or is_collected(head)
+    return _FIRST_LINE.match(head) is not None or is_collector_file(head)
 
 
 def exchange_of(url: str, names: Iterable[str]) -> str:
@@ -107,7 +107,7 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
     read(paths, options, sink)
 
 
-class _Tickers(set[str]):
+class _TickerCollector(set[str]):
     def on_tick(self, ticker: str, tick: CapturedTick) -> None:  # noqa: ARG002 - the port's signature
         self.add(ticker)
 
@@ -115,17 +115,17 @@ class _Tickers(set[str]):
         self.add(ticker)
 
     def on_count(self, ticker: str, name: str) -> None:
-        """Nothing is reported."""
+        """Ignore the count; only tickers are collected."""
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
-        """Nothing is stored."""
+        """Ignore the range; only tickers are collected."""
 
     def on_book_lost(self, ticker: str, until_ns: int) -> None:
-        """Nothing is stored."""
+        """Ignore the lost book; only tickers are collected."""
 
 
 def captured_tickers(path: Path) -> list[str]:
     """Return the markets of which a capture holds anything."""
-    found = _Tickers()
+    found = _TickerCollector()
     read_captures([path], CaptureOptions(), found)
     return sorted(found)

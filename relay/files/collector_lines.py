@@ -14,7 +14,7 @@ from typing import NamedTuple
 from relay.errors import SettingsError
 from relay.files.capture_lines import ANSWER, CONNECTED, line_of
 
-__all__ = ["Addresses", "as_capture", "is_collected"]
+__all__ = ["Addresses", "as_capture", "is_collector_file"]
 
 _LINE = re.compile(rb"(\d{16}|\d{19}) (?=\{)")
 _HEAD_LINES = 2_000
@@ -27,16 +27,16 @@ class Addresses(NamedTuple):
     snapshots: str = ""
 
 
-def is_collected(head: bytes) -> bool:
-    """Return whether a file that begins so is the collector's."""
+def is_collector_file(head: bytes) -> bool:
+    """Return whether a file's first bytes show that hftbacktest's collector wrote it."""
     return _LINE.match(head) is not None
 
 
 def as_capture(lines: Iterator[bytes], recognize: Callable[[bytes], Addresses | None]) -> Iterable[bytes]:
-    """Yield a connection and its messages. A line of another form stays as it is.
+    """Yield capture lines: one for the connection, then one for each message. Unrecognized lines are unchanged.
 
     Args:
-        recognize: is given the beginnings of the first lines.
+        recognize: given the beginnings of the first lines, returns the exchange's URLs, or None if it is unknown.
 
     Raises:
         SettingsError: no adapter reads such messages.

@@ -31,14 +31,14 @@ _LIKE_A_TIME = re.compile(r"\d{8,}.*|\w+[-/. ]\w+[-/., ]+\d.*")
 _SIDE_WORDS = frozenset({"buy", "sell", "b", "s", "bid", "ask", "buyer", "seller", "true", "false", "1", "-1"})
 _NOT_A_SIDE = frozenset({"isbestmatch", "bestmatch", "ignore", "backfill"})
 _AMOUNTS = frozenset({"amount", "size", "qty", "quantity", "volume", "vol", "homenotional"})
-"""Each is the base amount in some sources, and the turnover or a number of contracts in others."""
+"""Ambiguous column names: the base amount in some sources, the turnover or a number of contracts in others."""
 _MARKET_PARTS = frozenset(
     {"exchange", "venue", "asset", "coin", "base", "quote", "currency", "currencypair", "contract"}
 )
 _DELAY_SECONDS_MAX = 300
-_OF_EXPORTS = ("received_ns", "backfill", "sequence")
-_EXPORTS = ({"ticker", "tradenumber", "timens", "receivedns"}, {"ticker", "periodseconds", "start", "isfinal"})
-_NOT_OF_PRICES = frozenset(
+_EXPORT_ONLY_ROLES = ("received_ns", "backfill", "sequence")
+_EXPORT_HEADERS = ({"ticker", "tradenumber", "timens", "receivedns"}, {"ticker", "periodseconds", "start", "isfinal"})
+_NON_PRICE_ROLES = frozenset(
     {"volume", "quote_volume", "buy_volume", "sell_volume", "buy_quote_volume", "trades", "vwap"}
 )
 _Roles = dict[str, int | None]
@@ -53,9 +53,9 @@ class ColumnPlan:
 
     Attributes:
         stated: the roles that the user has given a column or turned off.
-        form: of another data kind. Its candles are read as ``bars``.
+        form: the file form, for data kinds other than bars and trades. Candles of such a kind are read as ``bars``.
         is_export: the file has the columns of our own export, so its values are as they were stored.
-        zone: of times that name none, if the layout shows it.
+        zone: the time zone of times that have none, if the layout defines it.
     """
 
     layout: str
@@ -84,14 +84,14 @@ def candidate_plans(
     """Return the ways to read bars or trades. There are several only without a header; the values then decide.
 
     Args:
-        priced: of candles, only the prices are wanted.
+        priced: read only the prices of candles, without volumes and trade counts.
     """
     names = header or [f"column {at + 1}" for at in range(len(sample))]
     given = parse_roles(options.columns, names) if options.columns else {}
     if priced:
-        given |= dict.fromkeys(_NOT_OF_PRICES)
+        given |= dict.fromkeys(_NON_PRICE_ROLES)
     plans = _plans(header, names, sample, ticker, options, given, note)
-    is_export = any(set(map(normal_name, names)) >= own for own in _EXPORTS)
+    is_export = any(set(map(normal_name, names)) >= own for own in _EXPORT_HEADERS)
     return [replace(plan, stated=frozenset(given), is_export=is_export) for plan in plans]
 
 
@@ -124,12 +124,12 @@ def _plans(
     if options.columns and "=" not in options.columns:
         return [_plan("given", given, names)]
     if layout is not None and "=" not in layout.roles:
-        return [_plan(layout.name, _with(parse_roles(layout.roles, names, layout.optional), given), names)]
+        return [_plan(layout.name, _merge_roles(parse_roles(layout.roles, names, layout.optional), given), names)]
     if header is None:
-        plans = [_plan(name, _with(roles, given), names) for name, roles in _fitting(names, sample)]
+        plans = [_plan(name, _merge_roles(roles, given), names) for name, roles in _matching_layouts(names, sample)]
         is_whole = _kind(given) == "trades" or (_kind(given) and given.keys() & {"volume", "quote_volume"})
         return [_plan("given", given, names)] if is_whole else plans
-    layout = layout or _recognized(header, sample, ticker, given, note)
+    layout = layout or _layout_from_header(header, sample, ticker, given, note)
     if layout is not None:
         given = {r: at for r, at in parse_roles(layout.roles, names).items() if at not in given.values()} | given
     roles = roles_by_name(header, sample, ticker, given)
@@ -138,7 +138,7 @@ def _plans(
     return [plan]
 
 
-def _with(roles: _Roles, given: _Roles) -> _Roles:
+def _merge_roles(roles: _Roles, given: _Roles) -> _Roles:
     """Merge the user's roles into a layout's. The layout's volume is dropped if the user reassigns its column."""
     return {role: at for role, at in roles.items() if role != "volume" or at not in given.values()} | given
 
@@ -154,7 +154,10 @@ def named_layout(name: str) -> Layout:
 def parse_roles(
     text: str, names: Sequence[str], optional: int = 0, *, role_of: Callable[[str], str] | None = None
 ) -> _Roles:
-    """Return the positions that ``--columns`` or a layout gives. ``role_of`` knows the roles of another kind."""
+    """Parse ``--columns`` or a layout into the position of each role.
+
+    ``role_of`` resolves role names for data kinds other than bars and trades.
+    """
     items = [item.strip() for item in text.split(",")]
     roles: _Roles
     if "=" in text:
@@ -186,7 +189,7 @@ def _position(name: str, names: Sequence[str]) -> int | None:
     raise SettingsError(f"expected a column named {name!r}, found {listed(names)}")
 
 
-def _fitting(names: Sequence[str], sample: Sample) -> list[tuple[str, _Roles]]:
+def _matching_layouts(names: Sequence[str], sample: Sample) -> list[tuple[str, _Roles]]:
     """Return the layouts of the file's width, ignoring pandas' row numbers and a trailing separator."""
     skip = int(len(sample[0]) > 1 and list(sample[0]) == [str(n) for n in range(len(sample[0]))])
     found: dict[str, _Roles] = {}
@@ -205,7 +208,7 @@ def _fitting(names: Sequence[str], sample: Sample) -> list[tuple[str, _Roles]]:
     return list(found.items())
 
 
-def _recognized(
+def _layout_from_header(
     header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles, note: Callable[[str], None]
 ) -> Layout | None:
     normal = [normal_name(name) for name in header]
@@ -231,12 +234,12 @@ def _recognized(
 
 
 def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles) -> _Roles:
-    """Return the roles of bars and trades that a header has."""
+    """Return the position of each bar or trade role, found by the column names in the header."""
     free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
     clocks = {at for at in free.values() if sample[at] and all(map(_CLOCK.fullmatch, sample[at]))}
     dates = [free[name] for name in ("date", "datum", "day", *ALIASES["time"]) if name in free]
     if "time" not in given and all(at in clocks for at in dates):
-        # Day numbers look like a time of day, but then the file would have no date.
+        # Spreadsheet day numbers look like times of day. If the file has no other date, read the first as its date.
         clocks -= set([at for at in dates if all(map(is_day_number, sample[at]))][:1])
     base = normal_name(ticker.base)
     quote = normal_name(ticker.quote)
@@ -250,16 +253,16 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
         if role in ("time", "clock"):
             found = [at for at in found if (at in clocks) == (role == "clock")]
         if role == "is_final":
-            # Other files use these names for a time or a number.
+            # Require boolean values, because some files use these column names for a time or a number.
             found = [at for at in found if at == free.get("isfinal") or _are_flags(sample[at])]
-        if role in _OF_EXPORTS and not free.keys() >= _EXPORTS[0]:
+        if role in _EXPORT_ONLY_ROLES and not free.keys() >= _EXPORT_HEADERS[0]:
             found = []
         if role == "received_us":
-            # By local_timestamp, other files than those of a known layout may mean a time in another zone.
+            # Check the values, because in an unknown layout local_timestamp may mean the time in a local zone.
             times = () if (time := roles.get("time")) is None else sample[time]
             found = [at for at in found if at == free.get("receipttimestamp") or _are_receipts(sample[at], times)]
         if role == "is_taker" and "side" not in free and given.get("side") is None:
-            # A name such as taker_side leaves no question.
+            # The flag applies only to a column called side. A name such as taker_side already says whose side it is.
             found = []
         if role in ("is_block", "is_taker"):
             found = [at for at in found if not sample[at] or _are_flags(sample[at])]
@@ -287,7 +290,7 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
 
 
 def _are_receipts(cells: Sequence[str], times: Sequence[str]) -> bool:
-    """Return whether a column begins with a time since 1970 that is too near the row's own to be in another zone."""
+    """Return whether a column holds times of receipt: epoch times too close to the row's time to be a zone offset."""
     if not (cells and times and re.fullmatch(r"\d{16}|\d{19}", cells[0]) and re.match(r"\d{10}", times[0])):
         return False
     return abs(int(cells[0][:10]) - int(times[0][:10])) < _DELAY_SECONDS_MAX
@@ -302,7 +305,7 @@ def _kind(roles: _Roles) -> str:
     return next((kind for kind, needed in REQUIRED.items() if all(roles.get(role) is not None for role in needed)), "")
 
 
-def _lacking(roles: _Roles) -> str:
+def _missing_roles(roles: _Roles) -> str:
     kind = "bars" if any(roles.get(role) is not None for role in REQUIRED["bars"][1:]) else "trades"
     return ", ".join(role for role in REQUIRED[kind] if roles.get(role) is None)
 
@@ -314,7 +317,7 @@ def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
     if not kind or (kind == "trades" and all(roles.get(role) is not None for role in ("open", "high", "low"))):
         raise SettingsError(
             "expected columns of candles (time, open, high, low, close, volume) or of trades (time, price, amount); "
-            f"found {listed(names)}, and none for {_lacking(roles)}. "
+            f"found {listed(names)}, and none for {_missing_roles(roles)}. "
             "Name them with --columns, such as --columns time=Day,close=Price; for other data, pass --kind"
         )
     positions = {role: at for role, at in roles.items() if at is not None and role in ROLES[kind]}
@@ -341,11 +344,12 @@ def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, 
         )
     if "volume" in plan.positions and "volume" not in given:
         chosen = header[plan.positions["volume"]]
-        rivals = [header[at] for at, name in unused.items() if re.fullmatch(r"vol(ume)?[a-z]{3,4}|amount", name)]
-        rivals = [name for name in rivals if not re.search("ma$|avg|mean|std|diff", name.lower())]
-        if rivals and normal_name(chosen) in ("volume", "vol"):
+        alternatives = [header[at] for at, name in unused.items() if re.fullmatch(r"vol(ume)?[a-z]{3,4}|amount", name)]
+        alternatives = [name for name in alternatives if not re.search("ma$|avg|mean|std|diff", name.lower())]
+        if alternatives and normal_name(chosen) in ("volume", "vol"):
             raise SettingsError(
-                f"expected one volume in the base asset, found {chosen!r} and {rivals[0]!r}; pass --columns volume=NAME"
+                f"expected one volume in the base asset, found {chosen!r} and {alternatives[0]!r}; "
+                "pass --columns volume=NAME"
             )
     if plan.kind == "trades":
         _check_trades(plan, header, sample, given, unused)
@@ -357,7 +361,12 @@ def _check_trades(
     amount = plan.positions["amount"]
     may_be_other_unit = not given.keys() & {"amount", "volume"} and normal_name(header[amount]) in _AMOUNTS
     for at, name in unused.items():
-        if may_be_other_unit and name in _AMOUNTS and sample[at] and _digits(sample[at]) != _digits(sample[amount]):
+        if (
+            may_be_other_unit
+            and name in _AMOUNTS
+            and sample[at]
+            and _without_trailing_zeros(sample[at]) != _without_trailing_zeros(sample[amount])
+        ):
             raise SettingsError(
                 f"expected one amount in the base asset, found {header[amount]!r} and {header[at]!r}; "
                 "pass --columns amount=NAME"
@@ -377,7 +386,7 @@ def _check_trades(
 
 
 def extra_column_error(header: Sequence[str]) -> SettingsError:
-    """Return the refusal of a file whose rows have one cell more than its header has names."""
+    """Return the error for a file whose rows have one cell more than its header has names."""
     return SettingsError(
         f"expected {len(header) - 1} columns as in the header, but row 1 has {len(header)}; pass the roles of all "
         "columns in order, such as --columns time,-,price,amount"
@@ -399,11 +408,11 @@ def _symbols(plan: ColumnPlan, sample: Sample) -> Sequence[str]:
     return (sample[plan.positions["symbol"]] if "symbol" in plan.positions else ()) or [""]
 
 
-def _digits(cells: Sequence[str]) -> list[str]:
-    """Make 2 and 2.0 compare equal."""
+def _without_trailing_zeros(cells: Sequence[str]) -> list[str]:
+    """Strip trailing decimal zeros, so that 2 and 2.0 compare equal."""
     return [cell.rstrip("0").rstrip(".") if "." in cell else cell for cell in cells]
 
 
 def listed(names: Sequence[str]) -> str:
-    """Return a file's texts for a message."""
+    """Join column names or cell values for an error message, truncated and escaped."""
     return ", ".join(repr(name[:40])[1:-1] for name in names[:30])

@@ -17,7 +17,7 @@ __all__ = ["RATIO_MAX", "FileContent"]
 
 DECOMPRESSED_BYTES_MAX: Final = 256 * 2**30
 RATIO_MAX: Final = 200
-"""Market data compresses about tenfold."""
+"""The highest compression ratio that is accepted. Market data compresses about tenfold."""
 _RATIO_FROM_BYTES = 16 * 2**20
 _HEAD_BYTES = 256 * 1024
 _BLOCK_BYTES = 2**20
@@ -32,7 +32,7 @@ class FileContent:
     Attributes:
         compression: ``gzip``, ``zip`` or empty.
         head: the first decompressed bytes.
-        fraction_read: of the file on disk, by the latest read.
+        fraction_read: how much of the file on disk the latest read has consumed, from 0 to 1.
     """
 
     def __init__(self, path: Path, *, is_wanted: Callable[[str], bool] = lambda _: True) -> None:
@@ -80,10 +80,13 @@ class FileContent:
             if self._is_tar:
                 archive = stack.enter_context(tarfile.open(fileobj=inner, mode="r:"))
                 inner = stack.enter_context(_TarMember(archive, inner, self._is_wanted, is_head=is_head))
-            yield io.BufferedReader(_Counted(self, file, inner))
+            yield io.BufferedReader(_CountingReader(self, file, inner))
 
     def verify(self) -> None:
-        """Read to the end, where a packed file has its checksum. It raises as any read does."""
+        """Read the whole file, so that the checksum at the end of a compressed file is checked.
+
+        Raises like any read.
+        """
         with self.open() as stream:
             while stream.read(_BLOCK_BYTES):
                 pass
@@ -98,7 +101,7 @@ class FileContent:
             )
 
 
-class _Counted(io.RawIOBase):
+class _CountingReader(io.RawIOBase):
     def __init__(self, content: FileContent, file: IO[bytes], inner: io.BufferedIOBase) -> None:
         self._content = content
         self._file = file
@@ -137,7 +140,7 @@ class _TarMember(io.RawIOBase):
         if other is not None:
             raise SettingsError(f"expected one file in the tar archive, found also {other.name!r}; unpack it first")
         if not count:
-            # The tar archive ends before its padding does, and gzip's checksum comes after that.
+            # Read the padding after the tar archive's end, so that gzip reaches and checks its checksum.
             self._unpacked.read(_BLOCK_BYTES)
         return count
 

@@ -1,4 +1,4 @@
-"""Files of contracts: what their amounts count, and which of them must not be stored under a ticker."""
+"""Rules for files of derivatives: the unit of their amounts, and checks that a file matches its ticker."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from relay.model.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_
 
 __all__ = [
     "TARDIS_NAMES",
-    "adjusted",
+    "adjust_to_feed",
     "check_market",
     "check_nautilus_market",
     "check_tardis_market",
     "counts_contracts",
-    "doubles_rows",
+    "has_contract_size",
     "has_finer_times",
-    "has_other_ids",
-    "has_own_size",
-    "is_alike",
+    "has_non_sequential_ids",
     "is_row_count",
+    "resembles_ticker",
     "without_contract_word",
+    "writes_rows_twice",
 ]
 
 TARDIS_NAMES = frozenset({"exchange", "symbol", "timestamp", "localtimestamp"})
@@ -40,15 +40,15 @@ always did (binance/binance-public-data#491)."""
 _METRICS_NS = 300 * 10**9
 _ALL_LIQUIDATIONS_NS = 1_740_528_000 * 10**9
 """Tardis reads Bybit's complete channel from 26 February 2025 on (tardis-node, mappers/index.ts)."""
-_OF_BOTH_SIDES = ("bybit", "hyperliquid")
-"""Their open interest is the sum of longs and shorts."""
+_TWO_SIDED_INTEREST_VENUES = ("bybit", "hyperliquid")
+"""The exchanges whose open interest is the sum of longs and shorts."""
 _INTEREST_NAMES = ("openinterest", "openinterestamount", "oi", "openinterestvalue")
 _SPOT_WIDTHS = {"binance-trades": 7, "binance-aggtrades": 8}
-"""Of archives without a header. Those of futures lack the last column."""
+"""The number of columns in Binance's headerless spot archives. Futures archives lack the last column."""
 _CONTRACT_ENDINGS = {"BINANCE": r".+([-_]PERP|_\d{6})", "BYBIT": ".+-(LINEAR|INVERSE|OPTION)", "OKX": ".+-.+-.+"}
-"""Of NautilusTrader's symbols."""
-_SINGLE = ["id", "price", "qty", "quote_qty", "time", "is_buyer_maker"]
-_AGGREGATED = [
+"""For each exchange, the pattern of the NautilusTrader symbols that name a contract."""
+_SINGLE_TRADE_HEADER = ["id", "price", "qty", "quote_qty", "time", "is_buyer_maker"]
+_AGGREGATED_TRADE_HEADER = [
     "agg_trade_id",
     "price",
     "quantity",
@@ -63,16 +63,16 @@ def check_tardis_market(venue: str, symbol: str, ticker: Ticker) -> None:
     """Refuse Tardis's rows of a contract for a spot ticker, and those of spot or another exchange for a contract."""
     exchange, is_contract = market_of_venue(venue, symbol) or ("", False)
     if exchange == ticker.exchange and is_contract and not ticker.settle:
-        raise SettingsError(_is_of_contracts(ticker))
+        raise SettingsError(_contract_file_message(ticker))
     if ticker.settle and exchange == ticker.exchange and not is_contract:
-        raise SettingsError(_is_of_spot(ticker))
-    # Each exchange has its own units.
+        raise SettingsError(_spot_file_message(ticker))
+    # Refuse another exchange's contract, because each exchange has its own units.
     if ticker.settle and exchange not in ("", ticker.exchange) and ticker.exchange in EXCHANGES_WITH_VENUES:
         raise SettingsError(f"expected a file of {ticker}, found one of {venue}; correct --ticker")
 
 
 def check_nautilus_market(instrument: str, ticker: Ticker) -> None:
-    """Refuse a file of another exchange, or of a spot market that has the name of a contract, or the reverse."""
+    """Refuse a NautilusTrader file of another exchange, of spot for a contract ticker, or the reverse."""
     symbol, _, venue = instrument.rpartition(".")
     endings = _CONTRACT_ENDINGS.get(venue)
     if endings and (venue != ticker.exchange or bool(re.fullmatch(endings, symbol)) != bool(ticker.settle)):
@@ -88,7 +88,7 @@ def check_market(
 
     Args:
         sample: the first cells of each column.
-        symbol, layout: as the user states them.
+        symbol, layout: the values of ``--symbol`` and ``--layout``.
     """
     header = [name.lower() for name in header]
     names = set(header)
@@ -106,23 +106,26 @@ def check_market(
     if plan.form is not None:
         _check_interest_unit(header, sample, plan, ticker)
         if ticker.exchange == "BINANCE" and not ticker.settle and {"bestbidqty", "transactiontime"} <= set(normal):
-            raise SettingsError(_is_of_contracts(ticker))
+            raise SettingsError(_contract_file_message(ticker))
         return
     if ticker.exchange == "BYBIT" and not ticker.settle and "trdmatchid" in names:
-        raise SettingsError(_is_of_contracts(ticker))
+        raise SettingsError(_contract_file_message(ticker))
     if ticker.exchange != "BINANCE":
         return
-    if not ticker.settle and (header[-len(_SINGLE) :] == _SINGLE or header[-len(_AGGREGATED) :] == _AGGREGATED):
-        raise SettingsError(_is_of_contracts(ticker))
+    if not ticker.settle and (
+        header[-len(_SINGLE_TRADE_HEADER) :] == _SINGLE_TRADE_HEADER
+        or header[-len(_AGGREGATED_TRADE_HEADER) :] == _AGGREGATED_TRADE_HEADER
+    ):
+        raise SettingsError(_contract_file_message(ticker))
     width = _SPOT_WIDTHS.get(plan.layout)
     if width and not header and not layout and (len(sample) == width) == bool(ticker.settle):
-        found = _is_of_spot(ticker) if ticker.settle else _is_of_contracts(ticker)
+        found = _spot_file_message(ticker) if ticker.settle else _contract_file_message(ticker)
         raise SettingsError(f"{found}, or --layout {plan.layout} if its columns were changed")
     ids = [cell for cell in sample[header.index("id")] if cell] if is_tardis and "id" in names else []
     is_exported = bool(ids) and all(cell.startswith(AGGREGATE_MARK) and len(cell) > 1 for cell in ids)
     is_single = (
         (is_tardis and not is_exported)
-        or names >= set(_SINGLE)
+        or names >= set(_SINGLE_TRADE_HEADER)
         or plan.layout in ("binance-trades", "binance-stream-trades")
     )
     if not ticker.settle or "id" not in plan.positions.keys() - plan.stated:
@@ -144,14 +147,14 @@ def _check_instrument(normal: Sequence[str], sample: Sample, ticker: Ticker, sym
     if ticker.exchange != "OKX" or not ticker.settle or symbol or not {"instrumentname", "createdtime"} <= set(normal):
         return
     if set(sample[normal.index("instrumentname")]) == {f"{ticker.base}-{ticker.quote}"}:
-        raise SettingsError(_is_of_spot(ticker))
+        raise SettingsError(_spot_file_message(ticker))
 
 
 def _check_interest_unit(header: Sequence[str], sample: Sample, plan: ColumnPlan, ticker: Ticker) -> None:
-    """Refuse open interest that is a value in a currency, as many vendors give it, unless the market counts dollars."""
+    """Refuse open interest given as a currency value, as many vendors do, unless the market's amounts are dollars."""
     role = "amount" if plan.data_kind == OPEN_INTEREST.name else "open_interest"
     at = plan.positions.get(role)
-    counts_dollars = counts_contracts(ticker) and not has_own_size(ticker)
+    counts_dollars = counts_contracts(ticker) and not has_contract_size(ticker)
     if at is None or not header or counts_dollars:
         return
     if any(re.search("[$€£]", text) for text in (header[at], *sample[at])):
@@ -161,20 +164,20 @@ def _check_interest_unit(header: Sequence[str], sample: Sample, plan: ColumnPlan
         )
 
 
-def doubles_rows(plan: ColumnPlan) -> bool:
+def writes_rows_twice(plan: ColumnPlan) -> bool:
     """Return whether a source writes each event twice (binance/binance-public-data#259)."""
     return plan.layout == "binance-liquidations"
 
 
 def counts_contracts(ticker: Ticker) -> bool:
-    """Return whether a market's feed counts something else than the base asset."""
+    """Return whether a market's feed gives amounts in contracts instead of the base asset."""
     is_inverse = ticker.settle_asset == ticker.base and ticker.exchange in ("BYBIT", "DERIBIT")
-    # An option's suffix also has its strike and its type.
-    return ticker.settle is not None and ticker.settle.count("-") < 2 and (is_inverse or has_own_size(ticker))
+    # Exclude options, whose suffix has more hyphens because it includes the strike and the type.
+    return ticker.settle is not None and ticker.settle.count("-") < 2 and (is_inverse or has_contract_size(ticker))
 
 
-def has_other_ids(ticker: Ticker, header: Sequence[str], position: int, *, is_stated: bool) -> bool:
-    """Return whether a column's trade ids do not count up, so that they neither order trades nor prove anything.
+def has_non_sequential_ids(ticker: Ticker, header: Sequence[str], position: int, *, is_stated: bool) -> bool:
+    """Return whether a column's trade ids are not sequential, so that they cannot order trades or reveal gaps.
 
     Deribit's feed has ``trade_seq``. Its ``trade_id``, which Tardis keeps, is shared by all markets of a currency.
     """
@@ -186,12 +189,12 @@ def has_other_ids(ticker: Ticker, header: Sequence[str], position: int, *, is_st
 
 
 def has_finer_times(ticker: Ticker, header: Sequence[str]) -> bool:
-    """Return whether a file of trades has fractions of the milliseconds that its exchange's socket sends."""
+    """Return whether a file's trade times are more precise than the milliseconds of the exchange's live feed."""
     return ticker.exchange == "BYBIT" and "trdmatchid" in map(normal_name, header)
 
 
 def is_row_count(ticker: Ticker, ids: Sequence[str]) -> bool:
-    """Return whether ids only count a file's rows, as in Bybit's spot archive. Its own have 19 digits."""
+    """Return whether ids are only row numbers, as in Bybit's spot archive. Bybit's real trade ids have 19 digits."""
     return ticker.exchange == "BYBIT" and all(cell.isdecimal() and len(cell) < 12 for cell in ids)
 
 
@@ -202,7 +205,7 @@ def without_contract_word(symbol: str, ticker: Ticker) -> str:
     return re.sub(r"[-_ ](swap|perp|perpetual)$", "", symbol, flags=re.IGNORECASE)
 
 
-def is_alike(symbol: str, ticker: Ticker) -> bool:
+def resembles_ticker(symbol: str, ticker: Ticker) -> bool:
     """Return whether a symbol may be that of a ticker. Some, such as ``BTC-PERPETUAL``, name no quote asset."""
     symbol = symbol.upper()
     bases = [ticker.base, *(old for old, new in ASSET_ALIASES.items() if new == ticker.base)]
@@ -212,10 +215,10 @@ def is_alike(symbol: str, ticker: Ticker) -> bool:
     return bool(rests) and (ticker.quote in rests[0] or symbol.startswith(tuple(bases)))
 
 
-def adjusted(
+def adjust_to_feed(
     plan: ColumnPlan, header: Sequence[str], ticker: Ticker, note: Callable[[str], None], rows: Columns
 ) -> Columns:
-    """Return the values of a kind's roles as the exchange's feed gives them, where a source is known to differ."""
+    """Convert a file's values to the conventions of the live feed, for the sources that are known to differ."""
     if _has_only_receipts(plan, header, ticker, rows):
         note(
             "a row's only time is taken as its time of receipt, from which joins estimate the exchange's; "
@@ -223,13 +226,13 @@ def adjusted(
         )
         rows = rows | {"received": pc.coalesce(rows.get("received", rows["time"]), rows["time"])}
     if plan.layout == "binance-metrics":
-        return _metrics(ticker, note, rows)
+        return _adjust_binance_metrics(ticker, note, rows)
     if plan.layout == "deribit-funding":
         return rows | {"interval_hours": pa.repeat(1, len(rows["time"]))}
     if "exchange" not in rows:
-        return _of_one_side(plan, header, ticker, note, rows)
+        return _halve_open_interest(plan, header, ticker, note, rows)
     venues = pc.ascii_lower(rows["exchange"]).fill_null("")
-    has_both_sides = pc.is_in(venues, pa.array(_OF_BOTH_SIDES))
+    has_both_sides = pc.is_in(venues, pa.array(_TWO_SIDED_INTEREST_VENUES))
     if "open_interest" in rows and pc.any(has_both_sides).as_py():
         note("this exchange counts the open interest of both sides, so it is halved")
         interest = rows["open_interest"]
@@ -241,7 +244,7 @@ def adjusted(
 
 
 def _has_only_receipts(plan: ColumnPlan, header: Sequence[str], ticker: Ticker, rows: Columns) -> bool:
-    """Return whether some rows have one time only, which is the collector's."""
+    """Return whether the only time of some rows is a time of receipt, not the exchange's time."""
     if plan.form is None or plan.is_export or not plan.form.kind.may_be_undated:
         return False
     is_undated = sends_no_time(ticker, plan.data_kind)
@@ -251,12 +254,15 @@ def _has_only_receipts(plan: ColumnPlan, header: Sequence[str], ticker: Ticker, 
     return (is_undated or is_named_so) and "received" not in plan.stated
 
 
-def _of_one_side(
+def _halve_open_interest(
     plan: ColumnPlan, header: Sequence[str], ticker: Ticker, note: Callable[[str], None], rows: Columns
 ) -> Columns:
-    """Halve open interest under the exchange's own names. Only our own files have the column ``time_ns``."""
+    """Halve open interest that sums longs and shorts, if its column has the exchange's original name.
+
+    Our own exports, recognized by the column ``time_ns``, are left unchanged.
+    """
     names = [normal_name(name) for name in header]
-    if ticker.exchange.lower() not in _OF_BOTH_SIDES or not names or "timens" in names:
+    if ticker.exchange.lower() not in _TWO_SIDED_INTEREST_VENUES or not names or "timens" in names:
         return rows
     halves = {}
     for role, at in plan.positions.items():
@@ -273,10 +279,10 @@ def _half(values: pa.Array) -> pa.Array:
     return pc.round(pc.multiply(values.cast(pa.decimal256(38, 18)), Decimal("0.5")), 18).cast(values.type)
 
 
-def _metrics(ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Columns:
+def _adjust_binance_metrics(ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Columns:
     times = rows["time"]
     is_inverse = ticker.settle_asset == ticker.base
-    # The file of the day before ends with a row of midnight that is labelled in the old way.
+    # The last file before the relabelling ends with a midnight row that is still labelled in the old way.
     is_old_file = (
         pc.any(pc.less(times, _RELABELLED_NS)).as_py() and pc.all(pc.less_equal(times, _RELABELLED_NS)).as_py()
     )
@@ -284,20 +290,20 @@ def _metrics(ticker: Ticker, note: Callable[[str], None], rows: Columns) -> Colu
     if pc.any(is_early).as_py():
         note("these rows hold the state five minutes after their label, and are stored at that time")
     rows = rows | {"time": pc.if_else(is_early, pc.add(times, _METRICS_NS), times)}
-    # The value of a COIN-M contract is in the base asset.
+    # Drop the quote amount of a COIN-M contract, because the file gives that value in the base asset.
     return {name: values for name, values in rows.items() if not (is_inverse and name == "quote_amount")}
 
 
-def has_own_size(ticker: Ticker) -> bool:
+def has_contract_size(ticker: Ticker) -> bool:
     """Return whether each contract of the exchange has a size of its own, instead of one unit of the quote asset."""
     return ticker.exchange == "OKX"
 
 
-def _is_of_contracts(ticker: Ticker) -> str:
+def _contract_file_message(ticker: Ticker) -> str:
     example = f"{ticker.symbol}:{ticker.base if ticker.quote == 'USD' else ticker.quote}.{ticker.exchange}"
     return f"expected a file of the spot market {ticker}, found one of contracts; pass a ticker such as {example}"
 
 
-def _is_of_spot(ticker: Ticker) -> str:
+def _spot_file_message(ticker: Ticker) -> str:
     spot = Ticker(ticker.base, ticker.quote, ticker.exchange)
     return f"expected a file of the contract {ticker}, found one of a spot market; pass a ticker such as {spot}"

@@ -13,7 +13,15 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRows
-from relay.files.cells.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers, unguarded
+from relay.files.cells.numbers import (
+    cleaned,
+    expand_suffixes,
+    refuse,
+    to_flags,
+    to_integers,
+    to_numbers,
+    without_formula_escape,
+)
 from relay.files.cells.sides import without_signs
 from relay.files.cells.times import TimeParser
 from relay.files.layouts import REQUIRED, SIDES, TAKER_FLAGS
@@ -32,7 +40,7 @@ _Columns = dict[str, pa.Array]
 
 @dataclass(slots=True)
 class Batch:
-    """Columns by role, with the row numbers as ``order``, and what has been left out of them."""
+    """A batch's columns by role, with row numbers in ``order``, and the counts of its skipped and bad rows."""
 
     columns: _Columns
     skipped: Counter[str] = field(default_factory=Counter)
@@ -48,7 +56,7 @@ class Batch:
     def reject(
         self, indexes: Sequence[int], describe: Callable[[int], str], place: str = "", times: pa.Array | None = None
     ) -> None:
-        """Leave bad rows out; ``place`` and the description follow each row's number."""
+        """Remove bad rows, and record each as its row number followed by ``place`` and its description."""
         numbers = self.columns["order"]
         first = [(numbers[at].as_py(), f"row {numbers[at]}{place}{describe(at)}") for at in indexes[:LISTED_MAX]]
         self.bad.add(len(indexes), first, () if times is None else times.take(indexes).to_pylist())
@@ -68,8 +76,8 @@ class Converter:
     Attributes:
         names: the file's column of each role.
         side_words: the values of the side's column that mean the taker bought, and sold.
-        is_signed: sales have negative amounts. ``sign_gives_side`` if nothing else tells the side.
-        keeps_empty: a bar without a volume and a trade with the amount 0 are meant so.
+        is_signed: sales have negative amounts. ``sign_gives_side`` is set if the sign is the only source of the side.
+        keeps_empty: keep bars without a volume and trades with the amount 0, instead of skipping them.
     """
 
     kind: str
@@ -86,7 +94,7 @@ class Converter:
         """Turn the batch's cells into values.
 
         Raises:
-            SettingsError: an option is needed.
+            SettingsError: a value is ambiguous, and the user must pass an option to resolve it.
         """
         roles = batch.columns.keys() - {"order", "symbol", "clock", "time", FAULT}
         self.parse_times(batch)
@@ -94,7 +102,7 @@ class Converter:
             self._step(batch, role, partial(self._column, role))
         batch.columns = {"taker_buy" if role in SIDES else role: one for role, one in batch.columns.items()}
         if (received := batch.columns.pop("received_us", None)) is not None:
-            # A file that must have this column repeats the exchange's time where it knows no other.
+            # A time of receipt that equals the exchange's time is a placeholder in a required column, so store null.
             batch.columns["received_ns"] = pc.if_else(pc.equal(received, batch.columns["time"]), None, received)
         needed = [*REQUIRED[self.kind][1:], *(() if self.keeps_empty else roles & {"volume"})]
         if self.kind == "bars":
@@ -114,7 +122,7 @@ class Converter:
             batch.columns["taker_buy"] = pc.equal(batch.columns["taker_buy"], batch.columns.pop(role))
         self._step(batch, "", lambda rows: check_rows(self.kind, rows))
         if self.kind == "trades" and not self.keeps_empty:
-            # No real trade has an amount of zero, so the file has lost it.
+            # Skip trades with the amount 0: no real trade has it, so the file has lost the amount.
             batch.skip(pc.equal(pc.sign(batch.columns["amount"]), 0), ZERO_TRADES)
         return batch
 
@@ -134,7 +142,7 @@ class Converter:
             try:
                 values = change(batch.columns)
             except BadCellError as error:
-                if error.is_question:
+                if error.needs_option:
                     raise SettingsError(f"row {batch.columns['order'][error.indexes[0]]}{column}: {error}") from error
                 times = None if role == "time" else batch.columns["time"]
                 batch.reject(error.indexes, error.describe, f"{column}: ", times)
@@ -151,12 +159,12 @@ class Converter:
         if role == "received_us":
             return _receipts_ns(text)
         if role == "exchange_trade_id":
-            return unguarded(text)
+            return without_formula_escape(text)
         if role in ("id", "received_ns", "sequence", "trades", "period_seconds", "price_decimals", "amount_decimals"):
             return to_integers(text, self.mark)
         if (decimals := cells.get(f"{role}_decimals")) is not None:
             text = pc.binary_join_element_wise(cleaned(text), cleaned(decimals), "e-")
-        elif role.endswith(("volume", "amount")) and (whole := expanded(text)) is not None:
+        elif role.endswith(("volume", "amount")) and (whole := expand_suffixes(text)) is not None:
             self.note(f"column {self.names[role]!r} has numbers such as 98.4K, which the file's source has rounded")
             text = whole
         numbers, rounded = to_numbers(text, self.mark)

@@ -12,7 +12,7 @@ from pathlib import Path
 from relay.errors import SettingsError
 from relay.files.columns import ColumnPlan, Sample, candidate_plans, listed, named_layout, usual_roles
 from relay.files.contracts import TARDIS_NAMES
-from relay.files.form_columns import form_plan, form_roles, takes_columns
+from relay.files.form_columns import form_plan, form_roles, has_stated_roles
 from relay.files.forms import FORMS, KindForm, plain_name
 from relay.files.layouts import SIDES, normal_name
 from relay.files.options import ReadOptions
@@ -20,7 +20,7 @@ from relay.model.kinds.registry import BOOK, TICK, kind_name, kind_word
 from relay.model.tickers import Ticker
 from relay.protocol.recordings import BARS
 
-__all__ = ["detect", "doubt", "named_kind", "stated_kind"]
+__all__ = ["ambiguous_kind_error", "detect", "named_kind", "stated_kind"]
 
 _BAR_OR_TRADE = {BARS: "bars", TICK.name: "trades"}
 _KIND_OF_TABLE = {plain_name(one.kind.storage.table): one.kind.name for one in FORMS}
@@ -53,7 +53,7 @@ def named_kind(path: Path, ticker: Ticker, *, is_tardis: bool = False) -> str:
     own folder counts too, because nothing else distinguishes its liquidations from its trades.
     """
     parts = [part.lower() for part in reversed(path.absolute().parts)]
-    # An asset may be called INDEX or BOOK.
+    # Remove the base asset from the file name, because an asset may be called INDEX or BOOK.
     parts[0] = re.sub(rf"^{re.escape(ticker.base.lower())}(?![a-z])", "", parts[0])
     for level, part in enumerate(parts):
         is_near = level == 0 or (level == 1 and is_tardis)
@@ -67,8 +67,8 @@ def named_kind(path: Path, ticker: Ticker, *, is_tardis: bool = False) -> str:
     return ""
 
 
-def doubt(expected: str, found: str, likely: str, otherwise: str) -> SettingsError:
-    """Return the refusal of a file whose evidence contradicts itself."""
+def ambiguous_kind_error(expected: str, found: str, likely: str, otherwise: str) -> SettingsError:
+    """Return the error for a file whose name, columns and values suggest different data kinds."""
     return SettingsError(
         f"expected {expected}, found {found}, so it probably holds the kind {likely}; pass --kind "
         f"{likely.split(maxsplit=1)[0]}, or --kind {otherwise} if it does not"
@@ -86,7 +86,7 @@ def detect(
     """Return the ways to read a file, all of one kind. There are several only without a header.
 
     Raises:
-        SettingsError: the evidence is contrary, or columns are lacking.
+        SettingsError: the file's name, columns and values suggest different kinds, or columns are missing.
     """
     return _Detector(path, header, sample, ticker, options, note).plans()
 
@@ -113,36 +113,36 @@ class _Detector:
         self._note = note
         self._roles: dict[str, dict[str, int]] = {}
         self._names = [normal_name(name) for name in header or ()]
-        self._named = self._kind_in_cells() or named_kind(path, ticker, is_tardis=set(self._names) >= TARDIS_NAMES)
+        self._named_kind = self._kind_in_cells() or named_kind(path, ticker, is_tardis=set(self._names) >= TARDIS_NAMES)
 
     def plans(self) -> list[ColumnPlan]:
         stated = stated_kind(self._options)
         if stated in _BAR_OR_TRADE:
-            return self._usual_plans(_BAR_OR_TRADE[stated])
+            return self._bar_or_trade_plans(_BAR_OR_TRADE[stated])
         if stated:
-            return self._of_kind(stated)
+            return self._plans_for_kind(stated)
         if self._header is None:
-            return self._without_header()
-        usual = self._usual_kind()
+            return self._plans_without_header()
+        usual = self._bar_or_trade_kind()
         if usual == "bars":
-            return self._of_candles()
+            return self._plans_for_candles()
         if usual == "trades":
-            return self._of_trades()
-        return self._of_other_columns()
+            return self._plans_for_trades()
+        return self._plans_for_other_columns()
 
     def _kind_in_cells(self) -> str:
         """Return the kind named in the ``kind`` column, which our exports have where two kinds share their columns."""
         values = set(self._sample[self._names.index("kind")]) if "kind" in self._names else set()
         return next((one.kind.name for one in FORMS if values == {one.kind.name}), "")
 
-    def _usual_kind(self) -> str:
+    def _bar_or_trade_kind(self) -> str:
         try:
             return usual_roles(self._header, self._sample, self._ticker, self._options)[0]
         except SettingsError:
-            # --columns has a role of another kind, or is wrong, which the chosen kind will report.
+            # --columns has a role of another kind, or is invalid. The latter is reported once the kind is chosen.
             return ""
 
-    def _usual_plans(self, wanted: str = "") -> list[ColumnPlan]:
+    def _bar_or_trade_plans(self, wanted: str = "") -> list[ColumnPlan]:
         plans = candidate_plans(self._header, self._sample, self._ticker, self._options, self._note)
         fitting = [plan for plan in plans if wanted in ("", plan.kind)]
         if plans and not fitting:
@@ -151,20 +151,20 @@ class _Detector:
             )
         return fitting
 
-    def _of_kind(self, kind: str) -> list[ColumnPlan]:
+    def _plans_for_kind(self, kind: str) -> list[ColumnPlan]:
         forms = [one for one in FORMS if one.kind.name == kind]
         if forms[0].form.is_candles:
             plans = candidate_plans(self._header, self._sample, self._ticker, self._options, self._note, priced=True)
             if any(plan.kind == "bars" for plan in plans):
                 return [replace(plan, form=forms[0]) for plan in plans if plan.kind == "bars"]
             raise SettingsError(f"expected {forms[0].form.noun}, found no columns of candles; pass --columns")
-        forms = [one for one in forms if takes_columns(one, self._options)] or forms
+        forms = [one for one in forms if has_stated_roles(one, self._options)] or forms
         return [self._plan(max(forms, key=lambda one: (self._fits(one), self._score(one))))]
 
     def _plan(self, one: KindForm) -> ColumnPlan:
         return form_plan(one, self._header, self._sample, self._ticker, self._options)
 
-    def _found(self, one: KindForm) -> dict[str, int]:
+    def _role_positions(self, one: KindForm) -> dict[str, int]:
         if one.form.noun not in self._roles:
             self._roles[one.form.noun] = {}
             with suppress(SettingsError):
@@ -172,47 +172,51 @@ class _Detector:
         return self._roles[one.form.noun]
 
     def _fits(self, one: KindForm) -> bool:
-        found = self._found(one)
+        found = self._role_positions(one)
         has_values = any(role.name in found for role in one.form.roles)
         return has_values and all(role in found for role in one.needed)
 
     def _score(self, one: KindForm) -> int:
-        """Return how many of the file's columns a form explains. A time under a name of its own counts twice."""
-        found = self._found(one)
+        """Return how many of the file's columns match a form. A time column with a form-specific name scores two."""
+        found = self._role_positions(one)
         has_own_time = "time" in found and not set(one.form.time_aliases.split()).isdisjoint(self._names)
         return sum(role.name in found for role in one.form.roles) + (2 if has_own_time else 0)
 
-    def _is_marked(self, one: KindForm) -> bool:
+    def _has_identifying_column(self, one: KindForm) -> bool:
         return not one.marks.isdisjoint(self._names)
 
-    def _without_header(self) -> list[ColumnPlan]:
+    def _plans_without_header(self) -> list[ColumnPlan]:
         for one in FORMS:
-            is_given = bool(self._options.columns) and not self._usual_kind() and takes_columns(one, self._options)
-            is_meant = is_given or (one.kind.name == self._named and not one.form.role_in_open)
+            is_given = (
+                bool(self._options.columns) and not self._bar_or_trade_kind() and has_stated_roles(one, self._options)
+            )
+            is_meant = is_given or (one.kind.name == self._named_kind and not one.form.role_in_open)
             if is_meant and self._fits(one):
                 return [self._plan(one)]
-        plans = self._usual_plans()
+        plans = self._bar_or_trade_plans()
         candles = [plan for plan in plans if plan.kind == "bars"]
         if candles and self._are_other_candles(candles[0].positions):
-            return self._of_kind(self._named)
-        named = next((one for one in FORMS if one.kind.name == self._named and not one.form.is_candles), None)
+            return self._plans_for_kind(self._named_kind)
+        named = next((one for one in FORMS if one.kind.name == self._named_kind and not one.form.is_candles), None)
         if named is None or candles or self._options.layout or self._options.columns:
             return plans
         if self._fits(named):
             return [self._plan(named)]
-        raise doubt("a header or a known layout", f"neither, and a name of {named.form.noun}", self._named, TICK.name)
+        raise ambiguous_kind_error(
+            "a header or a known layout", f"neither, and a name of {named.form.noun}", self._named_kind, TICK.name
+        )
 
-    def _of_candles(self) -> list[ColumnPlan]:
+    def _plans_for_candles(self) -> list[ColumnPlan]:
         _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
-        return self._of_kind(self._named) if self._are_other_candles(roles) else self._usual_plans()
+        return self._plans_for_kind(self._named_kind) if self._are_other_candles(roles) else self._bar_or_trade_plans()
 
     def _are_other_candles(self, roles: dict[str, int]) -> bool:
-        """Return whether candles are of the kind that their name shows, and not the market's bars."""
+        """Return whether candles are of the kind in the file's name, such as mark prices, instead of bars of trades."""
         has_volume = any(not self._is_zero(roles[role]) for role in ("volume", "quote_volume") if role in roles)
-        named = next((one for one in FORMS if one.kind.name == self._named), None)
+        named = next((one for one in FORMS if one.kind.name == self._named_kind), None)
         if has_volume:
             if named is not None and named.form.is_candles and self._ticker.settle:
-                raise doubt(f"{named.form.noun}, as the name says", "volumes", BARS, self._named)
+                raise ambiguous_kind_error(f"{named.form.noun}, as the name says", "volumes", BARS, self._named_kind)
             return False
         if re.search("premium[-_ ]?index", "/".join(self._path.absolute().parts[-4:]).lower()):
             raise SettingsError(
@@ -224,35 +228,42 @@ class _Detector:
         if named is not None and (named.form.is_candles or (named.form.role_in_open and is_hollow)):
             return True
         if named is not None and named.kind.of_contracts:
-            raise doubt("bars of trades", f"no volume, and a name of {named.form.noun}", self._named, BARS)
+            raise ambiguous_kind_error(
+                "bars of trades", f"no volume, and a name of {named.form.noun}", self._named_kind, BARS
+            )
         in_open = next((one for one in FORMS if one.form.role_in_open), None)
         if in_open is not None and closes and self._is_zero(roles["close"]) and not self._is_zero(roles["open"]):
-            raise doubt("bars of trades", "values only in the column of the open", in_open.kind.name, BARS)
+            raise ambiguous_kind_error(
+                "bars of trades", "values only in the column of the open", in_open.kind.name, BARS
+            )
         for one in FORMS:
-            if one.form.is_candles and (word := self._word_of(one)):
-                raise doubt("bars of trades", f"no volume, and the type {word!r}", one.kind.name, BARS)
+            if one.form.is_candles and (word := self._matching_row_type(one)):
+                raise ambiguous_kind_error("bars of trades", f"no volume, and the type {word!r}", one.kind.name, BARS)
         if "volume" in roles and self._sample[roles["volume"]]:
-            self._check_computed(roles)
+            self._check_zero_volume_candles(roles)
         return False
 
-    def _check_computed(self, roles: dict[str, int]) -> None:
-        """Refuse candles whose volumes are all zero, if the file shows that it would have those of trades."""
+    def _check_zero_volume_candles(self, roles: dict[str, int]) -> None:
+        """Refuse candles with only zero volumes if their other columns show that they are not built from trades."""
         likely = " or ".join(_CANDLE_KINDS)
         if self._ticker.settle and "trades" in roles and not self._is_zero(roles["trades"]):
-            raise doubt("bars of trades", "counts of trades but no volume", likely, BARS)
+            raise ambiguous_kind_error("bars of trades", "counts of trades but no volume", likely, BARS)
         has_all_volumes = all(self._sample[roles[role]] if role in roles else () for role in _EXCHANGE_VOLUMES)
         if has_all_volumes and self._sample[roles["high"]] != self._sample[roles["low"]]:
-            raise doubt("bars of trades", "prices that move without a volume", likely, BARS)
+            raise ambiguous_kind_error("bars of trades", "prices that move without a volume", likely, BARS)
 
-    def _types(self) -> list[set[str]]:
-        """Return the values of each column that tells what a row is."""
+    def _row_types(self) -> list[set[str]]:
+        """Return the distinct values of each column that gives a row's type, such as ``type`` or ``action``."""
         columns = (self._sample[at] for at, name in enumerate(self._names) if name in _TYPE_COLUMNS)
         return [set(map(plain_name, cells)) for cells in columns if cells]
 
-    def _word_of(self, one: KindForm) -> str:
-        """Return a row's type that hints at a form. Some trades are liquidations, so there all rows must have it."""
+    def _matching_row_type(self, one: KindForm) -> str:
+        """Return a value of a type column that suggests the form, or empty text.
+
+        Except for book levels, all rows must have such a value, because a file of trades may include liquidations.
+        """
         words = set(one.form.words.split())
-        for values in self._types():
+        for values in self._row_types():
             if values <= words or (one.form.is_levels and values & words):
                 return min(values & words)
         return ""
@@ -260,33 +271,37 @@ class _Detector:
     def _is_zero(self, position: int) -> bool:
         return all(map(_ZERO.fullmatch, self._sample[position]))
 
-    def _of_trades(self) -> list[ColumnPlan]:
+    def _plans_for_trades(self) -> list[ColumnPlan]:
         """Return the plans for a file with a time, a price and an amount, which may be trades or another kind."""
         _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
         has_ids = "id" in roles and bool(self._sample[roles["id"]])
         taken = {self._names[roles[role]] for role in ("price", "amount")}
         for one in FORMS:
-            is_named = one.kind.name == self._named
-            if not (is_named or self._is_marked(one)):
+            is_named = one.kind.name == self._named_kind
+            if not (is_named or self._has_identifying_column(one)):
                 continue
-            found = self._found(one)
+            found = self._role_positions(one)
             is_alike = found.get("price") == roles["price"]
             if is_alike and self._fits(one):
                 return [self._plan(one)]
             if marks := [name for name in self._names if name in one.marks and (is_alike or name in taken)]:
                 column = (self._header or ())[self._names.index(marks[0])]
-                raise doubt("trades", f"the column {column!r:.40}", one.kind.name, TICK.name)
+                raise ambiguous_kind_error("trades", f"the column {column!r:.40}", one.kind.name, TICK.name)
             if is_named and not has_ids and "trades" not in self._path.name.lower() and (is_alike or self._fits(one)):
-                raise doubt("trades", f"no trade ids, and a name of {one.form.noun}", one.kind.name, TICK.name)
+                raise ambiguous_kind_error(
+                    "trades", f"no trade ids, and a name of {one.form.noun}", one.kind.name, TICK.name
+                )
         for one in FORMS:
-            # Feeds of trades begin with a snapshot too.
-            if not (has_ids or "exchange_trade_id" in roles or one.form.is_candles) and (word := self._word_of(one)):
-                raise doubt("trades", f"no trade ids, and the type {word!r}", one.kind.name, TICK.name)
-        if any(pair <= values for values in self._types() for pair in _ORDER_ACTIONS):
-            raise doubt("trades", "orders that enter and leave a book", BOOK.name, TICK.name)
+            # Ignore the type column if there are trade ids, because feeds of trades begin with a snapshot too.
+            if not (has_ids or "exchange_trade_id" in roles or one.form.is_candles) and (
+                word := self._matching_row_type(one)
+            ):
+                raise ambiguous_kind_error("trades", f"no trade ids, and the type {word!r}", one.kind.name, TICK.name)
+        if any(pair <= values for values in self._row_types() for pair in _ORDER_ACTIONS):
+            raise ambiguous_kind_error("trades", "orders that enter and leave a book", BOOK.name, TICK.name)
         if not has_ids and self._are_levels(roles):
-            raise doubt("trades", "bids and asks that rest side by side", BOOK.name, TICK.name)
-        return self._usual_plans()
+            raise ambiguous_kind_error("trades", "bids and asks that rest side by side", BOOK.name, TICK.name)
+        return self._bar_or_trade_plans()
 
     def _are_levels(self, roles: dict[str, int]) -> bool:
         """Return whether the rows are book levels instead of trades.
@@ -309,24 +324,27 @@ class _Detector:
                 moments[time][word in (*_ASKS, "sell")].append(float(price.replace(",", ".")))
         resting = [(bids, asks) for bids, asks in moments.values() if bids and asks and max(bids) < min(asks)]
         if not has_book_words:
-            # Where the side is the maker's, purchases are the lower trades too.
+            # Require several distinct prices a side, because trades with the maker's side also have buys below sells.
             resting = [both for both in resting if all(map(_is_ladder, both))]
         return 2 * len(resting) > len(moments) > 0
 
-    def _of_other_columns(self) -> list[ColumnPlan]:
+    def _plans_for_other_columns(self) -> list[ColumnPlan]:
         is_export = {"timens", "number"} <= set(self._names)
-        forms = [one for one in FORMS if not one.form.is_candles and takes_columns(one, self._options)]
-        shown = [one for one in forms if self._is_marked(one) or one.kind.name == self._named]
-        is_given = bool(self._options.columns) and not takes_columns(None, self._options)
+        forms = [one for one in FORMS if not one.form.is_candles and has_stated_roles(one, self._options)]
+        shown = [one for one in forms if self._has_identifying_column(one) or one.kind.name == self._named_kind]
+        is_given = bool(self._options.columns) and not has_stated_roles(None, self._options)
         fitting = [one for one in (forms if is_export or is_given else shown) if self._fits(one)]
         if fitting:
-            # A name outweighs one column.
+            # A matching file name weighs more than one matching column.
             scores = [
-                self._score(one) + 1.5 * (one.kind.name == self._named) + 0.25 * self._is_marked(one) for one in fitting
+                self._score(one) + 1.5 * (one.kind.name == self._named_kind) + 0.25 * self._has_identifying_column(one)
+                for one in fitting
             ]
             best = [one for one, score in zip(fitting, scores, strict=True) if score == max(scores)]
             if best[0].kind != best[-1].kind:
-                raise doubt("columns of one kind", listed(self._header or ()), best[0].kind.name, best[-1].kind.name)
+                raise ambiguous_kind_error(
+                    "columns of one kind", listed(self._header or ()), best[0].kind.name, best[-1].kind.name
+                )
             return [self._plan(best[0])]
-        marked = [one for one in (forms if is_given else shown) if is_given or self._is_marked(one)]
-        return [self._plan(max(marked, key=self._score))] if marked else self._usual_plans()
+        marked = [one for one in (forms if is_given else shown) if is_given or self._has_identifying_column(one)]
+        return [self._plan(max(marked, key=self._score))] if marked else self._bar_or_trade_plans()

@@ -22,16 +22,16 @@ from relay.files.layouts import ALIASES, LAYOUTS, Layout, normal_name
 from relay.files.options import ReadOptions
 from relay.model.tickers import Ticker
 
-__all__ = ["form_plan", "form_roles", "takes_columns"]
+__all__ = ["form_plan", "form_roles", "has_stated_roles"]
 
-_SHARED = ("time", "clock", "symbol")
+_SHARED_ROLES = ("time", "clock", "symbol")
 _MARKET_NAMES = ("contract", "contracts", "coin")
 _CANDLE = {"open", "high", "low", "close"}
 
 
-def takes_columns(one: KindForm | None, options: ReadOptions) -> bool:
-    """Return whether a form, or with None bars or trades, has every role in ``--columns``."""
-    known = {name: (name, *names) for name, names in ALIASES.items() if one is None or name in _SHARED}
+def has_stated_roles(one: KindForm | None, options: ReadOptions) -> bool:
+    """Return whether a form has every role that ``--columns`` names. The form None means bars or trades."""
+    known = {name: (name, *names) for name, names in ALIASES.items() if one is None or name in _SHARED_ROLES}
     known |= {} if one is None else one.aliases
     names = {plain_name(name) for role, aliases in known.items() for name in (role, *aliases)}
     return {plain_name(item.partition("=")[0]) for item in options.columns.split(",")} <= names | {""}
@@ -40,7 +40,7 @@ def takes_columns(one: KindForm | None, options: ReadOptions) -> bool:
 def form_plan(
     one: KindForm, header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions
 ) -> ColumnPlan:
-    """Return the way to read a file in a form.
+    """Return the column plan for reading a file in the given form.
 
     Raises:
         SettingsError: a column is lacking, or there are two of one name.
@@ -56,7 +56,7 @@ def form_plan(
             f"{listed(names)}, and none for {', '.join(lacking) or 'a value'}. Name them with --columns, such as "
             f"--columns {example}=NAME, or pass --kind if the file does not hold the kind {one.kind.name}"
         )
-    given = _given(one, options.columns, names)
+    given = _parse_form_roles(one, options.columns, names)
     for role, at in positions.items():
         if role not in given and names[at] and names.count(names[at]) > 1:
             raise SettingsError(f"expected one column {names[at]!r}, found several; pass --columns {role}=POSITION")
@@ -81,15 +81,15 @@ def form_roles(
 ) -> tuple[Layout, dict[str, int]]:
     """Return the layout, and the position of each role that a file has."""
     names = _names(header, sample)
-    given = _given(one, options.columns, names)
+    given = _parse_form_roles(one, options.columns, names)
     layout = Layout("given", "")
     roles: dict[str, int | None] = {}
     if not options.columns or "=" in options.columns:
         layout = _layout(one, header, len(names), options)
         if header is not None and (not layout.roles or "=" in layout.roles):
-            roles = _by_name(one, header, sample, ticker, given)
+            roles = _roles_from_header(one, header, sample, ticker, given)
         if layout.roles:
-            roles |= _given(one, layout.roles, names)
+            roles |= _parse_form_roles(one, layout.roles, names)
     return layout, {role: at for role, at in (roles | given).items() if at is not None}
 
 
@@ -97,12 +97,12 @@ def _names(header: Sequence[str] | None, sample: Sample) -> Sequence[str]:
     return header or [f"column {at + 1}" for at in range(len(sample))]
 
 
-def _given(one: KindForm, text: str, names: Sequence[str]) -> dict[str, int | None]:
+def _parse_form_roles(one: KindForm, text: str, names: Sequence[str]) -> dict[str, int | None]:
     return parse_roles(text, names, role_of=partial(_role, one)) if text else {}
 
 
 def _role(one: KindForm, name: str) -> str:
-    aliases = {role: ALIASES[role] for role in _SHARED} | one.aliases
+    aliases = {role: ALIASES[role] for role in _SHARED_ROLES} | one.aliases
     role = name if name in aliases else next((r for r, known in aliases.items() if normal_name(name) in known), None)
     if role is None:
         raise SettingsError(f"expected a role in --columns out of {listed(list(aliases))}, got {name!r}")
@@ -128,7 +128,7 @@ def _layout(one: KindForm, header: Sequence[str] | None, width: int, options: Re
     return Layout(f"tardis-{one.kind.storage.table}" if normal >= TARDIS_NAMES else "header", "")
 
 
-def _by_name(
+def _roles_from_header(
     one: KindForm, header: Sequence[str], sample: Sample, ticker: Ticker, given: dict[str, int | None]
 ) -> dict[str, int | None]:
     free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
@@ -143,17 +143,17 @@ def _by_name(
         roles["number"] = None
     if not free.keys() >= TARDIS_NAMES:
         roles["exchange"] = None
-    shared = {role: at for role, at in given.items() if role in _SHARED}
+    shared = {role: at for role, at in given.items() if role in _SHARED_ROLES}
     has_usual_time = any(name in free for name in ALIASES["time"])
     for name in (*one.form.time_aliases.split(), *(() if has_usual_time else TIME_ALIASES)):
         if name in free:
             shared.setdefault("time", free[name])
     usual = roles_by_name(header, sample, ticker, shared)
     for at in (free[name] for name in _MARKET_NAMES if name in free):
-        # A column of such a name may also count contracts.
+        # Accept the column as the symbol only if it has letters, since it may instead hold a number of contracts.
         if sample[at] and all(any(map(str.isalpha, cell)) for cell in sample[at]):
             usual.setdefault("symbol", at)
     if one.kind.may_be_undated and "time" not in shared and usual["time"] in (None, roles["received"]):
         usual["time"] = roles.pop("received")
     taken = set(roles.values())
-    return {role: usual.get(role) for role in _SHARED if role in shared or usual.get(role) not in taken} | roles
+    return {role: usual.get(role) for role in _SHARED_ROLES if role in shared or usual.get(role) not in taken} | roles

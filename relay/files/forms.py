@@ -1,4 +1,4 @@
-"""The forms of all data kinds other than bars and trades, with the roles that they share."""
+"""The file forms (sets of columns) of all data kinds other than bars and trades, and the roles they share."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ def plain_name(name: str) -> str:
 
 @dataclass(frozen=True)
 class KindForm:
-    """A kind, and one of its forms."""
+    """A data kind with one of its file forms, which is a set of columns that its files can have."""
 
     kind: Kind
     form: FileForm
 
     @cached_property
     def roles(self) -> dict[str, ColumnRole]:
-        """All but time, clock and symbol."""
+        """The form's column roles by name, except time, clock and symbol."""
         return {role.name: role for role in (*self.form.roles, *_SHARED)}
 
     @cached_property
@@ -53,7 +53,7 @@ class KindForm:
 
     @cached_property
     def marks(self) -> frozenset[str]:
-        """The column names that show the form."""
+        """The column names that identify a file as having this form."""
         return frozenset(self.form.marks.split())
 
 

@@ -87,8 +87,8 @@ TAKER_FLAGS: Final = {
     "is_maker": (_FALSE, _TRUE),
 }
 """For each role that says whose side ``side`` is: the values that mean the taker's, and those that mean the maker's."""
-_KNOWN = frozenset(name for names in ALIASES.values() for name in names)
-_ALL_KNOWN = _KNOWN | FORM_NAMES
+_BAR_AND_TRADE_NAMES = frozenset(name for names in ALIASES.values() for name in names)
+_ALL_COLUMN_NAMES = _BAR_AND_TRADE_NAMES | FORM_NAMES
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,11 +96,11 @@ class Layout:
     """A known arrangement of columns.
 
     Attributes:
-        roles: of each column in order, ``-`` for one that is ignored; or ``role=name`` pairs for a file with a header.
+        roles: the role of each column in order, ``-`` to ignore one; or ``role=name`` pairs for a file with a header.
         optional: how many trailing columns may be absent.
-        time_digits: of its integer times, where the source always uses one unit.
+        time_digits: the possible lengths of its integer times, if the source always uses one unit.
         kind: the data kind, unless it is bars or trades. Without a header, the file's name must show it too.
-        zone: of its times that name none.
+        zone: the time zone of times that have none.
     """
 
     name: str
@@ -111,21 +111,21 @@ class Layout:
     zone: str = ""
 
 
-_SECONDS = (9, 10)
-_FINER = (12, 13, 15, 16)
+_SECOND_DIGITS = (9, 10)
+_SUBSECOND_DIGITS = (12, 13, 15, 16)
 LAYOUTS: Final = (
     Layout("binance-klines", "time,open,high,low,close,volume,-,quote_volume,trades,buy_volume,buy_quote_volume,-", 1),
-    Layout("binance-trades", "id,price,amount,quote_amount,time,buyer_maker,-", 1, _FINER),
-    Layout("binance-aggtrades", "id,price,amount,-,-,time,buyer_maker,-", 1, _FINER),
-    Layout("kraken-ohlcvt", "time,open,high,low,close,volume,trades", 0, _SECONDS),
-    Layout("kraken-ohlc", "time,open,high,low,close,vwap,volume,trades", 0, _SECONDS),
+    Layout("binance-trades", "id,price,amount,quote_amount,time,buyer_maker,-", 1, _SUBSECOND_DIGITS),
+    Layout("binance-aggtrades", "id,price,amount,-,-,time,buyer_maker,-", 1, _SUBSECOND_DIGITS),
+    Layout("kraken-ohlcvt", "time,open,high,low,close,volume,trades", 0, _SECOND_DIGITS),
+    Layout("kraken-ohlc", "time,open,high,low,close,vwap,volume,trades", 0, _SECOND_DIGITS),
     Layout("kraken-trades", "time,price,amount"),
-    Layout("kraken-rest-trades", "price,amount,time,side,-,-,id", 1, _SECONDS),
+    Layout("kraken-rest-trades", "price,amount,time,side,-,-,id", 1, _SECOND_DIGITS),
     Layout("ccxt-ohlcv", "time,open,high,low,close,volume"),
-    Layout("coinbase-candles", "time,low,high,open,close,volume", 0, _SECONDS),
+    Layout("coinbase-candles", "time,low,high,open,close,volume", 0, _SECOND_DIGITS),
     Layout("freqtrade-trades", "time,id,-,side,price,amount,-"),
-    Layout("bybit-klines", "time,open,high,low,close,volume,quote_volume", 0, _FINER),
-    Layout("gate-trades", "time,id,price,amount,side", 0, _SECONDS),
+    Layout("bybit-klines", "time,open,high,low,close,volume,quote_volume", 0, _SUBSECOND_DIGITS),
+    Layout("gate-trades", "time,id,price,amount,side", 0, _SECOND_DIGITS),
     Layout("metatrader", "time,clock,open,high,low,close,volume"),
     Layout("binance-stream-trades", "id=t,time=T,price=p,amount=q,buyer_maker=m"),
     Layout("coinbase-trades", "id=trade_id,time=time,price=price,amount=size,maker_side=side"),
@@ -144,19 +144,19 @@ LAYOUTS: Final = (
 def normal_name(name: str) -> str:
     """Drop case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` becomes ``opentime``.
 
-    A translation after a slash goes too, in whichever encoding it was read.
+    A translated name after a slash is also dropped, whatever encoding it was read in.
     """
     plain = plain_name(re.sub(r"(?<=[a-z])/[ -~]*[^ -~].*", "", name, flags=re.DOTALL))
     short = re.sub(r"(utc|gmt|ms|us|ns|sec|seconds)$", "", plain)
-    return short if plain not in _KNOWN and len(short) > 1 and short in ALIASES["time"] else plain
+    return short if plain not in _BAR_AND_TRADE_NAMES and len(short) > 1 and short in ALIASES["time"] else plain
 
 
 def name_of_extra(header: Iterable[str]) -> str:
     """Return the name of a last column that a known source leaves out of its header; empty for any other header."""
-    # Bybit's monthly spot files, since March 2025.
+    # Bybit's monthly spot files have had the unnamed column rpi since March 2025.
     return "rpi" if tuple(header) == ("id", "timestamp", "price", "volume", "side") else ""
 
 
 def count_known(names: Iterable[str]) -> int:
     """Return how many of a row's cells are usual column names."""
-    return len({normal_name(name) for name in names} & _ALL_KNOWN)
+    return len({normal_name(name) for name in names} & _ALL_COLUMN_NAMES)

@@ -27,7 +27,7 @@ class MessageRows:
 
     @property
     def is_full(self) -> bool:
-        """Whether they should be taken now."""
+        """Whether enough messages are buffered that :meth:`take` should be called."""
         return len(self._bodies) >= _WAITING_MAX or self._bytes > _WAITING_BYTES_MAX
 
     def add(self, body: bytes) -> None:
@@ -36,10 +36,10 @@ class MessageRows:
         self._bytes += len(body)
 
     def take(self) -> pa.Table:
-        """Return the messages so far, which must be at least one.
+        """Convert the buffered messages to rows and empty the buffer. There must be at least one message.
 
         Raises:
-            ValueError: one of them fits no row.
+            ValueError: a message has a value that the table cannot store.
         """
         messages = list(map(self._kind.message.FromString, self._bodies))
         self._bodies = []

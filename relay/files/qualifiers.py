@@ -13,16 +13,16 @@ from relay.files.options import ReadOptions
 from relay.model.kinds.registry import LATE_KINDS
 from relay.model.tickers import Ticker
 
-__all__ = ["qualifier_doubts"]
+__all__ = ["qualifier_warnings"]
 
 
 class _Qualifier(NamedTuple):
-    """A sort of such columns.
+    """A type of column that changes the meaning of other columns, such as a multiplier or a time zone.
 
     Attributes:
-        names, neutral: patterns of their normalized names, and of the values that change nothing.
-        roles: of which a file must have one to be affected.
-        settled_by: the options, and the roles in ``--columns``, of which one answers the question.
+        names, neutral: patterns for the normalized column names, and for the values that have no effect.
+        roles: a file is affected only if it has one of these roles.
+        settled_by: options and ``--columns`` roles. If the user passes any of them, the column is not reported.
     """
 
     names: str
@@ -42,10 +42,10 @@ class _Qualifier(NamedTuple):
 
 _ONE = r"1([.,]0*)?"
 _FALSE = "false|f|no|n|0"
-_SIDE = "may say that the side is not the taker's"
-_OF_SIDE = ("side", "is_taker", "is_maker")
+_SIDE_EFFECT = "may say that the side is not the taker's"
+_SIDE_ROLES = ("side", "is_taker", "is_maker")
 _PRICES = ("price", "open", "bid_price", "mark_price")
-_LATE = _Qualifier(
+_LATE_STATE_QUALIFIER = _Qualifier(
     "kind",
     f"(?!({'|'.join(LATE_KINDS)})$).*",
     ("time",),
@@ -57,17 +57,17 @@ _QUALIFIERS = (
         "(is)?(taker|aggressor)|takerormaker|makertaker|liquidity(side|indicator)?|role|exectype",
         f"(?!({_FALSE}|m|maker)$).*",
         ("side",),
-        _SIDE,
+        _SIDE_EFFECT,
         "pass --columns is_taker={0}, or is_taker=none if the side is always the taker's",
-        _OF_SIDE,
+        _SIDE_ROLES,
     ),
     _Qualifier(
         "(is)?maker",
         "(?!(true|t|yes|1)$).*",
         ("side",),
-        _SIDE,
+        _SIDE_EFFECT,
         "pass --columns is_maker={0}, or is_maker=none if the side is always the taker's",
-        _OF_SIDE,
+        _SIDE_ROLES,
     ),
     _Qualifier(
         "(contract|quanto)?multiplier|contractsize|ctval|(volume|amount|size|qty|quantity)?unit",
@@ -99,16 +99,16 @@ _QUALIFIERS = (
         "may mark rows that the market never had",
         "remove those rows",
     ),
-    _LATE,
+    _LATE_STATE_QUALIFIER,
 )
 
 
-def qualifier_doubts(
+def qualifier_warnings(
     plan: ColumnPlan, header: Sequence[str], sample: Sample, options: ReadOptions, *, ticker: Ticker
 ) -> Iterator[str]:
-    """Yield a question about each such column that no option has answered."""
+    """Yield a warning for each unread column that may change the meaning of others, unless an option resolves it."""
     unread = [(name, sample[at]) for at, name in enumerate(header) if at not in plan.positions.values()]
-    qualifiers = (_LATE,) if plan.is_export else _QUALIFIERS
+    qualifiers = (_LATE_STATE_QUALIFIER,) if plan.is_export else _QUALIFIERS
     for one in qualifiers:
         is_settled = any(name in plan.stated or getattr(options, name, "") for name in one.settled_by)
         if is_settled or plan.positions.keys().isdisjoint(one.roles):
@@ -116,8 +116,8 @@ def qualifier_doubts(
         for name, cells in unread:
             if not re.fullmatch(one.names, normal_name(name)):
                 continue
-            if telling := next((cell for cell in cells if not one.is_neutral(cell, ticker)), ""):
+            if example := next((cell for cell in cells if not one.is_neutral(cell, ticker)), ""):
                 yield (
                     f"expected no unread column that changes the meaning of others, found {name!r} with "
-                    f"{telling[:40]!r}, which {one.effect}; {one.remedy.format(name)}"
+                    f"{example[:40]!r}, which {one.effect}; {one.remedy.format(name)}"
                 )

@@ -17,26 +17,26 @@ import pyarrow.compute as pc
 
 from relay.errors import PeerError, SettingsError
 from relay.files.bad_rows import BAD_ROWS, BadRows, BadRowsError
-from relay.files.cells.clock_changes import Turns, find_turns
+from relay.files.cells.clock_changes import ClockChanges, find_clock_changes
 from relay.files.cells.numbers import cleaned, decimal_mark
 from relay.files.cells.sides import POSITIVE, side_words
 from relay.files.cells.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.files.columns import ColumnPlan, listed
 from relay.files.contracts import (
-    adjusted,
+    adjust_to_feed,
     check_market,
     check_nautilus_market,
-    has_other_ids,
-    is_alike,
+    has_non_sequential_ids,
     is_row_count,
+    resembles_ticker,
     without_contract_word,
 )
 from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
-from relay.files.detection import detect, doubt
+from relay.files.detection import ambiguous_kind_error, detect
 from relay.files.formats.containers import open_raw_table
 from relay.files.layouts import REQUIRED, SIDES
 from relay.files.options import ReadOptions
-from relay.files.qualifiers import qualifier_doubts
+from relay.files.qualifiers import qualifier_warnings
 from relay.files.records import RecordConverter
 from relay.files.rows import (
     ROW_COLUMNS,
@@ -44,10 +44,10 @@ from relay.files.rows import (
     bar_starts,
     clash_error,
     distances,
-    made_up_ids,
     unique_bars,
     unique_trades,
     usual_period,
+    with_synthetic_ids,
 )
 from relay.files.source import DAMAGE, NoRowsError, OtherMarketError
 from relay.files.units import VolumeUnit, is_all_zero
@@ -64,7 +64,7 @@ _SAMPLE_ROWS = 500
 _THREADS = 2
 _GATE_COLUMNS = {"time": 0, "id": 1, "price": 2, "amount": 3, "side": 4}
 _NUMBER_CELLS = (CellType.NUMBER, CellType.SIGNED, CellType.DIGITS, CellType.RATE)
-_MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
+_DECIMAL_MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
 
 
 class MarketFile:
@@ -73,10 +73,10 @@ class MarketFile:
     Attributes:
         plan: which column has which role.
         notes: assumptions that the user should see.
-        doubts: questions about unread columns that may change the meaning of others.
+        warnings: messages about unread columns that may change the meaning of others.
         skipped: rows that were left out, by reason; complete once the file has been read.
-        bad_rows: those that ``skip_bad_rows`` has left out.
-        ends_with_bad_row: one of them follows the last row so far.
+        bad_rows: the invalid rows, which ``skip_bad_rows`` leaves out.
+        ends_with_bad_row: a bad row follows the last valid row read so far.
         is_descending: the newest rows come first.
     """
 
@@ -93,9 +93,9 @@ class MarketFile:
         self._distances: Counter[int] = Counter()
         self._periods: set[int] = set()
         self._markets: dict[str, bool] = {}
-        self._alike = ""
+        self._similar_symbol = ""
         self.ends_with_bad_row = False
-        with self._errors():
+        with self._errors_with_path():
             self._open()
 
     @property
@@ -113,7 +113,7 @@ class MarketFile:
     def period_seconds(self) -> int | None:
         """The bars' period once the file has been read: as stated, else their most common distance, else None.
 
-        Candles of another kind may state several, as their exports do. Then it is the shortest.
+        Exports of other candles, such as mark prices, may state several periods. Then the shortest is returned.
         """
         stated = self._periods | ({parse_period(self._options.period)} if self._options.period else set())
         if len(stated) > 1 and (self.plan.form is None or self._options.period):
@@ -128,12 +128,12 @@ class MarketFile:
         """
         count = 0
         last = pa.array([], pa.int64())
-        with self._errors():
+        with self._errors_with_path():
             for rows, batch in self._converted():
                 self.skipped += batch.skipped
                 self.bad_rows.add(batch.bad.count, batch.bad.first, batch.bad.times_ns)
                 if self._has_form:
-                    rows = self._beside_bad_rows(rows, batch)  # noqa: PLW2901
+                    rows = self._flag_after_bad_rows(rows, batch)  # noqa: PLW2901
                 if len(rows):
                     count += len(rows)
                     if self.plan.kind == "bars":
@@ -157,11 +157,11 @@ class MarketFile:
                 "relay import, or pass --kind"
             )
         rows = pa.concat_tables(self.batches())
-        with self._errors():
+        with self._errors_with_path():
             if self.plan.kind == "bars":
                 unique, clashes = unique_bars(rows)
             else:
-                unique, clashes = unique_trades(rows if "id" in self.plan.positions else made_up_ids(rows))
+                unique, clashes = unique_trades(rows if "id" in self.plan.positions else with_synthetic_ids(rows))
             if len(clashes):
                 raise clash_error(clashes, len(unique))
         self.skipped += Counter({DUPLICATES: len(rows) - len(unique)})
@@ -171,7 +171,7 @@ class MarketFile:
     def _has_form(self) -> bool:
         return self.plan.kind not in ROW_COLUMNS
 
-    def _beside_bad_rows(self, rows: pa.Table, batch: Batch) -> pa.Table:
+    def _flag_after_bad_rows(self, rows: pa.Table, batch: Batch) -> pa.Table:
         before = np.searchsorted(np.sort(batch.bad_numbers), np.abs(rows["order"].to_numpy()))
         is_after = np.diff(before, prepend=0) > 0
         if len(rows):
@@ -185,7 +185,7 @@ class MarketFile:
         options = self._options
         if not self.path.is_file():
             raise SettingsError("expected a file of trades or candles, found no such file")
-        if options.decimal not in _MARKS or options.date_order not in ("", "dmy", "mdy"):
+        if options.decimal not in _DECIMAL_MARKS or options.date_order not in ("", "dmy", "mdy"):
             raise SettingsError("expected --decimal point or comma, and --date-order dmy or mdy")
         if options.bar_time not in ("", "start", "end"):
             raise SettingsError(f"expected --bar-time start or end, got {options.bar_time!r}")
@@ -193,7 +193,7 @@ class MarketFile:
             raise SettingsError(f"expected --rate-unit fraction or percent, got {options.rate_unit!r}")
         self._zone = check_zone(options.timezone)
         self.source = open_raw_table(self.path, options.sheet)
-        options = self._options = self._with_facts(options)
+        options = self._options = self._with_file_metadata(options)
         head = next(self.source.batches(range(self.source.width)), None)
         if head is None:
             raise NoRowsError("expected a file of trades or candles, found no rows")
@@ -201,8 +201,8 @@ class MarketFile:
         plans = detect(self.path, self.source.header, sample, self._ticker, options, self._note)
         is_certain = len(plans) == 1 and (plans[0].layout == "given" or plans[0].kind not in ROW_COLUMNS)
         if self.source.header is None and not options.layout and not is_certain:
-            plans = [self._only_fitting(plans, head, sample)]
-        first = self._try(plans[0], head, sample)
+            plans = [self._choose_plan(plans, head, sample)]
+        first = self._try_plan(plans[0], head, sample)
         times = first.columns["time"]
         if first.bad.count and not len(times) and len(head[0]) <= _SAMPLE_ROWS:
             raise first.bad.error(0)
@@ -212,7 +212,7 @@ class MarketFile:
         self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
         header = list(self.source.header or ())
         check_market(header, sample, self.plan, self._ticker, symbol=options.symbol, layout=options.layout)
-        self.doubts = list(qualifier_doubts(self.plan, header, sample, options, ticker=self._ticker))
+        self.warnings = list(qualifier_warnings(self.plan, header, sample, options, ticker=self._ticker))
         self._unit = None
         if self.plan.form is None:
             is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
@@ -221,10 +221,10 @@ class MarketFile:
         elif not options.kind and not self.plan.is_export:
             self._check_density(times)
         if "symbol" in self.source.facts:
-            self._check_markets({self.source.facts["symbol"]: self._is_wanted(self.source.facts["symbol"])})
+            self._check_markets({self.source.facts["symbol"]: self._is_selected_market(self.source.facts["symbol"])})
 
-    def _with_facts(self, options: ReadOptions) -> ReadOptions:
-        """Return the options with what the file states in place of those that the user has left out."""
+    def _with_file_metadata(self, options: ReadOptions) -> ReadOptions:
+        """Fill in the options that the user has left out from the file's metadata."""
         facts = self.source.facts
         if "instrument" in facts and not options.symbol:
             check_nautilus_market(facts["instrument"], self._ticker)
@@ -239,15 +239,17 @@ class MarketFile:
         one = self.plan.form
         usual_seconds = usual_period(distances(times))
         if one is not None and usual_seconds and usual_seconds * SECOND_NS < one.form.distance_ns:
-            raise doubt(one.form.noun, f"a row every {usual_seconds} s", one.form.if_denser, one.kind.name)
+            raise ambiguous_kind_error(
+                one.form.noun, f"a row every {usual_seconds} s", one.form.if_denser, one.kind.name
+            )
 
-    def _only_fitting(self, plans: list[ColumnPlan], head: list[pa.Array], sample: list[list[str]]) -> ColumnPlan:
+    def _choose_plan(self, plans: list[ColumnPlan], head: list[pa.Array], sample: list[list[str]]) -> ColumnPlan:
         fitting = []
         errors = []
         notes = dict(self.notes)
         for plan in plans:
             try:
-                batch = self._try(plan, head, sample)
+                batch = self._try_plan(plan, head, sample)
                 if 5 * batch.bad.count > len(batch.columns["time"]):
                     raise SettingsError(batch.bad.first[0][1])
                 fitting.append((plan, batch))
@@ -263,7 +265,7 @@ class MarketFile:
             f"(pass --layout or --columns){'' if fitting else ''.join(errors)}"
         )
 
-    def _try(self, plan: ColumnPlan, head: list[pa.Array], sample: list[list[str]]) -> Batch:
+    def _try_plan(self, plan: ColumnPlan, head: list[pa.Array], sample: list[list[str]]) -> Batch:
         """Adopt a plan and convert the first rows by it."""
         positions = dict(plan.positions)
         options = self._options
@@ -271,7 +273,7 @@ class MarketFile:
             self._check_ids(positions, sample[positions["id"]], is_stated="id" in plan.stated)
         self.plan = replace(plan, positions=positions)
         if plan.form is not None and "symbol" in positions:
-            self._find_alike(sample[positions["symbol"]])
+            self._accept_similar_symbol(sample[positions["symbol"]])
         numbers = (head[positions[role]] for role in self._number_roles() if role in positions)
         cells = (
             cell
@@ -281,7 +283,7 @@ class MarketFile:
             for cell in _texts(column[part : part + _SAMPLE_ROWS])
             if cell[-1].isdigit() or cell[0].isdigit()
         )
-        mark = _MARKS[options.decimal] or decimal_mark(
+        mark = _DECIMAL_MARKS[options.decimal] or decimal_mark(
             cells, may_group_by_point=any(name in self.source.container for name in ("semicolon", "tab"))
         )
         name = self._name(positions.get("clock", positions["time"])).lower()
@@ -304,11 +306,11 @@ class MarketFile:
             note=self._note,
             has_day_numbers=has_day_numbers,
         )
-        turns = cache(lambda: self._turns(parser("UTC"), zone))
-        common = plan.kind, self.columns, parser(zone, turns=turns), mark, self._note
+        get_clock_changes = cache(lambda: self._find_clock_changes(parser("UTC"), zone))
+        common = plan.kind, self.columns, parser(zone, get_clock_changes=get_clock_changes), mark, self._note
         self._converter = Converter(*common, keeps_empty=plan.is_export)
         if plan.form is not None and self._has_form:
-            adjust = partial(adjusted, plan, self.source.header or (), self._ticker, self._note)
+            adjust = partial(adjust_to_feed, plan, self.source.header or (), self._ticker, self._note)
             self._converter = RecordConverter(
                 *common, keeps_empty=plan.is_export, form=plan.form, adjust=adjust, rate_unit=options.rate_unit
             )
@@ -321,7 +323,7 @@ class MarketFile:
         at = positions["id"]
         if not any(cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in ids):
             self._note(f"column {self._name(at)!r} holds no numbers, so it is not used as trade id")
-        elif has_other_ids(self._ticker, self.source.header or (), at, is_stated=is_stated):
+        elif has_non_sequential_ids(self._ticker, self.source.header or (), at, is_stated=is_stated):
             self._note(f"column {self._name(at)!r} is not used: this exchange's ids do not count up")
         else:
             return
@@ -329,10 +331,14 @@ class MarketFile:
         if ids and not is_row_count(self._ticker, ids):
             positions.setdefault("exchange_trade_id", at)
 
-    def _find_alike(self, symbols: list[str]) -> None:
+    def _accept_similar_symbol(self, symbols: list[str]) -> None:
         """Accept a file's only symbol if it resembles the ticker, even if it is spelled differently."""
-        if len(set(symbols)) == 1 and not self._is_wanted(symbols[0]) and is_alike(symbols[0], self._ticker):
-            self._alike = symbols[0]
+        if (
+            len(set(symbols)) == 1
+            and not self._is_selected_market(symbols[0])
+            and resembles_ticker(symbols[0], self._ticker)
+        ):
+            self._similar_symbol = symbols[0]
 
     def _number_roles(self) -> list[str]:
         one = self.plan.form
@@ -359,7 +365,7 @@ class MarketFile:
         if converter.sign_gives_side:
             self._note("a negative amount is read as a sale, a positive one as a purchase")
 
-    def _turns(self, as_written: TimeParser, zone: str) -> Turns:
+    def _find_clock_changes(self, as_written: TimeParser, zone: str) -> ClockChanges:
         def times() -> Iterator[tuple[pa.Array, pa.Array]]:
             converter = replace(self._converter, times=as_written)
             for batch in self._batches():
@@ -367,10 +373,13 @@ class MarketFile:
                 batch.skip(batch.columns["time"].is_null(), "")
                 yield batch.columns["time"], batch.columns["order"]
 
-        return find_turns(times(), zone, are_bars=self.plan.kind == "bars")
+        return find_clock_changes(times(), zone, are_bars=self.plan.kind == "bars")
 
     def _drop_zero_columns(self, first: dict[str, pa.Array]) -> None:
-        """Drop all-zero columns, which sources write when they lack a volume or count. Moving prices prove trading."""
+        """Drop all-zero columns, which sources write when they lack a volume or count.
+
+        If no bar's price moves, the zeros may be real and are kept.
+        """
         is_bars = self.plan.kind == "bars"
         if is_bars and "volume" not in first:
             self._note("the bars have no volume in the base asset, so it is stored as null")
@@ -389,7 +398,7 @@ class MarketFile:
                 del self.plan.positions[role]
 
     def _period_of_ends(self, head: list[pa.Array]) -> int:
-        """Return the period by which times are moved back: 0 unless they mark the bars' ends."""
+        """Return the seconds to subtract from each bar's time: the period if the times are bar ends, else 0."""
         name = self.columns["time"]
         if not self._options.bar_time and re.search(r"clos|stop|(?<![a-z])end|end$", name, re.IGNORECASE):
             raise SettingsError(f"expected the bars' starts, found {name!r}; pass --bar-time end or --bar-time start")
@@ -428,13 +437,13 @@ class MarketFile:
         pending: deque[Future[tuple[pa.Table, Batch]]] = deque()
         with ThreadPoolExecutor(_THREADS) as pool:
             for batch in self._batches():
-                pending.append(pool.submit(self._table, batch))
+                pending.append(pool.submit(self._convert_to_table, batch))
                 if len(pending) > _THREADS:
                     yield pending.popleft().result()
             while pending:
                 yield pending.popleft().result()
 
-    def _table(self, batch: Batch) -> tuple[pa.Table, Batch]:
+    def _convert_to_table(self, batch: Batch) -> tuple[pa.Table, Batch]:
         rows = self._converter.convert(batch).columns
         if self._unit is not None:
             rows = self._unit.apply(rows)
@@ -459,18 +468,18 @@ class MarketFile:
         values = [rows[f.name] if f.name in rows else pa.nulls(count, f.type) for f in columns]
         return pa.table(values, schema=columns), batch
 
-    def _is_wanted(self, market: str) -> bool:
+    def _is_selected_market(self, market: str) -> bool:
         symbol = self._options.symbol
         if symbol:
             return market.casefold() == symbol.casefold()
-        if market == self._alike or market.upper() in own_symbols(self._ticker):
+        if market == self._similar_symbol or market.upper() in own_symbols(self._ticker):
             return True
         return is_name_of(without_contract_word(market, self._ticker), self._ticker)
 
     def _is_other_market(self, cells: pa.Array) -> pa.Array:
         encoded = cells.cast(pa.string()).dictionary_encode()
         names = cleaned(encoded.dictionary).to_pylist()
-        wanted = {name: self._is_wanted(name) for name in names if name is not None}
+        wanted = {name: self._is_selected_market(name) for name in names if name is not None}
         self._markets.update(
             {name: is_wanted for name, is_wanted in wanted.items() if is_wanted or len(self._markets) < 10}
         )
@@ -478,7 +487,7 @@ class MarketFile:
 
     def _check_markets(self, markets: dict[str, bool]) -> None:
         matches = {name.casefold() for name, is_wanted in markets.items() if is_wanted}
-        is_guess_among_many = bool(self._alike) and not self._options.symbol and len(markets) > 1
+        is_guess_among_many = bool(self._similar_symbol) and not self._options.symbol and len(markets) > 1
         if (markets and len(matches) != 1) or is_guess_among_many:
             error = SettingsError if matches else OtherMarketError
             raise error(
@@ -493,7 +502,7 @@ class MarketFile:
         self.notes[text] = None
 
     @contextmanager
-    def _errors(self) -> Iterator[None]:
+    def _errors_with_path(self) -> Iterator[None]:
         try:
             yield
         except (BadRowsError, NoRowsError, OtherMarketError) as error:

@@ -1,4 +1,4 @@
-"""One batch of a file's cells to checked rows of a kind other than bars and trades."""
+"""Converts one batch of a file's cells to checked rows of a data kind other than bars and trades."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from relay.files.cells.numbers import (
     to_lists,
     to_numbers,
     to_rates,
-    unguarded,
+    without_formula_escape,
 )
 from relay.files.conversion import Batch, Converter, is_text, refuse_nulls
 from relay.files.forms import KindForm
@@ -32,17 +32,17 @@ from relay.model.kinds.form import CellType, ColumnRole, Columns, own_columns
 __all__ = ["PLACEHOLDERS", "RecordConverter"]
 
 PLACEHOLDERS = "rows with 0 in place of a value"
-_KEPT = ("time", "received", "number", "order")
+_COMMON_COLUMNS = ("time", "received", "number", "order")
 _PERCENT_WORDS = ("%", "percent", "pct")
 
 
 @dataclass(slots=True, kw_only=True)
 class RecordConverter(Converter):
-    """Gives the kind's own columns, or the roles of a book's levels, beside time, receipt, number and order.
+    """Converts cells to the columns of a data kind or of book levels, plus time, received, number and order.
 
     Attributes:
-        adjust: corrects the values by role for what is known about the file's source.
-        rate_unit: as the user states it; otherwise a column's name decides.
+        adjust: corrects the parsed columns for the known conventions of the file's source.
+        rate_unit: the value of ``--rate-unit``. If it is empty, the column's name decides the unit.
     """
 
     form: KindForm
@@ -54,12 +54,12 @@ class RecordConverter(Converter):
         roles = [self.form.roles[name] for name in self.form.roles if name in batch.columns]
         self.parse_times(batch)
         for role in roles:
-            self._step(batch, role.name, partial(self._cells, role))
+            self._step(batch, role.name, partial(self._parse_cells, role))
         own = [role for role in self.form.form.roles if role.name in batch.columns]
         for role in own:
             if role.is_never_zero and not self.keeps_empty:
                 self._drop_zeros(batch, role)
-        # A feed's row without values says that nothing is known, or has lost them.
+        # For kinds with a feed, keep rows that have only a time: they show that the values are unknown or lost.
         shown = [role.name for role in own] + ([] if self.form.kind.no_feed else ["time"])
         batch.skip(pc.invert(any_of(batch.columns[name].is_valid() for name in shown)), "rows without values")
         filled = [role.name for role in own if role.is_needed and not role.may_be_empty]
@@ -82,7 +82,7 @@ class RecordConverter(Converter):
             batch.skipped[f"zeros in place of {role.name}, which is stored as null"] += is_zero.true_count
             batch.columns[role.name] = pc.if_else(is_zero, None, values)
 
-    def _cells(self, role: ColumnRole, columns: Columns) -> pa.Array:
+    def _parse_cells(self, role: ColumnRole, columns: Columns) -> pa.Array:
         cells = columns[role.name]
         unit = self.rate_unit or self.names[role.name].lower()
         is_percent = any(word in unit for word in _PERCENT_WORDS)
@@ -111,13 +111,13 @@ class RecordConverter(Converter):
         form = self.form.form
         values = batch.columns if form.finish is None else form.finish(batch.columns)
         count = len(values["time"])
-        batch.columns = {name: values[name] for name in _KEPT if name in values}
+        batch.columns = {name: values[name] for name in _COMMON_COLUMNS if name in values}
         for column in own_columns(self.form.kind):
             batch.columns[column.name] = values.get(column.name, pa.nulls(count, column.type))
         self._step(batch, "", self._check_messages)
 
     def _check_messages(self, columns: Columns) -> None:
-        """Check that each row survives a round trip through the kind's message, as which it will be read."""
+        """Check that each row survives a round trip through the kind's message, in which clients will receive it."""
         kind = self.form.kind
         suspects = self.form.form.suspects
         rows = pa.table({column.name: columns[column.name] for column in own_columns(kind)})
@@ -126,12 +126,12 @@ class RecordConverter(Converter):
         for start in range(0, len(indexes), 1_024):
             part = list(indexes[start : start + 1_024])
             for index, row in zip(part, rows.take(part).to_pylist(), strict=True):
-                if fault := self._fault_of(row):
+                if fault := self._round_trip_error(row):
                     faults[index] = fault
         if faults:
             raise BadCellError(list(faults), faults.__getitem__)
 
-    def _fault_of(self, row: dict[str, Any]) -> str:
+    def _round_trip_error(self, row: dict[str, Any]) -> str:
         storage = self.form.kind.storage
         try:
             again = storage.to_row(self.form.kind.message(**storage.to_fields(row)))
@@ -169,4 +169,4 @@ def _without_zeros(cells: pa.Array) -> pa.Array:
 
 def _texts(cells: pa.Array) -> pa.Array:
     encoded = cells.cast(pa.string()).dictionary_encode()
-    return unguarded(encoded.dictionary).take(encoded.indices)
+    return without_formula_escape(encoded.dictionary).take(encoded.indices)

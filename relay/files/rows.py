@@ -34,11 +34,11 @@ __all__ = [
     "distances",
     "grid_offsets",
     "is_mostly_on_grid",
-    "made_up_ids",
     "off_grid_error",
     "unique_bars",
     "unique_trades",
     "usual_period",
+    "with_synthetic_ids",
 ]
 
 _PRICES = ("open", "high", "low", "close")
@@ -110,7 +110,7 @@ def usual_period(counted: Counter[int]) -> int | None:
         return None
     usual = min(counted, key=lambda ns: (-counted[ns], ns))
     shortest = min(counted)
-    # In a quiet market most bars have no direct neighbor.
+    # Prefer the shortest distance if it divides all others, since a quiet market has few adjacent bars.
     return max(1, (usual if any(ns % shortest for ns in counted) else shortest) // SECOND_NS)
 
 
@@ -133,7 +133,7 @@ def is_mostly_on_grid(off_grid: int, count: int) -> bool:
 
 
 def off_grid_error(rows: pa.Table, period_seconds: int) -> SettingsError:
-    """Return the refusal of bars of which some do not start on the grid."""
+    """Return the error for bars that do not start on the period's UTC grid, with advice on the likely cause."""
     offsets = grid_offsets(rows["time"], period_seconds)
     off_grid = np.flatnonzero(offsets)
     first = rows.slice(off_grid[0], 1).to_pylist()[0]
@@ -159,7 +159,7 @@ def off_grid_error(rows: pa.Table, period_seconds: int) -> SettingsError:
 def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
     """Return the unique bars by time and, separately, the rows that contradict each other.
 
-    Of a bar that was saved twice, once while it was running, the fuller row stays.
+    If a bar was saved twice, once while it was still running, the row with more volume is kept.
     """
     fullness = [("volume", "ascending"), ("quote_volume", "ascending"), ("is_unfinished", "descending")]
     rows = rows.sort_by([("time", "ascending"), *fullness, ("order", "ascending")])
@@ -170,10 +170,10 @@ def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
     is_repeat = pc.equal(early["time"], late["time"])
     narrows = any_of([pc.greater(early["high"], late["high"]), pc.less(early["low"], late["low"])])
     differs = any_of([narrows, pc.not_equal(early["open"], late["open"])])
-    # A running bar without a trade only repeats the previous close.
+    # An unfinished or zero-volume row is no conflict: a running bar without a trade repeats the previous close.
     is_firm = pc.and_not(pc.greater(early["volume"], _ZERO).fill_null(True), early["is_unfinished"])
     clashes = early.filter(pc.and_(is_repeat, pc.and_(differs, is_firm)))
-    return _apart(rows, pa.chunked_array([*pc.invert(is_repeat).chunks, [True]]), clashes, "time")
+    return _split_off_clashes(rows, pa.chunked_array([*pc.invert(is_repeat).chunks, [True]]), clashes, "time")
 
 
 def unique_trades(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
@@ -193,7 +193,7 @@ def unique_trades(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
     if len(clashes) and clashes["id"][0].as_py() < 0:
         when = format_ns(clashes["time"][0].as_py())
         raise SettingsError(f"expected files without ids to agree, found other trades at {when}; join the files")
-    return _apart(rows, pa.chunked_array([[True], *pc.invert(is_repeat).chunks]), clashes, "id")
+    return _split_off_clashes(rows, pa.chunked_array([[True], *pc.invert(is_repeat).chunks]), clashes, "id")
 
 
 def clash_lines(clashes: pa.Table) -> list[str]:
@@ -212,17 +212,19 @@ def clash_lines(clashes: pa.Table) -> list[str]:
 
 
 def clash_error(clashes: pa.Table, good: int) -> BadRowsError:
-    """Return the refusal of rows that contradict each other."""
+    """Return the error for rows that contradict each other. ``good`` is the number of other rows."""
     advice = _ID_ADVICE if "id" in clashes.column_names else "; if they are of two markets, pass --columns symbol=NAME"
     return BadRowsError(listing(clash_lines(clashes), len(clashes), good) + advice)
 
 
-def _apart(rows: pa.Table, is_kept: pa.ChunkedArray, clashes: pa.Table, key: str) -> tuple[pa.Table, pa.Table]:
+def _split_off_clashes(
+    rows: pa.Table, is_kept: pa.ChunkedArray, clashes: pa.Table, key: str
+) -> tuple[pa.Table, pa.Table]:
     is_clash = pc.is_in(rows[key], clashes[key].combine_chunks())
     return rows.filter(pc.and_not(is_kept, is_clash)), rows.filter(is_clash)
 
 
-def made_up_ids(rows: pa.Table) -> pa.Table:
+def with_synthetic_ids(rows: pa.Table) -> pa.Table:
     """Number trades that have no id by their time, so that the same file always gets the same numbers.
 
     The numbers are negative, which no exchange's are.

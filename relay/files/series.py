@@ -16,7 +16,7 @@ from pyarrow.fs import LocalFileSystem
 
 from relay.errors import SettingsError
 from relay.files.books import BookReader
-from relay.files.contracts import doubles_rows
+from relay.files.contracts import writes_rows_twice
 from relay.files.forms import KindForm
 from relay.files.reader import DUPLICATES, MarketFile
 from relay.files.rows import OFF_GRID, UNFINISHED, any_of, grid_offsets, off_grid_error
@@ -42,11 +42,11 @@ class SeriesOptions:
 
 
 class SeriesReader:
-    """Numbers the rows of one file. Those of a feed get consecutive numbers, except where rows may be missing.
+    """Converts one file to numbered table rows. A feed's rows get consecutive numbers, except across possible gaps.
 
     Attributes:
-        counts: what the report should say about the rows.
-        proved: of a kind without a feed, the time that the rows prove; complete once they have been read.
+        counts: the numbers of gaps, snapshots and skipped updates, by their description in the report.
+        proved: for a kind without a feed, the time ranges that the rows prove complete. Final once all are read.
         lost_until_ns: see :class:`~relay.files.books.BookReader`.
     """
 
@@ -69,7 +69,7 @@ class SeriesReader:
         Raises:
             SettingsError: the file cannot be read.
         """
-        batches = _watched(self._file.batches(), watch)
+        batches = _with_callback(self._file.batches(), watch)
         if self._form.form.is_levels:
             book = BookReader(self._file, self._ticker, self.counts)
             yield from book.tables(batches)
@@ -77,7 +77,7 @@ class SeriesReader:
             return
         kind = self._form.kind
         for rows in self._in_order(batches):
-            table = self._by_time(rows) if kind.no_feed else self._by_feed(rows)
+            table = self._number_by_time(rows) if kind.no_feed else self._number_consecutively(rows)
             if len(table):
                 yield table
 
@@ -96,7 +96,7 @@ class SeriesReader:
                     if len(rows):
                         yield rows.sort_by([(name, "ascending") for name in names]).combine_chunks()
 
-    def _by_time(self, rows: pa.Table) -> pa.Table:
+    def _number_by_time(self, rows: pa.Table) -> pa.Table:
         form = self._form.form
         if form.is_candles:
             rows = self._candles(rows)
@@ -118,10 +118,12 @@ class SeriesReader:
         periods = rows["period_seconds"].fill_null(file.period_seconds)
         rows = rows.drop_columns("period_seconds")
         stated = pc.unique(periods).to_pylist()
-        parts = [self._finished(rows.filter(pc.equal(periods, period)), check_period(period)) for period in stated]
+        parts = [
+            self._finished_candles(rows.filter(pc.equal(periods, period)), check_period(period)) for period in stated
+        ]
         return pa.concat_tables(parts).sort_by([("time", "ascending"), ("period_seconds", "ascending")])
 
-    def _finished(self, rows: pa.Table, period: int) -> pa.Table:
+    def _finished_candles(self, rows: pa.Table, period: int) -> pa.Table:
         file = self._file
         is_off_grid = grid_offsets(rows["time"], period) != 0
         if is_off_grid.any() and (not self._options.skip_off_grid or 2 * is_off_grid.sum() >= len(rows)):
@@ -132,7 +134,7 @@ class SeriesReader:
         kept = rows.filter(~(is_off_grid | is_unfinished))
         return kept.append_column("period_seconds", pa.repeat(period, len(kept)))
 
-    def _by_feed(self, rows: pa.Table) -> pa.Table:
+    def _number_consecutively(self, rows: pa.Table) -> pa.Table:
         is_first = self._last is None
         joined = pa.concat_tables([rows[:1] if self._last is None else self._last, rows])
         self._last = rows[-1:]
@@ -153,13 +155,13 @@ class SeriesReader:
     def _repeats(self, joined: pa.Table) -> Any:
         """Return a mask of the rows that repeat the previous one.
 
-        Equal states are repeats, but equal events may not be.
+        Equal rows of a state, such as quotes, are duplicates. Equal events, such as liquidations, may both be real.
         """
         early = joined[:-1]
         late = joined[1:]
         if self._file.plan.is_export:
             return np.array(pc.equal(early["number"], late["number"]))
-        if not (self._form.kind.has_state or doubles_rows(self._file.plan)):
+        if not (self._form.kind.has_state or writes_rows_twice(self._file.plan)):
             return np.zeros(len(late), bool)
         names = ["time", "key", *(column.name for column in own_columns(self._form.kind))]
         masks = [pc.not_equal(early[name], late[name]) for name in names]
@@ -184,7 +186,7 @@ class SeriesReader:
 
 
 def _follows_missing(times: Any, missing: Sequence[Range]) -> Any:
-    """Return for each two neighboring rows whether time between them is missing, or the instant that they share."""
+    """Return, for each pair of adjacent rows, whether a missing range lies between them or covers their shared time."""
     firsts = np.minimum(times[:-1] + 1, times[1:])
     lasts = np.maximum(times[1:] - 1, firsts)
     begun = np.searchsorted([one.start_ns for one in missing], lasts, "right")
@@ -192,7 +194,7 @@ def _follows_missing(times: Any, missing: Sequence[Range]) -> Any:
     return begun > ended
 
 
-def _watched(batches: Iterable[pa.Table], watch: Callable[[pa.Table], None]) -> Iterator[pa.Table]:
+def _with_callback(batches: Iterable[pa.Table], watch: Callable[[pa.Table], None]) -> Iterator[pa.Table]:
     for rows in batches:
         watch(rows)
         yield rows
@@ -216,7 +218,7 @@ def _table(kind: Kind, ticker: Ticker, rows: pa.Table, numbers: Any) -> pa.Table
 
 
 def _ranges(starts: Any, ends: Any) -> list[Range]:
-    """Return ascending ranges, of which those that touch are joined."""
+    """Return ranges from ascending starts and ends, merging those that touch."""
     if not len(starts):
         return []
     cuts = np.flatnonzero(starts[1:] > ends[:-1])

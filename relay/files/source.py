@@ -1,4 +1,4 @@
-"""What every container gives the reader, and the limits that all of them observe."""
+"""The table type that the reader of every file format returns, and the size limits that all formats share."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ DAMAGE: Final = (
 
 
 class NoRowsError(SettingsError):
-    """A file has a header and nothing else, as that of a day without data."""
+    """A file has a header but no rows, like the file of a day without data."""
 
 
 class OtherMarketError(SettingsError):
@@ -55,16 +55,16 @@ class BadCellError(ValueError):
     """Cells that cannot be read; the reader adds file, row and column.
 
     Attributes:
-        indexes: of all such cells in the batch.
+        indexes: the positions of all unreadable cells in the batch.
         describe: says what is wrong with the cell at an index.
-        is_question: an option is missing, so skipping the rows would be wrong.
+        needs_option: the user must pass an option to make the cells readable, so the rows must not be skipped.
     """
 
-    def __init__(self, indexes: Sequence[int], describe: Callable[[int], str], *, is_question: bool = False) -> None:
+    def __init__(self, indexes: Sequence[int], describe: Callable[[int], str], *, needs_option: bool = False) -> None:
         super().__init__(describe(indexes[0]))
         self.indexes = indexes
         self.describe = describe
-        self.is_question = is_question
+        self.needs_option = needs_option
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,14 +72,14 @@ class RawTable:
     """The cells of a file, not interpreted yet.
 
     Attributes:
-        container: its format, for people.
+        container: the name of the file format, for display.
         header: the column names; None if the file has none.
         batches: reads the columns at the given positions, from the start. Cells of text formats are strings.
-        fraction_read: how far the latest such read has come, from 0 to 1.
+        fraction_read: returns the progress of the latest call of ``batches``, from 0 to 1.
         facts: what the file states outside its rows: ``symbol``, ``closed_until`` (the last closed bar's start),
             NautilusTrader's ``instrument``, or the value of the option ``kind``, ``period`` or ``bar_time``.
-        has_faults: the position ``width`` can be read too. It says why a row has no cells, and is null for other rows.
-        missing: the time of which the file states that it lacks rows, united and ascending.
+        has_faults: an extra column at position ``width`` holds the error text of each unparsable row, else null.
+        missing: the time ranges that the file's metadata declare missing, merged and ascending.
     """
 
     container: str
@@ -93,7 +93,7 @@ class RawTable:
 
 
 def check_width(width: int) -> int:
-    """Return a number of columns, or refuse it."""
+    """Return the number of columns unchanged. Raise ``SettingsError`` if it is 0 or over the limit."""
     if not width:
         raise SettingsError("expected a file of trades or candles, found no columns")
     if width > COLUMNS_MAX:

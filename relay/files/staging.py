@@ -17,9 +17,9 @@ from relay.model.ranges import Range, union
 __all__ = ["CHUNK_BYTES", "CHUNK_ROWS", "Chunk", "SortedFile", "Staging"]
 
 CHUNK_ROWS = 200_000
-"""Rows in a run and, about, in a chunk. This bounds the memory of an import."""
+"""The rows in a sorted run, and approximately in a chunk. This bounds the memory of an import."""
 CHUNK_BYTES = 64 * 2**20
-"""The same bound, for wide rows such as those of books."""
+"""The size limit of a sorted run or chunk, which matters for wide rows such as those of books."""
 _SAMPLES_PER_CHUNK = 50
 
 
@@ -55,7 +55,7 @@ class Staging:
     """Stages rows in a folder that the executors can read too. ``key`` is the time column.
 
     Attributes:
-        spans: of each input file, widened to whole seconds because a stored tick's time may be finer than the file's.
+        spans: each input file's time range, widened to whole seconds, since stored ticks may have more precise times.
     """
 
     def __init__(self, files: FileSystem, folder: str, key: str = "time", *, chunk_bytes: int = CHUNK_BYTES) -> None:
@@ -92,11 +92,15 @@ class Staging:
         """End the current input file, which must have had a row."""
         self.flush()
         spans = union(run.span for run in self._runs if run.source == len(self.spans))
-        self.spans.append(Range(_second(spans[0].start_ns), _second(spans[-1].end_ns - 1) + SECOND_NS))
+        self.spans.append(
+            Range(_floor_to_second(spans[0].start_ns), _floor_to_second(spans[-1].end_ns - 1) + SECOND_NS)
+        )
 
     def chunks(self) -> list[Chunk]:
         """Return disjoint chunks, ascending, that span the input files and not the time between them."""
-        cuts = sorted({_second(time) for time in sorted(self._samples)[_SAMPLES_PER_CHUNK::_SAMPLES_PER_CHUNK]})
+        cuts = sorted(
+            {_floor_to_second(time) for time in sorted(self._samples)[_SAMPLES_PER_CHUNK::_SAMPLES_PER_CHUNK]}
+        )
         chunks = []
         for span in union(self.spans):
             inside = cuts[bisect_right(cuts, span.start_ns) : bisect_left(cuts, span.end_ns)]
@@ -122,5 +126,5 @@ class Staging:
         self.rows += len(rows)
 
 
-def _second(time_ns: int) -> int:
+def _floor_to_second(time_ns: int) -> int:
     return time_ns - time_ns % SECOND_NS

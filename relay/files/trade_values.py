@@ -14,23 +14,26 @@ __all__ = ["cut_to_milliseconds", "with_quote_amounts"]
 
 
 def with_quote_amounts(trades: pa.Table, ticker: Ticker) -> pa.Table:
-    """Fill absent quote amounts where they are price times amount. One that no column holds exactly stays null."""
+    """Fill absent quote amounts with price times amount, if the market's amounts are in the base asset.
+
+    A product that does not fit the column exactly stays null.
+    """
     stated = trades["quote_amount"]
     if not stated.null_count or not has_base_amounts(ticker):
         return trades
-    # The two precisions add up to the most that a product may have.
+    # The precisions 38 and 37 are the largest whose product fits a decimal256.
     prices = trades["price"].cast(pa.decimal256(38, 18))
     amounts = trades["amount"].cast(pa.decimal256(37, 18), safe=False)
     exact = pc.multiply(prices, amounts)
     stored = exact.cast(NUMBER, safe=False)
     fits = pc.and_(pc.equal(stored.cast(exact.type), exact), pc.less(exact.cast(pa.float64()), 1e19))
-    return _with(trades, "quote_amount", pc.coalesce(stated, pc.if_else(fits, stored, None)))
+    return _with_column(trades, "quote_amount", pc.coalesce(stated, pc.if_else(fits, stored, None)))
 
 
 def cut_to_milliseconds(trades: pa.Table) -> pa.Table:
-    """Cut the times, for a file that is finer than its exchange's socket."""
-    return _with(trades, "time", pc.multiply(pc.divide(trades["time"], MILLISECOND_NS), MILLISECOND_NS))
+    """Truncate trade times to milliseconds, for files that are more precise than the exchange's live feed."""
+    return _with_column(trades, "time", pc.multiply(pc.divide(trades["time"], MILLISECOND_NS), MILLISECOND_NS))
 
 
-def _with(trades: pa.Table, name: str, values: pa.ChunkedArray) -> pa.Table:
+def _with_column(trades: pa.Table, name: str, values: pa.ChunkedArray) -> pa.Table:
     return trades.set_column(trades.schema.get_field_index(name), name, values)

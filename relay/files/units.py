@@ -1,4 +1,4 @@
-"""The unit of a file's volumes: as the user states it, or the base asset unless something speaks against that."""
+"""Converts a file's volumes from the unit that the user states, or checks that they are in the base asset."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from relay.errors import SettingsError
 from relay.files.cells.numbers import NUMBER, cleaned
 from relay.files.columns import ColumnPlan
-from relay.files.contracts import counts_contracts, has_own_size
+from relay.files.contracts import counts_contracts, has_contract_size
 from relay.files.layouts import normal_name
 from relay.model.periods import DAY_NS
 from relay.model.tickers import Ticker
@@ -22,12 +22,12 @@ from relay.model.tickers import Ticker
 __all__ = ["VolumeUnit", "is_all_zero"]
 
 _Rows = dict[str, pa.Array]
-_STATED = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)? ?(.*)", re.ASCII)
+_UNIT_PATTERN = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)? ?(.*)", re.ASCII)
 _DOLLAR_LIKE = re.compile(r"USD.?|.{1,2}USD|DAI|EUR|GBP|CHF|CAD|AUD")
 _TURNOVER_MAX = 5e11
-"""More than all exchanges together have traded of one asset in a day."""
-_BITCOINS = 21e6
-_ASK = (
+"""The highest plausible daily turnover in dollars: more than all exchanges have traded of one asset in a day."""
+_BITCOIN_SUPPLY = 21e6
+_UNIT_ADVICE = (
     "pass --volume-unit quote, --volume-unit base, or a contract's size such as --volume-unit 100USD; "
     "bars can also be stored without it: --columns volume=none"
 )
@@ -57,7 +57,7 @@ class VolumeUnit:
         self._role = "volume" if plan.kind == "bars" else "amount"
         self._name = header[plan.positions[self._role]] if header and self._role in plan.positions else ""
         self._is_stated = bool(stated) or self._role in plan.stated
-        self._size, self._is_quote = _parsed(stated, ticker)
+        self._size, self._is_quote = _parse_unit(stated, ticker)
         self._stated = stated
         self._is_inverse = ticker.settle_asset == ticker.base
         names = set(map(normal_name, header))
@@ -67,13 +67,13 @@ class VolumeUnit:
             note("beside a market cap, the volume is read in the quote asset; --volume-unit base changes that")
             self._is_stated = self._is_quote = True
         if not self._is_stated and re.search("[$€£¥]", self._name):
-            raise self._question("a currency sign in its name")
+            raise self._unit_error("a currency sign in its name")
 
     def apply(self, rows: _Rows) -> _Rows:
         """Return the rows with their volume in the base asset, or without one.
 
         Raises:
-            SettingsError: the unit is not stated, and the values speak against the base asset.
+            SettingsError: the unit is not stated, and the values are implausible for the base asset.
         """
         role = self._role
         quote = f"quote_{self._role}"
@@ -85,21 +85,23 @@ class VolumeUnit:
             self._check(rows)
         parts = [name for name in (role, "buy_volume", "sell_volume") if name in rows]
         if self._size != 1:
-            rows = rows | {name: _narrow(pc.multiply(_wide(rows[name]), self._size)) for name in parts}
+            rows = rows | {
+                name: _to_stored_decimal(pc.multiply(_to_decimal256(rows[name]), self._size)) for name in parts
+            }
         if not self._is_quote:
             return rows
         counted = rows[role]
         rows = {name: column for name, column in rows.items() if name not in parts}
         if role == "amount":
             self._note("amounts are the quote amount divided by the price, rounded to 18 decimals")
-            rows[role] = _narrow(pc.divide(_wide(counted), _wide(rows["price"])))
+            rows[role] = _to_stored_decimal(pc.divide(_to_decimal256(counted), _to_decimal256(rows["price"])))
         return rows | {quote: counted}
 
     def _as_contracts(self, rows: _Rows) -> _Rows:
         """Keep the amounts in contracts, as these markets' feeds do. The contract size gives the quote amount."""
         role = self._role
         ticker = self._ticker
-        is_sized = has_own_size(self._ticker)
+        is_sized = has_contract_size(self._ticker)
         if is_sized and not self._stated and f"quote_{role}" in rows:
             return rows
         is_fitting = self._stated[:1].isdigit() if is_sized else self._size == 1
@@ -116,11 +118,13 @@ class VolumeUnit:
                 f"{ticker.base}. Pass --volume-unit quote if it is {ticker.quote}; bars can also be stored without it: "
                 "--columns volume=none"
             )
-        sized = _narrow(pc.multiply(_wide(rows[role]), self._size))
+        sized = _to_stored_decimal(pc.multiply(_to_decimal256(rows[role]), self._size))
         if self._is_inverse:
             return rows | {f"quote_{role}": sized}
         if role == "amount":
-            return rows | {"quote_amount": _narrow(pc.multiply(_wide(sized), _wide(rows["price"])))}
+            return rows | {
+                "quote_amount": _to_stored_decimal(pc.multiply(_to_decimal256(sized), _to_decimal256(rows["price"])))
+            }
         return rows
 
     def _check(self, rows: _Rows) -> None:
@@ -132,15 +136,17 @@ class VolumeUnit:
             return
         is_option = (self._ticker.settle or "").count("-") > 1
         if self._is_inverse and not is_option and base.any() and not (base % 1).any():
-            raise self._question("whole numbers, which for an inverse contract usually count contracts")
+            raise self._unit_error("whole numbers, which for an inverse contract usually count contracts")
         if self._is_yahoo and role == "volume" and base.any() and not (base % 1).any():
-            raise self._question("the columns of Yahoo Finance, which counts crypto volumes in the quote asset")
+            raise self._unit_error("the columns of Yahoo Finance, which counts crypto volumes in the quote asset")
         times = np.unique(rows["time"].to_numpy()) if role == "volume" else np.empty(0)
         days = max(1, np.diff(times).min() / DAY_NS) if len(times) > 1 else 1
         is_too_much = (base * low > _TURNOVER_MAX * days) & bool(_DOLLAR_LIKE.fullmatch(self._ticker.quote))
-        is_too_much |= (base > _BITCOINS * days) & (self._ticker.base in ("BTC", "XBT"))
+        is_too_much |= (base > _BITCOIN_SUPPLY * days) & (self._ticker.base in ("BTC", "XBT"))
         if 100 * is_too_much.sum() > len(base):
-            raise self._question(f"{base[is_too_much][0]:,.0f}, which is more {self._ticker.base} than is ever traded")
+            raise self._unit_error(
+                f"{base[is_too_much][0]:,.0f}, which is more {self._ticker.base} than is ever traded"
+            )
 
     def _check_ratio(self, *columns: NDArray[np.float64]) -> None:
         """Check that the quote volume divided by the base volume lies within the price range."""
@@ -148,7 +154,7 @@ class VolumeUnit:
         base, quote, low, high = (column[is_traded] for column in columns)
         is_other = (quote < base * low * 0.999) | (quote > base * high * 1.001)
         for dollars in (1, 10, 100):
-            # Coin-margined futures count contracts, and have the base asset in the quote's place.
+            # In coin-margined futures, the volume is in contracts and the quote volume column is in the base asset.
             fits = is_other & (quote * low * 0.999 < base * dollars) & (base * dollars < quote * high * 1.001)
             if 2 * fits.sum() > len(base):
                 positions = self._plan.positions.items()
@@ -171,8 +177,8 @@ class VolumeUnit:
                 f"{self._role} is something else, pass --columns quote_{self._role}=none"
             )
 
-    def _question(self, evidence: str) -> SettingsError:
-        return SettingsError(f"expected the {self._role} in {self._ticker.base}, found {evidence}; {_ASK}")
+    def _unit_error(self, evidence: str) -> SettingsError:
+        return SettingsError(f"expected the {self._role} in {self._ticker.base}, found {evidence}; {_UNIT_ADVICE}")
 
 
 def is_all_zero(columns: Iterable[pa.Array]) -> bool:
@@ -185,10 +191,10 @@ def is_all_zero(columns: Iterable[pa.Array]) -> bool:
     return has_rows
 
 
-def _parsed(text: str, ticker: Ticker) -> tuple[Decimal, bool]:
+def _parse_unit(text: str, ticker: Ticker) -> tuple[Decimal, bool]:
     """Return the size of one unit, and whether it is in the quote asset."""
     assets = {"": False, "BASE": False, "QUOTE": True, ticker.base: False, ticker.quote: True}
-    found = _STATED.fullmatch(text.upper())
+    found = _UNIT_PATTERN.fullmatch(text.upper())
     size, asset = ("1", text.upper()) if text.upper() in assets or not found else found.groups("1")
     if asset not in assets or (text and not asset) or not Decimal(size):
         raise SettingsError(
@@ -202,9 +208,9 @@ def _floats(column: pa.Array) -> NDArray[np.float64]:
     return np.asarray(column.cast(pa.float64()).fill_null(0), np.float64)
 
 
-def _wide(column: pa.Array) -> pa.Array:
+def _to_decimal256(column: pa.Array) -> pa.Array:
     return column.cast(pa.decimal256(37, 18))
 
 
-def _narrow(column: pa.Array) -> pa.Array:
+def _to_stored_decimal(column: pa.Array) -> pa.Array:
     return pc.round(column, 18).cast(NUMBER)

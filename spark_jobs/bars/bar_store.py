@@ -24,17 +24,17 @@ from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import IdGap, MadeBar, PendingBucket, Recompute
 from spark_jobs.bars.messages import BarKey, FinalBar, key_of, message_of_bar, message_of_row
 from spark_jobs.bars.publisher import BarPublisher
-from spark_jobs.bars.roll_up import CHILD_SECONDS, children_of, pieces
+from spark_jobs.bars.roll_up import CHILD_SECONDS, pieces, summable_bars
 from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of, joined_bar
 
 __all__ = ["BarLake", "BarStore", "stored_bar_offsets", "stored_bars"]
 
 _LOG = structlog.get_logger(__name__)
-_ARCHIVE_JOB = "ticks"
+_SINK_JOB = "ticks"
 _POLL_S = 1.0
-_TURN_MAX = 256
-_TOGETHER_TICKERS_MAX = 64
-_TOGETHER_SECONDS_MAX = 300
+_BUCKETS_PER_PASS_MAX = 256
+_SHARED_SCAN_TICKERS_MAX = 64
+_SHARED_SCAN_SECONDS_MAX = 300
 _PART_NS = 6 * 3_600 * SECOND_NS
 """A bucket's ticks are read in parts of this length, because a week of ticks may not fit in memory."""
 
@@ -87,12 +87,12 @@ def stored_bars(lake: BarLake, keys: Sequence[BarKey]) -> Mapping[BarKey, market
 
 
 class BarStore:
-    """Makes bars from what is stored, on a thread of its own.
+    """Builds and publishes bars from the stored ticks, on its own thread.
 
     Args:
         open_lake: opens the tables; called on the thread.
         cluster_id, topic_id: the log that the sink's offsets must refer to.
-        waiting: what waited when the state was saved.
+        waiting: the buckets that were still queued when the job's state was saved.
         holes: by ticker, the trades that the log has lost, which ``market.gaps`` may not list yet.
     """
 
@@ -113,28 +113,28 @@ class BarStore:
         self._counters = counters
         self._log_id = (cluster_id, topic_id)
         self._waiting: dict[BarKey, PendingBucket] = {_key(one): one for one in waiting}
-        self._needed: dict[int, tuple[int, int]] = {}
+        self._required_offsets: dict[int, tuple[int, int]] = {}
         self._lock = threading.Lock()
-        self._wanted = threading.Event()
+        self._has_work = threading.Event()
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="bar-store", daemon=True)
         self._thread.start()
 
-    def ask(self, buckets: Iterable[PendingBucket]) -> None:
+    def enqueue(self, buckets: Iterable[PendingBucket]) -> None:
         """Queue buckets. If a bucket is already queued, the new log offsets replace its old ones."""
         with self._lock:
             for one in buckets:
                 self._waiting[_key(one)] = one
-        self._wanted.set()
+        self._has_work.set()
 
-    def hold(self, partition: int, *, trade_offset: int, gap_offset: int) -> None:
-        """Build no bar until the sink has stored these offsets, a ticker's last before it changed partition."""
+    def pause_until_stored(self, partition: int, *, trade_offset: int, gap_offset: int) -> None:
+        """Pause building until the sink has stored a moved ticker's last offsets in its old partition."""
         with self._lock:
-            trade, gap = self._needed.get(partition, (-1, -1))
-            self._needed[partition] = max(trade, trade_offset), max(gap, gap_offset)
+            trade, gap = self._required_offsets.get(partition, (-1, -1))
+            self._required_offsets[partition] = max(trade, trade_offset), max(gap, gap_offset)
 
     def is_waiting(self, key: BarKey) -> bool:
-        """Return whether a bucket is not made yet."""
+        """Return whether a bucket is still queued."""
         return key in self._waiting
 
     def waiting(self) -> list[PendingBucket]:
@@ -145,19 +145,19 @@ class BarStore:
     def close(self) -> None:
         """Stop the thread after its current bucket. A thread that hangs is abandoned."""
         self._closing.set()
-        self._wanted.set()
+        self._has_work.set()
         self._thread.join(timeout=10.0)
 
     def _run(self) -> None:
         lake: BarLake | None = None
         while not self._closing.is_set():
             if not self._waiting:
-                self._wanted.wait()
-                self._wanted.clear()
+                self._has_work.wait()
+                self._has_work.clear()
                 continue
             try:
                 lake = lake or self._open_lake()
-                made = self._turn(lake)
+                made = self._publish_ready(lake)
             except RelayError as error:
                 made = 0
                 self._counters.add("bars.store.failed")
@@ -172,31 +172,31 @@ class BarStore:
         if lake is not None:
             lake.close()
 
-    def _turn(self, lake: BarLake) -> int:
+    def _publish_ready(self, lake: BarLake) -> int:
         """Build and publish the buckets whose ticks and gaps are stored; return their number."""
         ticks, gaps = (
-            lake.offsets(name, job=_ARCHIVE_JOB, cluster_id=self._log_id[0], topic_id=self._log_id[1]).end_offsets
+            lake.offsets(name, job=_SINK_JOB, cluster_id=self._log_id[0], topic_id=self._log_id[1]).end_offsets
             for name in (TICKS_TABLE, GAPS_TABLE)
         )
         with self._lock:
-            self._needed = {
+            self._required_offsets = {
                 p: (trade, gap)
-                for p, (trade, gap) in self._needed.items()
+                for p, (trade, gap) in self._required_offsets.items()
                 if trade >= ticks.get(p, 0) or gap >= gaps.get(p, 0)
             }
-            if self._needed:
+            if self._required_offsets:
                 return 0
         ready = [
             one
             for one in self.waiting()
             if one.bucket.trade_offset < ticks.get(one.partition, 0)
             and one.bucket.gap_offset < gaps.get(one.partition, 0)
-        ][:_TURN_MAX]
+        ][:_BUCKETS_PER_PASS_MAX]
         places = {_key(one): one.partition for one in ready}
         decided = [
             one._replace(partition=places[key_of(one.bar)])
             for group in _groups(ready)
-            for one in self._make(lake, group)
+            for one in self._build_bars(lake, group)
         ]
         if self._closing.is_set():
             return 0
@@ -208,14 +208,14 @@ class BarStore:
         self._counters.add("bars.store.made", len(decided))
         return len(ready)
 
-    def _make(self, lake: BarLake, group: Sequence[Recompute]) -> list[FinalBar]:
+    def _build_bars(self, lake: BarLake, group: Sequence[Recompute]) -> list[FinalBar]:
         """Build the bars of one bucket for a group of tickers. Long buckets are read in parts, to bound memory."""
         tickers = [bucket.ticker for bucket in group]
         start_ns = group[0].start_ns
         period_seconds = group[0].period_seconds
         end_ns = start_ns + period_seconds * SECOND_NS
         gap_rows = lake.read_gaps_of(tickers)
-        gaps = {ticker: gap_timeline_of(_of_ticker(gap_rows, ticker)) for ticker in tickers}
+        gaps = {ticker: gap_timeline_of(_rows_of_ticker(gap_rows, ticker)) for ticker in tickers}
         for ticker, hole in self.holes:
             if ticker in gaps:
                 gaps[ticker].overdue.append(hole)
@@ -229,25 +229,25 @@ class BarStore:
                 ticks = piece if isinstance(piece, MadeBar) else lake.read_ticks_of(tickers, within=piece)
                 for ticker in tickers:
                     try:
-                        bar = joined_bar(bars.get(ticker), _part_of(group[0], ticker, ticks, gaps[ticker]))
+                        bar = joined_bar(bars.get(ticker), _partial_bar(group[0], ticker, ticks, gaps[ticker]))
                     except (ValueError, ArithmeticError) as error:
                         unencodable[ticker] = error
                         continue
                     if bar is not None:
                         bars[ticker] = bar
-        return self._decided(group, bars, unencodable)
+        return self._to_final_bars(group, bars, unencodable)
 
     def _pieces(self, lake: BarLake, group: Sequence[Recompute], part: Range) -> Iterable[MadeBar | Range]:
-        """Return what a part is made of: short bars that provably hold all their trades, and ticks for the rest."""
+        """Split a time range into one-minute bars that are provably complete, and ranges whose ticks must be read."""
         bucket = group[0]
-        if bucket.period_seconds <= _TOGETHER_SECONDS_MAX or bucket.period_seconds % CHILD_SECONDS:
+        if bucket.period_seconds <= _SHARED_SCAN_SECONDS_MAX or bucket.period_seconds % CHILD_SECONDS:
             return [part]
-        children = children_of(lake.tick_bars_within(bucket.ticker, CHILD_SECONDS, within=part))
+        children = summable_bars(lake.tick_bars_within(bucket.ticker, CHILD_SECONDS, within=part))
         found = list(pieces(children, part))
         self._counters.add("bars.store.rolled_up", sum(isinstance(piece, MadeBar) for piece in found))
         return found
 
-    def _decided(
+    def _to_final_bars(
         self, group: Sequence[Recompute], bars: Mapping[str, MadeBar], unencodable: dict[str, Exception]
     ) -> list[FinalBar]:
         decided = []
@@ -270,18 +270,18 @@ def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
     """Group buckets for one scan each: short buckets by period and start, long buckets also by ticker."""
     groups: dict[tuple[object, ...], list[Recompute]] = {}
     for bucket, _ in ready:
-        alone = bucket.ticker if bucket.period_seconds > _TOGETHER_SECONDS_MAX else ""
+        alone = bucket.ticker if bucket.period_seconds > _SHARED_SCAN_SECONDS_MAX else ""
         groups.setdefault((bucket.period_seconds, bucket.start_ns, alone), []).append(bucket)
-    # Many tickers are split as the table's files are, which bounds memory and still reads each file once.
+    # Split large groups by the table's ticker partitions, which bounds memory and still reads each file once.
     split: dict[tuple[object, ...], list[Recompute]] = {}
     for key, group in groups.items():
         for bucket in group:
-            part = ticker_bucket(bucket.ticker) if len(group) > _TOGETHER_TICKERS_MAX else 0
+            part = ticker_bucket(bucket.ticker) if len(group) > _SHARED_SCAN_TICKERS_MAX else 0
             split.setdefault((key, part), []).append(bucket)
     return list(split.values())
 
 
-def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTimeline) -> MadeBar | None:
+def _partial_bar(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTimeline) -> MadeBar | None:
     """Return a bucket's partial bar from one piece: a table of ticks, or a shorter bar."""
     period_seconds = bucket.period_seconds
     start_ns = bucket.start_ns
@@ -294,7 +294,7 @@ def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTi
     return bar_of_ticks(of[first:end], gaps, ticker=ticker, period_seconds=period_seconds, start_ns=start_ns)
 
 
-def _of_ticker(rows: pa.Table, ticker: str) -> pa.Table:
+def _rows_of_ticker(rows: pa.Table, ticker: str) -> pa.Table:
     return rows.filter(pc.equal(rows["ticker"], ticker))
 
 

@@ -1,4 +1,4 @@
-"""Log records → what the bar engine takes, in the order of the log. Pure: no Spark, no I/O."""
+"""Decodes log records into the bar engine's inputs, in log order. No Spark, no I/O."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ __all__ = ["FeedRecord", "PeriodsWanted", "bar_events", "record_events"]
 
 
 class PeriodsWanted(NamedTuple):
-    """The manager's lease on bars of these periods, in seconds."""
+    """The manager's request to build bars of these periods, in seconds, for the next ``lease_ms``."""
 
     periods: tuple[int, ...]
     lease_ms: int
@@ -91,7 +91,7 @@ def _event(message: Message, record: RawRecord) -> FeedRecord | None:
 
 
 def _trade(tick: market_pb2.Tick, number: int, offset: int) -> BarTrade:
-    # As the sink does, so that both make the same bar.
+    # Compute the quote amount as the sink does, so that live bars equal bars built from stored ticks.
     quote, quote_decimals = quote_of(tick)
     return BarTrade(
         number,

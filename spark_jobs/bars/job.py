@@ -27,9 +27,9 @@ from spark_jobs.bars.bar_store import BarLake, BarStore, stored_bar_offsets
 from spark_jobs.bars.decode import PeriodsWanted, bar_events
 from spark_jobs.bars.engine.values import BarRules, PendingBucket, Recompute
 from spark_jobs.bars.messages import BarKey, FinalBar, key_of
+from spark_jobs.bars.period_leases import WantedPeriods
 from spark_jobs.bars.publisher import BarPublisher
 from spark_jobs.bars.step import BarGauges, BarParameters, BarResult, BarShard, bars_step, resharded
-from spark_jobs.bars.wanted import WantedPeriods
 from spark_jobs.runtime.records import NO_RECORDS, record_tables
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.state.job_snapshots import JobSnapshots
@@ -41,7 +41,7 @@ _LOG = structlog.get_logger(__name__)
 
 
 class BarsJob(StreamJob[BarParameters, BarResult]):
-    """Sharded by ticker, with one shard for each executor core.
+    """The stream job that builds live bars. It is sharded by ticker, with one shard for each executor core.
 
     Args:
         open_lake: opens the tables for reading.
@@ -65,7 +65,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self._counters = context.counters
         self._opened = ExitStack()
         self._rules = BarRules(settings.bars_lateness_ms * 1_000_000, settings.bars_keep_seconds * SECOND_NS)
-        self._wanted = WantedPeriods(settings.bars_periods)
+        self._period_leases = WantedPeriods(settings.bars_periods)
         self._gauges: list[BarGauges] = []
         self._refetch = RefetchRequests(context, spec.name)
 
@@ -130,13 +130,13 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self._opened.close()
 
     def _parameters(self) -> BarParameters:
-        return BarParameters(self._rules, self._wanted.current(), self.context.clock())
+        return BarParameters(self._rules, self._period_leases.current(), self.context.clock())
 
     def _renew_leases(self, control: pa.Table) -> None:
         for ticker, _, _, payload in bar_events(control):
             if isinstance(payload, PeriodsWanted):
-                self._wanted.renew(ticker, payload.periods, lease_ms=payload.lease_ms)
-        refused = self._wanted.refused_count
+                self._period_leases.renew(ticker, payload.periods, lease_ms=payload.lease_ms)
+        refused = self._period_leases.refused_count
         if refused and not self._counters.get("bars.periods.refused"):
             _LOG.warning("periods_refused", count=refused, asked_max=WANTED_PERIODS_MAX)
         self._counters.set("bars.periods.refused", refused)
@@ -149,7 +149,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
             pending += result.pending
             for partition, trade_offset, gap_offset in result.moved:
                 self._counters.add("bars.tickers.moved")
-                self._store.hold(partition, trade_offset=trade_offset, gap_offset=gap_offset)
+                self._store.pause_until_stored(partition, trade_offset=trade_offset, gap_offset=gap_offset)
             for ticker, start_ns, error in result.unencodable:
                 self._counters.add("bars.unencodable")
                 _LOG.error("bar_left_out", ticker=ticker, start_ns=start_ns, error=error)
@@ -157,21 +157,24 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
                 key = key_of(one.bar)
                 if revised is None:
                     first.add(key)
-                elif key not in first and (self._store.is_waiting(key) or not self._publisher.has_read(key)):
-                    # Published before the last restart, so only the table knows its revision number.
+                elif key not in first and (self._store.is_waiting(key) or not self._publisher.has_cached_revision(key)):
+                    # The bar was published before the last restart, so its revision number must be read from the table.
                     pending.append(revised)
                     continue
                 final.append(one)
         self._publisher.publish(final)
         holes = self._store.holes = [hole for gauges in self._gauges for hole in gauges.holes]
-        self._store.ask(pending)
+        self._store.enqueue(pending)
         self._refetch.update((ticker, *hole) for ticker, hole in holes)
         self._publisher.publish_running(bar for result in results for bar in result.running)
 
     def _open_outputs(
         self, ticks: LogIdentity, published: Mapping[int, int], pending: list[PendingBucket], *, is_resumed: bool
     ) -> None:
-        """Read back the bars from ``published`` on, and the earlier ones that are not in the tables yet."""
+        """Open the bar publisher and the bar store.
+
+        The publisher reads back the logged bars from the offsets ``published`` on, and earlier ones not yet stored.
+        """
         log = self.context.log
         topic = self.context.topic(HISTORY_TOPIC)
         identity = log.identity(topic)

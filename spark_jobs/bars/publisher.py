@@ -18,8 +18,8 @@ from spark_jobs.runtime.output_topic import OutputTopic
 
 __all__ = ["BarPublisher", "LastStored"]
 
-_LAST_MAX = 500_000
-_AGAIN_MAX = 5_000
+_CACHED_BARS_MAX = 500_000
+_REPUBLISHED_MAX = 5_000
 
 LastStored = Callable[[Sequence[BarKey]], Mapping[BarKey, market_pb2.OHLC]]
 """Looks the last stored revision of bars up in ``market.tick_bars``."""
@@ -29,12 +29,12 @@ class BarPublisher:
     """Publishes bars. A final bar gets the next revision after the log's last, and is logged before it is announced.
 
     Args:
-        topic: of bars; the key is the ticker.
-        starts: by partition, from where the log's own bars are read now; the table has everything before.
+        topic: the log topic for final bars, keyed by ticker.
+        starts: by partition, the offset from which logged bars are read back. Earlier bars are in the table.
         announced: by partition, the offset up to which the previous process announced its bars; later bars are
             announced by :meth:`republish`. Nothing for a partition that is not named.
-        source: which log the deciding offsets belong to, 32 bits; kept in each record as the stamp's epoch, with the
-            partition above it.
+        source: a 32-bit id of the tick topic whose records close the bars. It is the low half of each stamp's epoch;
+            the partition is the high half.
 
     Raises:
         RetryableError: the log is unavailable.
@@ -55,10 +55,10 @@ class BarPublisher:
         self._notifier = notifier
         self._counters = counters
         self._output = OutputTopic(log, topic, market_pb2.OHLC, what="bars")
-        self._last: OrderedDict[BarKey, bytes] = OrderedDict()
+        self._last_revisions: OrderedDict[BarKey, bytes] = OrderedDict()
         self._lock = threading.Lock()
         self._unannounced: dict[BarKey, market_pb2.OHLC] = {}
-        self._read_own(starts, announced or {})
+        self._read_back_logged(starts, announced or {})
 
     def republish(self) -> None:
         """Announce the last logged bars again, in case the previous process died before announcing them."""
@@ -68,9 +68,9 @@ class BarPublisher:
         self._counters.add("bars.republished", len(self._unannounced))
         self._unannounced.clear()
 
-    def has_read(self, key: BarKey) -> bool:
+    def has_cached_revision(self, key: BarKey) -> bool:
         """Return whether the last revision of a bar is known without the table."""
-        return key in self._last
+        return key in self._last_revisions
 
     def publish(self, made: Iterable[FinalBar], *, stored: LastStored | None = None) -> int:
         """Log and announce final bars; return how many were new.
@@ -80,17 +80,17 @@ class BarPublisher:
 
         Args:
             made: bars from the engine, or from the store, whose data is never older than the last revision's.
-            stored: for bars of the store, finds last revisions that are older than what this process has read.
+            stored: given for bars built from stored ticks. It looks up the last revisions that are not cached here.
 
         Raises:
             RetryableError: the log does not acknowledge; the restarted job publishes what is missing.
         """
         with self._lock:
-            fresh = self._revised(list(made), stored)
+            fresh = self._assign_revisions(list(made), stored)
             self._append(fresh)
-            while len(self._last) > _LAST_MAX:
-                # The table has the oldest by now.
-                self._last.popitem(last=False)
+            while len(self._last_revisions) > _CACHED_BARS_MAX:
+                # Evict the oldest cached bar, which is in the table by now.
+                self._last_revisions.popitem(last=False)
             for bar in fresh:
                 self._announce(bar)
         self._counters.add("bars.final", len(fresh))
@@ -112,15 +112,15 @@ class BarPublisher:
         unstamped.ClearField("stamp")
         self._notifier.send(topic.encode(), unstamped)
 
-    def _revised(self, made: list[FinalBar], stored: LastStored | None) -> list[market_pb2.OHLC]:
-        unknown = [key_of(one.bar) for one in made if key_of(one.bar) not in self._last]
+    def _assign_revisions(self, made: list[FinalBar], stored: LastStored | None) -> list[market_pb2.OHLC]:
+        unknown = [key_of(one.bar) for one in made if key_of(one.bar) not in self._last_revisions]
         if stored is not None and unknown:
             for known in stored(unknown).values():
                 self._remember(known)
         fresh = []
         for bar, offset, partition in made:
             epoch = partition << 32 | self._source
-            last = market_pb2.OHLC.FromString(data) if (data := self._last.get(key_of(bar))) else None
+            last = market_pb2.OHLC.FromString(data) if (data := self._last_revisions.get(key_of(bar))) else None
             if last is not None and (
                 (stored is None and _is_replayed(bar, last, epoch, offset)) or is_same_bar(bar, last)
             ):
@@ -133,7 +133,7 @@ class BarPublisher:
 
     def _remember(self, bar: market_pb2.OHLC) -> None:
         """Cache a bar as its last revision, serialized, because a message object takes several times the memory."""
-        self._last[sys.intern(bar.ticker), bar.period_seconds, bar.timestamp] = bar.SerializeToString()
+        self._last_revisions[sys.intern(bar.ticker), bar.period_seconds, bar.timestamp] = bar.SerializeToString()
 
     def _append(self, bars: Sequence[market_pb2.OHLC]) -> None:
         made_ns = time.time_ns()
@@ -141,7 +141,7 @@ class BarPublisher:
             bar.stamp.published_at = made_ns
         self._output.append((bar.ticker, bar) for bar in bars)
 
-    def _read_own(self, starts: Mapping[int, int], announced: Mapping[int, int]) -> None:
+    def _read_back_logged(self, starts: Mapping[int, int], announced: Mapping[int, int]) -> None:
         for bar, record in self._output.read_back(starts):
             if not bar.is_final:
                 continue
@@ -151,7 +151,7 @@ class BarPublisher:
             if at.offset >= announced.get(at.partition, at.offset + 1):
                 self._unannounced.pop(key, None)
                 self._unannounced[key] = bar
-                if len(self._unannounced) > _AGAIN_MAX:
+                if len(self._unannounced) > _REPUBLISHED_MAX:
                     del self._unannounced[next(iter(self._unannounced))]
 
 

@@ -1,7 +1,7 @@
 """Builds a long bar from short final bars that provably hold every trade, and from ticks elsewhere. Pure.
 
-A minute without a bar may have had no trades, or its bar may not be made yet; time alone does not tell. Trade
-numbers do: bars whose numbers run on without a gap, inside and from one to the next, miss nothing.
+A minute without a bar may have had no trades, or its bar may not be built yet. Trade numbers decide: if they are
+consecutive within each bar and from one bar to the next, no trade is missing.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from relay.model.scaled import STORED_DECIMALS
 from spark_jobs.bars.engine.values import MadeBar
 from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, quote_units, stored_units
 
-__all__ = ["CHILD_SECONDS", "children_of", "pieces"]
+__all__ = ["CHILD_SECONDS", "pieces", "summable_bars"]
 
 CHILD_SECONDS = 60
 """The period of the bars from which long bars are built. By default, every live ticker has it."""
 
 
-def children_of(rows: pa.Table) -> list[MadeBar]:
-    """Return final bars as they are stored, ascending by start; one that cannot be added up exactly is left out.
+def summable_bars(rows: pa.Table) -> list[MadeBar]:
+    """Convert stored final bars to engine bars, by start. Bars without a quote volume or trade ids are left out.
 
     Args:
-        rows: of one ticker and period in the columns of ``market.tick_bars``, the last revision of each bar.
+        rows: the last revision of each bar of one ticker and period, from ``market.tick_bars``.
     """
     at = rows.schema.get_field_index("start")
     found = rows.set_column(at, "start", rows["start"].cast(pa.int64())).sort_by("start").to_pylist()
@@ -40,11 +40,11 @@ def pieces(children: Sequence[MadeBar], within: Range) -> Iterator[MadeBar | Ran
 
     Args:
         children: final bars that start in the range, ascending by start.
-        within: its first and last bar are never proven, because their neighbours are not seen.
+        within: the time range. Its first and last bar are never used, because their outer neighbors are unknown.
     """
     reached_ns = within.start_ns
     for before, bar, after in zip(children, children[1:], children[2:], strict=False):
-        if not (_is_whole(bar) and _follows(before, bar) and _follows(bar, after)):
+        if not (_has_every_trade(bar) and _follows(before, bar) and _follows(bar, after)):
             continue
         if reached_ns < bar.start_ns:
             yield Range(reached_ns, bar.start_ns)
@@ -80,7 +80,7 @@ def _bar_of(row: Mapping[str, Any]) -> MadeBar:
     )
 
 
-def _is_whole(bar: MadeBar) -> bool:
+def _has_every_trade(bar: MadeBar) -> bool:
     return not bar.incomplete and bar.trades == bar.last_number - bar.first_number + 1
 
 

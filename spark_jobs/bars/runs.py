@@ -1,4 +1,4 @@
-"""Adds up tick batches by column, so that the bar engine takes a second of a ticker's trades in one call."""
+"""Sums tick batches by column, so that the bar engine can add one second of a ticker's trades in one call."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ __all__ = ["summed_events"]
 
 
 def summed_events(records: pa.Table) -> Iterator[FeedRecord]:
-    """As :func:`~spark_jobs.bars.decode.bar_events`, with the trades of batches as runs."""
+    """Decode records like :func:`~spark_jobs.bars.decode.bar_events`, but sum each batch's consecutive trades."""
     for part in slices(in_log_order(records)):
         columns = batch_columns(part)
         others = np.flatnonzero(~columns.is_decoded)

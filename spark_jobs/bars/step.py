@@ -26,19 +26,19 @@ from spark_jobs.bars.engine.values import (
     Recompute,
 )
 from spark_jobs.bars.messages import FinalBar, message_of_bar
+from spark_jobs.bars.period_leases import TickerPeriods
 from spark_jobs.bars.runs import summed_events
-from spark_jobs.bars.wanted import TickerPeriods
 
 __all__ = ["BarGauges", "BarParameters", "BarResult", "BarShard", "bars_step", "resharded"]
 
 _DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
-_TICKERS_WITHOUT_REST = 200
-_REST_NS = 5 * SECOND_NS
-"""With more tickers, those whose bars nobody has subscribed by name get running bars once in this time."""
+_UNTHROTTLED_TICKERS_MAX = 200
+_THROTTLE_NS = 5 * SECOND_NS
+"""In a shard with many tickers, the interval between running bars of tickers that nobody subscribes to by name."""
 
 
 class BarParameters(NamedTuple):
-    """What the driver decides for a micro-batch. ``now_ns`` closes the bars of feeds that have stopped."""
+    """The driver's parameters for one micro-batch. ``now_ns`` is used to close the bars of stopped feeds."""
 
     rules: BarRules
     periods: TickerPeriods
@@ -46,12 +46,12 @@ class BarParameters(NamedTuple):
 
 
 class BarGauges(NamedTuple):
-    """A shard after a step.
+    """The status and metrics of a shard after a step, which it reports to the driver.
 
     Attributes:
         due_ns: when the clock closes the next bar, or None.
-        watermarks: the oldest and the newest of its live tickers, if it has any.
-        holes: the trades that the log has lost and that have not come again, by ticker.
+        watermarks: the oldest and newest watermark of the shard's live tickers; empty if it has none.
+        holes: the trades that the log has lost and that are not refetched yet, by ticker.
     """
 
     due_ns: int | None = 0
@@ -67,10 +67,10 @@ class BarResult:
     """What a step has produced.
 
     Attributes:
-        final: a revision comes with its bucket, in case the driver has to make it from the tables instead.
+        final: the final bars. Each revision has its bucket, in case the driver must build it from the tables instead.
         pending: buckets that were not seen completely, to be made from the tables.
         moved: for each ticker that has left a partition: that partition, and its last trade and gap offsets there.
-        unencodable: ticker, start and reason of the bars that fit no message.
+        unencodable: ticker, start and error text of the bars whose values do not fit an OHLC message.
     """
 
     final: list[tuple[FinalBar, PendingBucket | None]] = field(default_factory=list)
@@ -85,7 +85,7 @@ class BarShard:
     """The bars of some tickers.
 
     Attributes:
-        partitions: where each ticker's newest record lies.
+        partitions: the log partition of each ticker's newest record.
 
     Raises:
         StorageError, msgspec.MsgspecError: the encoded state is damaged.
@@ -101,7 +101,7 @@ class BarShard:
         if data:
             bars, listed, count = _DECODER.decode(data)
             self.builder.restore(bars)
-            # Snapshots of format 1 list only the tickers that are not where their key puts them.
+            # Snapshots of format 1 list only the tickers whose partition is not the one that their key hashes to.
             self.partitions = {t: listed.get(t, partition_of(t.encode(), count)) for t in self.builder.tickers}
 
     def encode(self) -> bytes:
@@ -121,14 +121,14 @@ class BarShard:
         return count
 
     def step(self, parameters: BarParameters, records: pa.Table) -> BarResult:
-        """Fold records, then close what is over by the clock."""
+        """Apply a micro-batch's records, then close the finished bars of stopped feeds by the wall clock."""
         builder = self.builder
         result = BarResult()
         if parameters.periods != self._periods:
             self._periods = parameters.periods
             for ticker in builder.tickers:
-                builder.want(ticker)
-        closed = self._fold(records, result)
+                builder.update_periods(ticker)
+        closed = self._apply_records(records, result)
         closed += [(one, offset, self.partitions[one.ticker]) for offset, one in builder.on_clock(parameters.now_ns)]
         for one, offset, partition in closed:
             if isinstance(one, Recompute):
@@ -136,20 +136,20 @@ class BarShard:
             elif (message := _message(one, result)) is not None:
                 bucket = self._bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
                 result.final.append((FinalBar(message, offset, partition), bucket))
-        interval = parameters.now_ns // _REST_NS
-        may_rest = len(builder.tickers) > _TICKERS_WITHOUT_REST and interval == self._interval
+        interval = parameters.now_ns // _THROTTLE_NS
+        is_throttled = len(builder.tickers) > _UNTHROTTLED_TICKERS_MAX and interval == self._interval
         self._interval = interval
-        running = builder.running(parameters.periods.leased if may_rest else None)
+        running = builder.running(parameters.periods.leased if is_throttled else None)
         result.running = [message for bar in running if (message := _message(bar, result)) is not None]
-        # Only the holes and the deadline decide anything. The rest takes a visit to every ticker, so it may be older.
-        if may_rest:
+        # The driver acts only on the holes and the deadline. The other gauges scan every ticker, so they may be stale.
+        if is_throttled:
             result.gauges = self._gauges._replace(due_ns=builder.due_ns(), holes=self._holes(self._may_have_holes))
         else:
             result.gauges = self._gauges = self.gauges()
         self._may_have_holes = {ticker for ticker, _ in result.gauges.holes}
         return result
 
-    def _fold(self, records: pa.Table, result: BarResult) -> list[tuple[MadeBar | Recompute, int, int]]:
+    def _apply_records(self, records: pa.Table, result: BarResult) -> list[tuple[MadeBar | Recompute, int, int]]:
         builder = self.builder
         closed = []
         for ticker, partition, offset, payload in summed_events(records):
@@ -178,7 +178,7 @@ class BarShard:
         return PendingBucket(bucket, self.partitions[ticker])
 
     def gauges(self) -> BarGauges:
-        """Return what the driver needs to know of the shard."""
+        """Return the shard's next deadline, holes and metrics for the driver."""
         tickers = self.builder.tickers.values()
         live = [one.reached_ns for one in tickers if one.reached_ns and not one.is_down]
         return BarGauges(

@@ -1,4 +1,4 @@
-"""The bars job's bar of a bucket of stored ticks."""
+"""Builds one bucket's bar from stored ticks, for the bars job."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def bar_of_ticks(
     """Return the final bar of a bucket with revision 0; None when nothing was traded in it.
 
     Args:
-        ticks: of the ticker in this bucket, in the columns of ``market.ticks``, ascending by time and number.
-        gaps: of the ticker, as they are known now.
+        ticks: the ticker's rows of ``market.ticks`` in this bucket, ascending by time and number.
+        gaps: the ticker's currently known gaps.
         ticker, period_seconds, start_ns: the bucket.
     """
     if len(ticks) == 0:
@@ -77,10 +77,10 @@ def joined_bar(first: MadeBar | None, second: MadeBar | None) -> MadeBar | None:
 
 
 def gap_timeline_of(gaps: pa.Table) -> GapTimeline:
-    """Fold a ticker's rows of ``market.gaps``, given in log order."""
+    """Build a ticker's gap timeline from its rows of ``market.gaps``, given in log order."""
     timeline = GapTimeline()
     for row in gaps.select(["state", "first_number", "last_number", "from_ns", "to_ns"]).to_pylist():
-        timeline.take(
+        timeline.apply(
             GapNotice(GapStatus(row["state"]), row["first_number"], row["last_number"], row["from_ns"], row["to_ns"])
         )
     return timeline

@@ -48,18 +48,18 @@ SELECT /*+ BROADCAST(covered, gaps) */ ticker, string(date(start)) AS day, start
        ELSE 'not_fetched' END AS verdict
 FROM pairs LEFT JOIN covered USING (ticker) LEFT JOIN gaps USING (ticker)
 """
-"""Each bar gets the verdict that applies if it does not agree with its candle."""
+"""Pairs bars with candles. Each verdict assumes that the two disagree; matching pairs become ``equal`` later."""
 _SHOWN = ("open", "high", "low", "close", "volume")
 _GAPS = pa.schema([("ticker", pa.string()), ("state", pa.string()), ("from_ns", pa.int64()), ("to_ns", pa.int64())])
 
 
 class AuditReport(NamedTuple):
-    """Rows for JSON or a table.
+    """The result of an audit, as rows that can be printed as JSON or as tables.
 
     Attributes:
         days: for each ticker and UTC day, the number of bars with each of :data:`VERDICTS`.
-        gaps: that the feeds have reported and that were not filled.
-        disagreements: the first ones, with both sides' values.
+        gaps: the gaps that the feeds have reported and that were not filled.
+        disagreements: the first bars that disagree with their candles, with the values of both.
     """
 
     days: list[dict[str, Any]]
@@ -68,7 +68,7 @@ class AuditReport(NamedTuple):
 
 
 def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> AuditReport:
-    """Compare by the rule of ``relay verify``, from each ticker's first to its last selected tick.
+    """Compare bars with candles as ``relay verify`` does, from each ticker's first to its last selected tick.
 
     Args:
         limit: how many disagreements are listed; all are counted.
@@ -124,7 +124,7 @@ def _compared(rows: pa.Table, tables: PinnedTables, period_seconds: int) -> pa.T
     pairs = [BarPair(row["start_ns"], row["ticks"], row["candle"]) for row in bars if row["verdict"] in DISAGREEMENTS]
     disputed = disputed_starts(open_pinned(tables), bars[0]["ticker"], period_seconds, pairs)
     agreeing = {pair.start_ns for pair in pairs} - disputed
-    # A gap may have hidden no trade of a bar.
+    # A bar that overlaps a gap can still equal its candle, if none of its trades fell into the gap.
     for row in bars:
         if row["verdict"] == "in_gap":
             pair = BarPair(row["start_ns"], row["ticks"], row["candle"])

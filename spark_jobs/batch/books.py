@@ -26,7 +26,7 @@ _KEYS = pa.schema(map(BOOK.storage.columns.field, ("ticker", "time_ns")))
 
 
 class BookShard(NamedTuple):
-    """One task."""
+    """The ticker and time range of one Spark task."""
 
     ticker: str
     span: Range
@@ -34,7 +34,7 @@ class BookShard(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BookJob:
-    """Bars of ``period_seconds``, or if that is 0, samples of ``depth`` levels every ``every_ns``.
+    """Computes book bars of ``period_seconds``, or if that is 0, samples of ``depth`` levels every ``every_ns``.
 
     Attributes:
         view: ``market.books`` at one version, whatever is committed while the job runs.
@@ -52,7 +52,7 @@ class BookJob:
         """Return the tasks for the hours that have stored rows. Empty ``tickers`` selects all."""
         shards = []
         period = self.period_seconds
-        for ticker, spans in sorted(self._stored(tickers, within).items()):
+        for ticker, spans in sorted(self._stored_ranges(tickers, within).items()):
             first_ns = min(one.start_ns for one in spans)
             last_ns = max(one.end_ns for one in spans)
             first_ns = max(within.start_ns, align_down_ns(first_ns, period) if period else first_ns)
@@ -89,10 +89,10 @@ class BookJob:
         self.output.write(ticker, span.start_ns, [rows])
         return ticker, counts
 
-    def _stored(self, tickers: Sequence[str], within: Range) -> dict[str, list[Range]]:
+    def _stored_ranges(self, tickers: Sequence[str], within: Range) -> dict[str, list[Range]]:
         snapshot = self.view.snapshot()
         found = dict[str, list[Range]]()
-        # A quiet book's rows may all lie just outside the range.
+        # Search a wider range, because a quiet book's rows may all lie just outside the requested one.
         near = Range(max(0, within.start_ns - CHECKPOINT_NS), within.end_ns + CHECKPOINT_NS)
         for wanted in list[str | None](tickers) or [None]:
             for group in snapshot.groups(wanted, near):

@@ -59,9 +59,9 @@ from spark_jobs.verify.shards import VerifyJob, verify_shards
 __all__ = ["BatchOptions", "run_batch_job"]
 
 _STATUSES = ("new", "changed", "equal", "unfinished", "open gap", "overflow")
-_STORE_PATIENCE_S = 60
+_STORE_TIMEOUT_S = 60
 _PARTITIONS_MAX = 10_000
-"""A year of every market has a million shards, and the driver keeps a record of each partition."""
+"""The most Spark partitions of a job. The driver tracks each, and a year of all markets has a million shards."""
 T = TypeVar("T")
 R = TypeVar("R")
 _Report = Mapping[str, Sequence[Mapping[str, Any]]]
@@ -69,7 +69,7 @@ _Report = Mapping[str, Sequence[Mapping[str, Any]]]
 
 @dataclass(frozen=True, slots=True)
 class BatchOptions:
-    """The options of the batch jobs, as typed."""
+    """The command-line options of the batch jobs, not yet parsed."""
 
     tickers: tuple[str, ...] = ()
     period: str = "1m"
@@ -90,7 +90,7 @@ class BatchOptions:
 
 
 def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
-    """Return the exit code: 1 if an audit or a verification has found differences.
+    """Run a batch job and return its exit code: 1 if an audit or a verification has found differences.
 
     Raises:
         SettingsError: an option is wrong, or there are no tables.
@@ -102,7 +102,7 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         return _run_book_job(name, settings, options)
     if name in ("join-quotes", "trade-bars"):
         return _run_trade_job(name, settings, options)
-    selected = _selected(options)
+    selected = _selected_bars(options)
     output = _new_folder(options.output)
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening the tables"):
         if open_table(catalog.current(), TICKS_TABLE) is None:
@@ -138,14 +138,14 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
 
 def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
     is_bars = name == "book-bars"
-    tickers, period, within = _selected(options) if is_bars else _selected_times(options)
+    tickers, period, within = _selected_bars(options) if is_bars else _selected_times(options)
     folder = _new_folder(options.output)
     sampling = (0, 0) if is_bars else (checked_every(options.every), options.depth)
-    view = _pinned(settings, BOOK)
+    view = _pinned_view(settings, BOOK)
     quotes = None
-    # Books need no table of quotes.
+    # The quotes table is optional for book jobs.
     with suppress(SettingsError):
-        quotes = _pinned(settings, QUOTE)
+        quotes = _pinned_view(settings, QUOTE)
     job = BookJob(view, OutputFolder(folder, view.properties), period, *sampling, quotes=quotes)
     with storage_errors("reading market.books"):
         shards = job.shards(tickers, within)
@@ -164,10 +164,10 @@ def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> i
     with closing(open_tables(settings.tables())) as tables:
         traded = traded_times(tables, patterns or ["*"], within)
         shards = join_shards(tables, traded, join) if sizing is None else bar_shards(tables, traded, within)
-    trades = _pinned(settings, TICK)
+    trades = _pinned_view(settings, TICK)
     output = OutputFolder(folder, trades.properties)
     job = (
-        JoinJob(trades, _pinned(settings, QUOTE), output, join, _pinned(settings, BOOK))
+        JoinJob(trades, _pinned_view(settings, QUOTE), output, join, _pinned_view(settings, BOOK))
         if sizing is None
         else TradeBarsJob(trades, output, *sizing)
     )
@@ -181,7 +181,9 @@ def _run_verify_job(settings: JobSettings, options: BatchOptions) -> int:
     _, _, within = _selected_times(replace(options, tickers=()))
     shards = verify_shards(settings.tables(), [_pattern(text) for text in options.tickers] or ["*"], within)
     job = VerifyJob(pin_tables(settings.tables()))
-    verdicts = sorted(chain.from_iterable(_mapped("verify", settings, job.run, shards)), key=lambda one: one.ticker)
+    verdicts = sorted(
+        chain.from_iterable(_map_in_spark("verify", settings, job.run, shards)), key=lambda one: one.ticker
+    )
     if (archives := open_archives(options.config)) is not None:
         with closing(archives):
             verdicts = list(map(RowWitnesses(settings.tables(), archives).with_row_checks, verdicts))
@@ -241,7 +243,7 @@ def _sizing(options: BatchOptions) -> tuple[BarMeasure, Decimal]:
     return options.by, checked_size("--size", options.size, is_whole=options.by == "count")
 
 
-def _pinned(settings: JobSettings, kind: Kind) -> SeriesView:
+def _pinned_view(settings: JobSettings, kind: Kind) -> SeriesView:
     name = kind.storage.table
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors(f"opening market.{name}"):
         if (table := open_table(catalog.current(), name)) is None:
@@ -254,12 +256,12 @@ def _on_executors(
 ) -> list[dict[str, object]]:
     if not shards:
         return []
-    results = _mapped(name, settings, task, shards)
+    results = _map_in_spark(name, settings, task, shards)
     output.finish()
     return totals_of(results)
 
 
-def _mapped(name: str, settings: JobSettings, task: Callable[[T], R], shards: Sequence[T]) -> list[R]:
+def _map_in_spark(name: str, settings: JobSettings, task: Callable[[T], R], shards: Sequence[T]) -> list[R]:
     if not shards:
         return []
     with _spark_errors(name), ExitStack() as opened:
@@ -289,10 +291,10 @@ def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is
         click.echo("Nothing was stored: no bar is new or changed.", err=is_json)
         return
     click.echo("Waiting for the history job to store the bars.", err=True)
-    patience_s = settings.tick_bars_wait_seconds + _STORE_PATIENCE_S
-    if not store.wait_stored(patience_s):
+    timeout_s = settings.tick_bars_wait_seconds + _STORE_TIMEOUT_S
+    if not store.wait_stored(timeout_s):
         raise RetryableError(
-            f"the bars are in the log, but the history job has stored none for {patience_s} s; "
+            f"the bars are in the log, but the history job has stored none for {timeout_s} s; "
             "check with `relay status` that it runs. It will store them without this command being repeated"
         )
     click.echo(f"Stored {_bars(count)}.", err=is_json)
@@ -326,7 +328,7 @@ def _selected_times(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]
     return tickers, 0, Range(start_ns, end_ns)
 
 
-def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
+def _selected_bars(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
     """Return tickers, period and the buckets that start in the given range."""
     tickers, _, given = _selected_times(options)
     start_ns = given.start_ns
@@ -362,7 +364,7 @@ def _new_folder(output: str | None) -> str | None:
     try:
         if folder.exists():
             raise SettingsError(f"expected a new folder for --output, but {output} exists; choose another name")
-        # Spark would notice only after it has computed every bar.
+        # Check now that the folder can be created. Spark would fail only after it has computed every bar.
         tempfile.TemporaryDirectory(dir=next(parent for parent in folder.parents if parent.exists())).cleanup()
     except OSError as error:
         raise SettingsError(f"cannot create {output} for --output: {error.strerror}; choose another folder") from error

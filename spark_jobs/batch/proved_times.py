@@ -1,4 +1,4 @@
-"""Applies the evidence rule to the ticks of a batch job. Executors find the runs of ids, and the driver joins them."""
+"""Finds the time with complete ticks for a batch job. Executors find runs of consecutive ids; the driver joins them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _NEAR_NS = 3_600 * 10**9
 def proved_times(
     selection: BarSelection, ticks: DataFrame, gaps: pa.Table, finished: Mapping[str, Span]
 ) -> dict[str, IntervalSet]:
-    """Return, for each ticker of ``finished``, the nanoseconds of which every trade is stored.
+    """Return, for each ticker of ``finished``, the time ranges in which every trade is stored.
 
     Args:
         finished: by ticker, the time after its newest trade that a complete final bar proves empty.
@@ -36,10 +36,12 @@ def proved_times(
     within = selection.within
     spans = selection.rows(SPANS_TABLE).where("kind = 'tick'").toArrow()
     runs = _runs(selection, ticks, _NEAR_NS)
-    # Only a ticker without a neighbor nearby needs the long scan.
-    lonely = [t for t, of in runs.items() if of[0].first_ns >= within.start_ns or of[-1].last_ns < within.end_ns]
-    if lonely and (within.start_ns > 0 or within.end_ns < TIME_NS_MAX):
-        runs |= _runs(selection, ticks.where(f.col("ticker").isin(*lonely)), REACH_NS)
+    # Scan further only for tickers without a trade in the hour before or the hour after the range.
+    without_neighbor = [
+        t for t, of in runs.items() if of[0].first_ns >= within.start_ns or of[-1].last_ns < within.end_ns
+    ]
+    if without_neighbor and (within.start_ns > 0 or within.end_ns < TIME_NS_MAX):
+        runs |= _runs(selection, ticks.where(f.col("ticker").isin(*without_neighbor)), REACH_NS)
     found = {}
     for ticker, last in finished.items():
         own = pc.field("ticker") == ticker

@@ -28,7 +28,7 @@ __all__ = ["SolePublisher", "rebuild_bars", "sole_publisher"]
 _APPEND_BARS = 5_000
 _POLL_S = 1.0
 _VALUES = ", ".join(BAR_COLUMNS)
-_COMPARED = f"""
+_COMPARISON_SQL = f"""
 WITH stored AS (
   SELECT ticker, start, max(revision) AS revision,
          max_by(struct({_VALUES}), struct(revision, NOT incomplete, made_at_ns)) AS bar
@@ -47,8 +47,8 @@ class SolePublisher(NamedTuple):
     topic: OutputTopic[market_pb2.OHLC]
     stored_offsets: Callable[[], Mapping[int, int]]
 
-    def wait_stored(self, patience_s: float) -> bool:
-        """Wait until every published bar is stored. Return False after ``patience_s`` without progress."""
+    def wait_stored(self, timeout_s: float) -> bool:
+        """Wait until every published bar is stored. Return False after ``timeout_s`` without progress."""
         reached = None
         deadline = 0.0
         while True:
@@ -57,7 +57,7 @@ class SolePublisher(NamedTuple):
                 return True
             if offsets != reached:
                 reached = offsets
-                deadline = time.monotonic() + patience_s
+                deadline = time.monotonic() + timeout_s
             if time.monotonic() >= deadline:
                 return False
             time.sleep(_POLL_S)
@@ -74,13 +74,13 @@ def rebuild_bars(
     """
     rebuilt = bars_from_ticks(selection).buckets
     stored = selection.bars(TICK_BARS_TABLE)
-    compared = selection.session.sql(_COMPARED, rebuilt=rebuilt, stored=stored).persist()
+    compared = selection.session.sql(_COMPARISON_SQL, rebuilt=rebuilt, stored=stored).persist()
     try:
         counts: dict[str, dict[str, int]] = {}
         for ticker, status, count in sorted(compared.groupBy("ticker", "status").count().collect()):
             counts.setdefault(ticker, {})[status] = count
         if output is not None:
-            # Spark's default is the deprecated INT96, which readers take for a time without a zone.
+            # Spark's default is the deprecated INT96, which readers interpret as a time without a zone.
             selection.session.conf.set("spark.sql.parquet.outputTimestampType", "TIMESTAMP_MICROS")
             compared.where("skipped IS NULL").select(*BAR_COLUMNS, "status").sort("ticker", "start").write.parquet(
                 output

@@ -33,12 +33,12 @@ _PAGE_ROWS = 250_000
 
 
 class TradeShard(NamedTuple):
-    """One task.
+    """The ticker and time range of one Spark task.
 
     Attributes:
-        spans: the completeness evidence of the series whose holes matter. They are read before the tables' versions are
-            pinned, so that none speaks of rows that the task does not see.
-        mid_spans: the same for the quotes of ``mid_of``.
+        spans: the spans of the quotes (for a join) or the trades (for bars). They are read before the table versions
+            are pinned, so that no span covers rows that the task cannot see.
+        mid_spans: the spans of the quotes of the ``mid_of`` market.
     """
 
     ticker: str
@@ -73,7 +73,7 @@ class JoinJob:
             rows = self.join.apply(trades, *sources)
             known = rows["quote_clock"]
             if self.join.mid_of:
-                # The other market's prices alone give a trade a clock, too.
+                # Count by the quote's prices, because quote_clock is also set if only the mid_of market has prices.
                 known = rows["bid_price"].fill_null(rows["ask_price"])
                 counts.update(without_mid=len(rows) - len(rows.select(list(self.join.markouts)).drop_null()))
             counts.update(trades=len(rows), without_quote=known.null_count)

@@ -28,7 +28,7 @@ __all__ = ["BarSelection", "check_selected"]
 
 def check_selected(catalog: FollowedCatalog, tickers: Sequence[str], within: Range) -> None:
     """Raise if a file that Spark will read for a selection is damaged or lost."""
-    # The trades next to the range prove its edges.
+    # Also check the files around the range, whose trades are read to prove that its edges are complete.
     wider = Range(max(0, within.start_ns - REACH_NS), within.end_ns + REACH_NS)
     for name in (TICKS_TABLE, TICK_BARS_TABLE, OHLC_TABLE, COVERAGE_TABLE, SPANS_TABLE, GAPS_TABLE):
         if (table := open_table(catalog.current(), name)) is not None:
@@ -37,11 +37,11 @@ def check_selected(catalog: FollowedCatalog, tickers: Sequence[str], within: Ran
 
 @dataclass(frozen=True, slots=True)
 class BarSelection:
-    """Bars of one period.
+    """The tickers, bar period and time range that a batch job reads from the tables.
 
     Attributes:
-        tickers: empty for all.
-        within: on the period's grid.
+        tickers: the selected tickers; empty selects all.
+        within: the time range, aligned to the period.
     """
 
     session: SparkSession

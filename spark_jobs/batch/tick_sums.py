@@ -29,7 +29,7 @@ from spark_jobs.batch.selection import BarSelection
 __all__ = ["BAR_COLUMNS", "RebuiltBars", "bars_from_ticks", "bucket_sums", "quote_volume"]
 
 BAR_COLUMNS = TICK_BARS_COLUMNS.names[: TICK_BARS_COLUMNS.get_field_index("incomplete") + 1]
-_FINISHED = pa.schema(
+_FINISHED_BAR_COLUMNS = pa.schema(
     [*(TICK_BARS_COLUMNS.field(name).with_nullable(True) for name in BAR_COLUMNS), ("skipped", pa.string())]
 )
 _SUMS = """
@@ -69,7 +69,7 @@ class RebuiltBars(NamedTuple):
 
     Attributes:
         buckets: :data:`BAR_COLUMNS`, and ``skipped``: null, "unfinished", "open gap" or "overflow".
-        gaps: by ticker.
+        gaps: each ticker's gap timeline.
     """
 
     buckets: DataFrame
@@ -80,20 +80,20 @@ def bars_from_ticks(selection: BarSelection) -> RebuiltBars:
     """Return one row for every selected bucket that has trades."""
     session = selection.session
     period_ns = selection.period_seconds * SECOND_NS
-    # The sink commits gaps before ticks, so gaps that are read second include all that concern these ticks.
+    # Read ticks before gaps. The sink commits gaps first, so all gaps that concern these ticks are then visible.
     all_ticks = selection.rows(TICKS_TABLE)
     ticks = all_ticks.where(f.col("time_ns") >= selection.within.start_ns)
     gap_rows = selection.rows(GAPS_TABLE).toArrow()
     gaps = _timelines(gap_rows)
-    marks = session.sql(_WATERMARKS, ticks=ticks, bars=selection.rows(TICK_BARS_TABLE)).collect()
-    finished = {ticker: Span(0, finished_ns, last=number) for ticker, number, finished_ns in marks}
+    watermarks = session.sql(_WATERMARKS, ticks=ticks, bars=selection.rows(TICK_BARS_TABLE)).collect()
+    finished = {ticker: Span(0, finished_ns, last=number) for ticker, number, finished_ns in watermarks}
     sums = bucket_sums(selection.in_range(ticks, "time"), selection.period_seconds)
     covered = proved_times(selection, all_ticks, gap_rows, finished)
 
     def finish(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        return (_finished(batch, gaps, finished, covered, period_ns) for batch in batches)
+        return (_finish_bars(batch, gaps, finished, covered, period_ns) for batch in batches)
 
-    return RebuiltBars(sums.mapInArrow(finish, from_arrow_schema(_FINISHED)), gaps)
+    return RebuiltBars(sums.mapInArrow(finish, from_arrow_schema(_FINISHED_BAR_COLUMNS)), gaps)
 
 
 def bucket_sums(ticks: DataFrame, period_seconds: int) -> DataFrame:
@@ -110,7 +110,7 @@ def _timelines(gaps: pa.Table) -> dict[str, GapTimeline]:
     return {ticker: gap_timeline_of(gaps.take(indices)) for ticker, indices in rows.items()}
 
 
-def _finished(
+def _finish_bars(
     sums: pa.RecordBatch,
     gaps: Mapping[str, GapTimeline],
     finished: Mapping[str, Span],
@@ -131,12 +131,12 @@ def _finished(
         added["skipped"].append(next((reason for reason, holds in reasons.items() if holds), None))
         added["incomplete"].append(bool(covered[row["ticker"]].absent(start_ns, end_ns - 1)))
         added["quote_volume"].append(quote_volume(row["quoted"], row["unquoted"]))
-    columns = {name: added[name] if name in added else sums[name] for name in _FINISHED.names}
-    return pa.RecordBatch.from_pydict(columns, schema=_FINISHED)
+    columns = {name: added[name] if name in added else sums[name] for name in _FINISHED_BAR_COLUMNS.names}
+    return pa.RecordBatch.from_pydict(columns, schema=_FINISHED_BAR_COLUMNS)
 
 
 def quote_volume(quoted: Decimal | None, unquoted: list[list[Decimal]]) -> Decimal | None:
-    """Return the exact sum, or None if no table could hold it."""
+    """Return ``quoted`` plus price times amount of the ``unquoted`` pairs, or None if the sum cannot be stored."""
     if quoted is None or not unquoted:
         return quoted
     units = quote_units(quoted) + sum(stored_units(price) * stored_units(amount) for price, amount in unquoted)

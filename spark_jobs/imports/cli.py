@@ -144,7 +144,7 @@ def _import(
                 return run_here
             from spark_jobs.runtime.session import java_deaths, open_session
 
-            # The job needs none of Iceberg's jars, and Spark prints a stack trace for an extension that is missing.
+            # Turn SQL extensions off: the import needs no Iceberg jar, and a missing extension prints a stack trace.
             plain = {"spark_properties": {"spark.sql.extensions": "", **settings.spark_properties}}
             with spark_output_hidden():
                 session = open_session(settings.model_copy(update=plain), name="market-relay-import")
@@ -165,13 +165,13 @@ def _import(
 
 
 def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:
-    """Return the tables with which a dry run compares. It also works on a machine that has none."""
+    """Return the settings of the tables that a dry run compares with, or None if this machine has no tables."""
     from relay.config import load_settings
     from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
 
     try:
-        # A dry run acts on no folder, so it does not announce one.
+        # Hide the message that names the data folder, because a dry run changes nothing there.
         with redirect_stderr(io.StringIO()):
             config = config or written_config(data, is_batch=True)
         return load_settings(JobSettings, config_file=config).tables()

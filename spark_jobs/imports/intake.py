@@ -47,10 +47,10 @@ _TICKS_AT_ONCE = 10_000
 
 @dataclass(slots=True)
 class StagedSeries:
-    """The rows of one ticker and kind, with a report for each file of the staging.
+    """The staged rows of one ticker and kind, with a report for each input file.
 
     Attributes:
-        kind: ``bars`` or ``trades`` in the reader's columns, or another kind in those of its table.
+        kind: ``bars`` or ``trades``, staged in the reader's columns, or another kind, staged in its table's columns.
     """
 
     ticker: str
@@ -70,8 +70,8 @@ class Intake:
     """Reads the files of an import and keeps their rows staged until it is closed.
 
     Attributes:
-        counts: by ticker, what happened while books and feeds were followed.
-        proved: by ticker and kind, the time of which raw messages have every row.
+        counts: by ticker, the numbers of snapshots, gaps, skipped updates and similar events, for the report.
+        proved: by ticker and kind, the time ranges for which the raw messages contain every row.
     """
 
     def __init__(self, writer: BulkWriter | None, *, chunk_bytes: int = CHUNK_BYTES) -> None:
@@ -96,7 +96,7 @@ class Intake:
 
     @property
     def series(self) -> list[StagedSeries]:
-        """By ticker and kind."""
+        """The staged series, sorted by ticker and kind."""
         return [self._series[key] for key in sorted(self._series)]
 
     def read(self, request: ImportRequest) -> None:
@@ -121,7 +121,7 @@ class Intake:
             self._files.delete_dir(self._folder)
 
     def each_capture(self, paths: Iterable[Path]) -> Iterator[Path]:
-        """Yield each path once. The messages that follow it are taken as that file's."""
+        """Yield each distinct path. Messages received until the next path is requested are staged under that file."""
         for path in {one.resolve(): one for one in paths}.values():
             self._path = path
             yield path
@@ -142,7 +142,7 @@ class Intake:
             self._lost_until_ns = {}
 
     def on_row(self, ticker: str, kind: str, body: bytes) -> None:
-        """Take a numbered, serialized message of a capture."""
+        """Buffer a capture's numbered, serialized message, and stage the buffer when it is full."""
         if (ticker, kind) not in self._messages:
             self._messages[ticker, kind] = MessageRows(KINDS[kind])
         messages = self._messages[ticker, kind]
@@ -151,13 +151,13 @@ class Intake:
             self._stage_messages(ticker, kind)
 
     def on_tick(self, ticker: str, tick: CapturedTick) -> None:
-        """Take a trade of a capture."""
+        """Buffer a capture's trade, and stage the buffer when it is full."""
         self._ticks[ticker].append(tick)
         if len(self._ticks[ticker]) == _TICKS_AT_ONCE:
             self._stage_ticks(ticker)
 
     def on_count(self, ticker: str, name: str) -> None:
-        """Count something for the report."""
+        """Increment one of a ticker's counters in the report."""
         self.counts[ticker][name] += 1
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
@@ -199,7 +199,7 @@ class Intake:
         if (ticker, kind) not in self._reading:
             self._reading[ticker, kind] = FileReport(str(self._path), kind, CAPTURE, CAPTURE, {})
         self._series_of(ticker, kind).add(self._reading[ticker, kind], rows)
-        # A capture may hold hundreds of markets at once.
+        # Bound the total memory by flushing the largest buffer, because a capture may hold hundreds of markets.
         stagings = [one.staging for one in self._series.values()]
         if sum(one.pending_bytes for one in stagings) > self._chunk_bytes:
             max(stagings, key=lambda one: one.pending_bytes).flush()
@@ -283,7 +283,7 @@ class Intake:
         if request.complete:
             _check_complete(file)
         report.unread_columns = [] if plan.is_export else file.unread_columns
-        report.doubts = file.doubts
+        report.warnings = file.warnings
         report.bad_rows = file.bad_rows
         report.period_seconds = file.period_seconds if plan.kind == "bars" else None
         report.skipped = file.skipped
@@ -291,7 +291,7 @@ class Intake:
 
 
 def _batches(file: MarketFile, ticker: Ticker) -> Iterator[pa.Table]:
-    """Yield bars, or trades as their feed would store them. An export is as it was stored."""
+    """Yield a file's batches, with trades adjusted to match the live feed. Bars and our own exports are unchanged."""
     if file.plan.kind == "bars" or file.plan.is_export:
         return file.batches()
     trades = (with_quote_amounts(rows, ticker) for rows in file.batches())

@@ -89,7 +89,7 @@ def store_staged(
         return [job.report for job in jobs]
     writer = BulkWriter(tables)
     if not request.is_own and not is_dry_run:
-        _claim_simulated(jobs, tables)
+        _stop_simulations(jobs, tables)
     try:
         for job in jobs:
             job.write(writer)
@@ -105,19 +105,19 @@ def store_staged(
     return [job.report for job in jobs]
 
 
-def _claim_simulated(jobs: Sequence[_SeriesImport], tables: TableSettings) -> None:
+def _stop_simulations(jobs: Sequence[_SeriesImport], tables: TableSettings) -> None:
     source = FolderSource.of(tables)
     simulated = [job for job in jobs if source.simulates(job.report.ticker)]
     for job in simulated:
         # Check the files first, so that a refused import does not delete the ticker's simulated rows.
         if not SimulatedTicker(tables, job.report.ticker, source).is_claimed:
             job.write(None)
-    told = set()
+    reported = set()
     for job in simulated:
         counts = SimulatedTicker(tables, job.report.ticker, source).claim(job.report)
-        if job.report.ticker not in told:
+        if job.report.ticker not in reported:
             job.report.simulated = counts
-        told.add(job.report.ticker)
+        reported.add(job.report.ticker)
 
 
 class _SeriesImport:
@@ -163,10 +163,10 @@ class _SeriesImport:
         if writer is not None:
             table = OHLC_TABLE if parameters.period_seconds else (self._kind or TICK).storage.table
             self._view = writer.view(table, parameters.ticker, parameters.period_seconds)
-            parameters = replace(parameters, proved=self._proved())
+            parameters = replace(parameters, proved=self._complete_ranges())
         self._results = self._run(replace(parameters, view=self._view), self._chunks)
         self._pending = PendingWrite.joined(result.pending for result in self._results)
-        if (error := _refusal(self._results)) is not None:
+        if (error := _first_error(self._results)) is not None:
             raise error
         self.report.is_dry_run = writer is None
         _summarize(self.report, self._results, is_complete=self._request.complete)
@@ -177,7 +177,10 @@ class _SeriesImport:
                 check_continuation(extent, times, parameters.ticker, self._kind)
 
     def commit(self, writer: BulkWriter, tables: TableSettings) -> None:
-        """Make the written files visible. They are written again if the platform has changed their range."""
+        """Commit the written files.
+
+        If the platform has written to their time range meanwhile, rewrite them and retry.
+        """
         for attempt in range(COMMIT_TRIES):
             if attempt:
                 self.write(writer)
@@ -194,8 +197,11 @@ class _SeriesImport:
             self._view.discard(self._pending.files)
         self._pending.files = []
 
-    def _proved(self) -> tuple[Range, ...]:
-        """Return where the tables are complete in the files' time, if a new row there would be a contradiction."""
+    def _complete_ranges(self) -> tuple[Range, ...]:
+        """Return the stored complete ranges around the files' time.
+
+        Empty for kinds where new rows contradict nothing.
+        """
         kind = self._kind or TICK
         if self._tables is None or (kind.no_feed and matching_of(kind).is_exhaustive is None):
             return ()
@@ -210,7 +216,7 @@ class _SeriesImport:
         if self._view is None:
             return True
         report = self.report
-        # A file's evidence depends on all of its chunks, so no single task can provide it.
+        # Set coverage and spans in the driver, because they depend on all chunks of a file.
         self._pending.covered = report.covered
         self._pending.spans = import_spans(report, self._kind, self._results, is_complete=self._request.complete)
         with closing(open_tables(tables)) as reader:
@@ -239,13 +245,15 @@ def _common_period(files: Sequence[FileReport]) -> int:
     return check_period(next(iter(periods)))
 
 
-def _refusal(results: Sequence[ChunkResult]) -> RelayError | None:
+def _first_error(results: Sequence[ChunkResult]) -> RelayError | None:
     return (
-        next((result.error for result in results if result.error), None) or _id_disorder(results) or _emptiness(results)
+        next((result.error for result in results if result.error), None)
+        or _id_order_error(results)
+        or _no_rows_error(results)
     )
 
 
-def _emptiness(results: Sequence[ChunkResult]) -> SettingsError | None:
+def _no_rows_error(results: Sequence[ChunkResult]) -> SettingsError | None:
     """Return an error if all rows were skipped, or if most bars are off the grid."""
     kept = sum(result.pending.counts.total() for result in results)
     skipped = sum((result.skipped for result in results), Counter[str]())
@@ -255,7 +263,7 @@ def _emptiness(results: Sequence[ChunkResult]) -> SettingsError | None:
     return None if kept else SettingsError(f"expected rows to import, found only {found}; nothing was stored")
 
 
-def _id_disorder(results: Sequence[ChunkResult]) -> SettingsError | None:
+def _id_order_error(results: Sequence[ChunkResult]) -> SettingsError | None:
     """Return an error if trade ids repeat between chunks or do not ascend, apart from a few at the edges."""
     for early, late in pairwise(result.edge_ids for result in results if result.edge_ids and result.edge_ids[0] >= 0):
         if set(early) & set(late) or late[0] < early[-EDGE_IDS:][0] or early[-1] > late[:EDGE_IDS][-1]:

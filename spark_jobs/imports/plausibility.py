@@ -34,15 +34,15 @@ from spark_jobs.imports.samples import SampledRow, price_of, whole_books
 __all__ = ["check_plausible"]
 
 _ROWS_MIN = 10
-"""What fewer rows suggest gives only a warning."""
+"""An implausible file with fewer rows than this causes a warning instead of an error."""
 _REACH_NS = 24 * HOUR_NS
 _FACTOR_IN_AN_HOUR = Decimal("1.5")
 _FACTOR_IN_A_DAY = Decimal(3)
 _RATE_MAX = Decimal("0.05")
-"""Hyperliquid caps its rates at 4 %."""
+"""The highest plausible funding rate. Hyperliquid caps its rates at 4 %."""
 _USUAL_RATE_MAX = Decimal("0.005")
 _NEUTRAL_PERCENTS = (Decimal("0.01"), Decimal("0.005"), Decimal("0.00125"))
-"""The rates of a calm market at most exchanges, for eight hours, four and one."""
+"""The funding rates in per cent of a calm market at most exchanges, for intervals of 8, 4 and 1 hours."""
 _PROBES_MAX = 32
 _NEIGHBORS = 5
 _WHOLE_BOOK_NS = 300 * SECOND_NS
@@ -50,14 +50,14 @@ _WHOLE_BOOK_NS = 300 * SECOND_NS
 _BOOK_COLUMNS = pa.schema(
     map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "bid_prices", "price_decimals"))
 )
-_TRADED = ("bars", "trades", QUOTE.name, BOOK.name)
+_TRADED_KINDS = ("bars", "trades", QUOTE.name, BOOK.name)
 
 
-class _Doubt(NamedTuple):
-    """A firm doubt refuses the import, and any other is a warning."""
+class _Anomaly(NamedTuple):
+    """A sign that a file has the wrong market or unit. If ``is_error``, it stops the import; else it is a warning."""
 
     text: str
-    is_firm: bool = True
+    is_error: bool = True
 
 
 class _StoredPrices(NamedTuple):
@@ -74,31 +74,31 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
     """Return warnings about files that may be of another market or unit.
 
     Raises:
-        SettingsError: a file probably is, and the user has not accepted that.
+        SettingsError: a file is probably of another market or unit, and ``--accept-doubts`` was not passed.
     """
-    doubts = [(file.path, _Doubt(text)) for file in files for text in file.doubts]
+    anomalies = [(file.path, _Anomaly(text)) for file in files for text in file.warnings]
     sampled = [file for file in files if file.sample.rows]
     if not request.options.rate_unit:
-        doubts += [(file.path, doubt) for file in sampled for doubt in _rate_doubts(file)]
-    doubts += _doubts_between(sampled)
+        anomalies += [(file.path, anomaly) for file in sampled for anomaly in _rate_anomalies(file)]
+    anomalies += _anomalies_between(sampled)
     warnings = []
     if tables is not None and sampled:
         try:
             with closing(open_tables(tables)) as lake:
                 market = _KnownMarket(lake, request, FolderSource.of(tables))
-                doubts += [(file.path, doubt) for file in sampled for doubt in market.doubts(file)]
+                anomalies += [(file.path, anomaly) for file in sampled for anomaly in market.anomalies(file)]
         except RelayError as error:
-            # An import may be what mends a damaged table.
+            # Only warn if the tables are unreadable, because the import may be meant to repair them.
             warnings.append(f"the files were not compared with the stored prices: {error}")
-    firm = [f"{path}: {doubt.text}" for path, doubt in doubts if doubt.is_firm]
-    if firm and not request.accept_doubts:
-        raise SettingsError("\n".join(firm) + ". If the file is right, pass --accept-doubts. Nothing was stored")
-    return warnings + [f"{path}: {doubt.text}" for path, doubt in doubts]
+    refusals = [f"{path}: {anomaly.text}" for path, anomaly in anomalies if anomaly.is_error]
+    if refusals and not request.accept_doubts:
+        raise SettingsError("\n".join(refusals) + ". If the file is right, pass --accept-doubts. Nothing was stored")
+    return warnings + [f"{path}: {anomaly.text}" for path, anomaly in anomalies]
 
 
-def _doubts_between(files: Sequence[FileReport]) -> Iterator[tuple[str, _Doubt]]:
-    """Compare the beginning of each file with the earlier file that reaches furthest."""
-    ordered = sorted(filter(_priced, files), key=lambda file: file.first_ns)
+def _anomalies_between(files: Sequence[FileReport]) -> Iterator[tuple[str, _Anomaly]]:
+    """Compare each file's first prices with those of the earlier-starting file that ends last."""
+    ordered = sorted(filter(_sampled_prices, files), key=lambda file: file.first_ns)
     furthest = accumulate(ordered, partial(max, key=lambda file: file.last_ns))
     for earlier, file in zip(furthest, ordered[1:], strict=False):
         if file.first_ns - earlier.last_ns > _REACH_NS:
@@ -112,42 +112,42 @@ def _doubts_between(files: Sequence[FileReport]) -> Iterator[tuple[str, _Doubt]]
                 f"{format_ns(file.first_ns)}, found {plain_text(found[0])}, which suggests another market or unit; "
                 "import each with its own --ticker and --decimal"
             )
-            yield file.path, _Doubt(text, min(earlier.rows, file.rows) >= _ROWS_MIN)
+            yield file.path, _Anomaly(text, min(earlier.rows, file.rows) >= _ROWS_MIN)
 
 
-def _priced(file: FileReport) -> list[tuple[int, Decimal]]:
+def _sampled_prices(file: FileReport) -> list[tuple[int, Decimal]]:
     return sorted((row.time_ns, row.price) for row in file.sample.rows if row.price)
 
 
 def _prices_around(file: FileReport, time_ns: int) -> list[Decimal]:
-    priced = _priced(file)
+    priced = _sampled_prices(file)
     at = bisect_left(priced, (time_ns,))
     return [price for _, price in priced[max(0, at - _NEIGHBORS) : at + _NEIGHBORS]]
 
 
-def _rate_doubts(file: FileReport) -> Iterator[_Doubt]:
+def _rate_anomalies(file: FileReport) -> Iterator[_Anomaly]:
     rates = [row.rate for row in file.sample.rows if row.rate is not None]
     if not rates or file.kind not in (FUNDING.name, DERIVATIVE.name):
         return
     remedy = "pass --rate-unit percent or fraction, or choose another column with --columns"
     if abs(file.sample.extreme_rate) > _RATE_MAX:
-        yield _Doubt(
+        yield _Anomaly(
             f"expected funding rates of a few per cent at most, found {file.sample.extreme_rate:.2%}; {remedy}"
         )
         return
     common = {rate for rate, count in Counter(rates).items() if 10 * count >= len(rates)}
     if any(100 * rate in _NEUTRAL_PERCENTS for rate in common):
-        # Its calm times show that the unit is right, however long a squeeze has lasted.
+        # A frequent calm-market rate shows that the unit is right, even if a long squeeze has extreme rates.
         return
     usual = next((one for one in _NEUTRAL_PERCENTS if one in common), median_low(map(abs, rates)))
     if usual > _USUAL_RATE_MAX or usual in common.intersection(_NEUTRAL_PERCENTS):
         text = f"expected funding rates of about 0.01%, found that {usual:.2%} is usual; {remedy}"
-        # A short file of tickers may repeat one extreme rate.
-        yield _Doubt(text, len(rates) >= _ROWS_MIN and file.kind == FUNDING.name)
+        # Only warn about derivative tickers, because a short file of them may repeat one extreme rate.
+        yield _Anomaly(text, len(rates) >= _ROWS_MIN and file.kind == FUNDING.name)
 
 
 class _KnownMarket:
-    """What the tables know of the import's market. Simulated listings and prices say nothing about real files."""
+    """Checks files against the market's stored prices and listings. Simulated prices and listings are ignored."""
 
     def __init__(self, lake: LocalTableReader, request: ImportRequest, source: FolderSource) -> None:
         self._lake = lake
@@ -156,19 +156,23 @@ class _KnownMarket:
         is_simulated = source.simulates(self._ticker)
         self._has_real_prices = not is_simulated or lake.is_imported(self._ticker)
         self._states = () if is_simulated else lake.market_changes(self._ticker)
-        # A list that changes nothing adds no state, and shows only in the present row.
+        # An unchanged listing adds no row to the market's history; only its current row shows when it was listed.
         present, _ = lake.markets(ticker=self._ticker)
         self._last_listed_ns = max((one.updated_at for one in (*self._states, *present)), default=0)
 
-    def doubts(self, file: FileReport) -> Iterator[_Doubt]:
+    def anomalies(self, file: FileReport) -> Iterator[_Anomaly]:
         if self._has_real_prices:
-            yield from self._price_doubts(file)
-        if self._states and file.kind in _TRADED:
-            yield from self._step_doubts(file)
-        yield from self._life_doubts(file)
+            yield from self._price_anomalies(file)
+        if self._states and file.kind in _TRADED_KINDS:
+            yield from self._step_anomalies(file)
+        yield from self._listing_anomalies(file)
 
-    def _life_doubts(self, file: FileReport) -> Iterator[_Doubt]:
-        """Exchanges go on publishing candles and funding after an end, and their lists lack earlier lives."""
+    def _listing_anomalies(self, file: FileReport) -> Iterator[_Anomaly]:
+        """Report rows from a time when the market was not listed.
+
+        Often this is only a warning: exchanges keep publishing candles and funding after a delisting, and their market
+        lists omit earlier listings.
+        """
         first_ns = file.first_ns + (file.period_seconds or 0) * SECOND_NS
         for absence in absences_of(self._states):
             if intersect(Range(min(first_ns, file.last_ns), file.last_ns + 1), [absence.span]):
@@ -178,13 +182,13 @@ class _KnownMarket:
                     f"expected rows within the life of {self._ticker}, which {absence}, found rows from "
                     f"{format_ns(file.first_ns)} to {format_ns(file.last_ns)}; check --ticker and --timezone"
                 )
-                yield _Doubt(text, absence.is_stated and is_inside and has_moved and file.kind in _TRADED)
+                yield _Anomaly(text, absence.is_stated and is_inside and has_moved and file.kind in _TRADED_KINDS)
 
-    def _price_doubts(self, file: FileReport) -> Iterator[_Doubt]:
-        """Doubt a file if it mostly does not fit the stored prices, since a single row may be an outlier."""
+    def _price_anomalies(self, file: FileReport) -> Iterator[_Anomaly]:
+        """Report a file if most of its sampled prices are far from the stored ones. A single row may be an outlier."""
         text = ""
         misfit_lead = 0
-        for time_ns, price in _probes(_priced(file)):
+        for time_ns, price in _probes(_sampled_prices(file)):
             stored = list(self._prices_near(time_ns))
             nearest = min(stored, default=None)
             if nearest is None:
@@ -199,7 +203,7 @@ class _KnownMarket:
             )
         if misfit_lead > 0:
             # With --replace, the user has said that the stored rows are the wrong ones.
-            yield _Doubt(text, file.rows >= _ROWS_MIN and not self._request.replace)
+            yield _Anomaly(text, file.rows >= _ROWS_MIN and not self._request.replace)
 
     def _prices_near(self, time_ns: int) -> Iterator[_StoredPrices]:
         for kind in (TICK, QUOTE, DERIVATIVE, MARK, BOOK):
@@ -224,11 +228,14 @@ class _KnownMarket:
             rows = self._lake.read_records(kind, [self._ticker], within=Range(time_ns, time_ns + 1))
         return price_of(rows[-1:].to_pylist()[0]) if len(rows) else None
 
-    def _step_doubts(self, file: FileReport) -> Iterator[_Doubt]:
-        """Steps change, so any that was ever listed is allowed, and they are known only between stored lists."""
+    def _step_anomalies(self, file: FileReport) -> Iterator[_Anomaly]:
+        """Report prices or amounts that are mostly not multiples of the market's tick or lot size.
+
+        Sizes change, so any that was ever listed is accepted. Outside the time of the stored listings, this only warns.
+        """
         is_known = self._states[0].valid_from <= file.first_ns and file.last_ns <= self._last_listed_ns
-        is_firm = is_known and file.rows >= _ROWS_MIN
-        caveat = "" if is_firm else ", unless its steps were finer then"
+        is_error = is_known and file.rows >= _ROWS_MIN
+        caveat = "" if is_error else ", unless its steps were finer then"
         remedies = {"price": "--ticker"}
         if not self._request.options.volume_unit:
             remedies["amount"] = "--ticker and --volume-unit" if file.kind == "trades" else "--ticker"
@@ -236,7 +243,7 @@ class _KnownMarket:
             steps = [getattr(state, f"{name}_increment") for state in self._states]
             if all(steps) and (found := _off_step(file.sample.rows, name, set(steps))):
                 text = f"expected {name}s in steps of {steps[-1]}, as {self._ticker} has, found mostly others"
-                yield _Doubt(f"{text}, such as {plain_text(found)}; check {remedy}{caveat}", is_firm)
+                yield _Anomaly(f"{text}, such as {plain_text(found)}; check {remedy}{caveat}", is_error)
 
 
 def _probes(priced: Sequence[tuple[int, Decimal]]) -> list[tuple[int, Decimal]]:
@@ -248,7 +255,7 @@ def _probes(priced: Sequence[tuple[int, Decimal]]) -> list[tuple[int, Decimal]]:
 
 
 def _off_step(rows: Sequence[SampledRow], name: str, steps: set[str]) -> Decimal | None:
-    """Return a value that is a multiple of no step, if most are none."""
+    """If most values of a field are not a multiple of any of the steps, return one of them; else None."""
     values: list[Decimal] = [getattr(row, name) for row in rows if getattr(row, name)]
     off = [value for value in values if all(Fraction(value) % Fraction(step) for step in steps)]
     return off[0] if 2 * len(off) > len(values) else None

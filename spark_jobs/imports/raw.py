@@ -90,7 +90,7 @@ def import_raw(
         path = Path(folder, "raw-" + format_ns(request.within.start_ns).replace(":", "").replace("-", ""))
         if not is_fill:
             return _replace(request, path, tables, is_dry_run=is_dry_run)
-        files = _extracted(request.folder, _selection(request, tables, is_trusted=True), path, tables)
+        files = _extract_capture(request.folder, _selection(request, tables, is_trusted=True), path, tables)
         outcome = fill_from_files(files, tables, is_dry_run=is_dry_run)
     _note_missing(outcome, request.within, tables)
     return outcome
@@ -108,11 +108,11 @@ def parsed_again(request: RawRequest, tables: TableSettings) -> Iterator[Intake]
         closing(Intake(None, chunk_bytes=_COMPARED_BYTES)) as intake,
     ):
         selection = _selection(request, tables, is_trusted=True)
-        intake.read(_extracted(request.folder, selection, Path(folder, "raw"), tables))
+        intake.read(_extract_capture(request.folder, selection, Path(folder, "raw"), tables))
         yield intake
 
 
-def _extracted(folder: Path, selection: RawSelection, path: Path, tables: TableSettings) -> ImportRequest:
+def _extract_capture(folder: Path, selection: RawSelection, path: Path, tables: TableSettings) -> ImportRequest:
     """Write the capture, and return the request to import it."""
     with path.open("wb") as file:
         _check_origin(write_capture(folder, selection, file), selection.ticker, tables)
@@ -120,12 +120,12 @@ def _extracted(folder: Path, selection: RawSelection, path: Path, tables: TableS
 
 
 def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_run: bool) -> ImportOutcome:
-    """Replace the stored rows, then fill the moments between the kept rows and the new ones."""
+    """Replace the stored rows, then fill the short holes between the kept rows and the new ones."""
     ticker = request.ticker
     selection = _selection(request, tables, is_trusted=False)
     if request.has_books:
         selection = replace(selection, book_end_ns=_next_whole_book_ns(request, tables))
-    files = replace(_extracted(request.folder, selection, path, tables), replace=True)
+    files = replace(_extract_capture(request.folder, selection, path, tables), replace=True)
     with closing(Intake(BulkWriter(tables))) as intake, closing(open_tables(tables)) as lake:
         intake.read(files)
         known: dict[str, list[Range]] = {}
@@ -134,54 +134,57 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
             if proved := series.files[0].proved or intake.proved.get((ticker, kind)):
                 _check_no_loss(lake, ticker, kind, union(proved))
             if kind == TICK.name:
-                # A file's time is widened to whole seconds, in which trades with local numbers would be deleted.
+                # Use the exact time range. Widened to whole seconds, it would delete neighboring trades with local
+                # numbers.
                 series.staging.spans = [Range(series.files[0].first_ns, series.files[0].last_ns + 1)]
             if not is_dry_run:
-                known[kind] = _known(lake, ticker, kind, _with_neighbors(lake, ticker, kind, selection.of(kind).within))
+                known[kind] = _complete_ranges(
+                    lake, ticker, kind, _with_neighbors(lake, ticker, kind, selection.of(kind).within)
+                )
         reports = store_staged(intake.series, files, tables, is_dry_run=is_dry_run)
         for series, report in zip(intake.series, reports, strict=True):
             # Overlapping connections deliver the same trades, so duplicates are not reported.
             report.files[0].rows -= report.skipped.pop(DUPLICATES, 0)
             if is_dry_run and series.kind in KINDS and report.counts[REPLACED]:
                 report.differences = _differences(lake, series)
-        warnings = _close_edges(request, path, tables, lake, known)
+        warnings = _fill_edges(request, path, tables, lake, known)
     return ImportOutcome(reports, {name: counts for name, counts in intake.counts.items() if counts}, warnings)
 
 
-def _close_edges(
+def _fill_edges(
     request: RawRequest, path: Path, tables: TableSettings, lake: LocalTableReader, known: Mapping[str, Sequence[Range]]
 ) -> list[str]:
-    """Fill the time that was known before a replacement and is not now. Return warnings about what stays missing.
+    """Fill the holes that a replacement has created at its edges. Return warnings about what stays missing.
 
     New rows do not continue the numbers of the kept ones, so nothing proves the time between them.
     """
     ticker = request.ticker
-    holes = _lost(lake, ticker, known)
+    holes = _newly_missing(lake, ticker, known)
     edges = [_with_neighbors(lake, ticker, kind, hole) for kind, lost in holes.items() for hole in lost]
     kind = next(iter(holes)) if len(holes) == 1 else request.kind
     warnings = []
     for within in union(Range(edge.start_ns - RECEIPT_LAG_NS, edge.end_ns + RECEIPT_LAG_NS) for edge in edges):
         selection = _selection(replace(request, within=within, kind=kind), tables, is_trusted=True)
         try:
-            fill_from_files(_extracted(request.folder, selection, path, tables), tables, holes=holes)
+            fill_from_files(_extract_capture(request.folder, selection, path, tables), tables, holes=holes)
         except SettingsError as error:
             warnings.append(f"the rows were replaced, but the time next to them was not filled: {error}")
-    for name, lost in _lost(lake, ticker, holes).items():
+    for name, lost in _newly_missing(lake, ticker, holes).items():
         warnings.append(f"{ticker} {name} is now missing in {describe(lost)}, which the raw messages do not prove")
     return warnings
 
 
-def _lost(lake: LocalTableReader, ticker: str, known: Mapping[str, Sequence[Range]]) -> dict[str, list[Range]]:
-    """Return by kind the parts of ascending ranges that are not known now."""
+def _newly_missing(lake: LocalTableReader, ticker: str, known: Mapping[str, Sequence[Range]]) -> dict[str, list[Range]]:
+    """Return, by kind, the parts of the given ascending ranges that are now missing from the tables."""
     found = {}
     for kind, ranges in known.items():
         hull = Range(ranges[0].start_ns, ranges[-1].end_ns) if ranges else None
-        if hull and (lost := subtract_all(ranges, _known(lake, ticker, kind, hull))):
+        if hull and (lost := subtract_all(ranges, _complete_ranges(lake, ticker, kind, hull))):
             found[kind] = lost
     return found
 
 
-def _known(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> list[Range]:
+def _complete_ranges(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> list[Range]:
     return subtract_all([within], lake.missing(KINDS[kind], ticker, within=within))
 
 
@@ -194,7 +197,7 @@ def _with_neighbors(lake: LocalTableReader, ticker: str, kind: str, within: Rang
 
 
 def _differences(lake: LocalTableReader, series: StagedSeries) -> tuple[int, int]:
-    """Return how many of the new rows, and of those that they would replace, have no equal."""
+    """Return how many new rows have no equal stored row, and how many stored rows have no equal new row."""
     kind = KINDS[series.kind]
     snapshot = lake.snapshot(kind)
     replaced = Range(series.files[0].first_ns, series.files[0].last_ns + 1)
@@ -218,7 +221,10 @@ def _note_missing(outcome: FillOutcome, within: Range, tables: TableSettings) ->
 
 
 def _selection(request: RawRequest, tables: TableSettings | None, *, is_trusted: bool) -> RawSelection:
-    """Select the messages and the stored books to start from. A replacement trusts only the book before its range."""
+    """Select the raw messages, and the stored books to which their updates apply.
+
+    Without ``is_trusted``, as for a replacement, only the stored book before the range is used.
+    """
     within = request.within
     if tables is None or not request.has_books:
         return RawSelection(request.ticker, within, request.kind)

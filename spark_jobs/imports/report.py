@@ -40,7 +40,7 @@ _SHOWN_IF_SET = {
     "fetched_from",
 }
 _OUTCOME_TEXTS = {NEW: "added", EQUAL: "already stored", REPLACING: "stored in place of other rows"}
-_ABSENT = {
+_ABSENT_COLUMN_NOTES = {
     "id": "trades have no id and get negative numbers derived from their times",
     "taker_buy": "trades without a side are stored with taker_buy null; --columns names a side column",
 }
@@ -52,12 +52,12 @@ class FileReport:
 
     Attributes:
         kind: ``bars``, ``trades`` or the name of another kind.
-        settled_ns: up to when the exchange had settled its bars when the file was last written.
-        extent: of rows in a table's columns.
-        proved: of a kind without a feed, or of trades without ids, the time of which the file has every row.
-        gap_count: of a feed's rows, how often their numbers are not consecutive.
-        lost_until_ns: of a book that is lost and not found again, the time at which the file ends.
-        doubts, sample: for the check of plausibility. Captures and exports, which name their market, have none.
+        settled_ns: bars that end by this time were final when the file was last written.
+        extent: the range of the rows' times and numbers; None for bars and trades.
+        proved: the time ranges for which the file has every row. Used for kinds without a feed and trades without ids.
+        gap_count: for kinds with a feed, the number of breaks in the rows' consecutive numbers.
+        lost_until_ns: the time at which the file ends, if its book is unknown there; else 0.
+        warnings, sample: the inputs of the plausibility check. Captures and exports name their market, and have none.
     """
 
     path: str
@@ -79,7 +79,7 @@ class FileReport:
     unread_columns: list[str] = field(default_factory=list)
     gap_count: int = 0
     lost_until_ns: int = 0
-    doubts: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
     sample: FileSample = field(default_factory=FileSample)
     _last_number: int | None = None
 
@@ -90,9 +90,9 @@ class FileReport:
 
     @property
     def whole(self) -> Range:
-        """The time of which it has every row, unless its numbers show a hole.
+        """The time range for which the file has every row, apart from gaps in its numbers.
 
-        A file is cut by time. A capture is cut by receipt, so it may lack rows of its first and of its last moment.
+        A capture is cut by time of receipt, not exchange time, so its first and last timestamps may lack rows.
         """
         if self.layout == CAPTURE:
             return Range(self.first_ns + 1, max(self.first_ns + 1, self.last_ns))
@@ -110,9 +110,11 @@ class FileReport:
         self.rows += len(rows)
         self.first_ns = min(self.first_ns, times["min"])
         self.last_ns = max(self.last_ns, times["max"])
-        self.first_rows += map(_shown, rows.slice(0, _FIRST_ROWS - len(self.first_rows)).to_pylist())
+        self.first_rows += map(_preview_row, rows.slice(0, _FIRST_ROWS - len(self.first_rows)).to_pylist())
         if self.kind == "trades":
-            self.notes += [note for name, note in _ABSENT.items() if rows[name].null_count and note not in self.notes]
+            self.notes += [
+                note for name, note in _ABSENT_COLUMN_NOTES.items() if rows[name].null_count and note not in self.notes
+            ]
 
     def as_json(self) -> dict[str, Any]:
         """Return the report as a JSON object, with numbers as exact text."""
@@ -141,7 +143,7 @@ class FileReport:
 
 @dataclass(frozen=True, slots=True)
 class SimulatedCounts:
-    """The rows that a ticker had from the simulation. A folder of mixed sources keeps them: they may be real."""
+    """The numbers of a ticker's simulated rows. A data folder of mixed sources keeps the rows, as they may be real."""
 
     bars: int = 0
     ticks: int = 0
@@ -162,13 +164,13 @@ class SimulatedCounts:
 
 @dataclass(slots=True)
 class ImportReport:
-    """What became of one ticker and kind.
+    """The result of importing one ticker and kind.
 
     Attributes:
-        gap_count: the ranges inside the files that their rows do not prove.
-        outcomes: of a feed's rows, for each file or group of overlapping files: "new", "equal" or "replaced".
+        gap_count: the number of ranges inside the files that are not proved complete.
+        outcomes: for kinds with a feed, "new", "equal" or "replaced" for each file or group of overlapping files.
         is_compared: a dry run has compared the rows with the stored ones.
-        differences: in such a run of a feed's rows, how many new and how many stored ones have no equal.
+        differences: if a dry run has compared a feed's rows, the numbers of new and of stored rows without a match.
     """
 
     ticker: str
@@ -187,7 +189,7 @@ class ImportReport:
     outcomes: dict[Extent, str] = field(default_factory=dict)
 
     def series(self) -> list[dict[str, Any]]:
-        """Return a summary for each file of a feed's rows, and one of all files for other kinds."""
+        """Return summary rows: one for each file of a kind with a feed, or one for all files of any other kind."""
         counts = ", ".join(f"{count:,} {name}" for name, count in self.counts.items() if count)
         groups = [([self.files[at] for at in extent.sources], outcome) for extent, outcome in self.outcomes.items()]
         kind = self.files[0].kind
@@ -295,11 +297,11 @@ class ImportReport:
 
 @dataclass(slots=True)
 class ImportOutcome:
-    """The whole import.
+    """The result of an import: a report for each ticker and kind, with counts and warnings.
 
     Attributes:
-        counts: by ticker, what happened while books and feeds were followed. Messages that no adapter reads are counted
-            under "".
+        counts: by ticker, the numbers of snapshots, gaps, skipped updates and similar events. Messages that no adapter
+            reads are counted under the empty ticker.
     """
 
     reports: list[ImportReport]
@@ -329,7 +331,7 @@ class ImportOutcome:
         return self.reports[0].files[0].layout == CAPTURE
 
 
-def _shown(row: dict[str, Any]) -> dict[str, Any]:
+def _preview_row(row: dict[str, Any]) -> dict[str, Any]:
     values = {
         name: _cell(value)
         for name, value in row.items()

@@ -14,8 +14,8 @@ from relay.model.tickers import Ticker
 
 __all__ = ["ImportRequest", "check_options", "file_name", "flags_of", "options_of"]
 
-_OF_EVERY_TABLE = {"timezone", "layout", "columns", "symbol", "date_order", "decimal", "kind", "skip_bad_rows"}
-_OF_CANDLES = {"period", "bar_time", "skip_off_grid"}
+_TABLE_OPTIONS = {"timezone", "layout", "columns", "symbol", "date_order", "decimal", "kind", "skip_bad_rows"}
+_CANDLE_OPTIONS = {"period", "bar_time", "skip_off_grid"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class ImportRequest:
     accept_doubts: bool = False
 
     def given(self) -> list[str]:
-        """Return the names of the options about reading that are set."""
+        """Return the names of the file-reading options that the user has set."""
         flags = [
             name for name in ("complete", "skip_off_grid", "skip_bad_rows", "accept_doubts") if getattr(self, name)
         ]
@@ -51,17 +51,17 @@ def file_name(path: Path) -> str:
 
 
 def flags_of(names: Sequence[str]) -> str:
-    """Return options as the user has typed them."""
+    """Return option names as comma-separated command-line flags, such as ``--bar-time``."""
     return ", ".join("--" + name.replace("_", "-") for name in names)
 
 
 def options_of(plan: ColumnPlan, container: str) -> set[str]:
     """Return the options that have an effect on a file."""
-    names = {*_OF_EVERY_TABLE, "accept_doubts"}
+    names = {*_TABLE_OPTIONS, "accept_doubts"}
     if "workbook" in container.lower():
         names.add("sheet")
     if plan.kind == "bars":
-        names |= _OF_CANDLES
+        names |= _CANDLE_OPTIONS
     if plan.kind == "trades":
         names.add("buy")
     if plan.positions.keys() & {"rate", "funding_rate"}:
@@ -74,7 +74,7 @@ def options_of(plan: ColumnPlan, container: str) -> set[str]:
 
 
 def check_options(request: ImportRequest, effective: set[str], what: str, *, was_ignored: bool) -> list[str]:
-    """Return a warning about options without an effect, if release 0.3.0 read such files and ignored them.
+    """Reject options that have no effect. If release 0.3.0 ignored them for such files, return a warning instead.
 
     Raises:
         SettingsError: an option has no effect, and release 0.3.0 did not ignore it.

@@ -79,8 +79,8 @@ def spark_output_hidden() -> Iterator[None]:
             raise
         except Exception as error:
             log.seek(0)
-            said = log.read()[-2_000:].decode(errors="replace")
-            raise RetryableError(f"Spark did not start; try --no-spark: {error!s:.500}\n{said}") from error
+            output = log.read()[-2_000:].decode(errors="replace")
+            raise RetryableError(f"Spark did not start; try --no-spark: {error!s:.500}\n{output}") from error
         finally:
             for stream, copy in saved.items():
                 os.dup2(copy, stream)

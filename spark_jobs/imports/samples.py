@@ -14,7 +14,7 @@ from relay.model.scaled import from_scaled
 __all__ = ["FileSample", "SampledRow", "price_of", "whole_books"]
 
 _ROWS = 100
-"""Of a long file, one to two times as many are kept."""
+"""The sample size. For a long file, between this many rows and twice as many are kept."""
 _PRICES = ("price", "open", "bid_price", "mark_price")
 _RATES = ("rate", "funding_rate")
 
@@ -30,7 +30,7 @@ class SampledRow(NamedTuple):
 
 @dataclass(slots=True)
 class FileSample:
-    """Evenly spaced rows, and of all rows the funding rate that is furthest from zero."""
+    """A sample of evenly spaced rows of a file, and the file's funding rate that is furthest from zero."""
 
     rows: list[SampledRow] = field(default_factory=list)
     extreme_rate: Decimal = Decimal(0)
@@ -38,7 +38,7 @@ class FileSample:
     _step: int = 1
 
     def add(self, rows: pa.Table) -> None:
-        """Take the file's next rows."""
+        """Update the sample with the file's next rows."""
         names = set(rows.column_names)
         if "bid_prices" in names:
             rows = whole_books(rows)

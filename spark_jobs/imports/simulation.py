@@ -23,7 +23,7 @@ class SimulatedTicker:
 
     @property
     def is_claimed(self) -> bool:
-        """Whether an earlier import has already done all that :meth:`claim` does to the stored rows."""
+        """Whether an earlier import has stopped the ticker's simulation and left no rows to remove."""
         return self._mark is not None and (self._mark.is_clean or self._source.is_mixed)
 
     def claim(self, report: ImportReport) -> SimulatedCounts:

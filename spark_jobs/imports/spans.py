@@ -46,8 +46,8 @@ def _trade_spans(
 ) -> list[tuple[FileReport, Span]]:
     """Return the spans that files of trades prove.
 
-    Ids prove what lies between the first and the last trade, so the span adds only their own timestamps. Without ids,
-    nothing shows a hole in a file, and only the user or a capture can state that there is none.
+    With ids, the time between the first and last trade is already proved; the span adds those two trades' timestamps.
+    Without ids, a hole cannot be detected, so only the user or a capture can declare a file complete.
     """
     ids = [number for result in results for number in result.edge_ids]
     files = [one for one in files if one.rows]
@@ -66,7 +66,7 @@ def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -
     if has_feed and file.extent is not None:
         span = file.whole
         numbers = file.extent.numbers
-        # The span of a book is no evidence. It only tells the inventory where the file ended.
+        # A book's span does not prove completeness. It only shows the inventory where the file ended.
         end_ns = max(span.end_ns, min(file.lost_until_ns, time.time_ns()) + 1)
         return [(file, Span(span.start_ns, end_ns, numbers.start_ns, numbers.end_ns - 1))]
     return [(file, Span(span.start_ns, span.end_ns)) for span in subtract_all(file.proved, unsettled)]

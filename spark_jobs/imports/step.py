@@ -18,9 +18,9 @@ from relay.files.rows import (
     clash_error,
     clash_lines,
     grid_offsets,
-    made_up_ids,
     unique_bars,
     unique_trades,
+    with_synthetic_ids,
 )
 from relay.files.staging import Chunk
 from relay.model.kinds.matching import matching_of
@@ -59,7 +59,7 @@ class ImportParameters:
     """What all chunks share. ``period_seconds`` is 0 unless ``kind`` is ``bars``; ``view`` is None in a dry run.
 
     Attributes:
-        proved: where the tables are known to be complete in the files' time; empty if no row can contradict that.
+        proved: the stored complete ranges around the files' time; empty for kinds where new rows contradict nothing.
     """
 
     ticker: str
@@ -83,7 +83,8 @@ class ChunkResult:
         present: the ranges in which the files have finished bars.
         edge_ids: the lowest and highest trade ids, ascending.
         id_gaps: the number of gaps between the chunk's trade ids.
-        error: returned, not raised, so that Spark does not retry the task and bury the message.
+        error: the chunk's failure. It is returned, not raised, so that Spark does not retry the task or wrap the
+            message.
     """
 
     span: Range
@@ -100,7 +101,7 @@ def import_step(parameters: ImportParameters, chunk: Chunk) -> ChunkResult:
     """Write the data files of a chunk."""
     result = ChunkResult(chunk.span)
     try:
-        parts = {source: _labelled(parameters, source, rows, chunk.key) for source, rows in chunk.read().items()}
+        parts = {source: _with_file_name(parameters, source, rows, chunk.key) for source, rows in chunk.read().items()}
         batch = _batch(parameters, parts, result)
         result.pending.add(store(batch, parameters.policy))
     except RelayError as error:
@@ -125,7 +126,7 @@ def _batch(parameters: ImportParameters, parts: dict[int, pa.Table], result: Chu
     return _ticks(parameters, rows, result)
 
 
-def _labelled(parameters: ImportParameters, source: int, rows: pa.Table, key: str) -> pa.Table:
+def _with_file_name(parameters: ImportParameters, source: int, rows: pa.Table, key: str) -> pa.Table:
     file = parameters.inputs[source]
     if (last_ns := pc.max(rows[key]).as_py() or 0) > parameters.now_ns + _CLOCK_SLACK_NS:
         raise SettingsError(f"{file.name}: expected times in the past, found {format_ns(last_ns)}; check --timezone")
@@ -137,11 +138,11 @@ def _labelled(parameters: ImportParameters, source: int, rows: pa.Table, key: st
         at = rows.schema.get_field_index("is_unfinished")
         rows = rows.set_column(at, "is_unfinished", pc.or_(rows["is_unfinished"], is_young))
     elif rows["id"].null_count:
-        rows = made_up_ids(rows)
+        rows = with_synthetic_ids(rows)
     return rows.append_column("imported_from", names)
 
 
-def _leave_out(
+def _count_skipped(
     parameters: ImportParameters, rows: pa.Table, unique: pa.Table, clashes: pa.Table, result: ChunkResult
 ) -> None:
     if len(clashes) and not parameters.skip_bad_rows:
@@ -154,7 +155,7 @@ def _leave_out(
 def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> FileBatch:
     period = parameters.period_seconds
     unique, clashes = unique_bars(rows)
-    _leave_out(parameters, rows, unique, clashes, result)
+    _count_skipped(parameters, rows, unique, clashes, result)
     is_off_grid = grid_offsets(unique["time"], period) != 0
     is_off_grid = pa.array(is_off_grid & parameters.skip_off_grid)
     is_left_out = pc.or_(unique["is_unfinished"], is_off_grid)
@@ -171,7 +172,7 @@ def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> 
 
 def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> FileBatch:
     unique, clashes = unique_trades(rows)
-    _leave_out(parameters, rows, unique, clashes, result)
+    _count_skipped(parameters, rows, unique, clashes, result)
     if not len(unique):
         return FileBatch(parameters.view, TICKS_COLUMNS.empty_table(), TICK, result.span)
     result.edge_ids = sorted({*unique["id"][:EDGE_IDS].to_pylist(), *unique["id"][-EDGE_IDS:].to_pylist()})

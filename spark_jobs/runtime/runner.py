@@ -121,8 +121,7 @@ class StreamRunner:
         return {topic: reader.lag for topic, reader in self._readers.items()}
 
     def pass_damage(self) -> None:
-        """Get past a damaged log batch: process one Spark micro-batch's records in the driver, whose consumer skips it.
-        """
+        """Process one Spark micro-batch's records in the driver, whose consumer can skip a damaged log batch."""
         step = min(self._spec.driver_records_max or _PASS_RECORDS_MIN, _PASS_RECORDS_MAX)
         for _ in range(self._spec.batch_records_max // step + 1):
             before = self.records
@@ -186,7 +185,7 @@ class StreamRunner:
             if self.progress is None:
                 self._report(batch_id, 0, started, started)
             return True
-        with self.job.turn, self._changing(), ExitStack() as running:
+        with self.job.batch_lock, self._changing(), ExitStack() as running:
             refreshed = time.monotonic()
             pending = sum(reader.pending for reader in self._readers.values())
             self._counters.set(f"{name}.batch.running", 1)

@@ -119,7 +119,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
 
     Attributes:
         states: one for each shard; empty bytes for a shard that has none.
-        turn: a lock that jobs which write the same table hold for a whole micro-batch.
+        batch_lock: a lock that jobs which write the same table hold for a whole micro-batch.
         is_rebuilding: :meth:`restore` found no snapshot, so the state is rebuilt from the log.
     """
 
@@ -128,7 +128,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
         self.spec = spec
         self.step = step
         self.states: list[ShardState | bytes] = [b""]
-        self.turn: AbstractContextManager[object] = nullcontext()
+        self.batch_lock: AbstractContextManager[object] = nullcontext()
         self.is_rebuilding = False
 
     @property

@@ -22,7 +22,7 @@ __all__ = ["TableSink"]
 class TableSink:
     """The offsets that a job's tables have reached in one topic.
 
-    A table that gets no rows makes no commit. The commits of the others say how far it is (decision 0001).
+    A table that gets no rows makes no commit. Its progress is recorded in the other tables' commits (decision 0001).
     """
 
     def __init__(self, tables: TableWriter, job: str, topic: str, identity: LogIdentity, counters: Counters) -> None:
@@ -43,7 +43,7 @@ class TableSink:
         return self._stored[name]
 
     def complete(self, name: str) -> SourceOffsets:
-        """Return the offsets before which a table lacks no row, by its own commits and those of the other tables."""
+        """Return the offsets up to which a table is complete, according to its own commits and the other tables'."""
         found = self.stored(name)
         digest = found.digest
         for other in self._stored.values():
@@ -51,10 +51,11 @@ class TableSink:
                 found = found.advanced(other.end_offsets)
         return found
 
-    def passed(self, names: Iterable[str], end: BatchEnd) -> None:
-        """Note that tables have nothing more to store of a micro-batch, so that the next commit can say so.
+    def mark_finished(self, names: Iterable[str], end: BatchEnd) -> None:
+        """Mark tables as finished with a micro-batch, so that the next commit to another table records their progress.
 
-        A restart may then skip the micro-batch, so whatever has no part in the job's start offsets must be stored.
+        A restart may then skip the micro-batch, so first commit the tables that the job's start offsets do not depend
+        on.
         """
         for name in names:
             self._passed[name] = self.complete(name).advanced(end.cursors[self.topic].offsets)
@@ -73,7 +74,7 @@ class TableSink:
         """Record that a micro-batch was committed to a table."""
         self._stored[name] = self.reached(name, end)
 
-    def least(self, *offsets: SourceOffsets) -> Mapping[int, int]:
+    def min_offsets(self, *offsets: SourceOffsets) -> Mapping[int, int]:
         """Return the offsets that all of several tables have reached."""
         return {p: min(one.end_offsets.get(p, 0) for one in offsets) for p in range(self._identity.partitions)}
 
@@ -87,13 +88,13 @@ class TableSink:
                 self._tables.move_offsets(name, known=stored, reached=self._stored[name])
                 self._counters.add(f"{self._job}.tables.rewound")
 
-    def keep_up(self, names: Sequence[str], end: BatchEnd, *, behind_max: int) -> None:
-        """After all commits of a micro-batch: save the progress over records that have led to no commit.
+    def advance_idle_offsets(self, names: Sequence[str], end: BatchEnd, *, behind_max: int) -> None:
+        """Advance the tables' offsets past records that caused no commit. Call it after a micro-batch's last commit.
 
         Args:
-            behind_max: so many records may be left for a restart to read again.
+            behind_max: a table's offsets are advanced only if a restart would read more records than this again.
         """
-        self.passed(names, end)
+        self.mark_finished(names, end)
         for name in names:
             if self.complete(name).behind(end.cursors[self.topic].offsets) > behind_max:
                 self._tables.move_offsets(name, known=self.stored(name), reached=self.reached(name, end))

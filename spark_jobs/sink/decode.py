@@ -27,12 +27,12 @@ from spark_jobs.ticks.decode import TickRows, ticks_of_columns
 __all__ = ["SinkRows", "decode_records"]
 
 _CONVERTED_AT_ONCE = 2_000
-_Unfit = dict[tuple[int, int], tuple[RawRecord, Exception]]
+_InvalidRecords = dict[tuple[int, int], tuple[RawRecord, Exception]]
 """Records with an invalid message, by log position."""
 
 
 class SinkRows(NamedTuple):
-    """The rows of one micro-batch; ``rows`` is by table, with those of late states only if there are any."""
+    """The decoded rows of one micro-batch. ``rows`` is by table; tables of late states appear only if any arrived."""
 
     rows: Mapping[str, pa.Table]
     spans: pa.Table
@@ -47,10 +47,10 @@ def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int)
         late = _Batch([kind.late for kind in kinds if kind.late is not None])
         columns = records.select(RECORD_COLUMNS).schema
         tables |= late.decode(pa.Table.from_pylist([record._asdict() for record in batch.late], columns))
-        batch.unfit.update(late.unfit)
+        batch.invalid.update(late.invalid)
     quarantine = [
         quarantine_row(record, str(_reason(error)), error, seen_at_us=seen_at_us)
-        for _, (record, error) in sorted(batch.unfit.items())
+        for _, (record, error) in sorted(batch.invalid.items())
     ]
     return SinkRows(
         tables,
@@ -87,9 +87,9 @@ class _KindRows:
 class _SeriesRows:
     """Converts many messages at once. If that fails, it halves them until it has found the invalid ones."""
 
-    def __init__(self, kind: Kind, unfit: _Unfit) -> None:
+    def __init__(self, kind: Kind, invalid: _InvalidRecords) -> None:
         self._storage = kind.storage
-        self._unfit = unfit
+        self._invalid = invalid
         self._waiting: list[tuple[Any, RawRecord]] = []
         self._tables = [kind.storage.columns.empty_table()]
         self._checked: tuple[str, bytes | None] | None = None
@@ -120,7 +120,7 @@ class _SeriesRows:
             self._tables.append(self._storage.series_table([message for message, _ in rows], *positions))
         except (ValueError, PeerError) as error:
             if len(rows) == 1:
-                self._unfit.setdefault((positions[0][0], positions[1][0]), (rows[0][1], error))
+                self._invalid.setdefault((positions[0][0], positions[1][0]), (rows[0][1], error))
             else:
                 self._convert(rows[: len(rows) // 2])
                 self._convert(rows[len(rows) // 2 :])
@@ -135,26 +135,26 @@ class _Batch:
         }
         self._tables: dict[Kind, list[pa.Table]] = {kind: [] for kind in kinds}
         self.ticks = TickRows() if TICK in kinds else None
-        self.unfit: _Unfit = {}
+        self.invalid: _InvalidRecords = {}
         self.rows: dict[type[Message], Any] = {
-            kind.message: _SeriesRows(kind, self.unfit) if kind.storage.number else _KindRows(kind) for kind in kinds
+            kind.message: _SeriesRows(kind, self.invalid) if kind.storage.number else _KindRows(kind) for kind in kinds
         }
         if self.ticks is not None:
             self.rows[TICK.message] = self.ticks
         self.spans: dict[tuple[str, str, str, int], dict[str, Any]] = {}
         self.late: list[RawRecord] = []
-        """The record batches of late states that heartbeats have carried."""
+        """The record batches, carried inside heartbeats, of states that arrived late without an exchange time."""
 
     def decode(self, records: pa.Table) -> dict[str, pa.Table]:
         """Return the rows of each kind's table."""
         for part in slices(records):
             for record in records_of(self.take_batches(part)):
                 if (error := self.add(record)) is not None:
-                    self.unfit[record.partition, record.offset] = record, error
+                    self.invalid[record.partition, record.offset] = record, error
         return {kind.storage.table: self.table(kind) for kind in self._tables}
 
     def take_batches(self, records: pa.Table) -> pa.Table:
-        """Take the records that can be decoded by column; return the others."""
+        """Decode the records that can be decoded by column, and return the others."""
         if self.ticks is not None:
             records = self.ticks.take_batches(records)
         for kind, to_table in self._by_columns.items():

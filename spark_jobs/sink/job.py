@@ -21,7 +21,7 @@ from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, Strea
 from spark_jobs.runtime.table_sink import TableSink
 from spark_jobs.sink.lost_trades import SinkHoles
 from spark_jobs.sink.step import SinkParameters, SinkResult, sink_step
-from spark_jobs.sink.turns import TICK_WRITERS
+from spark_jobs.sink.tick_writers import TICK_WRITERS
 
 __all__ = ["SINKS", "SinkJob"]
 
@@ -37,7 +37,7 @@ _FOLLOWED_TICKS_MAX = 1_200_000
 _REREAD_MAX = 1_000
 """The most records that gave no row, such as duplicates and heartbeats, that a killed job must read again."""
 _RECENT_MS = 600_000
-"""After a restart, lost trades are noticed for the tickers that traded this long before the last commit."""
+"""After a restart, lost trades are detected for tickers that traded within this time before the last commit."""
 
 
 class SinkJob(StreamJob[SinkParameters, SinkResult]):
@@ -45,9 +45,9 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
 
     def __init__(self, context: JobContext, tables: TableWriter, name: str) -> None:
         self._kinds = SINKS[name]
-        self._series = [kind.storage.table for kind in self._kinds if kind.storage.number]
-        self._small = [kind.storage.table for kind in self._kinds if not kind.storage.number]
-        self._late = [kind.late.storage.table for kind in self._kinds if kind.late is not None]
+        self._series_tables = [kind.storage.table for kind in self._kinds if kind.storage.number]
+        self._small_tables = [kind.storage.table for kind in self._kinds if not kind.storage.number]
+        self._late_tables = [kind.late.storage.table for kind in self._kinds if kind.late is not None]
         """The tables of late states. They seldom get rows, so they are committed first and do not set start offsets."""
         records_max, ticks_max = context.driver_limits("sink")
         spec = StreamSpec(
@@ -64,28 +64,30 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         self._tables = tables
         self._refetch = RefetchRequests(context, name)
         self._holes = SinkHoles({})
-        self._sharing: set[str] = set()
-        if TICKS_TABLE in self._series:
-            self.turn = TICK_WRITERS.turn
+        self._tables_sharing_files: set[str] = set()
+        if TICKS_TABLE in self._series_tables:
+            self.batch_lock = TICK_WRITERS.batch_lock
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics
         self._sink = TableSink(self._tables, self.spec.name, topic, identities[topic], self.context.counters)
-        self._sink.rewind(self.context.log, (*self._series, *self._small, *self._late, QUARANTINE_TABLE))
-        if TICKS_TABLE in self._series:
+        self._sink.rewind(
+            self.context.log, (*self._series_tables, *self._small_tables, *self._late_tables, QUARANTINE_TABLE)
+        )
+        if TICKS_TABLE in self._series_tables:
             stored_ms = self._sink.stored(TICKS_TABLE).before_ms
             if not stored_ms:
                 # The log is new, as after a restore. Trades lost with the old log follow the table's newest ones.
                 stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
             self._holes = SinkHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
-        # The small tables are committed first, but their offsets count too, because one may have been rolled back.
-        return {topic: self._sink.least(*map(self._sink.complete, (*self._series, *self._small)))}
+        # Include the small tables' offsets, although they are committed first, because one may have been rolled back.
+        return {topic: self._sink.min_offsets(*map(self._sink.complete, (*self._series_tables, *self._small_tables)))}
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[SinkParameters]:  # noqa: ARG002
-        # On one machine the sinks of all kinds run at once, beside the ingestor and the log.
+        # On one machine, use half the cores: the sinks of all kinds run at once, beside the ingestor and the log.
         shards = max(executor_cores if self.context.is_cluster else executor_cores // 2, 1)
         self.states = [b""] * (shards if shards <= TICKER_BUCKETS else shards - shards % TICKER_BUCKETS)
-        names = (*self._series, *self._late)
+        names = (*self._series_tables, *self._late_tables)
         series = {name: (self._tables.version(name), self._sink.stored(name)) for name in names}
         if TICKS_TABLE in series:
             series[TICKS_TABLE] = TICK_WRITERS.with_fetched(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
@@ -103,27 +105,27 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
     def publish(self, results: Sequence[SinkResult], end: BatchEnd) -> None:
         sink = self._sink
         counters = self.context.counters
-        # Gaps and quarantine precede the series, so that no tick is visible before its gap, and no bad record is lost.
-        for name in self._small:
+        # Commit gaps and quarantine first, so that no tick is visible before its gap and no bad record is lost.
+        for name in self._small_tables:
             sink.append(name, pa.concat_tables([result.rows[name] for result in results]), end)
         quarantined = sink.append(QUARANTINE_TABLE, pa.concat_tables([result.quarantine for result in results]), end)
         counters.add(f"{self.spec.name}.records.quarantined", quarantined)
         with recording_spans(pa.concat_tables([result.spans for result in results]), self._tables.merge_spans):
             self._commit_all_series(results, end)
-        sink.keep_up((*self._series, *self._small), end, behind_max=_REREAD_MAX)
-        if TICKS_TABLE in self._series:
+        sink.advance_idle_offsets((*self._series_tables, *self._small_tables), end, behind_max=_REREAD_MAX)
+        if TICKS_TABLE in self._series_tables:
             gaps = pa.concat_tables([result.rows[GAPS_TABLE] for result in results])
-            self._refetch.update(self._holes.take((run for result in results for run in result.runs), gaps))
+            self._refetch.update(self._holes.process((run for result in results for run in result.runs), gaps))
 
     def _commit_all_series(self, results: Sequence[SinkResult], end: BatchEnd) -> None:
         sink = self._sink
-        for name in self._late:
+        for name in self._late_tables:
             self._commit(name, results, end)
-        busy = [name for name in self._series if any(result.written[name][0].highest for result in results)]
-        sink.passed((name for name in (*self._small, *self._series) if name not in busy), end)
-        # The table with the oldest offsets goes first. After a crash between the commits, no other table's commit
-        # would show how far it had come.
-        for name in sorted(self._series, key=lambda name: sum(sink.stored(name).end_offsets.values())):
+        busy = [name for name in self._series_tables if any(result.written[name][0].highest for result in results)]
+        sink.mark_finished((name for name in (*self._small_tables, *self._series_tables) if name not in busy), end)
+        # Commit the table with the oldest offsets first. Otherwise, after a crash between the commits, no other table's
+        # commit would record its progress.
+        for name in sorted(self._series_tables, key=lambda name: sum(sink.stored(name).end_offsets.values())):
             self._commit(name, results, end)
 
     def _commit(self, name: str, results: Sequence[SinkResult], end: BatchEnd) -> None:
@@ -145,9 +147,9 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
 
     def _share_files(self, name: str, written: Sequence[PendingWrite]) -> None:
         """Let ticker buckets share files once a commit has written many. A small recording never needs that."""
-        if name not in self._sharing and any(len(part.files) >= SHARED_PARTS_MIN for part in written):
+        if name not in self._tables_sharing_files and any(len(part.files) >= SHARED_PARTS_MIN for part in written):
             self._tables.share_files(name)
-            self._sharing.add(name)
+            self._tables_sharing_files.add(name)
 
     def save(self, cursors: Mapping[str, LogCursor]) -> None:
-        self._sink.keep_up((*self._series, *self._small), BatchEnd(0, cursors), behind_max=0)
+        self._sink.advance_idle_offsets((*self._series_tables, *self._small_tables), BatchEnd(0, cursors), behind_max=0)

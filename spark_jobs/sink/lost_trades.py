@@ -1,4 +1,4 @@
-"""Finds the trades that the sink lacks because the log has lost them. The bars job may have read them in time."""
+"""Finds trades that the log lost before the sink read them. The bars job may have read them, and so not notice."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _SPANS_MAX = 10_000
 _HOLES_MAX = 64
 
 IdRun = tuple[str, int, int, int, int]
-"""Ticker, first and last of consecutive ids, and their times."""
+"""A run of consecutive trade ids: ticker, first id, last id, first time, last time."""
 
 
 def id_runs(ticks: pa.Table) -> list[IdRun]:
@@ -40,26 +40,26 @@ def id_runs(ticks: pa.Table) -> list[IdRun]:
 
 
 @dataclass(slots=True)
-class _Ticker:
+class _TickerIds:
     finder: HoleFinder = field(default_factory=HoleFinder)
     seen: IntervalSet = field(default_factory=lambda: IntervalSet(spans_max=_SPANS_MAX))
     holes: list[IdGap] = field(default_factory=list)
 
 
 class SinkHoles:
-    """Follows the ids of every ticker through the micro-batches.
+    """Tracks every ticker's trade ids across micro-batches, to find the trades that the log has lost.
 
     Args:
         newest: by ticker, the id and time of the newest trade that is stored.
     """
 
     def __init__(self, newest: Mapping[str, tuple[int, int]]) -> None:
-        self._tickers: defaultdict[str, _Ticker] = defaultdict(_Ticker)
-        self._holed: set[str] = set()
+        self._tickers: defaultdict[str, _TickerIds] = defaultdict(_TickerIds)
+        self._tickers_with_holes: set[str] = set()
         for ticker, (number, time_ns) in newest.items():
             self._tickers[ticker].finder = HoleFinder(number, number, time_ns)
 
-    def take(self, runs: Iterable[IdRun], gaps: pa.Table) -> list[LostTrades]:
+    def process(self, runs: Iterable[IdRun], gaps: pa.Table) -> list[LostTrades]:
         """Process a micro-batch's id runs and ``market.gaps`` rows; return all ranges that are still missing."""
         runs = sorted(runs)
         for ticker, first, last, _, _ in runs:
@@ -68,20 +68,22 @@ class SinkHoles:
             state = self._tickers[row["ticker"]]
             ids = (row["first_number"], row["last_number"])
             times = (row["from_ns"], row["to_ns"])
-            self._note(row["ticker"], state.finder.on_gap(GapNotice(GapStatus(row["state"]), *ids, *times), state.seen))
+            self._add_holes(
+                row["ticker"], state.finder.on_gap(GapNotice(GapStatus(row["state"]), *ids, *times), state.seen)
+            )
         for ticker, first, last, first_ns, last_ns in runs:
             state = self._tickers[ticker]
             for number, time_ns in ((first, first_ns), (last, last_ns)):
-                self._note(ticker, state.finder.on_progress(number, time_ns, state.seen))
-        for ticker in self._holed:
+                self._add_holes(ticker, state.finder.on_progress(number, time_ns, state.seen))
+        for ticker in self._tickers_with_holes:
             state = self._tickers[ticker]
             state.holes = [one for one in state.holes if not state.finder.is_settled(one.first, one.last, state.seen)]
-        self._holed = {ticker for ticker in self._holed if self._tickers[ticker].holes}
-        return [(ticker, *hole) for ticker in sorted(self._holed) for hole in self._tickers[ticker].holes]
+        self._tickers_with_holes = {ticker for ticker in self._tickers_with_holes if self._tickers[ticker].holes}
+        return [(ticker, *hole) for ticker in sorted(self._tickers_with_holes) for hole in self._tickers[ticker].holes]
 
-    def _note(self, ticker: str, found: list[IdGap]) -> None:
+    def _add_holes(self, ticker: str, found: list[IdGap]) -> None:
         holes = self._tickers[ticker].holes
         for hole in found:
             if not any(one.first <= hole.first and hole.last <= one.last for one in holes):
                 holes[:] = [*holes, hole][-_HOLES_MAX:]
-                self._holed.add(ticker)
+                self._tickers_with_holes.add(ticker)

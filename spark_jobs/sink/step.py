@@ -24,9 +24,12 @@ from spark_jobs.sink.lost_trades import IdRun, id_runs
 __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 
 _WHOLE_BYTES_MAX = 24 << 20
-"""A larger shard is decoded and written one ticker bucket at a time, which needs a fraction of the memory."""
+"""A shard larger than this is decoded and written one ticker bucket at a time, which needs far less memory."""
 _LATE_NS = MINUTE_NS
-"""Newer rows cannot be stored from a file yet: daily files appear later, and a fill skips the last five minutes."""
+"""Only feed rows older than this can already be stored from a file.
+
+Daily files appear later, and a fill skips the last five minutes.
+"""
 
 
 class SinkParameters(NamedTuple):
@@ -42,8 +45,8 @@ class SinkResult(NamedTuple):
 
     Attributes:
         written: the files of each series, and how many rows were decoded for it, repeats included.
-        rows: of the small tables, which the driver writes.
-        runs: of trade ids, from which the driver finds the trades that the log has lost.
+        rows: the rows for small tables such as ``market.gaps``, which the driver writes itself.
+        runs: the runs of consecutive trade ids, from which the driver finds the trades that the log has lost.
     """
 
     written: Mapping[str, tuple[PendingWrite, int]]

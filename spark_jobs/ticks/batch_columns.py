@@ -24,9 +24,10 @@ class BatchColumns(NamedTuple):
     """The ticks of the records that are valid batches.
 
     Attributes:
-        rows: with the fields of :class:`~relay.protocol.tick_batch.TickRow`.
+        rows: a structured array with the fields of :class:`~relay.protocol.tick_batch.TickRow`.
         record: for each row, the index of its record.
-        is_decoded: for each record. The others are of another kind or hold an invalid row, and are decoded one by one.
+        is_decoded: whether each record is in ``rows``. Records of another type, or with an invalid row, are not, and
+            must be decoded one by one.
     """
 
     rows: NDArray[Any]
@@ -34,7 +35,7 @@ class BatchColumns(NamedTuple):
     is_decoded: NDArray[np.bool_]
 
     def quotes(self) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
-        """Return price x amount, and where that has not overflowed."""
+        """Return each tick's price times amount, and a mask of the products that have not overflowed."""
         price = self.rows["price"]
         amount = self.rows["amount"]
         return price * amount, price <= INT64_MAX // amount

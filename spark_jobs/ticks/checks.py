@@ -45,7 +45,7 @@ _TICKERS_MAX = 65_536
 
 
 def check_tick(tick: market_pb2.Tick, key: bytes) -> int:
-    """Return a tick's trade number.
+    """Validate a tick and return its trade number.
 
     Raises:
         ValueError, PeerError: the tick is invalid.
@@ -99,7 +99,7 @@ def check_ticker(ticker: str, key: bytes) -> None:
 def quote_of(tick: market_pb2.Tick) -> tuple[int | None, int]:
     """Return a tick's quote amount and its decimals, or None if price x amount must be used instead.
 
-    That is the case if it was not sent, was sent without decimals, or has too many decimals to be stored.
+    The amount is None if it was not sent, was sent without decimals, or has too many decimals to be stored.
     """
     is_there = tick.HasField("quote_amount") and tick.HasField("quote_decimals")
     return (
@@ -127,7 +127,7 @@ def messages_of(record: RawRecord) -> Iterator[Message]:
     """Yield a record's message, or those of a batch.
 
     Raises:
-        EnvelopeError, ValueError: it cannot be decoded.
+        EnvelopeError, ValueError: the record cannot be decoded.
     """
     value = record.value or b""
     if value.startswith(RECORD_BATCH_PREFIX):

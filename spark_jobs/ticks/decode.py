@@ -50,27 +50,27 @@ class TickRows:
         self._rows: list[tuple[Any, ...]] = []
 
     def take_batches(self, records: pa.Table) -> pa.Table:
-        """Take the valid tick batches among records; return the other records."""
+        """Add the ticks of the records that are valid tick batches, and return the other records."""
         columns = batch_columns(records)
         if len(columns.rows):
             self._tables.append(ticks_table(_batch_values(records, columns)))
         return records.filter(~columns.is_decoded)
 
     def add(self, tick: market_pb2.Tick, record: RawRecord) -> None:
-        """Take one tick; raises ``ValueError`` or ``PeerError`` for an invalid one."""
+        """Add one tick. Raises ``ValueError`` or ``PeerError`` if it is invalid."""
         self._rows.append(_tick(tick, record, check_tick(tick, record.key or b"")))
 
     def table(self) -> pa.Table:
-        """Return the rows."""
+        """Return the collected ticks as rows of ``market.ticks``."""
         values = zip(*self._rows, strict=True) if self._rows else ((),) * len(_TICK_NAMES)
         return pa.concat_tables([ticks_table(dict(zip(_TICK_NAMES, values, strict=True))), *self._tables])
 
 
 def ticks_of_columns(ticks: MessageColumns, given: dict[str, Any]) -> pa.Table:
-    """Return the rows of ticks whose times are checked. ``given`` holds their tickers and log positions.
+    """Convert ticks with already checked times to table rows. ``given`` holds their tickers and log positions.
 
     Raises:
-        ValueError: one fails a check of :func:`~spark_jobs.ticks.checks.check_tick`.
+        ValueError: a tick fails a check of :func:`~spark_jobs.ticks.checks.check_tick`.
     """
     values: dict[str, Any] = {name: ticks.numbers(name) for name in (*_TICK_NAMES[3:7], "quote_decimals")}
     ids = ticks.texts("trade_id")
@@ -135,7 +135,7 @@ def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, .
 
 
 def ticks_table(values: dict[str, Any]) -> pa.Table:
-    """Return rows of ``market.ticks`` from columns, with each number as its units and its decimals."""
+    """Return rows of ``market.ticks`` from columns that give each number as a scaled integer and its decimals."""
     times = pa.array(values["time_ns"], pa.int64())
     made: dict[str, Any] = {
         "time": pa.array(np.asarray(values["time_ns"], dtype=np.int64) // 1000, pa.timestamp("us", tz="UTC")),
@@ -148,7 +148,7 @@ def ticks_table(values: dict[str, Any]) -> pa.Table:
     absent = {field.name: pa.nulls(count, field.type) for field in TICKS_COLUMNS if field.nullable}
     is_fetched = pa.array(values["backfill"], pa.bool_())
     if is_fetched.true_count:
-        # A feed fills its gaps from the API.
+        # The source of backfilled ticks is the exchange's API, from which a feed fills its gaps.
         absent["fetched_from"] = pc.if_else(is_fetched, API, absent["fetched_from"])
     columns = absent | values | made
     return pa.table({name: columns[name] for name in TICKS_COLUMNS.names}, schema=TICKS_COLUMNS)

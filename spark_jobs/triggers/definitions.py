@@ -21,7 +21,7 @@ class TermFence:
         self._cancelled: dict[str, int] = {}
 
     def admit(self, request: trigger_pb2.CEPTriggerRequest) -> bool:
-        """Return whether a record counts, and remove its term, which is no part of the definition."""
+        """Return whether to apply a request. Also clears its manager term, which is not part of the definition."""
         term = request.manager_term
         request.manager_term = 0
         if 0 < term < self._cancelled.get(request.trigger_id, 0):
@@ -37,7 +37,7 @@ def definition_of(key: bytes, value: bytes) -> trigger_pb2.CEPTriggerRequest | N
     """Return a record's trigger request without checking its pattern; None for other messages.
 
     Raises:
-        PeerError: the bytes are no record, or ids or action are not as they must be.
+        PeerError: the record cannot be decoded, or its ids or action are invalid.
     """
     _, message = decode_record(value)
     if not isinstance(message, trigger_pb2.CEPTriggerRequest):

@@ -7,7 +7,7 @@
     trade ───────► matcher                 ▼
     heartbeat ───► bars ──► final bars ──► matcher, then the watermark ──► matches
 
-The watermark stops at an open gap. A gap that is given up is kept as a span in which no absence can match.
+The watermark stops at an open gap. In an unfillable gap, no condition on the absence of events can match.
 """
 
 from __future__ import annotations
@@ -66,20 +66,20 @@ class OwnedMatch(NamedTuple):
 
 
 class TriggerEvaluator:
-    """Takes definitions and the records of their tickers, and returns matches.
+    """Evaluates registered triggers on their tickers' log records, and returns the matches.
 
     Args:
         state: as :meth:`encode` returned it; a damaged one raises ``StorageError`` or ``MsgspecError``.
-        lateness_ns: how long after a time its events are waited for, by the ticker's own time.
+        lateness_ns: how long out-of-order events are waited for, in exchange time.
     """
 
     def __init__(self, state: bytes = b"", *, lateness_ns: int) -> None:
         self._lateness_ns = lateness_ns
         self._rules = MatcherRules(lateness_ns=lateness_ns)
         self.matcher = Matcher(self._rules)
-        # Only a bar's first version counts, so bars are kept for open gaps but not for revisions.
+        # Triggers use only a bar's first revision, so buckets are kept for open gaps but not for later revisions.
         self._bars = BarBuilder(BarRules(lateness_ns=lateness_ns, keep_ns=0, keeps_gaps=True), self._periods_of)
-        self._named: dict[str, frozenset[int]] = {}
+        self._periods_by_ticker: dict[str, frozenset[int]] = {}
         self._clients: dict[str, str] = {}
         self._waits: defaultdict[str, GapWait] = defaultdict(GapWait)
         self._series: dict[str, list[SeriesFeed]] = {}
@@ -88,18 +88,18 @@ class TriggerEvaluator:
             saved = _DECODER.decode(state)
             self.matcher = Matcher.decode(saved.matcher, self._rules)
             self._clients = saved.clients
-            self._named = _named(self.matcher.sources)
+            self._periods_by_ticker = _periods_by_ticker(self.matcher.sources)
             self._bars.restore(saved.bars)
             self._waits.update(saved.waits)
-            self._follow_series(saved.series)
+            self._sync_series(saved.series)
             for ticker, bars in self._bars.tickers.items():
-                self._waits[ticker].follow(bars.gaps)
+                self._waits[ticker].track_gaps(bars.gaps)
 
     @property
     def tickers(self) -> frozenset[str]:
         """Tickers that a trigger names; records of others are not needed."""
-        self._follow_sources()
-        return frozenset({*self._named, *self._series})
+        self._sync_sources()
+        return frozenset({*self._periods_by_ticker, *self._series})
 
     @property
     def trigger_ids(self) -> set[str]:
@@ -107,20 +107,20 @@ class TriggerEvaluator:
         return {*self.matcher.triggers, *self.matcher.ended}
 
     def client_of(self, trigger_id: str) -> str:
-        """Return the owner of a trigger; empty when it has named none, or is not matched."""
+        """Return the client id of a trigger's owner; empty if the trigger has no owner or is not active."""
         return self._clients.get(trigger_id, "")
 
     def register(self, request: trigger_pb2.CEPTriggerRequest, *, since_ns: int) -> bool:
         """Register a trigger; repeating a registration changes nothing.
 
         Args:
-            since_ns: when it was registered; events before do not exist for it.
+            since_ns: the time of registration. The trigger ignores earlier events.
 
         Returns:
-            Whether it is matched; False when it is over.
+            Whether the trigger is active; False if it has already ended.
 
         Raises:
-            PatternError: with the place and the reason.
+            PatternError: the pattern is invalid. The error gives the location and the reason.
         """
         is_matched = self.matcher.add(TriggerDefinition.of(request, since_ns=since_ns))
         if is_matched and request.client_id:
@@ -149,14 +149,14 @@ class TriggerEvaluator:
             self._bars.invalidate(ticker)
             self._waits[ticker].is_broken = True
 
-    def take(self, events: Iterable[FeedRecord]) -> list[OwnedMatch]:
-        """Take records of named tickers, each ticker's in the order of the log; return what fired."""
-        self._follow_sources()
+    def process(self, events: Iterable[FeedRecord]) -> list[OwnedMatch]:
+        """Process trades, gaps and heartbeats, each ticker's in log order, and return the matches."""
+        self._sync_sources()
         fired: list[OwnedMatch] = []
         for event in events:
             ticker = event.ticker
             payload = event.payload
-            if ticker not in self._named:
+            if ticker not in self._periods_by_ticker:
                 continue
             if isinstance(payload, SummedTrades):
                 self._bars.on_run(ticker, payload)
@@ -170,9 +170,12 @@ class TriggerEvaluator:
                 self._on_heartbeat(ticker, payload, fired)
         return fired
 
-    def take_series(self, records: Iterable[RawRecord]) -> list[OwnedMatch]:
-        """Take records of the series' topics, in the order of the log. The sink quarantines invalid ones."""
-        self._follow_sources()
+    def process_series(self, records: Iterable[RawRecord]) -> list[OwnedMatch]:
+        """Process records of quotes and other series in log order, and return the matches.
+
+        Invalid records are skipped here; the sink quarantines them.
+        """
+        self._sync_sources()
         fired: list[OwnedMatch] = []
         for record in records:
             ticker = (record.key or b"").decode(errors="replace")
@@ -182,34 +185,36 @@ class TriggerEvaluator:
                     for message in messages_of(record):
                         if _is_plausible(message, ticker):
                             for feed in feeds:
-                                self._note(feed.name, feed.take(self.matcher, message, record.offset), fired)
+                                self._collect_matches(
+                                    feed.name, feed.on_message(self.matcher, message, record.offset), fired
+                                )
         return fired
 
     def encode(self) -> bytes:
         """Return the state of the matcher and its bars, and the triggers' owners."""
-        self._follow_sources()
+        self._sync_sources()
         series = [feed for feeds in self._series.values() for feed in feeds]
         state = _State(self.matcher.encode(), self._bars.encode(), self._clients, self._waits, series)
         return msgspec.msgpack.encode(state)
 
     def _on_trades(self, ticker: str, trades: Iterable[BarTrade], fired: list[OwnedMatch]) -> None:
         wait = self._waits[ticker]
-        is_awaited = bool(wait.filled)
+        fills_gap = bool(wait.filled)
         for trade in trades:
-            if is_awaited:
+            if fills_gap:
                 wait.on_trade(trade)
-            if outcomes := self.matcher.on_tick(_tick(ticker, trade), is_awaited=is_awaited):
-                self._note(ticker, outcomes, fired)
+            if outcomes := self.matcher.on_tick(_tick(ticker, trade), fills_gap=fills_gap):
+                self._collect_matches(ticker, outcomes, fired)
 
     def _on_gap(self, ticker: str, gap: GapNotice, *, offset: int) -> None:
         self._bars.on_gap(ticker, gap, offset=offset)
         gaps = self._bars.tickers[ticker].gaps
         wait = self._waits[ticker]
         if gap.first is not None and gap.last is not None:
-            wait.delay(gap.from_ns, gap.to_ns)
-        wait.follow(gaps)
+            wait.mark_late(gap.from_ns, gap.to_ns)
+        wait.track_gaps(gaps)
         for span in gaps.lost:
-            self.matcher.lose(ticker, *span)
+            self.matcher.mark_missing(ticker, *span)
 
     def _on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat, fired: list[OwnedMatch]) -> None:
         known = self._bars.tickers.get(ticker)
@@ -219,50 +224,56 @@ class TriggerEvaluator:
             for notice in wait.overdue(known.gaps, heartbeat.reached_ns):
                 self.matcher.counts["gaps_given_up"] += 1
                 self._on_gap(ticker, notice, offset=known.gap_offset)
-        # A stopped feed's gaps stay open too: the next attempt fills them or reports them as unfillable.
+        # Clear is_down, so that a stopped feed's gaps stay open: the next attempt fills them or reports them
+        # unfillable.
         for made in self._bars.on_heartbeat(ticker, heartbeat._replace(is_down=False)):
-            # An incomplete bar is no event, because its true values are unknown.
+            # Skip incomplete bars, because their true values are unknown.
             if isinstance(made, MadeBar) and not made.incomplete and not made.revision:
-                self._note(ticker, self.matcher.on_bar(_bar(made)), fired)
+                self._collect_matches(ticker, self.matcher.on_bar(_bar(made)), fired)
         state = self._bars.tickers[ticker]
         if heartbeat.attempt != state.attempt:
             return
         wait.is_connected &= heartbeat.is_connected and heartbeat.attempt == attempt
         if state.reached_ns > before_ns:
-            self._account_for(ticker, before_ns, has_traded=heartbeat.last_number is not None)
+            self._mark_unreported_gaps(ticker, before_ns, has_traded=heartbeat.last_number is not None)
             wait.is_connected = heartbeat.is_connected
             wait.is_broken = False
-        wait.follow(state.gaps)
-        for gap in state.gaps.awaited:
-            wait.delay(gap.from_ns, state.reached_ns)
+        wait.track_gaps(state.gaps)
+        for gap in state.gaps.pending_fills:
+            wait.mark_late(gap.from_ns, state.reached_ns)
         if not heartbeat.is_down:
             for watermark in self._watermarks(ticker):
-                self._note(ticker, self.matcher.on_watermark(watermark), fired)
+                self._collect_matches(ticker, self.matcher.on_watermark(watermark), fired)
 
-    def _account_for(self, ticker: str, before_ns: int, *, has_traded: bool) -> None:
-        """Mark the time that a heartbeat has added as unseen if no gap message would tell of trades missed in it."""
+    def _mark_unreported_gaps(self, ticker: str, before_ns: int, *, has_traded: bool) -> None:
+        """Mark the time since the previous watermark as possibly incomplete, if a gap in it would go unreported."""
         state = self._bars.tickers[ticker]
         wait = self._waits[ticker]
         known_from_ns = state.gaps.known_from_ns
         if wait.is_broken:
-            self.matcher.lose(ticker, before_ns, state.reached_ns)
+            self.matcher.mark_missing(ticker, before_ns, state.reached_ns)
         elif not before_ns:
-            self.matcher.lose(ticker, 0, min(state.reached_ns, known_from_ns or state.reached_ns) - 1)
+            self.matcher.mark_missing(ticker, 0, min(state.reached_ns, known_from_ns or state.reached_ns) - 1)
         elif not (wait.is_connected or has_traded or known_from_ns):
             # A feed reports gaps only from its first trade on.
-            self.matcher.lose(ticker, before_ns, state.reached_ns - 1)
+            self.matcher.mark_missing(ticker, before_ns, state.reached_ns - 1)
 
     def _watermarks(self, ticker: str) -> Iterator[SourceWatermark]:
-        """Yield a ticker's watermarks, which stop before the ticks and bars that an open gap may still bring."""
+        """Yield a ticker's watermarks for ticks and bars.
+
+        They stop before any event that a gap's fill may still add.
+        """
         state = self._bars.tickers[ticker]
         yield SourceWatermark(ticker, self._waits[ticker].limit_ns(state.reached_ns), 0)
         for period_seconds, series in state.series.items():
             buffered = [start for start in series.open if start >= series.active_ns]
-            buffered += [start for gap in state.gaps.awaited if (start := series.first_open(gap.from_ns)) <= gap.to_ns]
+            buffered += [
+                start for gap in state.gaps.pending_fills if (start := series.first_open(gap.from_ns)) <= gap.to_ns
+            ]
             ends = [start + series.period_ns + self._lateness_ns for start in buffered]
             yield SourceWatermark(ticker, min([state.reached_ns, *ends]), period_seconds)
 
-    def _note(self, ticker: str, outcomes: Iterable[MatcherOutput], fired: list[OwnedMatch]) -> None:
+    def _collect_matches(self, ticker: str, outcomes: Iterable[MatcherOutput], fired: list[OwnedMatch]) -> None:
         for outcome in outcomes:
             if isinstance(outcome, TriggerMatch):
                 tickers = {ticker, *(matched.item.ticker for matched in outcome.matched)}
@@ -278,24 +289,24 @@ class TriggerEvaluator:
         return any(feed.name == item.ticker and item.number in feed.late for feed in feeds)
 
     def _periods_of(self, ticker: str) -> frozenset[int]:
-        return self._named.get(ticker, frozenset())
+        return self._periods_by_ticker.get(ticker, frozenset())
 
-    def _follow_sources(self) -> None:
+    def _sync_sources(self) -> None:
         """Update the bars and series to those that triggers name now, and drop the state of all others."""
         if not self._sources_changed:
             return
-        before = self._named
-        self._named = _named(self.matcher.sources)
+        before = self._periods_by_ticker
+        self._periods_by_ticker = _periods_by_ticker(self.matcher.sources)
         self._sources_changed = False
-        self._follow_series([feed for feeds in self._series.values() for feed in feeds])
-        for ticker in before.keys() - self._named.keys():
+        self._sync_series([feed for feeds in self._series.values() for feed in feeds])
+        for ticker in before.keys() - self._periods_by_ticker.keys():
             self._bars.forget(ticker)
             self._waits.pop(ticker, None)
-        for ticker, periods in self._named.items():
+        for ticker, periods in self._periods_by_ticker.items():
             if periods != before.get(ticker):
-                self._bars.want(ticker)
+                self._bars.update_periods(ticker)
 
-    def _follow_series(self, known: Iterable[SeriesFeed]) -> None:
+    def _sync_series(self, known: Iterable[SeriesFeed]) -> None:
         by_name = {feed.name: feed for feed in known}
         self._series = {}
         for name in sorted({source.ticker for source in self.matcher.sources}):
@@ -312,8 +323,8 @@ def _is_plausible(message: Any, ticker: str) -> bool:
     return bool(time_ns <= min(TIME_NS_MAX, (message.stamp.published_at or TIME_NS_MAX) + AHEAD_NS_MAX))
 
 
-def _named(sources: Iterable[Source]) -> dict[str, frozenset[int]]:
-    """Return the periods of bars that are named, by ticker."""
+def _periods_by_ticker(sources: Iterable[Source]) -> dict[str, frozenset[int]]:
+    """Return, by ticker, the bar periods that the sources need."""
     found: dict[str, set[int]] = {}
     for source in (source for source in sources if not split_series(source.ticker)[1]):
         periods = found.setdefault(source.ticker, set())

@@ -38,7 +38,7 @@ _CLUSTER_SHARDS = 8
 _DEFINITIONS_MAX = 100_000
 _LEAD_NS = 60 * SECOND_NS
 _EXPIRED_NS = 86_400 * SECOND_NS
-_LOSSES = (
+_LOSS_COUNTERS = (
     "forced",
     "buffer_overflow",
     "left_behind",
@@ -51,7 +51,7 @@ _ROUTES = pa.schema([("key", pa.binary()), ("wanted_by", pa.int32())])
 
 
 class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
-    """Sharded by trigger; a record is copied to every shard that has a trigger on its ticker."""
+    """The stream job for triggers. It is sharded by trigger; a record is copied to each shard that needs its ticker."""
 
     def __init__(self, context: JobContext) -> None:
         settings = context.settings
@@ -87,7 +87,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         shards, offsets = self._restore_shards(identities[ticks])
         self.states = list(shards)
         self._routes = TriggerRoutes(shards)
-        # Read before the definitions, so that the ticks of any trigger registered later come after these offsets.
+        # Read the end offsets before the definitions, so that no trigger registered later has ticks before them.
         ends = {name: dict(enumerate(log.end_offsets(context.topic(name)))) for name in (TICK_TOPIC, *SERIES_TOPICS)}
         self._publisher = TriggerEventPublisher(
             log=log,
@@ -98,8 +98,8 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         )
         control_ends = dict(enumerate(log.end_offsets(control)))
         for record in read_range(log, control, starts=offsets.get(CONTROL_TOPIC, {}), ends=control_ends):
-            self._define(record.key, record.value, registered_ns=record.timestamp_ns)
-        self._account(self.step_in_driver(self.parameters(NO_RECORDS, 0), NO_RECORDS))
+            self._apply_definition(record.key, record.value, registered_ns=record.timestamp_ns)
+        self._update_routes_and_metrics(self.step_in_driver(self.parameters(NO_RECORDS, 0), NO_RECORDS))
         self._publisher.republish(lambda name: shards[self._routes.shard_of(name) or 0].client_of(name))
         starts = {
             context.topic(name): offsets.get(name) or self._rebuild_offsets(shards, context.topic(name)) or end
@@ -109,7 +109,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[TriggerParameters]:  # noqa: ARG002
         for row in in_log_order(control).to_pylist():
-            self._define(row["key"], row["value"], registered_ns=row["time_ms"] * 1_000_000)
+            self._apply_definition(row["key"], row["value"], registered_ns=row["time_ms"] * 1_000_000)
         expired_ns = self.context.clock() - _EXPIRED_NS if self._is_expiry_due else 0
         self._is_expiry_due = False
         return [TriggerParameters(self._lateness_ns, changes, expired_ns) for changes in self._routes.take_changes()]
@@ -132,7 +132,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
 
     def publish(self, results: Sequence[TriggerResult], end: BatchEnd) -> None:  # noqa: ARG002
         self._publisher.publish(match for result in results for match in result.matches)
-        self._account(results)
+        self._update_routes_and_metrics(results)
 
     def save(self, cursors: Mapping[str, LogCursor]) -> None:
         self._snapshots.save(cursors, self.states)
@@ -157,7 +157,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
                 t for t in shard.tickers if any(partition_of(t.encode(), n) in saved.broken for n in sizes)
             )
         if count % len(shards):
-            # Two shards' copies of one ticker's state cannot be merged.
+            # Keep the old number of shards, because two shards' copies of one ticker's state cannot be merged.
             _LOG.warning("trigger_shards_kept", shards=len(shards), wanted=count, reason="not a multiple")
         elif count > len(shards):
             shards = split_shards(shards, count, lateness_ns=lateness_ns)
@@ -171,7 +171,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         oldest_ns = self.context.clock() - self.context.settings.triggers_rebuild_hours * 3600 * SECOND_NS
         return offsets_since(self.context.log, topic, max(min(registered) - _LEAD_NS, oldest_ns))
 
-    def _account(self, results: Sequence[TriggerResult]) -> None:
+    def _update_routes_and_metrics(self, results: Sequence[TriggerResult]) -> None:
         self._routes.update(results)
         gauges = Counter(shards=len(results), tickers=len(set().union(*self._routes.tickers)))
         for result in results:
@@ -179,14 +179,14 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
             self._counters.add("triggers.expired", result.expired)
             for name, count in result.counts.items():
                 self._counters.add(f"triggers.matcher.{name}", count)
-                if name in _LOSSES and count:
+                if name in _LOSS_COUNTERS and count:
                     # The log event keeps its released field name.
                     self._losses["held_overflow" if name == "buffer_overflow" else name] += count
         for name, value in gauges.items():
             self._counters.set(f"triggers.{name}", value)
 
-    def _define(self, key: bytes | None, value: bytes | None, *, registered_ns: int) -> None:
-        # The manager republishes all definitions regularly; compiling thousands of known ones would delay the ticks.
+    def _apply_definition(self, key: bytes | None, value: bytes | None, *, registered_ns: int) -> None:
+        # Skip unchanged definitions. The manager republishes all of them regularly, and compiling would delay ticks.
         if key is None or value is None or self._definitions.get(key) == value:
             return
         try:
@@ -200,7 +200,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
                 self._ended.discard(request.trigger_id)
                 self._routes.cancel(TriggerChange(request))
             elif not self._has_ended(request, registered_ns):
-                # The events that an earlier trigger of this id has fired on do not count for the new one.
+                # Start after the last firing of an earlier trigger with this id, so that its events do not match again.
                 since_ns = max(registered_ns, self._publisher.fired_before_ns(request.trigger_id, registered_ns) + 1)
                 self._routes.register(TriggerChange(request, since_ns), check_registration(request).sources)
         except (PeerError, ValueError) as error:

@@ -22,11 +22,11 @@ from spark_jobs.triggers.evaluator import OwnedMatch
 __all__ = ["TriggerEventPublisher"]
 
 _TRIGGERS_MAX = 1_000_000
-_AGAIN_MAX = 10_000
-_AGAIN_NS = 60 * SECOND_NS
+_REPUBLISHED_MAX = 10_000
+_REPUBLISHED_NS = 60 * SECOND_NS
 
 
-class _Last(msgspec.Struct):
+class _LastFiring(msgspec.Struct):
     """A trigger's newest events in the log: their time, their match ids, and when the last was published."""
 
     fired_at_ns: int
@@ -41,8 +41,8 @@ class TriggerEventPublisher:
     match_id, is a replay after a restart and is skipped.
 
     Args:
-        topic: of events; the key is the trigger_id.
-        starts: by partition, from where the log's own events are read: where the state was saved; empty for all.
+        topic: the log topic for trigger events, keyed by trigger_id.
+        starts: by partition, the offset at the last snapshot, from which logged events are read back; empty for all.
 
     Raises:
         RetryableError: the log is unavailable.
@@ -54,18 +54,18 @@ class TriggerEventPublisher:
         self._notifier = notifier
         self._counters = counters
         self._output = OutputTopic(log, topic, trigger_pb2.CEPTriggerEvent, what="trigger events")
-        self._last: dict[str, _Last] = {}
-        self._unannounced: deque[trigger_pb2.CEPTriggerEvent] = deque(maxlen=_AGAIN_MAX)
-        self._read_own(starts)
+        self._last_firings: dict[str, _LastFiring] = {}
+        self._unannounced: deque[trigger_pb2.CEPTriggerEvent] = deque(maxlen=_REPUBLISHED_MAX)
+        self._read_back_logged(starts)
 
     def made_ns(self, trigger_id: str) -> int:
         """Return the wall-clock time at which a trigger's last known event was published, or 0."""
-        last = self._last.get(trigger_id)
+        last = self._last_firings.get(trigger_id)
         return 0 if last is None else last.made_ns
 
     def fired_before_ns(self, trigger_id: str, registered_ns: int) -> int:
         """Return the exchange time of an id's last event if it was published before ``registered_ns``, else 0."""
-        last = self._last.get(trigger_id)
+        last = self._last_firings.get(trigger_id)
         return last.fired_at_ns if last is not None and last.made_ns < registered_ns else 0
 
     def republish(self, client_of: Callable[[str], str]) -> None:
@@ -83,7 +83,7 @@ class TriggerEventPublisher:
         """Log and then announce events; return how many were new.
 
         Args:
-            fired: each trigger's in the order of their times.
+            fired: the matches, in time order for each trigger.
 
         Raises:
             RetryableError: the log does not acknowledge; the job has to restart from its last state.
@@ -106,44 +106,44 @@ class TriggerEventPublisher:
         return len(fresh)
 
     def _announce(self, event: trigger_pb2.CEPTriggerEvent, client_id: str) -> None:
-        # The stamp stays: by its time the manager recognizes events of an earlier trigger with the same id.
+        # Keep the stamp: the manager uses its time to recognize events of an earlier trigger with the same id.
         self._notifier.send(trigger_topic(event.trigger_id).encode(), event)
         if client_id:
             self._notifier.send(response_topic(client_id).encode(), event)
 
     def _is_new(self, match: TriggerMatch, made_ns: int) -> bool:
         """Return whether an event was not logged yet, and remember it."""
-        last = self._last.get(match.trigger_id)
+        last = self._last_firings.get(match.trigger_id)
         if last is not None and (
             match.fired_at_ns < last.fired_at_ns
             or (match.fired_at_ns == last.fired_at_ns and match.match_id in last.match_ids)
         ):
             return False
-        self._note(match.trigger_id, match.fired_at_ns, match.match_id, made_ns)
+        self._remember_firing(match.trigger_id, match.fired_at_ns, match.match_id, made_ns)
         return True
 
-    def _note(self, trigger_id: str, fired_at_ns: int, match_id: str, made_ns: int) -> None:
-        last = self._last.get(trigger_id)
+    def _remember_firing(self, trigger_id: str, fired_at_ns: int, match_id: str, made_ns: int) -> None:
+        last = self._last_firings.get(trigger_id)
         if last is None:
-            last = self._last[trigger_id] = _Last(fired_at_ns, set(), made_ns)
+            last = self._last_firings[trigger_id] = _LastFiring(fired_at_ns, set(), made_ns)
         if fired_at_ns > last.fired_at_ns:
             last.fired_at_ns = fired_at_ns
             last.match_ids = set()
         if fired_at_ns == last.fired_at_ns:
             last.match_ids.add(match_id)
         last.made_ns = max(last.made_ns, made_ns)
-        while len(self._last) > _TRIGGERS_MAX:
-            del self._last[next(iter(self._last))]
+        while len(self._last_firings) > _TRIGGERS_MAX:
+            del self._last_firings[next(iter(self._last_firings))]
 
-    def _read_own(self, starts: Mapping[int, int]) -> None:
+    def _read_back_logged(self, starts: Mapping[int, int]) -> None:
         """Read back the logged events. Without start offsets, only those of the last minute count as unannounced."""
         for event, record in self._output.read_back(starts):
-            self._note(
+            self._remember_firing(
                 event.trigger_id, event.fired_at, event.match_id, event.stamp.published_at or record.timestamp_ns
             )
             self._unannounced.append(event)
         if self._unannounced and not starts:
             newest_ns = max(event.stamp.published_at for event in self._unannounced)
-            recent = [e for e in self._unannounced if e.stamp.published_at >= newest_ns - _AGAIN_NS]
+            recent = [e for e in self._unannounced if e.stamp.published_at >= newest_ns - _REPUBLISHED_NS]
             self._unannounced.clear()
             self._unannounced.extend(recent)

@@ -16,7 +16,7 @@ class TriggerRoutes:
     """The driver's view of the shards. A trigger id stays in its shard until it is cancelled or forgotten.
 
     Attributes:
-        tickers: for each shard, whose records it needs in the next micro-batch.
+        tickers: for each shard, the tickers whose records it needs in the next micro-batch.
     """
 
     def __init__(self, shards: Sequence[TriggerEvaluator]) -> None:

@@ -21,7 +21,7 @@ __all__ = ["TriggerChange", "TriggerParameters", "TriggerResult", "home_shard", 
 
 
 class TriggerChange(NamedTuple):
-    """A validated registration or cancellation; events before ``since_ns`` do not count for the trigger."""
+    """A validated registration or cancellation. The trigger ignores events before ``since_ns``."""
 
     request: trigger_pb2.CEPTriggerRequest
     since_ns: int = 0
@@ -39,8 +39,8 @@ class TriggerResult(NamedTuple):
     """What a step has produced.
 
     Attributes:
-        tickers: whose records the shard needs.
-        trigger_ids: of its active and ended triggers, reported only with the search for expired ones.
+        tickers: the tickers whose records the shard needs.
+        trigger_ids: the shard's active and ended triggers; None unless the step has searched for expired ones.
         counts: the matcher's counters during this step.
         gauges: by metric name; the driver adds up those of all shards.
     """
@@ -69,9 +69,9 @@ def triggers_step(
     if len(records):
         is_series = pc.match_substring_regex(records["topic"], f"({'|'.join(SERIES_TOPICS)})$")
         if pc.any(is_series).as_py():
-            matches = shard.take_series(records_of(in_log_order(records.filter(is_series))))
+            matches = shard.process_series(records_of(in_log_order(records.filter(is_series))))
             records = records.filter(pc.invert(is_series))
-        matches += shard.take(summed_events(records))
+        matches += shard.process(summed_events(records))
     expired = shard.expire(parameters.expired_ns) if parameters.expired_ns else 0
     matcher = shard.matcher
     counts = dict(matcher.counts)
@@ -87,14 +87,14 @@ def home_shard(sources: Iterable[Source], shards: int) -> int:
 
 
 def split_shards(shards: Sequence[TriggerEvaluator], count: int, *, lateness_ns: int) -> list[TriggerEvaluator]:
-    """Split shards into a multiple of their number: each part is a copy without the triggers of the others."""
+    """Split shards into ``count``, a multiple of their number, by copying each and dividing its triggers."""
     states = [shard.encode() for shard in shards]
     parts = []
     for index in range(count):
         part = TriggerEvaluator(states[index % len(shards)], lateness_ns=lateness_ns)
         homes = {name: home_shard(compile_trigger(one).sources, count) for name, one in part.matcher.triggers.items()}
         for trigger_id in part.trigger_ids:
-            # Ended triggers have no pattern any more; the first copy remembers them.
+            # Ended triggers have no pattern to choose a shard by, so they stay in the first copy.
             if homes.get(trigger_id, 0) // len(shards) != index // len(shards):
                 part.cancel(trigger_id)
         parts.append(part)

@@ -1,4 +1,4 @@
-"""Keeps the topics that this process stores: applies retention and disk budget, and notices when one was replaced."""
+"""Applies retention and the disk budget to the log topics that this process stores, and detects replaced topics."""
 
 from __future__ import annotations
 
@@ -26,15 +26,18 @@ __all__ = ["LogKeeper"]
 _LOG = structlog.get_logger(__name__)
 _EVERY_S = 15.0
 _SETTLING_NS = 60 * 10**9
-"""A commit that a power cut has damaged is rolled back, and needs its records again. Linux writes back within 35 s."""
+"""How long records stay in the log at least after they were committed to a table.
+
+A commit that a power cut has damaged is rolled back, and needs its records again. Linux writes back within 35 s.
+"""
 
 
 class LogKeeper:
-    """A thread of the driver.
+    """A driver thread that deletes old log records once the jobs have stored them.
 
     Args:
         stored: returns a topic's offsets, before which no job needs a record again.
-        specs: the topics as the settings have them. One gives way to the disk budget unless its retention was set.
+        specs: the configured topics. Those without an explicit retention may be trimmed to meet the disk budget.
     """
 
     def __init__(
@@ -50,17 +53,17 @@ class LogKeeper:
         self._log = log
         self._topics = topics
         self._stored = stored
-        self._seen = defaultdict[str, deque[tuple[int, Mapping[int, int]]]](deque)
+        self._offset_history = defaultdict[str, deque[tuple[int, Mapping[int, int]]]](deque)
         self._specs = [one for one in specs if one.name in topics and not one.updates_retention]
-        # Checkpoints on an object store have no place for the notes.
-        self._notes = None if "://" in checkpoint_folder else Path(checkpoint_folder)
+        # The topics' identities are recorded in the checkpoint folder, unless that is on an object store.
+        self._identity_folder = None if "://" in checkpoint_folder else Path(checkpoint_folder)
         self._counters = counters
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="log-keeper", daemon=True)
         self._failures: dict[str, str] = {}
 
     def start(self) -> None:
-        """Take a turn every few seconds from now on."""
+        """Start the thread, which checks the topics every few seconds."""
         self._thread.start()
 
     def close(self) -> None:
@@ -70,14 +73,14 @@ class LogKeeper:
             self._thread.join(timeout=1.0)
 
     def warnings(self) -> list[str]:
-        """Return its lines for ``relay status``."""
-        replaced = "" if self._notes is None else replacement_warning(self._notes)
+        """Return the warnings about replaced topics and failed steps, for ``relay status``."""
+        replaced = "" if self._identity_folder is None else replacement_warning(self._identity_folder)
         self._counters.set("log.replaced", int(bool(replaced)))
         failure = next(iter(self._failures.copy().values()), "")
         return [line for line in (replaced, failure) if line]
 
-    def turn(self, now_ns: int) -> None:
-        """Look at each topic once."""
+    def run_once(self, now_ns: int) -> None:
+        """Record each topic's identity and apply its retention, then enforce the disk budget."""
         is_log_there = False
         for topic in self._topics:
             if self._closing.is_set():
@@ -85,16 +88,18 @@ class LogKeeper:
             try:
                 identity = self._log.identity(topic)
             except RelayError:
-                # The jobs report a log that is away, and create a topic that is missing.
+                # Skip the topic: the jobs report an unreachable log, and create a missing topic.
                 continue
             is_log_there = True
-            # Each fails alone: a full disk refuses the note, and a damaged table hides the offsets.
-            self._try(f"the identity of {topic} cannot be noted", partial(self._note, topic, identity, now_ns))
-            self._try(f"the retention of {topic} cannot be applied", partial(self._trim, topic, now_ns))
+            # Run the steps independently: a full disk fails only the first, and a damaged table only the second.
+            self._try_step(
+                f"the identity of {topic} cannot be noted", partial(self._record_identity, topic, identity, now_ns)
+            )
+            self._try_step(f"the retention of {topic} cannot be applied", partial(self._trim, topic, now_ns))
         if is_log_there:
-            self._try("the log cannot give way to the disk budget", partial(self._give_way, now_ns))
+            self._try_step("the log cannot be trimmed to the disk budget", partial(self._enforce_disk_budget, now_ns))
 
-    def _try(self, failure: str, step: Callable[[], None]) -> None:
+    def _try_step(self, failure: str, step: Callable[[], None]) -> None:
         try:
             step()
         except (RelayError, OSError) as error:
@@ -105,13 +110,16 @@ class LogKeeper:
             self._failures.pop(failure, None)
 
     def _trim(self, topic: str, now_ns: int) -> None:
-        trimmed = self._log.trim(topic, partial(self._settled, topic, now_ns), now_ns=now_ns)
+        trimmed = self._log.trim(topic, partial(self._durable_offsets, topic, now_ns), now_ns=now_ns)
         self._counters.add("log.records.trimmed", trimmed)
 
-    def _settled(self, topic: str, now_ns: int) -> Mapping[int, int]:
-        """Return the offsets that have been stored for a while. In a backlog, a new commit holds old records."""
+    def _durable_offsets(self, topic: str, now_ns: int) -> Mapping[int, int]:
+        """Return the offsets that were already committed ``_SETTLING_NS`` ago.
+
+        A record's age is not enough, because during a backlog a new commit holds old records.
+        """
         stored = self._stored(topic)
-        seen = self._seen[topic]
+        seen = self._offset_history[topic]
         if seen and seen[-1][0] > now_ns:
             # The clock was set back.
             seen.clear()
@@ -123,35 +131,35 @@ class LogKeeper:
             return {}
         return {partition: min(offset, earlier.get(partition, 0)) for partition, offset in stored.items()}
 
-    def _give_way(self, now_ns: int) -> None:
-        """Delete the oldest stored records, if the log lies in a data folder whose budget has no room for it."""
-        if self._notes is None or (budget := read_budget(self._notes.parent)) is None:
+    def _enforce_disk_budget(self, now_ns: int) -> None:
+        """Delete the oldest already stored records from the log, if it exceeds its share of the disk budget."""
+        if self._identity_folder is None or (budget := read_budget(self._identity_folder.parent)) is None:
             return
-        folders = [self._notes.parent / name for name in LOG_FOLDERS.values()]
+        folders = [self._identity_folder.parent / name for name in LOG_FOLDERS.values()]
         excess_bytes = sum(map(occupied_bytes, folders)) - budget.log_bytes_max
         if excess_bytes <= 0:
             return
         segments = [one for folder in folders for one in closed_segments(folder, self._topics)]
         having_segments = {one.topic for one in segments}
-        # A retention that differs from the default was set on the broker, or by the settings of an earlier start.
+        # Exempt topics with a non-default retention, which was set on the broker or by an earlier start's settings.
         stored = {
-            spec.name: self._settled(spec.name, now_ns)
+            spec.name: self._durable_offsets(spec.name, now_ns)
             for spec in self._specs
             if spec.name in having_segments and self._log.retention_ms(spec.name) == spec.retention_ms
         }
         for topic, offsets in segments_to_delete(segments, stored, excess_bytes=excess_bytes, now_ns=now_ns).items():
             self._counters.add("log.records.over_budget", self._log.delete_before(topic, offsets))
 
-    def _note(self, topic: str, identity: LogIdentity, now_ns: int) -> None:
+    def _record_identity(self, topic: str, identity: LogIdentity, now_ns: int) -> None:
         at = format_ns(now_ns - now_ns % 10**9)
         ids = f"{identity.cluster_id}/{identity.topic_id}"
-        if self._notes is not None and note_topic(self._notes, topic, ids, at=at):
+        if self._identity_folder is not None and note_topic(self._identity_folder, topic, ids, at=at):
             _LOG.error("log_replaced", topic=topic)
 
     def _run(self) -> None:
         while not self._closing.is_set():
             try:
-                self.turn(time.time_ns())
+                self.run_once(time.time_ns())
             except Exception:  # noqa: BLE001 - a dead thread would let the log grow unnoticed
                 _LOG.exception("log_turn_failed")
             self._closing.wait(_EVERY_S)

@@ -32,10 +32,10 @@ from relay.tables.upkeep.maintenance import (
     checked_names,
 )
 from spark_jobs.runtime.settings import JobSettings
-from spark_jobs.upkeep.deletion.cleanup import tend_deletions
+from spark_jobs.upkeep.deletion.cleanup import clean_up_deletions
 from spark_jobs.upkeep.deletion.refetches import ask_recordings
 from spark_jobs.upkeep.deletion.retention import expire_rows
-from spark_jobs.upkeep.deletion.room import home_of, scarce_room_bytes
+from spark_jobs.upkeep.deletion.room import data_root_of, scarce_room_bytes
 
 __all__ = ["MaintenanceRunner", "MaintenanceWork"]
 
@@ -44,10 +44,10 @@ _MEBIBYTE = 2**20
 _ROWS_MAX = 1_000_000
 _ROWS_MIN = 250_000
 _ROWS_A_MEBIBYTE = _ROWS_MAX // 32
-"""Compaction holds a file's rows in memory, at about 300 bytes each. So a smaller target also bounds them."""
+"""The row limit of a compacted file, per MiB of target size. Compaction needs about 300 bytes of memory a row."""
 _DAMAGED_SHOWN = 3
-_WORTH_A_COMMIT = 20
-"""In an object store, fewer old snapshots are not worth a commit, except in the run that removes orphans."""
+_EXPIRED_SNAPSHOTS_MIN = 20
+"""On an object store, the fewest old snapshots worth an expiry commit, except in the run that removes orphans."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class MaintenanceRunner:
     """Runs maintenance, or reports what a run would do.
 
     Args:
-        counters: receive ``maintenance.…``.
+        counters: receives the ``maintenance.…`` metrics.
         now: the present time in UTC.
     """
 
@@ -79,7 +79,7 @@ class MaintenanceRunner:
         self._now = now
         self._settled = SettledWindows(_journal(settings, "settled.json"))
         self._lake: TableMaintenance | None = None
-        self._held: list[str] = []
+        self._retention_warnings: list[str] = []
         self._damaged: dict[str, list[str]] = {}
         counters.add("maintenance.failures", 0)
         counters.add("maintenance.retention.held", 0)
@@ -93,8 +93,8 @@ class MaintenanceRunner:
 
     @property
     def warnings(self) -> list[str]:
-        """What the operator must decide, as of the last run."""
-        return [*self._held, *(line for name in self._names for line in self._damaged.get(name, ()))]
+        """The last run's warnings: retention that needs the operator's confirmation, and damaged files."""
+        return [*self._retention_warnings, *(line for name in self._names for line in self._damaged.get(name, ()))]
 
     def run(self, work: MaintenanceWork, *, stopping: threading.Event) -> bool:
         """Run once; return whether every step succeeded.
@@ -103,7 +103,7 @@ class MaintenanceRunner:
         """
         started = time.monotonic_ns()
         self._counters.add("maintenance.compactions.begun", int(work.is_compacting))
-        is_whole = self._delete()
+        has_succeeded = self._delete()
         steps: dict[str, Callable[[str, MaintenanceWork], None]] = {
             "evidence": partial(self._merge_evidence, stopping=stopping),
             "compaction": partial(self._compact, stopping=stopping),
@@ -114,7 +114,7 @@ class MaintenanceRunner:
             "orphans": self._remove_orphans,
         }
         if self.is_disk_full():
-            # The other steps need room first.
+            # On a full disk, only reclaim space, because the other steps have to write files.
             steps = {"reclaiming": self._reclaim}
         for name in self._names:
             for label, step in steps.items():
@@ -123,7 +123,7 @@ class MaintenanceRunner:
                 try:
                     step(name, work)
                 except Exception as error:  # noqa: BLE001 - a damaged file must not keep other steps and tables waiting
-                    is_whole = False
+                    has_succeeded = False
                     self._counters.add("maintenance.failures")
                     code = error.code if isinstance(error, RelayError) else ""
                     text = f"{type(error).__name__}: {error}"[:500]
@@ -132,11 +132,11 @@ class MaintenanceRunner:
         self._counters.add("maintenance.compactions.ended", int(work.is_compacting))
         self._counters.add("maintenance.turns")
         self._counters.set("maintenance.turn.last_ms", (time.monotonic_ns() - started) // 1_000_000)
-        return is_whole
+        return has_succeeded
 
     def is_disk_full(self) -> bool:
-        """Return whether the feeds have stopped writing, or are about to."""
-        return not has_room(home_of(self._settings), SpaceNeed.SPILL)
+        """Return whether the disk is so full that the feeds have stopped writing, or are about to."""
+        return not has_room(data_root_of(self._settings), SpaceNeed.SPILL)
 
     def plans(self) -> Iterator[MaintenancePlan]:
         """Yield what a run would do to each table, without changing anything.
@@ -147,7 +147,7 @@ class MaintenanceRunner:
         now = self._now()
         settings = self._settings
         for name in self._names:
-            plan = self._opened().plan(
+            plan = self._open_lake().plan(
                 name,
                 self._rules,
                 closed_before_ns=self._closed_before_ns(now),
@@ -171,9 +171,9 @@ class MaintenanceRunner:
         room_bytes = scarce_room_bytes(self._settings) if self.is_disk_full() else None
         try:
             with closing(TableDeleter(self._settings.tables(), room_bytes=room_bytes)) as tables:
-                tend_deletions(tables, partial(ask_recordings, self._settings), now_ns=now_ns)
-                self._held = expire_rows(tables, self._settings.keep_days, now_ns=now_ns)
-                self._counters.set("maintenance.retention.held", len(self._held))
+                clean_up_deletions(tables, partial(ask_recordings, self._settings), now_ns=now_ns)
+                self._retention_warnings = expire_rows(tables, self._settings.keep_days, now_ns=now_ns)
+                self._counters.set("maintenance.retention.held", len(self._retention_warnings))
         except RelayError as error:
             self._counters.add("maintenance.failures")
             _LOG.warning("maintenance_failed", step="retention", error_code=error.code, error=str(error)[:500])
@@ -184,12 +184,12 @@ class MaintenanceRunner:
         if not work.is_compacting:
             return
         now_ns = int(self._now().timestamp()) * SECOND_NS
-        if saved := self._opened().merge_evidence(name, now_ns=now_ns, stopping=stopping):
+        if saved := self._open_lake().merge_evidence(name, now_ns=now_ns, stopping=stopping):
             _LOG.info("evidence_merged", table=name, rows_saved=saved)
 
     def _tidy_manifests(self, name: str, _work: MaintenanceWork, *, stopping: threading.Event) -> None:
         closed_before_ns = self._closed_before_ns(self._now())
-        if replaced := self._opened().tidy_manifests(name, closed_before_ns=closed_before_ns, stopping=stopping):
+        if replaced := self._open_lake().tidy_manifests(name, closed_before_ns=closed_before_ns, stopping=stopping):
             _LOG.info("manifests_rewritten", table=name, count=replaced)
 
     def _compact(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
@@ -198,23 +198,25 @@ class MaintenanceRunner:
         now = self._now()
         closed_before_ns = self._closed_before_ns(now)
         now_ns = int(now.timestamp()) * SECOND_NS
-        done = self._opened().compact(
+        done = self._open_lake().compact(
             name, self._rules, closed_before_ns=closed_before_ns, stopping=stopping, now_ns=now_ns
         )
-        self._count(name, done)
+        self._count_compaction(name, done)
 
     def _rewrite_old_days(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
         if not work.is_rewriting_old_days:
             return
         closed_before_ns = self._closed_before_ns(self._now())
-        done = self._opened().rewrite_old_days(name, self._rules, closed_before_ns=closed_before_ns, stopping=stopping)
-        self._count(name, done)
+        done = self._open_lake().rewrite_old_days(
+            name, self._rules, closed_before_ns=closed_before_ns, stopping=stopping
+        )
+        self._count_compaction(name, done)
 
     def _note_damage(self, name: str, _work: MaintenanceWork) -> None:
-        found = self._opened().damaged_files(name)
+        found = self._open_lake().damaged_files(name)
         self._damaged[name] = [str(DamagedFileError(one.location, one.problem)) for one in found[:_DAMAGED_SHOWN]]
 
-    def _count(self, name: str, done: Compacted) -> None:
+    def _count_compaction(self, name: str, done: Compacted) -> None:
         self._counters.add("maintenance.files.compacted", done.files_before)
         self._counters.add("maintenance.files.written", done.files_after)
         self._counters.add("maintenance.rows.rewritten", done.rows)
@@ -233,14 +235,14 @@ class MaintenanceRunner:
             )
 
     def _expire(self, name: str, work: MaintenanceWork) -> None:
-        self._counters.add("maintenance.files.removed", self._opened().remove_dead(name, now=self._now()))
+        self._counters.add("maintenance.files.removed", self._open_lake().remove_dead(name, now=self._now()))
         older_than = self._now() - self._settings.snapshot_age()
-        self._opened().release_pinned(name, older_than=older_than)
-        expired = self._opened().expire(
+        self._open_lake().release_pinned(name, older_than=older_than)
+        expired = self._open_lake().expire(
             name,
             older_than=older_than,
             count_max=self._settings.snapshots_max,
-            at_least=1 if work.is_removing_orphans or self._settings.has_local_tables else _WORTH_A_COMMIT,
+            at_least=1 if work.is_removing_orphans or self._settings.has_local_tables else _EXPIRED_SNAPSHOTS_MIN,
             now=self._now() if self._settings.maintenance_orphans_seconds else None,
         )
         if expired:
@@ -248,7 +250,7 @@ class MaintenanceRunner:
             _LOG.info("snapshots_expired", table=name, count=expired)
 
     def _reclaim(self, name: str, _work: MaintenanceWork) -> None:
-        if removed := self._opened().reclaim(name):
+        if removed := self._open_lake().reclaim(name):
             self._counters.add("maintenance.files.removed", removed)
             _LOG.info("space_reclaimed", table=name, files=removed)
 
@@ -256,7 +258,7 @@ class MaintenanceRunner:
         if not work.is_removing_orphans:
             return
         older_than = self._now() - timedelta(hours=self._settings.maintenance_orphan_hours)
-        removed = self._opened().remove_orphans(name, older_than=older_than)
+        removed = self._open_lake().remove_orphans(name, older_than=older_than)
         self._counters.add("maintenance.orphans.removed", removed.files)
         self._counters.add("maintenance.orphans.bytes", removed.size_bytes)
         if removed.files:
@@ -266,7 +268,7 @@ class MaintenanceRunner:
         closed = now - timedelta(hours=self._settings.maintenance_open_day_hours)
         return int(closed.timestamp()) * SECOND_NS
 
-    def _opened(self) -> TableMaintenance:
+    def _open_lake(self) -> TableMaintenance:
         if self._lake is None:
             journals = _journal(self._settings, "dead-files")
             self._lake = TableMaintenance(self._settings.tables(), journals=journals, settled=self._settled)
@@ -274,5 +276,5 @@ class MaintenanceRunner:
 
 
 def _journal(settings: JobSettings, name: str) -> Path | None:
-    """Checkpoints on an object store have no place for what maintenance notes between its runs."""
+    """Return the path for state that maintenance keeps between runs; None if checkpoints are on an object store."""
     return None if "://" in settings.checkpoint_folder else Path(settings.checkpoint_folder, name)

@@ -63,7 +63,7 @@ def backup(folder: Path, data: Path | None, config: Path | None) -> None:
 @click.option("--data", type=click.Path(path_type=Path), help="The folder that holds manager/.  [default: .data]")
 @_config_option
 def restore(folder: Path, data: Path | None, config: Path | None, *, replace: bool) -> None:
-    """Put the backup in FOLDER on a server with PostgreSQL and S3. Stop all other parts first.
+    """Put the backup in FOLDER on a server with PostgreSQL and S3. Stop the platform's other processes first.
 
     FOLDER may also be a stopped data folder of `relay up`, which moves its data to the server.
     """
@@ -111,7 +111,7 @@ def _folder_tables(data: Path | None) -> TableSettings:
 
 
 def _server(config: Path | None) -> Server | None:
-    """Return None unless the settings name tables of their own."""
+    """Return the server's tables and keys from the settings, or None if they do not set ``catalog_uri``."""
     settings = load_settings(JobSettings, config_file=config)
     if "catalog_uri" not in settings.model_fields_set:
         if config is not None:

@@ -1,4 +1,4 @@
-"""Where the jobs would go on after a crash, read from their tables and snapshots."""
+"""The log offsets at which the jobs would resume after a crash, read from their tables and snapshots."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def stored_topics(settings: JobSettings, jobs: Iterable[str]) -> list[str]:
 
 
 class StoredOffsets:
-    """Reads the offsets of one process's jobs. One thread.
+    """Reads the stored log offsets of one process's jobs. Not thread-safe.
 
     Args:
         are_restored: whether the jobs have checked their offsets against the log, which may have lost its tail.
@@ -69,10 +69,10 @@ class StoredOffsets:
                 job = sink_name
                 names = [kind.storage.table for kind in kinds]
         sink = TableSink(tables, job, topic, self._log.identity(topic), Counters())
-        # A table's commits also speak for the idle ones, so all are read first.
+        # Load all tables' offsets first, because one table's commits also record the progress of idle tables.
         for table in names:
             sink.stored(table)
-        return sink.least(*map(sink.complete, names))
+        return sink.min_offsets(*map(sink.complete, names))
 
     def _in_snapshots(self, name: str) -> list[Mapping[int, int]]:
         settings = self._settings
@@ -87,6 +87,7 @@ class StoredOffsets:
             if name in cursors:
                 found.append(cursors[name].offsets)
             elif name == TICK_TOPIC:
-                # The job is rebuilding its state, perhaps from the oldest record.
+                # Keep every record: without a snapshot, the job is rebuilding its state, perhaps from the oldest
+                # record.
                 found.append({})
         return found

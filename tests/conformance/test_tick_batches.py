@@ -28,8 +28,8 @@ from relay_client.engine.feeds.tick_feed import TickFeed
 from relay_client.live.batches import Batcher, record_batch
 from relay_client.values.tick_runs import RepairedRun
 from spark_jobs.bars.engine.values import BarRules
+from spark_jobs.bars.period_leases import WantedPeriods
 from spark_jobs.bars.step import BarParameters, bars_step
-from spark_jobs.bars.wanted import WantedPeriods
 from spark_jobs.runtime.records import RECORD_SCHEMA
 from tests.support.stored.sink import decode_ticks
 

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from spark_jobs.bars.engine.values import BarRules
+from spark_jobs.bars.period_leases import TickerPeriods
 from spark_jobs.bars.step import BarParameters, resharded
-from spark_jobs.bars.wanted import TickerPeriods
 from spark_jobs.runtime.state.snapshot import decode_snapshot, encode_snapshot
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from spark_jobs.triggers.step import split_shards

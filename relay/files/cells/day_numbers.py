@@ -33,7 +33,7 @@ def dates_of_day_numbers(cells: pa.Array) -> pa.Array | None:
     if 2 * sum(map(is_day_number, first)) <= len(first):
         return None
     dates = [
-        _moment(cell).isoformat(" ").removesuffix(" 00:00:00") if cell and is_day_number(cell) else cell
+        _to_datetime(cell).isoformat(" ").removesuffix(" 00:00:00") if cell and is_day_number(cell) else cell
         for cell in cleaned(cells).to_pylist()
     ]
     return pa.array(dates, pa.string())
@@ -44,13 +44,13 @@ def clock_of_fractions(cells: pa.Array) -> pa.Array:
     if not any(map(_FRACTION.fullmatch, cells[:_FIRST_CELLS].drop_null().to_pylist())):
         return cells
     clocks = [
-        _moment(cell).time().isoformat() if cell and (cell == "0" or _FRACTION.fullmatch(cell)) else cell
+        _to_datetime(cell).time().isoformat() if cell and (cell == "0" or _FRACTION.fullmatch(cell)) else cell
         for cell in cells.to_pylist()
     ]
     return pa.array(clocks, pa.string())
 
 
-def _moment(cell: str) -> datetime:
+def _to_datetime(cell: str) -> datetime:
     """Return the roundest time that a day number's digits allow, since a third of a day has no exact fraction."""
     text = cell.replace(",", ".")
     micros = Decimal(text) * DAY_US

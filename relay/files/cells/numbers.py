@@ -17,7 +17,7 @@ __all__ = [
     "NUMBER",
     "cleaned",
     "decimal_mark",
-    "expanded",
+    "expand_suffixes",
     "refuse",
     "to_digits",
     "to_flags",
@@ -25,21 +25,21 @@ __all__ = [
     "to_lists",
     "to_numbers",
     "to_rates",
-    "unguarded",
+    "without_formula_escape",
 ]
 
 NUMBER = pa.decimal128(38, 18)
 _MISSING = pa.array(["", "nan", "null", "none", "na", "n/a", "#n/a", "nat", "<na>", "-", "\\n"])
 _PLAIN = r"^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d{1,3})?$"
-_SAFE = r"^[-+]?(\d{0,18}(\.\d{0,18})?|\d(\.\d{0,8})?[eE][-+]?0?\d)$"
-"""What Arrow's cast converts without overflow or rounding."""
+_SAFE_TO_CAST = r"^[-+]?(\d{0,18}(\.\d{0,18})?|\d(\.\d{0,8})?[eE][-+]?0?\d)$"
+"""Matches the numbers that Arrow's cast converts without overflow or rounding."""
 _AMBIGUOUS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
 _STEP = Decimal("1e-18")
-_WIDE = Context(prec=60)
+_WIDE_CONTEXT = Context(prec=60)
 _DOUBLE_DIGITS = 15
 _RATE_MIN = Decimal("1e-30")
 _FULL_WIDTH = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
-"""East Asian keyboards type these for ASCII's digits and letters."""
+"""Maps the full-width characters of East Asian keyboards to ASCII."""
 
 
 def cleaned(cells: pa.Array) -> pa.Array:
@@ -51,23 +51,23 @@ def cleaned(cells: pa.Array) -> pa.Array:
     return pc.if_else(pc.is_in(pc.ascii_lower(text), _MISSING), None, text)
 
 
-def unguarded(cells: pa.Array) -> pa.Array:
-    """Return cleaned text without the apostrophe that our CSV files put before what a spreadsheet would evaluate."""
+def without_formula_escape(cells: pa.Array) -> pa.Array:
+    """Return cleaned text without the leading apostrophe with which our CSV exports escape spreadsheet formulas."""
     return pc.replace_substring_regex(cleaned(cells), r"^'(\s*[=+\-@])", r"\1")
 
 
-def refuse(is_bad: pa.Array, cells: pa.Array, expected: str, advice: str = "", *, is_question: bool = False) -> None:
-    """Raise for the cells that a mask marks."""
+def refuse(is_bad: pa.Array, cells: pa.Array, expected: str, advice: str = "", *, needs_option: bool = False) -> None:
+    """Raise ``BadCellError`` for the cells where ``is_bad`` is true, if there are any."""
     if pc.any(is_bad).as_py():
         raise BadCellError(
             pc.indices_nonzero(is_bad).to_pylist(),
             lambda index: f"expected {expected}, found {str(cells[index].as_py())[:80]!r}{advice}",
-            is_question=is_question,
+            needs_option=needs_option,
         )
 
 
-def expanded(cells: pa.Array) -> pa.Array | None:
-    """Return text in which ``98.4K``, ``M`` and ``B`` are exponents, or None if no cell has such a suffix."""
+def expand_suffixes(cells: pa.Array) -> pa.Array | None:
+    """Replace the suffixes K, M and B by exponents (``98.4K`` to ``98.4e3``). Return None if no cell has one."""
     if cells.type not in (pa.string(), pa.large_string()):
         return None
     data = bytes(cells.buffers()[2] or b"")
@@ -85,17 +85,17 @@ def decimal_mark(cells: Iterable[str], *, may_group_by_point: bool) -> str:
     Raises:
         SettingsError: every mark could also separate thousands.
     """
-    doubtful = ""
+    ambiguous = ""
     for cell in cells:
         digits = re.sub(r"[^\d.,]", "", cell)
         marks = re.findall(r"[.,]", digits)
         if _AMBIGUOUS.fullmatch(digits):
-            doubtful = cell if marks[0] == "," or may_group_by_point else doubtful
+            ambiguous = cell if marks[0] == "," or may_group_by_point else ambiguous
         elif marks:
             return str(marks[-1]) if marks.count(marks[-1]) == 1 else ",."[marks[-1] == ","]
-    if doubtful:
+    if ambiguous:
         raise SettingsError(
-            f"expected a clear decimal mark, found {doubtful!r}; pass --decimal point or --decimal comma"
+            f"expected a clear decimal mark, found {ambiguous!r}; pass --decimal point or --decimal comma"
         )
     return ""
 
@@ -103,7 +103,7 @@ def decimal_mark(cells: Iterable[str], *, may_group_by_point: bool) -> str:
 def to_numbers(cells: pa.Array, mark: str) -> tuple[pa.Array, int]:
     """Return exact decimals, and how many binary floats had to be rounded to 18 decimals.
 
-    A float enters as its shortest decimal text.
+    A float is converted through its shortest decimal representation.
     """
     if cells.type == NUMBER:
         return cells, 0
@@ -115,9 +115,9 @@ def to_numbers(cells: pa.Array, mark: str) -> tuple[pa.Array, int]:
         except pa.ArrowInvalid:
             pass
     text = _normalized(cleaned(text), mark)
-    is_other = pc.invert(pc.match_substring_regex(text, _SAFE)).fill_null(False)
+    is_other = pc.invert(pc.match_substring_regex(text, _SAFE_TO_CAST)).fill_null(False)
     numbers = pc.if_else(is_other, None, text).cast(NUMBER)
-    fitted = [_fitted(cell) for cell in text.filter(is_other).to_pylist()]
+    fitted = [_fit_to_column(cell) for cell in text.filter(is_other).to_pylist()]
     numbers = pc.replace_with_mask(numbers, is_other, pa.array([number for number, _ in fitted], NUMBER))
     refuse(pc.and_(is_other, numbers.is_null()), text, "at most 20 digits before and 18 after the decimal mark")
     return numbers, sum(is_rounded for _, is_rounded in fitted)
@@ -141,13 +141,13 @@ def to_digits(cells: pa.Array, mark: str) -> pa.Array:
 
 def to_rates(cells: pa.Array, mark: str, *, is_percent: bool) -> pa.Array:
     """Return fractions as exact text. ``0.01%`` is a percentage, also if the column's name does not say so."""
-    text = unguarded(cells)
+    text = without_formula_escape(cells)
     percents = pc.or_(pc.ends_with(text, "%"), is_percent).to_pylist()
     plain = _normalized(
         pc.utf8_rtrim(text, "% \u00a0"), mark if cells.type in (pa.string(), pa.large_string()) else "."
     )
     rates = [
-        None if cell is None else Decimal(cell).scaleb(-2 if has_sign else 0, _WIDE)
+        None if cell is None else Decimal(cell).scaleb(-2 if has_sign else 0, _WIDE_CONTEXT)
         for cell, has_sign in zip(plain.to_pylist(), percents, strict=True)
     ]
     is_bad = [rate is not None and bool(rate) and not _RATE_MIN <= abs(rate) < 1 for rate in rates]
@@ -156,7 +156,7 @@ def to_rates(cells: pa.Array, mark: str, *, is_percent: bool) -> pa.Array:
 
 
 def to_lists(cells: pa.Array) -> pa.Array:
-    """Return lists of integers, which text has as ``[1, 2]``."""
+    """Return lists of integers, from list cells or from text such as ``[1, 2]``."""
     lists = pa.list_(pa.int64())
     if pa.types.is_list(cells.type) or pa.types.is_large_list(cells.type):
         return cells.cast(lists)
@@ -209,10 +209,10 @@ def _normalized(text: pa.Array, mark: str) -> pa.Array:
     return pc.replace_substring(pc.replace_substring_regex(plain, group, ""), ",", ".")
 
 
-def _fitted(cell: str) -> tuple[Decimal | None, bool]:
+def _fit_to_column(cell: str) -> tuple[Decimal | None, bool]:
     number = Decimal(cell)
     if number.copy_abs() < 10**20:
-        fitted = number.quantize(_STEP, context=_WIDE)
-        if fitted == number or (fitted and len(number.normalize(_WIDE).as_tuple().digits) >= _DOUBLE_DIGITS):
+        fitted = number.quantize(_STEP, context=_WIDE_CONTEXT)
+        if fitted == number or (fitted and len(number.normalize(_WIDE_CONTEXT).as_tuple().digits) >= _DOUBLE_DIGITS):
             return fitted, fitted != number
     return None, False

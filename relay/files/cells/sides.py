@@ -66,6 +66,6 @@ def without_signs(rows: dict[str, pa.Array], *, gives_side: bool) -> dict[str, p
     if gives_side:
         rows = rows | {"taker_buy": pc.if_else(pc.equal(sign, 0), None, pc.greater(sign, 0))}
     is_sale = pc.invert(rows["taker_buy"]).fill_null(False) if "taker_buy" in rows else True
-    is_turned = pc.and_(pc.less(rows["amount"], pa.scalar(Decimal(0), NUMBER)), is_sale).fill_null(False)
+    is_negative_sale = pc.and_(pc.less(rows["amount"], pa.scalar(Decimal(0), NUMBER)), is_sale).fill_null(False)
     amounts = rows.keys() & {"amount", "quote_amount"}
-    return rows | {name: pc.if_else(is_turned, pc.abs(rows[name]), rows[name]) for name in amounts}
+    return rows | {name: pc.if_else(is_negative_sale, pc.abs(rows[name]), rows[name]) for name in amounts}

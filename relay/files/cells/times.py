@@ -14,7 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.cells.clock_changes import Turns, both_readings
+from relay.files.cells.clock_changes import ClockChanges, earliest_and_latest
 from relay.files.cells.day_numbers import clock_of_fractions, dates_of_day_numbers
 from relay.files.cells.numbers import cleaned, refuse
 from relay.files.source import BadCellError
@@ -27,7 +27,7 @@ _UNITS = (10**9, 10**6, 10**3, 1)
 """Between 1985 and 2100, the size of a number shows whether it counts seconds, milli-, micro- or nanoseconds."""
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _EPOCH_DAY = date(1970, 1, 1).toordinal()
-_TEXT = re.compile(
+_DATE_TIME = re.compile(
     r"(?:(?P<compact>\d{8})|(?P<a>\d{1,4}|[a-z]{3,9})(?P<mark>[-/. ])"
     r"(?P<b>\d\d?|[a-z]{3,9})(?:[-/. ]|, )(?P<c>\d{1,4}))"
     r"(?:(?:[t _]|, |(?<=\d{8})) ?(?P<hour>\d\d?)(?::?(?P<minute>\d\d)"
@@ -40,7 +40,7 @@ _EXPECTED = "a time between 1985 and 2100"
 
 
 def check_zone(zone: str) -> str:
-    """Return a zone as Arrow knows it."""
+    """Validate the value of ``--timezone``, and return it in Arrow's spelling."""
     zone = "UTC" if zone.upper() in ("UTC", "GMT", "Z") else re.sub(r"^(?:UTC|GMT)(?=[-+])", "", zone)
     try:
         pc.assume_timezone(pa.array([0], pa.timestamp("s")), zone or "UTC")
@@ -73,11 +73,11 @@ class TimeParser:
     """Parses the time column of one file.
 
     Args:
-        zone: of times that name none; empty if it is not known.
+        zone: the time zone of times that have none; empty if it is not known.
         date_order: called when the order of day and month matters; returns ``dmy``, ``mdy`` or empty.
         clock_digits: called when the time of day is a number; see :func:`find_clock_digits`.
         note: receives each assumption that is made.
-        turns: called when a local time occurs twice.
+        get_clock_changes: called when a local time occurs twice; returns the rows at which the clock goes back.
         has_day_numbers: a number such as 45306.5 may be a spreadsheet's date.
     """
 
@@ -88,10 +88,10 @@ class TimeParser:
         clock_digits: Callable[[], int],
         note: Callable[[str], None],
         *,
-        turns: Callable[[], Turns] = Turns,
+        get_clock_changes: Callable[[], ClockChanges] = ClockChanges,
         has_day_numbers: bool = False,
     ) -> None:
-        self._turns = turns
+        self._get_clock_changes = get_clock_changes
         self._has_day_numbers = has_day_numbers
         self._zone = zone
         self._date_order = date_order
@@ -106,12 +106,12 @@ class TimeParser:
         if clock is not None:
             days = pc.replace_substring_regex(cleaned(cells), r"[ T]00:00:00(\.0+)?$", "")
             cells = pc.binary_join_element_wise(days, self._clock_text(clock_of_fractions(cleaned(clock))), " ")
-        times = self._by_column(cells, rows)
+        times = self._parse_column(cells, rows)
         if times is None:
             cells = cleaned(cells)
-            times = self._by_column(cells, rows)
+            times = self._parse_column(cells, rows)
         if times is None:
-            times = self._by_cell(cells, rows)
+            times = self._parse_cells(cells, rows)
         refuse(pc.or_(pc.less(times, TIME_NS_MIN), pc.greater(times, TIME_NS_MAX)), cells, _EXPECTED)
         return times
 
@@ -124,7 +124,7 @@ class TimeParser:
             self._note(f"the time of day is read as {'HHMMSS'[:digits]}")
         return pc.ascii_lpad(clock, digits, "0")
 
-    def _by_column(self, cells: pa.Array, rows: pa.Array) -> pa.Array | None:
+    def _parse_column(self, cells: pa.Array, rows: pa.Array) -> pa.Array | None:
         """Parse the common formats by column, without a Python object for each row; return None for others."""
         if pa.types.is_timestamp(cells.type):
             times = cells.cast(pa.timestamp("ns", cells.type.tz)).cast(pa.int64())
@@ -137,27 +137,27 @@ class TimeParser:
                 cells.slice(0, 1).cast(kind)
                 values = cells.cast(kind)
                 if kind == pa.int64():
-                    return _in_one_unit(values)
+                    return _epoch_numbers_to_ns(values)
                 return values.cast(pa.int64()) if kind.tz else self._localized(values.cast(pa.int64()), cells, rows)
         return None
 
-    def _by_cell(self, cells: pa.Array, rows: pa.Array) -> pa.Array:
+    def _parse_cells(self, cells: pa.Array, rows: pa.Array) -> pa.Array:
         exact: list[int | None] = [None] * len(cells)
         local = exact.copy()
         bad = []
         for index, cell in enumerate(cells.to_pylist()):
             if cell is not None:
                 try:
-                    time_ns, has_zone = self._one(cell[:80].lower())
+                    time_ns, has_zone = self._parse_text(cell[:80].lower())
                 except (ValueError, ArithmeticError):
                     bad.append(index)
                 else:
                     (exact if has_zone else local)[index] = max(0, min(time_ns, 2 * TIME_NS_MAX))
         if bad:
-            raise BadCellError(bad, lambda index: _unreadable(cells[index].as_py()))
+            raise BadCellError(bad, lambda index: _unreadable_message(cells[index].as_py()))
         return pc.coalesce(pa.array(exact, pa.int64()), self._localized(pa.array(local, pa.int64()), cells, rows))
 
-    def _one(self, text: str) -> tuple[int, bool]:
+    def _parse_text(self, text: str) -> tuple[int, bool]:
         if re.fullmatch(r"\d{1,3}([,. '\u00a0\u202f]\d{3}){3,}", text):
             text = re.sub(r"\D", "", text)
         if re.fullmatch(r"\d+([.,]\d*)?|\d[.,]\d{9,}e\+?\d\d?", text):
@@ -169,7 +169,7 @@ class TimeParser:
                     <= (_latest_ns(unit) if _DATE_AND_HOUR.fullmatch(text) else TIME_NS_MAX)
                 ):
                     return int(number * unit), True
-        found = _TEXT.fullmatch(text)
+        found = _DATE_TIME.fullmatch(text)
         if found is None:
             raise ValueError(text)
         hour, minute, second = (int(found[name] or 0) for name in ("hour", "minute", "second"))
@@ -218,23 +218,23 @@ class TimeParser:
                 cells,
                 "a time with a zone",
                 " with no zone; pass --timezone, such as --timezone UTC",
-                is_question=True,
+                needs_option=True,
             )
             self._note("dates without a time are read as days in UTC; --timezone changes that")
             return local
-        early, late = both_readings(local, self._zone)
+        early, late = earliest_and_latest(local, self._zone)
         if early.equals(late):
             return early
         is_skipped = pc.equal(pc.subtract(late, early), 1)
         refuse(is_skipped, cells, f"a time of {self._zone}", ", which daylight saving time skips; check --timezone")
-        is_late, is_known = self._turns().sides(local.fill_null(0).to_numpy(), rows.to_numpy())
+        is_late, is_known = self._get_clock_changes().second_occurrences(local.fill_null(0).to_numpy(), rows.to_numpy())
         advice = ", which daylight saving time repeats, and the order of the rows does not show which one it is"
         refuse(pc.and_(pc.not_equal(early, late), np.invert(is_known)), cells, "a time that occurs once", advice)
         self._note("the hour that daylight saving time repeats is told apart by the order of the rows")
         return pc.if_else(is_late, late, early)
 
 
-def _unreadable(cell: str) -> str:
+def _unreadable_message(cell: str) -> str:
     advice = "; a spreadsheet may have rounded it, so import the original or the .xlsx" if "e+" in cell.lower() else ""
     return f"expected {_EXPECTED}, found {cell[:80]!r}{advice}"
 
@@ -244,7 +244,7 @@ def _latest_ns(unit: int) -> int:
     return time.time_ns() + 365 * DAY_NS if unit == SECOND_NS else TIME_NS_MAX
 
 
-def _in_one_unit(values: pa.Array) -> pa.Array | None:
+def _epoch_numbers_to_ns(values: pa.Array) -> pa.Array | None:
     bounds = pc.min_max(values).as_py()
     for unit in _UNITS:
         if bounds["min"] is None or TIME_NS_MIN <= bounds["min"] * unit <= bounds["max"] * unit <= _latest_ns(unit):

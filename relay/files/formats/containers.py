@@ -17,7 +17,7 @@ from relay.files.content import FileContent
 from relay.files.formats.delimited import delimited_table
 from relay.files.formats.documents import json_table
 from relay.files.formats.nautilus import is_nautilus, nautilus_table
-from relay.files.formats.parquet import parquet_batches, shortened
+from relay.files.formats.parquet import parquet_batches, without_long_text
 from relay.files.formats.workbooks import is_workbook, workbook_table
 from relay.files.source import BATCH_ROWS, RawTable, check_width
 
@@ -66,7 +66,7 @@ def _arrow_table(content: FileContent) -> RawTable:
         with opened() as file:
             for batch, content.fraction_read in read(file, names):
                 for start in range(0, len(batch), BATCH_ROWS):
-                    yield [shortened(batch[name].slice(start, BATCH_ROWS)) for name in names]
+                    yield [without_long_text(batch[name].slice(start, BATCH_ROWS)) for name in names]
 
     container = "Parquet" if is_parquet else "Feather"
     table = RawTable(container, header, check_width(len(header)), batches, lambda: content.fraction_read)

@@ -20,10 +20,10 @@ from relay.files.source import LINE_BYTES_MAX, NoRowsError, RawTable, check_widt
 __all__ = ["check_lines", "delimited_table"]
 
 _SEPARATORS = {"\t": "tab", ";": "semicolon", "|": "bar", ",": "comma", " ": "space"}
-"""A comma may be a decimal mark and a space part of a time, so they count only if the others do not fit."""
+"""The separators in order of preference. Comma and space are last, since they also occur in numbers and times."""
 _SNIFFED_LINES = 200
 _LIST_LINE_BYTES_MAX = 4 * LINE_BYTES_MAX
-"""An exported book has up to 3,000 levels in a line."""
+"""The line limit for files with list columns. An exported book has up to 3,000 levels in a line."""
 _BLOCK_BYTES = 4 * 2**20
 _NUMBER = re.compile(r"\s*[-+\u2212$€£]?\s*[.,]?\d[\d\s.,:/'+\-TZeE]*%?")
 
@@ -71,7 +71,7 @@ def check_lines(block: bytes, limit: int = LINE_BYTES_MAX) -> None:
 
 
 def _split(line: str, separator: str) -> list[str]:
-    # The csv module refuses longer cells, and a wrong separator makes one of a whole line.
+    # With a wrong separator, the whole line is one cell, which may exceed the csv module's size limit.
     if len(line) > csv.field_size_limit() and separator not in line:
         return [line]
     return [cell.strip() for cell in next(csv.reader([line], delimiter=separator), [])]
@@ -119,13 +119,13 @@ def _find_start(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, 
         error = NoRowsError if is_empty else SettingsError
         raise error("expected a file of trades or candles, found no rows with numbers")
     if header_at < 0 and [cell for cell in rows[first] if cell][:3] == ["0", "1", "2"] and first + 1 < len(rows):
-        # pandas numbers the columns of a frame without names.
+        # Skip the row 0, 1, 2, ..., which pandas writes as the header of unnamed columns.
         first += 1
     return (header_at if header_at >= 0 else None), first
 
 
 def _header(names: Sequence[str], width: int) -> tuple[str, ...]:
-    """Return the header fitted to the rows' width, from which trailing separators may make it differ."""
+    """Pad or trim the header to the rows' width. Trailing separators can make the two differ."""
     if any(names[width:]) or width > len(names) + 1:
         raise SettingsError(
             f"expected {len(names)} columns as in the header, but row 1 has {width}; no cell may hold a line break"
@@ -153,7 +153,7 @@ def _blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[by
 
 
 def _parse(block: bytes, separator: str, width: int, positions: Sequence[int]) -> pa.Table:
-    """A row of another width keeps its place, with null cells and the reason at the position ``width``."""
+    """Parse a block of lines. A row of the wrong width gets null cells, and its error text in column ``width``."""
     faults: dict[int, str] = {}
     blanks = 0
 

@@ -22,8 +22,8 @@ _ENVELOPES = ("bars", "candles", "trades", "ticks", "rates", "data", "result", "
 _decode = json.JSONDecoder(parse_float=str, parse_int=str, parse_constant=str).decode
 
 
-class _Fault(str):
-    """Stands for a row that has no cells, and says why."""
+class _RowFault(str):
+    """The error text that replaces a row which cannot be split into cells."""
 
     __slots__ = ()
 
@@ -32,7 +32,7 @@ def json_table(content: FileContent) -> RawTable:
     """Return the table of a JSON file."""
     facts: dict[str, str] = {}
     read: Callable[[], Iterable[Any]]
-    if is_lines := _is_lines(content):
+    if is_lines := _is_json_lines(content):
         read = lambda: _lines(content, facts)  # noqa: E731
     else:
         with content.open() as stream:
@@ -40,7 +40,7 @@ def json_table(content: FileContent) -> RawTable:
         if len(data) > DOCUMENT_BYTES_MAX:
             raise SettingsError(f"expected a JSON document of at most {DOCUMENT_BYTES_MAX >> 20} MiB; use JSON Lines")
         read = _rows_of(_decode(data.decode(content.encoding)), facts).__iter__
-    sample = [row for row in islice(read(), BATCH_ROWS) if not isinstance(row, _Fault)]
+    sample = [row for row in islice(read(), BATCH_ROWS) if not isinstance(row, _RowFault)]
     if not sample:
         raise SettingsError("expected a file of trades or candles, found no rows")
     kind = type(sample[0])
@@ -50,18 +50,18 @@ def json_table(content: FileContent) -> RawTable:
 
     def checked(row: Any) -> Any:
         if type(row) is kind and header is None and len(row) != width:
-            return _Fault(f": expected {width} values, found {len(row)}")
+            return _RowFault(f": expected {width} values, found {len(row)}")
         return row
 
     def cell(row: Any, at: int) -> Any:
-        if type(row) is _Fault or at == width:
-            return row[:] if type(row) is _Fault and at == width else None
+        if type(row) is _RowFault or at == width:
+            return row[:] if type(row) is _RowFault and at == width else None
         return row[at] if header is None else row.get(header[at])
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
         rows = map(checked, read())
         while part := list(islice(rows, BATCH_ROWS)):
-            _check_rows([row for row in part if type(row) is not _Fault], kind)
+            _check_rows([row for row in part if type(row) is not _RowFault], kind)
             yield [_column(cell(row, at) for row in part) for at in positions]
 
     return RawTable(
@@ -75,7 +75,7 @@ def json_table(content: FileContent) -> RawTable:
     )
 
 
-def _is_lines(content: FileContent) -> bool:
+def _is_json_lines(content: FileContent) -> bool:
     first, _, rest = content.head.decode(content.encoding, "ignore").strip().partition("\n")
     try:
         _decode(first)
@@ -93,7 +93,7 @@ def _lines(content: FileContent, facts: dict[str, str]) -> Iterator[Any]:
             try:
                 value = _decode(line) if line.strip() else []
             except ValueError:
-                value = _Fault(f": expected JSON in line {number}, found {line[:80]!r}")
+                value = _RowFault(f": expected JSON in line {number}, found {line[:80]!r}")
             is_row = isinstance(value, list) and value and not isinstance(value[0], list | dict)
             yield from [value] if is_row else _rows_of(value, facts)
 
@@ -116,11 +116,11 @@ def _rows_of(value: Any, facts: dict[str, str]) -> list[Any]:
             {"index": at} | {name: cells.get(at) for name, cells in value.items()} for at in next(iter(value.values()))
         ]
     inner = next((value[name] for name in _ENVELOPES if isinstance(value.get(name), list | dict)), None)
-    return [value] if inner is None else _of_market(_rows_of(inner, facts), value, facts)
+    return [value] if inner is None else _with_envelope_symbol(_rows_of(inner, facts), value, facts)
 
 
-def _of_market(rows: list[Any], envelope: dict[str, Any], facts: dict[str, str]) -> list[Any]:
-    """Keep the market that an envelope names, so that it is checked against the ticker."""
+def _with_envelope_symbol(rows: list[Any], envelope: dict[str, Any], facts: dict[str, str]) -> list[Any]:
+    """Copy the market named by the enclosing JSON object into the rows or ``facts``, for the ticker check."""
     market = envelope.get("ticker", envelope.get("symbol"))
     if not isinstance(market, str):
         return rows

@@ -1,4 +1,4 @@
-"""Gives the files of a NautilusTrader catalog the columns and values of a usual table.
+"""Converts the files of a NautilusTrader catalog to the usual column names and decimal values.
 
 Their metadata name the instrument. A number is an integer of 8 bytes with 9 decimals, or of 16 bytes with 16.
 """
@@ -95,7 +95,7 @@ def _bar_facts(bar_type: str, rows: Columns) -> dict[str, str]:
         )
     seconds = int(found[1]) * _SECONDS[found[2]]
     delays = rows["ts_init"].cast(pa.int64()).to_numpy() - rows["ts_event"].cast(pa.int64()).to_numpy()
-    # A bar is dated by its end, unless it becomes known one period after its time.
+    # ts_event is the bar's end, unless ts_init is about one period later, which shows that it is the start.
     is_start = (abs(delays - seconds * SECOND_NS) < seconds * SECOND_NS // 10).all()
     return {"period": f"{seconds}s", "bar_time": "start" if is_start else "end"}
 
@@ -103,7 +103,7 @@ def _bar_facts(bar_type: str, rows: Columns) -> dict[str, str]:
 def _column(rows: Columns, name: str, metadata: dict[str, str]) -> pa.Array:
     cells = rows[name]
     if name == "ts_init":
-        # Converted files repeat the exchange's time.
+        # Files converted from other sources copy the exchange's time into ts_init, so it is no time of receipt.
         return pc.if_else(pc.equal(cells, rows["ts_event"]), None, cells)
     if name in ("side", "aggressor_side") and pa.types.is_integer(cells.type):
         return _SIDES.take(cells)
@@ -113,7 +113,7 @@ def _column(rows: Columns, name: str, metadata: dict[str, str]) -> pa.Array:
         is_absent = pc.equal(pc.sign(_decimals(rows[f"{level[1]}_size_{level[3]}"])), 0)
         cells = pc.if_else(is_absent, None, cells)
     precision = metadata.get("price_precision" if _PRICE.fullmatch(name) else "size_precision", "16")
-    # Its converters scale binary floats, which leaves noise below the precision.
+    # Round, because NautilusTrader's converters scale binary floats, which leaves noise below the precision.
     numbers = pc.round(_decimals(cells), int(precision))
     if name == "size" and "is_deleted" in rows:
         return pc.if_else(rows["is_deleted"], pa.scalar(0, numbers.type), numbers)
@@ -131,7 +131,10 @@ def _decimals(cells: pa.Array) -> pa.Array:
 
 
 def _level_changes(batches: Iterable[Columns]) -> Iterator[Columns]:
-    """Drop the rows that clear the book, and mark the moment after each as a snapshot in the column ``action``."""
+    """Drop the rows that clear the book, and turn ``action`` into a snapshot flag.
+
+    The rows with the first timestamp after a clear are flagged as a snapshot.
+    """
     was_cleared = False
     snapshot_ns = None
     for rows in batches:
@@ -150,7 +153,7 @@ def _level_changes(batches: Iterable[Columns]) -> Iterator[Columns]:
 
 
 def _check_levels(rows: Columns) -> None:
-    """A level's ``order_id`` is 0, or follows from its price."""
+    """Refuse a file of individual orders. For price levels, ``order_id`` is 0 or the same for each price."""
     orders = pa.table(rows).filter(pc.not_equal(pc.sign(rows["order_id"]), 0))
     counts = orders.group_by(["side", "price"]).aggregate([("order_id", "count_distinct")])
     if (pc.max(counts["order_id_count_distinct"]).as_py() or 0) > 1:

@@ -1,4 +1,4 @@
-"""Parquet in bounded memory. A few bytes of a file can stand for gigabytes of text, so text is read with care."""
+"""Reads Parquet in bounded memory. Text columns are limited, since a few bytes can expand to gigabytes."""
 
 from __future__ import annotations
 
@@ -12,21 +12,24 @@ from relay.files.content import RATIO_MAX
 from relay.files.forms import LIST_NAMES
 from relay.files.source import BATCH_ROWS
 
-__all__ = ["parquet_batches", "shortened"]
+__all__ = ["parquet_batches", "without_long_text"]
 
 _CELL_BYTES_MAX = 100
-"""No time, number or market name is longer."""
+"""The size limit of a text cell. No time, number or market name is longer."""
 _CELLS_AT_ONCE = 2**20
 _BYTES_AT_ONCE = 128 * 2**20
 _LEVELS_MAX = 3_000
-"""In one row of an exported book."""
+"""The most price levels in one row of an exported book."""
 _PROSE_BYTES = 1_024
 _DELTA_ENCODINGS = {"DELTA_BYTE_ARRAY", "DELTA_LENGTH_BYTE_ARRAY"}
 _TEXTS = (pa.string(), pa.large_string(), pa.string_view(), pa.binary(), pa.large_binary(), pa.binary_view())
 
 
 def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple[pa.RecordBatch, float]]:
-    """Yield the named columns, and how much of the file is done. Prose, and lists other than levels, are null."""
+    """Yield batches of the named columns, each with the fraction of the file read so far.
+
+    Columns of long text, and lists other than price levels, are returned as null.
+    """
     metadata = pq.read_metadata(file)
     done = 0
     for index in range(metadata.num_row_groups):
@@ -48,7 +51,7 @@ def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple
             elif not _DELTA_ENCODINGS.intersection(chunk.encodings):
                 dictionaries.append(name)
             elif "DELTA_BYTE_ARRAY" in chunk.encodings:
-                # Each value can repeat the one before at no cost, and be as long as the whole chunk.
+                # Read fewer rows at once: in this encoding, every value can expand to the size of the whole chunk.
                 rows = min(rows, max(16, share // max(1, size)))
         for at in range(group.num_columns):
             chunk = group.column(at)
@@ -63,7 +66,7 @@ def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple
         pending: list[pa.RecordBatch] = []
         left = group.num_rows
         for batch in parquet.iter_batches(rows, row_groups=[index], columns=list(chunks)):
-            columns = [shortened(batch[name]) if name in chunks else pa.nulls(len(batch)) for name in names]
+            columns = [without_long_text(batch[name]) if name in chunks else pa.nulls(len(batch)) for name in names]
             pending.append(pa.record_batch(columns, names=list(names)))
             done = done + len(batch)
             left = left - len(batch)
@@ -77,10 +80,10 @@ def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple
                 pending = []
 
 
-def shortened(cells: pa.Array) -> pa.Array:
-    """Return plain cells in which overlong text is replaced by words that are no valid value."""
+def without_long_text(cells: pa.Array) -> pa.Array:
+    """Decode dictionary cells, and replace overlong text by a placeholder that is not a valid value."""
     if pa.types.is_dictionary(cells.type):
-        return shortened(cells.dictionary).take(cells.indices)
+        return without_long_text(cells.dictionary).take(cells.indices)
     if cells.type not in _TEXTS:
         return cells
     data = cells.cast(pa.large_binary())

@@ -24,9 +24,9 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["is_workbook", "workbook_table"]
 
 _ROWS_MAX = 2**20
-"""Excel's own limit."""
+"""Excel's limit on the rows of a sheet."""
 _PART_BYTES_MAX = 128 * 2**20
-"""Everything but the sheets is parsed in memory."""
+"""The size limit of a workbook's zip members other than sheets, since those members are parsed in memory."""
 _RATIO_FROM_BYTES = 16 * 2**20
 _CELL_LENGTH_MAX = 100
 _SNIFFED_ROWS = 200
@@ -84,8 +84,8 @@ def _rows(path: Path, sheet: str) -> Iterator[list[str]]:
     with path.open("rb") as file, warnings.catch_warnings(action="ignore"):
         try:
             sheets = openpyxl.load_workbook(file, read_only=True, data_only=True, keep_links=False).worksheets
-            for row in islice(_chosen(sheets, sheet).iter_rows(values_only=True), _ROWS_MAX):
-                cells = [_text(value) for value in row]
+            for row in islice(_choose_sheet(sheets, sheet).iter_rows(values_only=True), _ROWS_MAX):
+                cells = [_cell_text(value) for value in row]
                 while cells and not cells[-1]:
                     cells.pop()
                 if cells:
@@ -94,10 +94,10 @@ def _rows(path: Path, sheet: str) -> Iterator[list[str]]:
             raise SettingsError(f"expected a readable workbook: {error!s:.300}") from error
 
 
-def _chosen(sheets: Sequence[Any], name: str) -> Any:
+def _choose_sheet(sheets: Sequence[Any], name: str) -> Any:
     def has_numbers(sheet: Any) -> bool:
         rows = islice(sheet.iter_rows(values_only=True), _SNIFFED_ROWS)
-        return any(sum(_text(value)[-1:].isdigit() for value in row) >= 3 for row in rows)
+        return any(sum(_cell_text(value)[-1:].isdigit() for value in row) >= 3 for row in rows)
 
     for sheet in sheets:
         # Some programs state a wrong size, which would cut off rows.
@@ -109,7 +109,7 @@ def _chosen(sheets: Sequence[Any], name: str) -> Any:
     return found[0]
 
 
-def _text(value: object) -> str:
+def _cell_text(value: object) -> str:
     if isinstance(value, datetime):
         return value.isoformat(" ").removesuffix(" 00:00:00")
     if isinstance(value, float) and value.is_integer() and abs(value) < 2**53:

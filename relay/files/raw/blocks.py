@@ -51,7 +51,7 @@ class RawFile(NamedTuple):
 
 
 class BlockHead(NamedTuple):
-    """What is known of a block without unpacking it. ``offset`` is that of the packed bytes."""
+    """A block's header, which is readable without decompression. ``offset`` is where the compressed bytes start."""
 
     first_ns: int
     last_ns: int
@@ -99,7 +99,7 @@ def packed(text: bytes, stream: str, number: int, first_ns: int, last_ns: int, *
 
 
 def heads_of(file: BinaryIO) -> Iterator[BlockHead]:
-    """Yield the heads up to the first that is cut short or damaged. The file may be read in between."""
+    """Yield the block headers until one is truncated or damaged. The caller may read the file between them."""
     offset = 0
     while True:
         file.seek(offset)

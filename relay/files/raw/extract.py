@@ -30,7 +30,7 @@ from relay.model.times import TIME_NS_MAX
 __all__ = ["Extract", "RawSelection", "StoredBook", "write_capture"]
 
 _MARGIN_NS = 30 * 10**9
-"""Messages around the range prove its edges, and the exchange's clock is not ours."""
+"""Extra time read around the range, to prove that its edges are complete and to allow for clock offset."""
 _ENCODED = b': "base64:'
 _MARKET = re.compile(rb'\{"market":("(?:[^"\\]|\\.)*"),')
 _MARKETS_SHOWN = 5
@@ -65,10 +65,10 @@ class StoredBook(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RawSelection:
-    """What is wanted.
+    """The market, time range and data kind to extract from the raw messages.
 
     Attributes:
-        kind: empty for all.
+        kind: the data kind; empty for all kinds.
         books: stored books to start from where no snapshot of the exchange was kept.
         book_from_ns: no earlier message is needed for the book; 0 to read from the start of each connection.
         book_end_ns: the end for books, if it is later than that of ``within``.
@@ -93,8 +93,8 @@ class Extract:
     """A summary of a written capture.
 
     Attributes:
-        messages: by kind.
-        origins: the values of ``is_simulated`` among its parts.
+        messages: the number of messages of each data kind.
+        origins: the values of ``is_simulated`` among the capture's connections.
     """
 
     messages: dict[str, int] = field(default_factory=dict)
@@ -105,16 +105,16 @@ def write_capture(folder: Path, selection: RawSelection, target: BinaryIO) -> Ex
     """Write the capture with gzip.
 
     Raises:
-        SettingsError: there are no such messages.
+        SettingsError: no raw messages match the selection.
     """
     files = sorted(raw_files(folder), key=lambda one: (one.writer, one.place))
     extract = Extract()
     with tempfile.TemporaryDirectory(prefix="relay-raw-") as spool:
-        pieces: list[_Piece] = []
+        pieces: list[_ConnectionRun] = []
         for kind in [selection.kind] if selection.kind else [name for name, one in KINDS.items() if not one.no_feed]:
-            pieces += _pieces_of(files, selection.of(kind), kind, Path(spool))
+            pieces += _connection_runs(files, selection.of(kind), kind, Path(spool))
         if not any(piece.first_ns < selection.within.end_ns and piece.reaches(selection.within) for piece in pieces):
-            raise SettingsError(_absence(folder, files, selection))
+            raise SettingsError(_no_messages_text(folder, files, selection))
         with gzip.GzipFile(filename="", fileobj=target, mode="wb", compresslevel=1) as capture:
             for piece in pieces:
                 source = piece.market.source
@@ -126,8 +126,8 @@ def write_capture(folder: Path, selection: RawSelection, target: BinaryIO) -> Ex
     return extract
 
 
-class _Market:
-    """A ticker in one stream."""
+class _MarketFilter:
+    """Finds one ticker's lines in the blocks of one stream."""
 
     def __init__(self, source: dict[str, Any], note: dict[str, Any]) -> None:
         self.source = source
@@ -137,10 +137,10 @@ class _Market:
         names |= {name.lower() for name in names}
         names |= {json.dumps(name)[1:-1].replace("/", slash) for name in names for slash in ("/", "\\/")}
         self._symbols = [name.encode() for name in sorted(names)]
-        self._named = re.compile(rb"(?<![\w/-])(?:%b)(?![\w/-])" % b"|".join(map(re.escape, self._symbols)))
+        self._symbol_pattern = re.compile(rb"(?<![\w/-])(?:%b)(?![\w/-])" % b"|".join(map(re.escape, self._symbols)))
 
     def lines(self, text: bytes, url: str, start: int, end: int, *, is_carried: bool) -> list[CaptureLine]:
-        """Return its lines of a section. Searching the bytes is a hundred times as fast as looking at each line."""
+        """Return the market's lines in a section. A byte search is a hundred times as fast as parsing each line."""
         starts = {at for word in (*self._symbols, _ENCODED) for at in _line_starts(text, word, start, end)}
         if not starts and not is_carried:
             return []
@@ -152,7 +152,7 @@ class _Market:
             if (line := parse_line(whole)) is None or line.arrow == CONNECTED:
                 continue
             is_of_all = line.arrow == NOTE or (not line.arrow and (is_sequenced or _ENCODED in whole))
-            if is_of_all or self._named.search(line.text):
+            if is_of_all or self._symbol_pattern.search(line.text):
                 lines.append(line)
         return lines
 
@@ -164,12 +164,12 @@ class _Market:
 
 
 @dataclass(slots=True)
-class _Piece:
-    """Lines of one connection between which none is lost."""
+class _ConnectionRun:
+    """A run of consecutive lines of one connection, with no message lost between them."""
 
     stream: str
     url: str
-    market: _Market
+    market: _MarketFilter
     path: Path
     first_ns: int
     last_ns: int = 0
@@ -194,39 +194,39 @@ class _Piece:
                 file.write(line_of(*line) + b"\n")
 
 
-def _pieces_of(files: Sequence[RawFile], selection: RawSelection, kind: str, spool: Path) -> list[_Piece]:
-    """Return the pieces by stream and time."""
+def _connection_runs(files: Sequence[RawFile], selection: RawSelection, kind: str, spool: Path) -> list[_ConnectionRun]:
+    """Write the selected lines to one spool file per unbroken run, and return the runs by stream and time."""
     books = {one.received_ns: one for one in selection.books if kind == BOOK.name}
     wanted = Range(_needed_from_ns(files, selection, kind) - _MARGIN_NS, selection.within.end_ns + _MARGIN_NS)
-    pieces: list[_Piece] = []
-    streams: dict[str, tuple[int, dict[int, _Piece]]] = {}
+    pieces: list[_ConnectionRun] = []
+    streams: dict[str, tuple[int, dict[int, _ConnectionRun]]] = {}
     for stream, file, head, market in _blocks(files, selection.ticker, kind, wanted):
         if (text := text_of(file, head)) is None:
             continue
-        number, going = streams.get(stream, (0, {}))
+        number, open_runs = streams.get(stream, (0, {}))
         if head.number != number + 1:
-            going = {}
-        streams[stream] = head.number, going
+            open_runs = {}
+        streams[stream] = head.number, open_runs
         answers: list[CaptureLine] = []
         for section in sections(text):
             if not section.connection:
                 answers = market.answers(text, section.start, section.end)
                 continue
-            is_carried = section.connection in going
+            is_carried = section.connection in open_runs
             lines = market.lines(text, section.url, section.start, section.end, is_carried=is_carried)
             if not is_carried and any(line.arrow in (b"", SENT) for line in lines):
                 path = spool / f"{kind}-{len(pieces)}"
-                going[section.connection] = _Piece(stream, section.url, market, path, lines[0].time_ns)
-                pieces.append(going[section.connection])
-            if section.connection in going:
-                going[section.connection].add(_merged(lines, answers), books)
+                open_runs[section.connection] = _ConnectionRun(stream, section.url, market, path, lines[0].time_ns)
+                pieces.append(open_runs[section.connection])
+            if section.connection in open_runs:
+                open_runs[section.connection].add(_merged(lines, answers), books)
                 if lines and lines[-1].text.startswith(b'{"ended"'):
-                    del going[section.connection]
-        # A connection without a section has been silent.
+                    del open_runs[section.connection]
+        # Also add the REST answers to open connections that were silent, and so have no section in this block.
         if answers:
             heard = {section.connection for section in sections(text)}
-            for connection in going.keys() - heard:
-                going[connection].add(answers, books)
+            for connection in open_runs.keys() - heard:
+                open_runs[connection].add(answers, books)
     useful = [piece for piece in pieces if piece.last_ns >= selection.within.start_ns - _MARGIN_NS]
     begun = {piece.stream: piece.first_ns for piece in reversed(useful)}
     return sorted(useful, key=lambda piece: (begun[piece.stream], piece.stream, piece.first_ns))
@@ -256,15 +256,15 @@ def _needed_from_ns(files: Sequence[RawFile], selection: RawSelection, kind: str
 
 def _blocks(
     files: Sequence[RawFile], ticker: str, kind: str, wanted: Range
-) -> Iterator[tuple[str, BinaryIO, BlockHead, _Market]]:
+) -> Iterator[tuple[str, BinaryIO, BlockHead, _MarketFilter]]:
     """Yield the message blocks that overlap ``wanted`` and whose stream has the ticker."""
     prefix = f"{ticker.rpartition('.')[2]}|{kind}|" if kind else f"{ticker.rpartition('.')[2]}|"
     for one in files:
         if not wanted.start_ns - FILE_NS_MAX <= one.start_ns < wanted.end_ns + _MARGIN_NS:
             continue
         lists: dict[str, BlockHead] = {}
-        markets: dict[str, _Market | None] = {}
-        # An ingestor may delete it at any time.
+        markets: dict[str, _MarketFilter | None] = {}
+        # An ingestor may delete the file at any time.
         with suppress(FileNotFoundError), one.path.open("rb", buffering=0) as file:
             for head in heads_of(file):
                 if not head.stream.startswith(prefix):
@@ -278,12 +278,12 @@ def _blocks(
                         yield f"{one.writer}|{head.stream}", file, head, market
 
 
-def _market_in(text: bytes, ticker: str) -> _Market | None:
+def _market_in(text: bytes, ticker: str) -> _MarketFilter | None:
     at = text.find(b'{"market":%b,' % json.dumps(ticker, ensure_ascii=False).encode())
     if at < 0:
         return None
     source = json.loads(text[text.index(b"{") : text.index(b"\n")])["source"]
-    return _Market(source, json.loads(text[at : text.index(b"\n", at)]))
+    return _MarketFilter(source, json.loads(text[at : text.index(b"\n", at)]))
 
 
 def _line_starts(text: bytes, word: bytes, start: int, end: int) -> Iterator[int]:
@@ -292,7 +292,7 @@ def _line_starts(text: bytes, word: bytes, start: int, end: int) -> Iterator[int
         start = text.index(b"\n", at + 1)
 
 
-def _absence(folder: Path, files: Sequence[RawFile], selection: RawSelection) -> str:
+def _no_messages_text(folder: Path, files: Sequence[RawFile], selection: RawSelection) -> str:
     what = f"{selection.ticker} {selection.kind}".strip()
     expected = f"expected raw messages of {what} in {describe([selection.within])}"
     if not files:
@@ -303,12 +303,12 @@ def _absence(folder: Path, files: Sequence[RawFile], selection: RawSelection) ->
     heads = (head for _, _, head, _ in _blocks(files, selection.ticker, selection.kind, Range(0, TIME_NS_MAX)))
     wide = union(Range(head.first_ns, head.last_ns + _MARGIN_NS) for head in heads)
     if not wide:
-        return f"{expected}, but {folder} has only {_others(files, selection)}"
+        return f"{expected}, but {folder} has only {_describe_other_markets(files, selection)}"
     kept = [Range(one.start_ns, one.end_ns - _MARGIN_NS + 1) for one in wide]
     return f"{expected}, found none; {folder} has them for {describe(kept)}"
 
 
-def _others(files: Sequence[RawFile], selection: RawSelection) -> str:
+def _describe_other_markets(files: Sequence[RawFile], selection: RawSelection) -> str:
     """Name the most similar markets in the files of the range's start, or else in the newest files."""
     start_ns = selection.within.start_ns
     newest_ns = max(one.start_ns for one in files)

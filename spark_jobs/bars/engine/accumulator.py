@@ -15,7 +15,10 @@ _Key = tuple[int, int, int]
 
 
 class Accumulator(msgspec.Struct):
-    """Open and close follow (time, trade number, log offset). Numbers of other scales are brought to the finest."""
+    """The prices and exact sums of one bucket's trades.
+
+    Open and close are chosen by (time, trade number, log offset). Values are rescaled to the most decimals seen.
+    """
 
     price_decimals: int
     amount_decimals: int
@@ -33,7 +36,7 @@ class Accumulator(msgspec.Struct):
 
     @classmethod
     def of(cls, trade: BarTrade) -> Accumulator:
-        """Return the bucket of one trade."""
+        """Return an accumulator that holds one trade."""
         key = (trade.time_ns, trade.number, trade.offset)
         price = trade.price
         quote = trade.quote
@@ -53,9 +56,9 @@ class Accumulator(msgspec.Struct):
         """Add trades that were not added before."""
         decimals = other.price_decimals, other.amount_decimals, other.quote_decimals
         if decimals != (self.price_decimals, self.amount_decimals, self.quote_decimals):
-            self._refine(*decimals)
+            self._rescale(*decimals)
             other = msgspec.structs.replace(other)
-            Accumulator._refine(other, self.price_decimals, self.amount_decimals, self.quote_decimals)
+            Accumulator._rescale(other, self.price_decimals, self.amount_decimals, self.quote_decimals)
         if other.last > self.last:
             self.last = other.last
             self.close = other.close
@@ -95,7 +98,7 @@ class Accumulator(msgspec.Struct):
             revision,
         )
 
-    def _refine(self, price_decimals: int, amount_decimals: int, quote_decimals: int) -> None:
+    def _rescale(self, price_decimals: int, amount_decimals: int, quote_decimals: int) -> None:
         """Rescale the stored numbers to at least these numbers of decimals."""
         if price_decimals > self.price_decimals:
             factor = 10 ** (price_decimals - self.price_decimals)

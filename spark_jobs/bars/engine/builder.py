@@ -18,7 +18,7 @@ __all__ = ["BarBuilder"]
 
 _MAGIC = b"MRBARS3\n"
 _DECODER = msgspec.json.Decoder(dict[str, TickerBars], dec_hook=decode_numbers)
-_OLDER: dict[bytes, Callable[[bytes], Any]] = {
+_OLD_FORMAT_DECODERS: dict[bytes, Callable[[bytes], Any]] = {
     # Older formats keep each bucket's whole last bar. Version 1 is msgpack, which large sums overflow; 2 is JSON.
     b"MRBARS1\n": msgspec.msgpack.decode,
     b"MRBARS2\n": msgspec.json.decode,
@@ -26,7 +26,7 @@ _OLDER: dict[bytes, Callable[[bytes], Any]] = {
 
 
 class BarBuilder:
-    """Takes the log's records of every ticker, each ticker's in their order.
+    """Builds the bars of many tickers from log records. Each ticker's records must arrive in log order.
 
     Args:
         periods: which periods a ticker's bars are made for, in seconds.
@@ -36,19 +36,19 @@ class BarBuilder:
         self._rules = rules
         self._periods = periods
         self._tickers: dict[str, TickerBars] = {}
-        self._moving: set[str] = set()
-        self._down: set[str] = set()
+        self._changed_tickers: set[str] = set()
+        self._stopped_tickers: set[str] = set()
 
     @property
     def tickers(self) -> Mapping[str, TickerBars]:
         """State by ticker."""
         return self._tickers
 
-    def want(self, ticker: str) -> None:
+    def update_periods(self, ticker: str) -> None:
         """Update the periods of a ticker's bars."""
         state = self._tickers.get(ticker)
         if state is not None:
-            state.want(self._periods(ticker))
+            state.update_periods(self._periods(ticker))
 
     def invalidate(self, ticker: str) -> None:
         """Note that records of a ticker were lost, so that its unfinished bars are built from the tables."""
@@ -63,15 +63,15 @@ class BarBuilder:
     def adopt(self, state: TickerBars) -> None:
         """Take a ticker over from another builder."""
         self._tickers[state.ticker] = state
-        self._moving.add(state.ticker)
+        self._changed_tickers.add(state.ticker)
         if state.is_down:
-            self._down.add(state.ticker)
+            self._stopped_tickers.add(state.ticker)
 
     def due_ns(self) -> int | None:
         """Return when :meth:`on_clock` next has a bar to close, or None."""
         ends = (
             start + series.period_ns + self._rules.lateness_ns
-            for ticker in self._down
+            for ticker in self._stopped_tickers
             for series in self._tickers[ticker].series.values()
             for start in (*series.open, *series.touched, *series.stored)
         )
@@ -80,37 +80,37 @@ class BarBuilder:
     def forget(self, ticker: str) -> None:
         """Drop a ticker's state; its next record starts it again."""
         self._tickers.pop(ticker, None)
-        self._moving.discard(ticker)
-        self._down.discard(ticker)
+        self._changed_tickers.discard(ticker)
+        self._stopped_tickers.discard(ticker)
 
     def on_trade(self, ticker: str, trade: BarTrade) -> None:
-        """Take a trade."""
-        self._moving.add(ticker)
-        self._of(ticker).on_trade(trade, self._rules)
+        """Add a trade to the ticker's bars."""
+        self._changed_tickers.add(ticker)
+        self._state_of(ticker).on_trade(trade, self._rules)
 
     def on_run(self, ticker: str, run: SummedTrades) -> None:
-        """Take several trades."""
-        self._moving.add(ticker)
-        self._of(ticker).on_run(run, self._rules)
+        """Add a run of already summed trades to the ticker's bars."""
+        self._changed_tickers.add(ticker)
+        self._state_of(ticker).on_run(run, self._rules)
 
     def on_gap(self, ticker: str, gap: GapNotice, *, offset: int) -> None:
         """Apply a gap message."""
-        self._of(ticker).on_gap(gap, offset=offset)
+        self._state_of(ticker).on_gap(gap, offset=offset)
 
     def on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat) -> list[MadeBar | Recompute]:
         """Apply a heartbeat; return the bars that it closes."""
-        state = self._of(ticker)
+        state = self._state_of(ticker)
         made = state.on_heartbeat(heartbeat, self._rules)
         if state.is_down:
-            self._down.add(ticker)
+            self._stopped_tickers.add(ticker)
         else:
-            self._down.discard(ticker)
+            self._stopped_tickers.discard(ticker)
         return made
 
     def on_clock(self, now_ns: int) -> list[tuple[int, MadeBar | Recompute]]:
         """Close the bars of stopped feeds by the clock; each comes with the offset of its feed's last record."""
         made: list[tuple[int, MadeBar | Recompute]] = []
-        for ticker in sorted(self._down):
+        for ticker in sorted(self._stopped_tickers):
             state = self._tickers[ticker]
             offset = max(state.trade_offset, state.gap_offset)
             made += [(offset, one) for one in state.on_clock(now_ns, self._rules)]
@@ -118,46 +118,49 @@ class BarBuilder:
 
     def running(self, tickers: Iterable[str] | None = None) -> list[MadeBar]:
         """Return the open bars that have changed since they were last returned, of these tickers or of all."""
-        moving = sorted(self._moving if tickers is None else self._moving.intersection(tickers))
-        self._moving.difference_update(moving)
+        moving = sorted(self._changed_tickers if tickers is None else self._changed_tickers.intersection(tickers))
+        self._changed_tickers.difference_update(moving)
         return [bar for ticker in moving for bar in self._tickers[ticker].running()]
 
     def encode(self) -> bytes:
-        """Return the state: magic, CRC-32 of the rest (u32 LE), JSON: exact sums outgrow 64 bits."""
+        """Serialize the state as magic, CRC-32 of the body (u32 LE) and a JSON body.
+
+        JSON allows sums beyond 64 bits.
+        """
         body = msgspec.json.encode(self._tickers, enc_hook=encode_numbers)
         return _MAGIC + zlib.crc32(body).to_bytes(4, "little") + body
 
     def restore(self, state: bytes) -> None:
-        """Take over an encoded state.
+        """Replace the state with one that :meth:`encode` has returned.
 
         Raises:
-            StorageError: it is cut short, damaged, or of another version.
+            StorageError: the state is truncated, damaged, or of an unknown version.
         """
         head = state[: len(_MAGIC)]
         body = state[len(_MAGIC) + 4 :]
-        if head != _MAGIC and head not in _OLDER:
+        if head != _MAGIC and head not in _OLD_FORMAT_DECODERS:
             raise StorageError(f"expected the state of bars to begin with {_MAGIC!r}, got {head!r}")
         if zlib.crc32(body).to_bytes(4, "little") != state[len(_MAGIC) : len(_MAGIC) + 4]:
             raise StorageError("the state of bars is damaged: its checksum does not fit")
         try:
-            self._tickers = _DECODER.decode(body if head == _MAGIC else _upgraded(_OLDER[head](body)))
+            self._tickers = _DECODER.decode(body if head == _MAGIC else _upgraded(_OLD_FORMAT_DECODERS[head](body)))
         except (msgspec.MsgspecError, ValueError) as error:
             raise StorageError(f"the state of bars is not as this version writes it: {error}") from error
-        self._moving = set(self._tickers)
-        self._down = {ticker for ticker, state in self._tickers.items() if state.is_down}
+        self._changed_tickers = set(self._tickers)
+        self._stopped_tickers = {ticker for ticker, state in self._tickers.items() if state.is_down}
         for ticker in self._tickers:
-            self.want(ticker)
+            self.update_periods(ticker)
 
-    def _of(self, ticker: str) -> TickerBars:
+    def _state_of(self, ticker: str) -> TickerBars:
         state = self._tickers.get(ticker)
         if state is None:
             state = self._tickers[ticker] = TickerBars(ticker)
-            state.want(self._periods(ticker))
+            state.update_periods(self._periods(ticker))
         return state
 
 
 def _upgraded(tickers: dict[str, Any]) -> bytes:
-    """Return a state of an older form in the present one."""
+    """Convert a decoded state of format 1 or 2 to the JSON of the current format."""
     for ticker in tickers.values():
         for series in ticker["series"].values():
             for bucket in (*series["open"].values(), *series["closed"].values()):

@@ -15,7 +15,7 @@ ENDLESS_NS = 2**63 - 1
 
 
 class OpenGap(msgspec.Struct, frozen=True):
-    """A gap that a feed has opened; an interruption has no last id."""
+    """A gap that is not closed yet. ``last`` is None for an interruption, whose end is not known yet."""
 
     first: int
     last: int | None
@@ -24,7 +24,7 @@ class OpenGap(msgspec.Struct, frozen=True):
 
     @property
     def ids(self) -> GapIds:
-        """Its ids, for comparing it with gap messages."""
+        """The gap's first and last trade id, for matching it with gap messages."""
         return GapIds(self.first, self.last)
 
 
@@ -37,17 +37,17 @@ class GapTimeline(msgspec.Struct):
     open: list[OpenGap] = msgspec.field(default_factory=list)
     lost: list[tuple[int, int]] = msgspec.field(default_factory=list)
     known_from_ns: int = 0
-    """The earliest time of which anything is known; 0 until then."""
+    """The time of the earliest trade that was seen or that borders a gap; 0 before the first."""
     newest_ns: int = 0
     """The time of the newest trade that was seen or that borders a gap."""
     holes: list[IdGap] = msgspec.field(default_factory=list)
-    """Trades that the log has lost and that have not come again. They hold bars back like an open gap."""
+    """Trades that the log has lost and that are not refetched yet. Like open gaps, they delay final bars."""
     overdue: list[IdGap] = msgspec.field(default_factory=list)
     """Holes whose wait has timed out. Their bars are incomplete until the trades arrive."""
 
     @property
-    def awaited(self) -> list[OpenGap | IdGap]:
-        """The open gaps and the holes."""
+    def pending_fills(self) -> list[OpenGap | IdGap]:
+        """The open gaps and holes whose trades may still arrive."""
         return [*self.open, *self.holes]
 
     def begin(self, time_ns: int) -> None:
@@ -58,7 +58,7 @@ class GapTimeline(msgspec.Struct):
             self.known_from_ns = time_ns
         self.newest_ns = max(self.newest_ns, time_ns)
 
-    def take(self, gap: GapNotice) -> tuple[int, int] | None:
+    def apply(self, gap: GapNotice) -> tuple[int, int] | None:
         """Apply a notice; return the time range whose buckets it affects, or None."""
         ids = GapIds.of(gap.first, gap.last)
         from_ns = gap.from_ns or self.newest_ns
@@ -72,7 +72,7 @@ class GapTimeline(msgspec.Struct):
         changed_ns = min([from_ns if gap.from_ns else gap.to_ns, *begins])
         if gap.state is GapStatus.UNFILLABLE:
             own = [gap_.from_ns for gap_ in closed if gap.from_ns == 0 or gap.first is None]
-            self.lose(min([gap.from_ns or gap.to_ns, *own]), gap.to_ns)
+            self.mark_missing(min([gap.from_ns or gap.to_ns, *own]), gap.to_ns)
         return changed_ns, max(gap.to_ns, changed_ns)
 
     def _open(self, opened: OpenGap) -> tuple[int, int] | None:
@@ -106,7 +106,7 @@ class GapTimeline(msgspec.Struct):
 
     def is_open(self, start_ns: int, end_ns: int) -> bool:
         """Return whether trades of [start, end) may still be missing."""
-        return any(gap.from_ns < end_ns and gap.to_ns >= start_ns for gap in self.awaited)
+        return any(gap.from_ns < end_ns and gap.to_ns >= start_ns for gap in self.pending_fills)
 
     def is_incomplete(self, start_ns: int, end_ns: int) -> bool:
         """Return whether part of [start, end) was not seen, as far as is known now."""
@@ -120,6 +120,6 @@ class GapTimeline(msgspec.Struct):
         if self.lost and self.lost[0][1] < before_ns:
             self.lost = [span for span in self.lost if span[1] >= before_ns]
 
-    def lose(self, from_ns: int, to_ns: int) -> None:
+    def mark_missing(self, from_ns: int, to_ns: int) -> None:
         """Record that trades between two times are missing for good."""
         self.lost = IntervalSet([*self.lost, (min(from_ns, to_ns), max(from_ns, to_ns))]).spans

@@ -16,7 +16,7 @@ __all__ = ["BarSeries"]
 
 
 class _Published(NamedTuple):
-    """Identifies a bucket's last final bar; the count suffices because trades are only added."""
+    """Identifies a bucket's last final bar. The trade count reveals changed values, since trades are only added."""
 
     trades: int
     incomplete: bool
@@ -33,8 +33,8 @@ class _BarBucket(msgspec.Struct):
         return 0 if self.published is None else self.published.revision + 1
 
 
-_PACKED = msgspec.json.Encoder()
-_UNPACKED = msgspec.json.Decoder(_BarBucket)
+_BUCKET_ENCODER = msgspec.json.Encoder()
+_BUCKET_DECODER = msgspec.json.Decoder(_BarBucket)
 
 
 class BarSeries(msgspec.Struct):
@@ -45,7 +45,7 @@ class BarSeries(msgspec.Struct):
     seldom touched, so they stay encoded: they need little memory, and saving the state only copies them.
 
     Attributes:
-        active_ns: a bucket that began earlier was not seen whole here; its bar is made from stored ticks.
+        active_ns: buckets that start before this time were seen only in part, so they are built from stored ticks.
         floor_ns: buckets that end here or earlier are no longer kept. Before the first heartbeat none is kept: only
             a heartbeat confirms that all earlier trades have arrived.
     """
@@ -59,9 +59,9 @@ class BarSeries(msgspec.Struct):
     touched: set[int] = msgspec.field(default_factory=set)
     """Closed buckets whose bar may have changed."""
     stored: set[int] = msgspec.field(default_factory=set)
-    """Buckets whose bar has to be made from the store."""
+    """The starts of the buckets whose bars must be built from the stored ticks."""
     moving: set[int] = msgspec.field(default_factory=set)
-    """Open buckets that have changed since they were last shown."""
+    """The starts of the open buckets that have changed since :meth:`running` last returned them."""
 
     @property
     def period_ns(self) -> int:
@@ -81,7 +81,7 @@ class BarSeries(msgspec.Struct):
         return start
 
     def add(self, sums: Accumulator, *, limit_ns: int) -> None:
-        """Add trades of one bucket; buckets that end after ``limit_ns`` are still going on."""
+        """Add summed trades to their bucket. A closed bucket is reopened if it ends after ``limit_ns``."""
         start = self.start_of(sums.first[0])
         bucket = self.open.get(start)
         if bucket is not None:
@@ -90,7 +90,7 @@ class BarSeries(msgspec.Struct):
             return
         packed = self.closed.get(start)
         if packed is not None:
-            bucket = _UNPACKED.decode(packed)
+            bucket = _BUCKET_DECODER.decode(packed)
             bucket.sums.merge(sums)
             if start + self.period_ns > limit_ns:
                 del self.closed[start]
@@ -119,7 +119,7 @@ class BarSeries(msgspec.Struct):
             self.floor_ns = self.start_of(self.active_ns)
 
     def invalidate(self) -> None:
-        """After lost records, leave all unfinished bars to the tables and wait for a heartbeat to start again."""
+        """After lost records, have all unfinished bars built from stored ticks, and restart at the next heartbeat."""
         self.stored.update(self.open, self.touched)
         self.open.clear()
         self.closed.clear()
@@ -127,16 +127,16 @@ class BarSeries(msgspec.Struct):
         self.moving.clear()
         self.active_ns = self.floor_ns = ENDLESS_NS
 
-    def settle(
+    def close_finished(
         self, gaps: GapTimeline, *, limit_ns: int, keep_ns: int, is_down: bool, offsets: tuple[int, int]
     ) -> list[MadeBar | Recompute]:
-        """Return what is final now: bars, revisions, and buckets to be made from the store; by start.
+        """Close the finished buckets. Return their bars, revisions and requests to build from stored ticks, by start.
 
         Args:
             limit_ns: buckets that end here or earlier are over.
             keep_ns: how long closed buckets are kept.
             is_down: the feed has stopped, so open gaps hold no bar back.
-            offsets: of the ticker's newest trade and gap in the log.
+            offsets: the log offsets of the ticker's newest trade and newest gap message.
         """
         made: list[MadeBar | Recompute] = []
         for start in sorted(self.open):
@@ -153,13 +153,13 @@ class BarSeries(msgspec.Struct):
         for start in sorted(self.touched):
             if is_down or not gaps.is_open(start, start + self.period_ns):
                 self.touched.discard(start)
-                made += self._publish(start, _UNPACKED.decode(self.closed[start]), gaps)
+                made += self._publish(start, _BUCKET_DECODER.decode(self.closed[start]), gaps)
         for start in sorted(self.stored):
             end = start + self.period_ns
             if end <= limit_ns and (is_down or not gaps.is_open(start, end)):
                 self.stored.discard(start)
                 made.append(Recompute(self.ticker, self.period_seconds, start, *offsets))
-        self._forget(limit_ns - keep_ns)
+        self._drop_closed_before(limit_ns - keep_ns)
         return sorted(made, key=lambda one: one.start_ns)
 
     def running(self, gaps: GapTimeline) -> list[MadeBar]:
@@ -194,7 +194,7 @@ class BarSeries(msgspec.Struct):
             revision=bucket.next_revision,
         )
 
-    def _forget(self, before_ns: int) -> None:
+    def _drop_closed_before(self, before_ns: int) -> None:
         floor_ns = self.start_of(before_ns)
         if floor_ns <= self.floor_ns:
             return
@@ -205,7 +205,7 @@ class BarSeries(msgspec.Struct):
 
 
 def _packed(bucket: _BarBucket) -> msgspec.Raw:
-    return msgspec.Raw(_PACKED.encode(bucket))
+    return msgspec.Raw(_BUCKET_ENCODER.encode(bucket))
 
 
 @lru_cache(1_024)

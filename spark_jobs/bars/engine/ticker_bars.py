@@ -31,13 +31,13 @@ from spark_jobs.lost_trades import HoleFinder
 
 __all__ = ["TickerBars"]
 
-_ANEW_NS = 600 * SECOND_NS
+_ATTEMPT_RESET_NS = 600 * SECOND_NS
 _OVERTAKEN_MAX = 60
 _HOLES_MAX = 64
 
 
 class TickerBars(msgspec.Struct):
-    """State of one ticker; takes its records in the order of the log."""
+    """The bar state of one ticker, which is updated with the ticker's records in log order."""
 
     ticker: str
     numbers: TradeNumbers = msgspec.field(default_factory=TradeNumbers)
@@ -55,8 +55,8 @@ class TickerBars(msgspec.Struct):
     """Heartbeats in a row that have reported trades after the beginning of an interruption."""
     rivals: OverlappingTrades = msgspec.field(default_factory=OverlappingTrades)
 
-    def want(self, periods: Iterable[int]) -> None:
-        """Make these periods, and no others; a new one begins with the next heartbeat."""
+    def update_periods(self, periods: Iterable[int]) -> None:
+        """Set the periods for which bars are built. A new period starts at the next heartbeat."""
         wanted = set(periods)
         for period in set(self.series) - wanted:
             del self.series[period]
@@ -64,16 +64,16 @@ class TickerBars(msgspec.Struct):
             self.series[period] = BarSeries(self.ticker, period)
 
     def on_trade(self, trade: BarTrade, rules: BarRules) -> None:
-        """Take a trade; a repeat is dropped by its number."""
+        """Add a trade to the bars, unless it is a duplicate."""
         self.trade_offset = trade.offset
-        is_new = self.numbers.take(trade.number, spans_max=rules.spans_max)
+        is_new = self.numbers.add_bounded(trade.number, spans_max=rules.spans_max)
         if not (is_new and self.rivals.accept(trade.number, trade.time_ns)):
             self.repeats += 1
             return
         self._add(Accumulator.of(trade), rules)
 
     def on_run(self, run: SummedTrades, rules: BarRules) -> None:
-        """Take several trades: at once if they follow the highest id, else one by one."""
+        """Add a run of trades: by their sums if they directly follow the highest id, else one by one."""
         first_ns, first, _ = run.sums.first
         last_ns, last, self.trade_offset = run.sums.last
         if self.rivals.is_after_other_runs(first, first_ns) and self.numbers.extend(first, last):
@@ -96,10 +96,10 @@ class TickerBars(msgspec.Struct):
         """Apply a gap message."""
         self.gap_offset = offset
         before = list(self.gaps.open)
-        self._reconsider(self.gaps.take(gap))
+        self._reconsider(self.gaps.apply(gap))
         found = self.finder.on_gap(gap, self.numbers)
         if gap.last is None and gap.first is not None:
-            found += self._left_behind(before, below=gap.first)
+            found += self._holes_of_dropped_gaps(before, below=gap.first)
         self._update_holes(found)
 
     def on_heartbeat(self, heartbeat: BarHeartbeat, rules: BarRules) -> list[MadeBar | Recompute]:
@@ -108,12 +108,12 @@ class TickerBars(msgspec.Struct):
         A manager that has forgotten a job (idle for days, or a lost store) restarts its attempt count. So a lower
         attempt is accepted if its time is far ahead.
         """
-        if heartbeat.attempt < self.attempt and heartbeat.reached_ns <= self.reached_ns + _ANEW_NS:
+        if heartbeat.attempt < self.attempt and heartbeat.reached_ns <= self.reached_ns + _ATTEMPT_RESET_NS:
             return []
         if heartbeat.attempt != self.attempt and self.attempt >= 0:
             before = list(self.gaps.open)
             self._reconsider(self.gaps.begin_attempt())
-            self._update_holes(self._left_behind(before))
+            self._update_holes(self._holes_of_dropped_gaps(before))
         if heartbeat.last_number is not None:
             self._check_ids(heartbeat, heartbeat.last_number)
         self.attempt = heartbeat.attempt
@@ -122,11 +122,11 @@ class TickerBars(msgspec.Struct):
         if self.reached_ns:
             for series in self.series.values():
                 series.begin(max(self.reached_ns, self.newest_ns))
-        return self._settle(self.reached_ns - rules.lateness_ns, rules)
+        return self._close_finished(self.reached_ns - rules.lateness_ns, rules)
 
     def on_clock(self, now_ns: int, rules: BarRules) -> list[MadeBar | Recompute]:
         """If the feed is down, close its bars by the wall clock, because its own time no longer advances."""
-        return self._settle(now_ns - rules.lateness_ns, rules) if self.is_down else []
+        return self._close_finished(now_ns - rules.lateness_ns, rules) if self.is_down else []
 
     def _check_ids(self, heartbeat: BarHeartbeat, last: int) -> None:
         """Detect trades and gap messages that the log has lost, and update the holes and open gaps."""
@@ -135,12 +135,12 @@ class TickerBars(msgspec.Struct):
             before = list(gaps.open)
             limit_ns = heartbeat.reached_ns - FILL_WAIT_NS
             gaps.open = [gap for gap in before if gap.last is None or gap.to_ns >= limit_ns]
-            gaps.holes += self._left_behind(before)
+            gaps.holes += self._holes_of_dropped_gaps(before)
             overdue = [hole for hole in gaps.holes if hole.to_ns < limit_ns]
             gaps.holes = [hole for hole in gaps.holes if hole not in overdue]
             gaps.overdue = [*gaps.overdue, *overdue][-_HOLES_MAX:]
         self._update_holes(self.finder.on_progress(last, heartbeat.reached_ns, self.numbers))
-        # A poll also brings trades while an interruption is open, so that alone proves nothing.
+        # Close an interruption only after many heartbeats report later trades, since polling delivers trades too.
         is_overtaken = heartbeat.is_connected and any(gap.last is None and gap.first <= last for gap in gaps.open)
         self.overtaken = self.overtaken + 1 if is_overtaken else 0
         for gap in list(gaps.open):
@@ -148,9 +148,9 @@ class TickerBars(msgspec.Struct):
             if is_whole or (gap.last is None and self.overtaken > _OVERTAKEN_MAX):
                 gaps.open.remove(gap)
         if heartbeat.is_down and not any(gap.last is None for gap in gaps.open):
-            self._reconsider(gaps.take(GapNotice(GapStatus.OPEN, last + 1, None, 0, 0)))
+            self._reconsider(gaps.apply(GapNotice(GapStatus.OPEN, last + 1, None, 0, 0)))
 
-    def _left_behind(self, before: list[OpenGap], *, below: int = 2**64) -> list[IdGap]:
+    def _holes_of_dropped_gaps(self, before: list[OpenGap], *, below: int = 2**64) -> list[IdGap]:
         """Return the missing trades of gaps that are no longer open but never got a closing message."""
         return [
             hole
@@ -170,7 +170,7 @@ class TickerBars(msgspec.Struct):
             for hole in [one for one in holes if self.finder.is_settled(one.first, one.last, self.numbers)]:
                 holes.remove(hole)
                 if self.numbers.absent(hole.first, hole.last):
-                    gaps.lose(hole.from_ns, hole.to_ns)
+                    gaps.mark_missing(hole.from_ns, hole.to_ns)
                 self._reconsider((hole.from_ns, hole.to_ns))
 
     def _reconsider(self, changed: tuple[int, int] | None) -> None:
@@ -178,12 +178,12 @@ class TickerBars(msgspec.Struct):
             for series in self.series.values():
                 series.reconsider(*changed)
 
-    def _settle(self, limit_ns: int, rules: BarRules) -> list[MadeBar | Recompute]:
+    def _close_finished(self, limit_ns: int, rules: BarRules) -> list[MadeBar | Recompute]:
         made: list[MadeBar | Recompute] = []
-        open_gaps = [gap.from_ns for gap in self.gaps.awaited] if rules.keeps_gaps else []
+        open_gaps = [gap.from_ns for gap in self.gaps.pending_fills] if rules.keeps_gaps else []
         kept_ns = min([limit_ns - rules.keep_ns, *open_gaps])
         for period in sorted(self.series):
-            made += self.series[period].settle(
+            made += self.series[period].close_finished(
                 self.gaps,
                 limit_ns=limit_ns,
                 keep_ns=limit_ns - kept_ns,

@@ -21,17 +21,17 @@ class TradeNumbers(IntervalSet):
     forgotten = 0
 
     def extend(self, first: int, last: int) -> bool:
-        """Add numbers if they follow the highest; return whether they do."""
+        """Add a range of numbers if it directly follows the highest number. Return whether it was added."""
         follows = bool(self._lasts) and self._lasts[-1] + 1 == first
         if follows:
             self._lasts[-1] = last
         return follows
 
-    def take(self, number: int, *, spans_max: int) -> bool:
+    def add_bounded(self, number: int, *, spans_max: int) -> bool:
         """Add a number; return whether it is new."""
         is_new = self.add(number)
         if len(self._firsts) > spans_max:
-            # The oldest gap counts as filled: a trade from it would be days late.
+            # To bound memory, treat the oldest gap as filled. A trade from it would be days late.
             self.add_span(self._lasts[0], self._firsts[1])
             self.forgotten += 1
         return is_new

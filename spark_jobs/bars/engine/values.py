@@ -1,4 +1,4 @@
-"""What the bar engine takes and gives."""
+"""The input and output types of the bar engine."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ __all__ = [
 ]
 
 FILL_WAIT_NS = 600_000_000_000
-"""How long lost trades are awaited after their end, in the ticker's time. A feed retries a fill equally long."""
+"""How long bars wait for lost trades after the gap's end, in exchange time. A feed retries a fill equally long."""
 
 
 class BarTrade(NamedTuple):
@@ -34,7 +34,7 @@ class BarTrade(NamedTuple):
         time_ns: exchange time, ns since the epoch.
         price, amount: in units of ``10^-price_decimals`` and ``10^-amount_decimals``.
         quote: price x amount in units of ``10^-quote_decimals``; None when it was not sent.
-        offset: place in its log partition, or -1 for a trade out of the store.
+        offset: the trade's offset in its log partition, or -1 for a trade read from the tables.
     """
 
     number: int
@@ -50,9 +50,9 @@ class BarTrade(NamedTuple):
 
 
 class BarHeartbeat(NamedTuple):
-    """A ticker's own time: everything before ``reached_ns`` has been logged, or is declared missing.
+    """A feed's watermark: every trade before ``reached_ns`` has been logged or declared missing.
 
-    ``last_number`` is the trade id up to which the same holds; None before the feed's first trade.
+    Every trade up to the id ``last_number`` is logged or declared missing. It is None before the first trade.
     """
 
     attempt: int
@@ -63,13 +63,13 @@ class BarHeartbeat(NamedTuple):
 
 
 class BarRules(msgspec.Struct, frozen=True):
-    """Bounds of the engine.
+    """The time and memory limits of the bar engine.
 
     Attributes:
-        lateness_ns: how long a bucket stays open after its end, in the ticker's own time.
-        keep_ns: a late trade revises older final bars from the stored ticks.
+        lateness_ns: how far the watermark must pass a bucket's end before the bucket closes.
+        keep_ns: how long closed buckets stay in memory. Older bars are revised from the stored ticks.
         keeps_gaps: keep every bucket that an open gap may touch, for callers without access to the tables.
-        spans_max: of separate ranges of known trade numbers of a ticker.
+        spans_max: the most separate ranges of seen trade numbers that are kept for a ticker.
     """
 
     lateness_ns: int = 0
@@ -79,7 +79,7 @@ class BarRules(msgspec.Struct, frozen=True):
 
 
 class MadeBar(NamedTuple):
-    """A bar of trades: equal values mean an equal bar.
+    """A bar built from trades, with its values as scaled integers.
 
     Prices in units of ``10^-price_decimals``, volumes of ``10^-amount_decimals``, quote volume of
     ``10^-quote_decimals``.
@@ -115,7 +115,7 @@ class Recompute(NamedTuple):
 
     Attributes:
         ticker, period_seconds, start_ns: the bucket.
-        trade_offset, gap_offset: the ticker's newest trade and gap; -1 for none.
+        trade_offset, gap_offset: the log offsets of the ticker's newest trade and gap message; -1 for none.
     """
 
     ticker: str
@@ -134,7 +134,7 @@ class PendingBucket(NamedTuple):
     def within(self, ends: Mapping[int, int]) -> PendingBucket:
         """Return a copy without offsets at or after ``ends``.
 
-        The log has lost those, so the sink may never reach them.
+        The log has lost the records at those offsets, so the sink may never reach them.
         """
         bucket = self.bucket
         end = ends.get(self.partition)

@@ -2,8 +2,8 @@
 
 The full batches of a long fetch are buffered too: a commit costs ten times as much as decoding one batch.
 
-The buffer is in memory only. The tables' offsets lie before it, so a restart reads its records again. Any other batch
-is committed at once together with the buffer, which keeps commits in log order.
+The buffer is in memory only. Its records are beyond the committed offsets, so a restart reads them again. Any other
+batch is committed at once together with the buffer, which keeps commits in log order.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ _FETCHED_WAIT_S = 2.0
 
 
 class TickBarBuffer:
-    """Micro-batches that bring only bars made from ticks, or the middle of a long fetch.
+    """Buffers micro-batches that contain only bars made from ticks, or intermediate batches of a long fetch.
 
     Times are seconds of a monotonic clock.
 
     Args:
         wait_s: the longest time that a batch is buffered; 0 turns buffering off.
-        rows_max: this many bars made from ticks are committed at once.
+        rows_max: the number of bars made from ticks at which the buffer is committed without waiting.
     """
 
     def __init__(self, *, wait_s: float, rows_max: int) -> None:

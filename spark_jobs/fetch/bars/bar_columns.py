@@ -1,4 +1,4 @@
-"""Bars of the wire → columns of ``market.ohlc``: exact, checked, a column at a time."""
+"""Converts OHLC messages exactly to the columns of ``market.ohlc``, checking one column at a time."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def bars_table(rows: Sequence[market_pb2.OHLC], **given: Any) -> pa.Table:
     """Return bars in the columns of ``market.ohlc``.
 
     Args:
-        rows: at least one; their prices and volumes are checked here.
+        rows: at least one bar. The bars' prices and volumes are checked here.
         given: the columns that come from the record, not the bar: ticker, period_seconds, start, fetched_at_ns,
             log_partition, log_offset, is_fetched, is_provisional, and perhaps fetched_from; one value for each row.
 
@@ -56,7 +56,7 @@ def bars_table(rows: Sequence[market_pb2.OHLC], **given: Any) -> pa.Table:
 
 
 def source_names(sources: Sequence[int]) -> list[str]:
-    """Return the names of sources.
+    """Return the names of ``OHLC.Source`` enum values.
 
     Raises:
         ValueError: a number without a name.

@@ -23,14 +23,14 @@ __all__ = ["check_batch", "check_market", "check_prices", "check_tick_bar", "che
 
 _REVISION_MAX = 2**31 - 1
 _CLOCK_SLACK_NS = 300 * SECOND_NS
-"""Clocks of exchange, ingestor and this job may differ by so much."""
+"""The tolerated difference between the clocks of the exchange, the ingestor and this job."""
 
 
 def check_batch(batch: market_pb2.OHLCBatch, key: bytes | None, *, seen_at_us: int) -> None:
     """Check a batch, apart from the prices and volumes of its rows.
 
     Args:
-        key: of its log record; the ticker, so that one market stays in order.
+        key: the log record's key. It must be the ticker, so that a market's records stay in order.
         seen_at_us: the job's clock, microseconds since the epoch.
     """
     if not batch.job_id:
@@ -50,7 +50,7 @@ def check_tick_bar(bar: market_pb2.OHLC, key: bytes | None, *, seen_at_us: int) 
     """Check a bar made from ticks, apart from its prices and volumes. Only such bars are logged outside a batch.
 
     Args:
-        key: of its log record; the ticker.
+        key: the log record's key, which must be the ticker.
         seen_at_us: the job's clock, microseconds since the epoch.
     """
     _check_series(bar.ticker, bar.period_seconds, key)
@@ -115,7 +115,7 @@ def _check_times(batch: market_pb2.OHLCBatch, *, seen_at_us: int) -> None:
 
 
 def checked_starts_ns(batch: market_pb2.OHLCBatch, rows: Sequence[market_pb2.OHLC]) -> npt.NDArray[np.int64]:
-    """Return the bars' starts, each on the grid and in what the batch covers."""
+    """Return the bars' starts, after checking that each is on the period's grid and within the batch's ranges."""
     wanted = [row.timestamp for row in rows]
     if min(wanted) < TIME_NS_MIN or max(wanted) > TIME_NS_MAX:
         raise ValueError(f"expected bar starts between 1985 and 2100, got {min(wanted)} and {max(wanted)}")
@@ -124,7 +124,7 @@ def checked_starts_ns(batch: market_pb2.OHLCBatch, rows: Sequence[market_pb2.OHL
     steps = (starts - origin_seconds(batch.period_seconds) * SECOND_NS) % period_ns
     if steps.any():
         raise ValueError(f"bar start {wanted[int(steps.argmax())]} is not on the grid of {batch.period_seconds} s")
-    # Without covered ranges the batch proves nothing, but its bars must still be those that it was asked for.
+    # If the batch has no covered or provisional ranges, its bars must lie within the requested range.
     inside = from_wire(batch.covered or batch.provisional) or [Range(batch.start_time, batch.end_time)]
     begins = np.array([r.start_ns for r in inside], dtype=np.int64)
     ends = np.array([r.end_ns for r in inside], dtype=np.int64)

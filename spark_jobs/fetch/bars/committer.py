@@ -1,4 +1,4 @@
-"""Commits one micro-batch: bars, then coverage, then the rest; each table trimmed by its own stored offsets.
+"""Commits one micro-batch: bars, then coverage, then the rest. Each table skips the records before its offsets.
 
 ::
 
@@ -43,7 +43,7 @@ __all__ = ["Committed", "HistoryCommitter"]
 
 _LOG = logging.getLogger(__name__)
 _REREAD_MAX = 10
-"""Records that changed no row, such as a repeated list of markets, that a killed job may have to read again."""
+"""The most records that changed no row, such as a repeated list of markets, that a killed job must read again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,12 +82,15 @@ class HistoryCommitter:
         self._symbols.rewind(log, (QUARANTINE_TABLE, SYMBOL_TABLE, SYMBOL_CHANGES_TABLE))
 
     def start_offsets(self) -> dict[str, Mapping[int, int]]:
-        """Return where to continue in each topic. Tables that are committed earlier are at least as far."""
+        """Return the offsets at which to resume each topic.
+
+        Tables earlier in the commit order are at least that far.
+        """
         history = self._history
         symbols = self._symbols
         return {
-            history.topic: history.least(history.complete(OHLC_TABLE), self._coverage_complete()),
-            symbols.topic: symbols.least(symbols.stored(SYMBOL_TABLE)),
+            history.topic: history.min_offsets(history.complete(OHLC_TABLE), self._coverage_complete()),
+            symbols.topic: symbols.min_offsets(symbols.stored(SYMBOL_TABLE)),
         }
 
     def commit(self, batch: MicroBatch, bars: BarsWriter) -> Committed:
@@ -101,25 +104,25 @@ class HistoryCommitter:
             if end.frame is not None:
                 self._tables.sync(OHLC_TABLE)
         if not len(rows.quarantine):
-            history.passed((OHLC_TABLE,), end)
+            history.mark_finished((OHLC_TABLE,), end)
         self._counters.add("history.coverage.rows", history.append(COVERAGE_TABLE, rows.coverage, end))
         markets = self._symbols.fresh(SYMBOL_TABLE, rows.markets)
         changed, snapshot_id = self._merge_markets(batch, markets) if len(markets) else (0, 0)
         for sink in (history, self._symbols):
             bad = rows.quarantine.filter(pc.equal(rows.quarantine["topic"], sink.topic))
             self._counters.add("history.records.quarantined", sink.append(QUARANTINE_TABLE, bad, end))
-        self.keep_up(end, behind_max=_REREAD_MAX)
+        self.advance_idle_offsets(end, behind_max=_REREAD_MAX)
         self._counters.add("history.batches.committed")
         self._counters.set("history.commit.last_ms", (time.monotonic_ns() - started) // 1_000_000)
-        # A replayed batch is notified again: the first notifications may have died with the job.
+        # Notify the manager of replayed batches too, because the job may have died before it sent the notifications.
         jobs = zip(rows.coverage["job_id"].to_pylist(), rows.coverage["attempt"].to_pylist(), strict=True)
         exchanges = frozenset(markets["exchange"].to_pylist()) if snapshot_id else frozenset()
         return Committed(frozenset(jobs), exchanges, changed, snapshot_id)
 
-    def keep_up(self, end: BatchEnd, *, behind_max: int) -> None:
-        """Save the progress over records that have changed no bar and no market; see :meth:`TableSink.keep_up`."""
-        self._history.keep_up((OHLC_TABLE,), end, behind_max=behind_max)
-        self._symbols.keep_up((SYMBOL_TABLE,), end, behind_max=behind_max)
+    def advance_idle_offsets(self, end: BatchEnd, *, behind_max: int) -> None:
+        """Advance the tables' stored offsets past records that have changed no bar and no market."""
+        self._history.advance_idle_offsets((OHLC_TABLE,), end, behind_max=behind_max)
+        self._symbols.advance_idle_offsets((SYMBOL_TABLE,), end, behind_max=behind_max)
 
     def _coverage_complete(self) -> SourceOffsets:
         """Return the offsets before which coverage is complete. Its table's offsets stall if only tick bars arrive."""
@@ -133,7 +136,7 @@ class HistoryCommitter:
     def _merge_markets(self, batch: MicroBatch, markets: pa.Table) -> tuple[int, int]:
         """Append the changes, then replace the current rows; return how many markets changed, and the snapshot id.
 
-        After a crash in between, the same comparison finds the changes again, and their table skips them.
+        After a crash between the two commits, the changes are found again, and the table of changes skips them.
         """
         sink = self._symbols
         end = batch.end
@@ -152,7 +155,7 @@ class HistoryCommitter:
     def _append_tick_bars(self, batch: MicroBatch) -> None:
         """Append the bars made from ticks, with the offsets up to which coverage is complete.
 
-        Those include this micro-batch if it has no coverage rows and no bad records, which a restart must not skip.
+        The offsets include this micro-batch unless it has coverage rows or bad records, which a restart must not skip.
         """
         (rows, end) = batch
         covered = self._coverage_complete()

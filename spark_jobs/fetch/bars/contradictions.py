@@ -26,7 +26,7 @@ _LOG = logging.getLogger(__name__)
 
 
 class ContradictionLog:
-    """Counts and logs; shared by both writers.
+    """Counts and logs bars made from ticks that disagree with a fetched bar. Both bar writers share it.
 
     ::
 
@@ -34,15 +34,18 @@ class ContradictionLog:
         history.tick_bars.refused    a bar made from ticks came; the fetched one stays
 
     Args:
-        tables: where the trades are, which may explain a difference.
+        tables: the tables from which trades are read, since they may explain a difference.
     """
 
     def __init__(self, counters: Counters, tables: TableSettings | None = None) -> None:
         self._counters = counters
         self._tables = tables
 
-    def note_all(self, pairs: pa.Table) -> None:
-        """Note those of :func:`relay.tables.rows.merge.contradictions` that no convention explains."""
+    def log_disputed(self, pairs: pa.Table) -> None:
+        """Count and log the differing pairs of bars, except those that an exchange's convention explains.
+
+        The pairs come from :func:`relay.tables.rows.merge.contradictions`.
+        """
         pairs = self._disputed(pairs)
         if not len(pairs):
             return
@@ -55,7 +58,7 @@ class ContradictionLog:
             _LOG.warning(
                 "tick_bar_contradicted ticker=%s period_seconds=%d start=%s event=%s numbers=%s",
                 *(row["ticker"], row["period_seconds"], row["start"].isoformat()),
-                *("replaced" if row["is_replaced"] else "refused", _numbers(row)),
+                *("replaced" if row["is_replaced"] else "refused", _describe_differences(row)),
             )
 
     def _disputed(self, pairs: pa.Table) -> pa.Table:
@@ -69,8 +72,8 @@ class ContradictionLog:
         return disputed_pairs(None, pairs)
 
 
-def _numbers(row: Mapping[str, Any]) -> str:
-    """Which numbers differ, each as ``name:made/fetched``."""
+def _describe_differences(row: Mapping[str, Any]) -> str:
+    """Return the values in which the two bars differ, each as ``name:made/fetched``."""
     found = []
     for name in BAR_NUMBERS:
         made = row[f"made_{name}"]

@@ -27,7 +27,7 @@ from relay.tables.schema import (
 )
 from spark_jobs.fetch.bars.bar_columns import bars_table, source_names
 from spark_jobs.fetch.bars.checks import check_batch, check_market, check_tick_bar, checked_starts_ns
-from spark_jobs.fetch.bars.tick_bars import WRONG_VALUE, tick_bars_of, tick_bars_table
+from spark_jobs.fetch.bars.tick_bars import INVALID_VALUE_ERRORS, tick_bars_of, tick_bars_table
 from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
 
 __all__ = ["HistoryRows", "decode_records"]
@@ -38,8 +38,8 @@ class HistoryRows:
     """Rows of one micro-batch for each table (columns in ``relay.tables.schema``).
 
     Attributes:
-        bars: for ``market.ohlc``: fetched ones, and those made from ticks.
-        tick_bars: the latter once more, for ``market.tick_bars``.
+        bars: the rows for ``market.ohlc``, both fetched bars and bars made from ticks.
+        tick_bars: the bars made from ticks, in the columns of ``market.tick_bars``.
     """
 
     bars: pa.Table
@@ -83,7 +83,7 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> HistoryRows:
                 raise EnvelopeError(
                     RejectReason.WRONG_TOPIC, f"expected OHLCBatch, OHLC or Market, got {type(message).__name__}"
                 )
-        except WRONG_VALUE as error:
+        except INVALID_VALUE_ERRORS as error:
             quarantine.append(_quarantine(record, error, seen_at_us))
     from_ticks, wrong = tick_bars_of(made)
     quarantine += [_quarantine(record, error, seen_at_us) for record, error in wrong]

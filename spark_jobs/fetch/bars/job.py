@@ -26,11 +26,11 @@ from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, Strea
 __all__ = ["HistoryJob"]
 
 _SHARDS_PER_CORE = 4
-"""A record holds up to a thousand bars; smaller shards bound the memory of a task."""
+"""Several shards for each core bound a task's memory, since one record holds up to a thousand bars."""
 
 
 class HistoryJob(StreamJob[HistoryParameters, HistoryRows]):
-    """Keeps no state of its own: it continues at the offsets that the tables have stored."""
+    """Stores logged bars and markets. It keeps no state, and resumes at the offsets that the tables have stored."""
 
     def __init__(self, context: JobContext, tables: TableWriter) -> None:
         settings = context.settings
@@ -83,7 +83,7 @@ class HistoryJob(StreamJob[HistoryParameters, HistoryRows]):
 
     def save(self, cursors: Mapping[str, LogCursor]) -> None:
         self._flush()
-        self._committer.keep_up(BatchEnd(0, cursors), behind_max=0)
+        self._committer.advance_idle_offsets(BatchEnd(0, cursors), behind_max=0)
 
     def _flush(self) -> None:
         if (buffered := self._buffer.take()) is not None:

@@ -12,15 +12,15 @@ from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICK_BARS_COLUMNS
 from spark_jobs.fetch.bars.bar_columns import bars_table
 from spark_jobs.runtime.records import RawRecord
 
-__all__ = ["WRONG_VALUE", "tick_bars_of", "tick_bars_table"]
+__all__ = ["INVALID_VALUE_ERRORS", "tick_bars_of", "tick_bars_table"]
 
-WRONG_VALUE = (ValueError, ArithmeticError, TypeError, PeerError, pa.ArrowException)
+INVALID_VALUE_ERRORS = (ValueError, ArithmeticError, TypeError, PeerError, pa.ArrowException)
 """The exceptions raised for a record with a value that is invalid or does not fit its column."""
 
-_Found = Sequence[tuple[market_pb2.OHLC, RawRecord]]
+_LoggedBars = Sequence[tuple[market_pb2.OHLC, RawRecord]]
 
 
-def tick_bars_of(found: _Found) -> tuple[pa.Table, list[tuple[RawRecord, Exception]]]:
+def tick_bars_of(found: _LoggedBars) -> tuple[pa.Table, list[tuple[RawRecord, Exception]]]:
     """Return the records' bars in the columns of ``market.ohlc``, and the invalid records with their errors.
 
     Args:
@@ -32,7 +32,7 @@ def tick_bars_of(found: _Found) -> tuple[pa.Table, list[tuple[RawRecord, Excepti
         return OHLC_COLUMNS.empty_table(), []
     try:
         return _bars(found), []
-    except WRONG_VALUE as error:
+    except INVALID_VALUE_ERRORS as error:
         if len(found) == 1:
             return OHLC_COLUMNS.empty_table(), [(found[0][1], error)]
     halves = [tick_bars_of(half) for half in (found[: len(found) // 2], found[len(found) // 2 :])]
@@ -45,7 +45,7 @@ def tick_bars_table(bars: pa.Table) -> pa.Table:
     return named.select(TICK_BARS_COLUMNS.names).cast(TICK_BARS_COLUMNS)
 
 
-def _bars(found: _Found) -> pa.Table:
+def _bars(found: _LoggedBars) -> pa.Table:
     rows = [bar for bar, _ in found]
     return bars_table(
         rows,

@@ -1,6 +1,6 @@
 """Two writers of bars behind one port: PyIceberg from the driver for small batches, Spark's MERGE for big ones.
 
-Both leave the same table, by the order that :mod:`relay.tables.rows.merge` states, and note the same contradictions.
+Both produce the same table, using the precedence in :mod:`relay.tables.rows.merge`, and log the same contradictions.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ _LOG = logging.getLogger(__name__)
 _VIEW = "incoming_bars"
 _MERGE_TRIES_MAX = 5
 _PAIRS_AT_ONCE = 100_000
-"""About so many differing bars are in the driver's memory."""
-_LOST_RACES = ("iceberg.exceptions.ValidationException", "iceberg.exceptions.CommitFailedException")
+"""The approximate number of differing pairs of bars that the driver loads into memory at once."""
+_COMMIT_CONFLICTS = ("iceberg.exceptions.ValidationException", "iceberg.exceptions.CommitFailedException")
 
 
 class BarsWriter(Protocol):
@@ -49,7 +49,7 @@ class BarsWriter(Protocol):
         """Merge the bars of a topic's records at or after the ``known`` end offsets.
 
         Args:
-            topic: only its records count.
+            topic: the topic whose records are merged; other records are ignored.
             known: offsets that the table has stored.
             reached: offsets to keep in the commit.
 
@@ -66,7 +66,7 @@ class DriverBarsWriter:
         self._contradictions = contradictions
 
     def merge(self, batch: MicroBatch, topic: str, known: SourceOffsets, reached: SourceOffsets) -> bool:
-        del topic  # the driver's decoder puts nothing but this topic's batches into bars
+        del topic  # the driver's decoder returns only this topic's bars
         bars = known.fresh(batch.rows.bars)
         if len(bars) == 0:
             return False
@@ -75,7 +75,7 @@ class DriverBarsWriter:
             reached=reached,
             batch_id=batch.end.batch_id,
             known=known,
-            on_contradicted=self._contradictions.note_all,
+            on_contradicted=self._contradictions.log_disputed,
         )
         return committed is not None
 
@@ -119,13 +119,17 @@ class SparkBarsWriter:
             if first is None:
                 return False
             self._check_bars(Range(int(first.timestamp()) * SECOND_NS, int(last.timestamp()) * SECOND_NS + 1))
-            # What a merge replaces can be seen only before it, what it refuses only after it.
+            # Find replaced tick bars before the merge overwrites them, and refused tick bars after it.
             if fetched_count:
                 settled = by_key.where("NOT fetched.is_provisional")
-                self._note(self._stored(session, first, last, kind="made"), settled, is_replaced=True)
+                self._log_contradictions(
+                    self._stored_bars(session, first, last, kind="made"), settled, is_replaced=True
+                )
             self._merge(by_key, summary, first=first, last=last)
             if made_count:
-                self._note(by_key, self._stored(session, first, last, kind="fetched"), is_replaced=False)
+                self._log_contradictions(
+                    by_key, self._stored_bars(session, first, last, kind="fetched"), is_replaced=False
+                )
         finally:
             by_key.unpersist()
         return True
@@ -133,7 +137,9 @@ class SparkBarsWriter:
     def _merge(self, by_key: DataFrame, summary: Mapping[str, str], *, first: datetime, last: datetime) -> None:
         session = by_key.sparkSession
         kept = {f"spark.sql.iceberg.snapshot-property.{key}": value for key, value in summary.items()}
-        winner = f.expr(f"if(fetched IS NULL OR (made IS NOT NULL AND {_beats('made', 'fetched')}), made, fetched)")
+        winner = f.expr(
+            f"if(fetched IS NULL OR (made IS NOT NULL AND {_precedence_sql('made', 'fetched')}), made, fetched)"
+        )
         by_key.select(*OHLC_KEY, winner.alias("bar")).select(
             *[name if name in OHLC_KEY else f"bar.{name}" for name in OHLC_COLUMNS.names]
         ).createOrReplaceTempView(_VIEW)
@@ -152,7 +158,7 @@ class SparkBarsWriter:
             try:
                 session.sql(self._statement(), args={"first": first, "last": last})
             except (PySparkException, Py4JJavaError) as error:
-                if tries == _MERGE_TRIES_MAX - 1 or not any(name in str(error) for name in _LOST_RACES):
+                if tries == _MERGE_TRIES_MAX - 1 or not any(name in str(error) for name in _COMMIT_CONFLICTS):
                     raise
                 _LOG.info("merge_lost_a_race table=%s error=%s", self._table, str(error)[:500])
             else:
@@ -163,11 +169,11 @@ class SparkBarsWriter:
         return f"""
             MERGE INTO {self._table} t USING {_VIEW} s
             ON {keys} AND t.start >= :first AND t.start <= :last
-            WHEN MATCHED AND {_beats("s", "t")} THEN UPDATE SET *
+            WHEN MATCHED AND {_precedence_sql("s", "t")} THEN UPDATE SET *
             WHEN NOT MATCHED THEN INSERT *
         """
 
-    def _stored(self, session: SparkSession, first: datetime, last: datetime, *, kind: str) -> DataFrame:
+    def _stored_bars(self, session: SparkSession, first: datetime, last: datetime, *, kind: str) -> DataFrame:
         """Return the stored "made" or "fetched" bars between two starts, in a column named as in :func:`_by_key`."""
         is_of_kind = (
             "is_fetched = false" if kind == "made" else "is_fetched IS NOT false AND is_provisional IS NOT true"
@@ -175,7 +181,7 @@ class SparkBarsWriter:
         bars = session.table(self._table).where(f.col("start").between(f.lit(first), f.lit(last))).where(is_of_kind)
         return bars.select(*OHLC_KEY, f.struct(*BAR_NUMBERS).alias(kind))
 
-    def _note(self, made: DataFrame, fetched: DataFrame, *, is_replaced: bool) -> None:
+    def _log_contradictions(self, made: DataFrame, fetched: DataFrame, *, is_replaced: bool) -> None:
         """Record the bars made from ticks that are overridden by a fetched bar with different values."""
         sides = [
             side.where(f.col(kind).isNotNull()).select(
@@ -188,18 +194,18 @@ class SparkBarsWriter:
         parts = -(-pairs.count() // _PAIRS_AT_ONCE)
         for part in range(parts):
             some = pairs.where(f.pmod(f.hash("ticker", f.to_date("start")), f.lit(parts)) == part)
-            self._contradictions.note_all(some.toArrow())
+            self._contradictions.log_disputed(some.toArrow())
 
 
-def _beats(left: str, right: str) -> str:
-    """Return the rule of :mod:`relay.tables.rows.merge` as an SQL condition on two bars."""
+def _precedence_sql(left: str, right: str) -> str:
+    """Return an SQL condition that bar ``left`` overrides ``right``, as in :mod:`relay.tables.rows.merge`."""
     (kind, within, between) = _ranks(left)
     (other_kind, other_within, other_between) = _ranks(right)
     return f"if({kind} = {other_kind}, {within} > {other_within}, {between} > {other_between})"
 
 
 def _ranks(bar: str) -> tuple[str, str, str]:
-    """Return SQL for a bar's kind, its rank within that kind, and its rank against the other kind."""
+    """Return SQL for whether a bar is fetched, its rank among bars of that origin, and its rank across origins."""
     is_fetched = f"coalesce({bar}.is_fetched, true)"
     is_reliable = f"if({is_fetched}, {bar}.is_provisional IS NOT true, NOT {bar}.incomplete)"
     place = f"{bar}.fetched_at_ns, {bar}.log_partition, {bar}.log_offset"

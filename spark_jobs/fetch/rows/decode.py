@@ -37,7 +37,7 @@ def read_fetched(record: RawRecord) -> Fetched:
     """Decode and check a record.
 
     Raises:
-        ValueError, PeerError: what is wrong with it.
+        ValueError, PeerError: the record is invalid.
     """
     message = current_record(decode_record(record.value or b"")[1])
     if not isinstance(message, PastRows):
@@ -77,7 +77,9 @@ def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:
 
 
 def receipt_of(records: Sequence[Fetched], *, refusal: tuple[str, str] | None = None) -> dict[str, Any]:
-    """Return the row of ``market.coverage`` that tells the manager how far an attempt is stored. It covers no time.
+    """Return a receipt: a ``market.coverage`` row that reports an attempt's progress and covers no time.
+
+    The manager reads it to learn how much of the attempt is stored.
 
     Args:
         refusal: error code and text, if the records' rows were not stored. That ends the request.

@@ -1,4 +1,4 @@
-"""The job for fetched rows of every kind. It commits the rows, then their spans, then each attempt's receipt."""
+"""The job that stores fetched rows of every kind. It commits rows, then spans, then each attempt's progress."""
 
 from __future__ import annotations
 
@@ -27,31 +27,31 @@ from relay.tables.writer import TableWriter
 from spark_jobs.fetch.rows.step import PastParameters, PastResult, past_step
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
-from spark_jobs.sink.turns import TICK_WRITERS
+from spark_jobs.sink.tick_writers import TICK_WRITERS
 
 __all__ = ["PAST", "PastJob"]
 
 PAST = "past"
 _BATCH_RECORDS_MAX = 64
-"""About two million trades. Bounded because the sink of live ticks waits while a micro-batch runs."""
+"""The most records in a micro-batch, about two million trades. The sink of live ticks waits while one runs."""
 
 
 class PastJob(StreamJob[PastParameters, PastResult]):
-    """Keeps its offsets in ``market.coverage``. A record that is read twice adds no row."""
+    """Stores fetched rows. Its offsets are kept in ``market.coverage``; a record that is read twice adds no row."""
 
     def __init__(self, context: JobContext, tables: TableWriter) -> None:
-        # A shard has all records of a ticker, so executors help only where there are more machines.
+        # One shard handles all records of a ticker, so executors are worthwhile only on a cluster.
         in_driver = 4 if context.is_cluster else _BATCH_RECORDS_MAX
         spec = StreamSpec(PAST, (context.topic(PAST_TOPIC),), 0, _BATCH_RECORDS_MAX, driver_records_max=in_driver)
         super().__init__(context, spec, past_step)
         self._tables = tables
-        self.turn = TICK_WRITERS.turn
+        self.batch_lock = TICK_WRITERS.batch_lock
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics
         self._sink = TableSink(self._tables, PAST, topic, identities[topic], self.context.counters)
         self._sink.rewind(self.context.log, (COVERAGE_TABLE, QUARANTINE_TABLE))
-        return {topic: self._sink.least(self._sink.stored(COVERAGE_TABLE))}
+        return {topic: self._sink.min_offsets(self._sink.stored(COVERAGE_TABLE))}
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[PastParameters]:  # noqa: ARG002
         self.states = [b""] * max(executor_cores, 1)

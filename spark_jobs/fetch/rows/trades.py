@@ -39,7 +39,7 @@ def check_trades(message: market_pb2.PastRows) -> None:
 
 
 def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
-    """Return the trades as a feed would have stored them after a gap."""
+    """Return fetched trades as rows of ``market.ticks``, flagged as backfill like those that fill a feed's gap."""
     times, prices, amounts = (np.frombuffer(one, "<i8") for one in (message.times, message.prices, message.amounts))
     count = len(times)
     (quotes, quote_decimals, lacks_quote) = _quotes(message, prices, amounts)

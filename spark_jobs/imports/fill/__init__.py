@@ -1,1 +1,1 @@
-"""``relay import --fill``: stores what files or another installation have of the missing time."""
+"""``relay import --fill``: fills holes in the tables from files or from another installation's backup."""

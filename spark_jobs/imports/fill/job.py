@@ -1,4 +1,4 @@
-"""A fill: each source becomes a set of tables, and each of their series is compared with the stored one.
+"""Runs ``relay import --fill``: opens each source as tables, and copies the rows that fall into stored holes.
 
 Files go through an ordinary import into temporary tables. So they pass the same checks, and prove the same time.
 """
@@ -37,9 +37,9 @@ from spark_jobs.imports.request import ImportRequest, file_name
 
 __all__ = ["fill_from_backups", "fill_from_files"]
 
-_ARRIVING_NS = 300 * SECOND_NS
+_IN_TRANSIT_NS = 300 * SECOND_NS
 """A fill skips this much of the newest time, because a feed's rows for it may still be in the event log."""
-_WATCHED_MAX = 100
+_CONFLICT_RANGES_MAX = 100
 
 
 def fill_from_files(
@@ -52,7 +52,7 @@ def fill_from_files(
     """Fill from files or captures.
 
     Args:
-        holes: by kind, the only time to fill, if the caller knows what is missing.
+        holes: if given, only these time ranges are filled, by kind.
 
     Raises:
         SettingsError: a file cannot be read, or its ticker is simulated. Nothing is stored then.
@@ -85,10 +85,10 @@ def fill_from_backups(
     """Fill from backups or stopped data folders, which are only read.
 
     Args:
-        pattern, kind: the tickers to take, and the only kind if it is not empty.
+        pattern, kind: the ticker pattern and the data kind to copy. An empty kind means all kinds.
 
     Raises:
-        SettingsError: a folder is no backup, has other prices than the tables, or has nothing that matches.
+        SettingsError: a folder is not a backup, would mix real and simulated prices, or has no matching series.
     """
     for backup in backups:
         _check_backup(backup, tables)
@@ -119,7 +119,7 @@ class _Filler:
         self._tables.close()
 
     def fill(self, source: TableSettings, pattern: str, *, kind: str = "", name: str = "") -> list[FillReport]:
-        """Fill each matching series of a source. Without ``name``, rows keep the names of their files."""
+        """Fill each matching series from a source. ``name``, if given, replaces the rows' stored file names."""
         with closing(open_tables(source)) as lake:
             return [self._fill_series(lake, offered, name) for offered in lake.inventory(pattern, kind=kind)]
 
@@ -149,7 +149,7 @@ class _Filler:
         known = union([offered.span, *offered.covered])
         within = Range(known[0].start_ns, known[-1].end_ns)
         asked: SeriesRange | FeedRange
-        # Take the view before reading the evidence, so that the commit detects any write that the evidence missed.
+        # Pin the table version before reading what is complete, so that the commit detects any write after that read.
         if period:
             view = self._writer.view(OHLC_TABLE, ticker, period)
             asked = SeriesRange(ticker, period, within)
@@ -165,18 +165,18 @@ class _Filler:
         if self._holes is not None:
             missing = subtract_all(intersect(within, self._holes.get(offered.kind, ())), deleted)
         elif not period and not KINDS[offered.kind].no_feed:
-            newest_ns = max([time.time_ns() - _ARRIVING_NS, *(one.end_ns for one in proved)])
+            newest_ns = max([time.time_ns() - _IN_TRANSIT_NS, *(one.end_ns for one in proved)])
             missing = intersect(Range(0, newest_ns), missing)
         return CopyBatch(view, source, offered, name, within, proved, missing, report.disagree), report
 
     def _commit(self, batch: CopyBatch, pending: PendingWrite) -> bool:
-        read = _watched(batch.missing)
+        read = _conflict_ranges(batch.missing)
         return commit_bulk(self._writer, self._tables, batch.table, pending, read=read, now_ns=time.time_ns())
 
 
-def _watched(missing: Sequence[Range]) -> Sequence[Range]:
+def _conflict_ranges(missing: Sequence[Range]) -> Sequence[Range]:
     """Return the ranges to check for conflicts. Too many are merged, because each becomes a term of a filter."""
-    if len(missing) <= _WATCHED_MAX:
+    if len(missing) <= _CONFLICT_RANGES_MAX:
         return missing
     return [Range(missing[0].start_ns, missing[-2].end_ns), missing[-1]]
 
@@ -186,7 +186,7 @@ def _check_backup(backup: Path, tables: TableSettings) -> None:
         raise SettingsError(f"expected a backup with lake/catalog.db at {backup}, found none; check the folder's name")
     theirs = FolderSource.read(backup)
     ours = FolderSource.of(tables)
-    # A server's tables do not say where their prices come from, and most are real.
+    # Tables with no recorded source, as on a server, are assumed to hold real prices, as most do.
     if theirs.kind and (theirs.kind == "live") != (ours.kind in ("", "live")):
         raise SettingsError(
             f"expected a backup of {ours.kind or 'live'} data, but {backup} holds {theirs} data, and real prices would "

@@ -16,13 +16,13 @@ _EXAMPLES_MAX = 5
 
 @dataclass(slots=True)
 class FillReport:
-    """What became of one series of one source.
+    """The result of filling one series from one source.
 
     Attributes:
-        filled: missing time that is proved now.
+        filled: the time that was missing and is complete now.
         left: time that stays missing between the source's first and last row.
-        disagreements: rows, or sampled books, on which the two sides differ in time that both claim.
-        refusal: why nothing of the series was taken.
+        disagreements: the number of rows, or sampled books, that differ where source and tables are both complete.
+        refusal: the reason why no row of the series was stored; empty if it was not refused.
     """
 
     source: str
@@ -68,7 +68,7 @@ class FillReport:
 
 @dataclass(slots=True)
 class FillOutcome:
-    """The whole fill."""
+    """The result of a fill: a report for each series, and warnings."""
 
     reports: list[FillReport]
     warnings: list[str]

@@ -11,7 +11,7 @@ __all__ = ["Backlog", "BacklogShare"]
 
 
 class BacklogShare(Protocol):
-    """One trigger's share."""
+    """One trigger's buffer, as the backlog sees it."""
 
     @property
     def buffered(self) -> int:
@@ -25,46 +25,46 @@ class Backlog:
     """Counts each trigger's buffered entries, and evicts from the largest buffers above the bound.
 
     Args:
-        buffered_max: of all triggers together.
+        buffered_max: the most entries that all triggers together may buffer.
         overflow: name of the counter of evictions.
     """
 
     def __init__(self, buffered_max: int, overflow: str, counts: Counter[str]) -> None:
         self.buffered = 0
         self._buffered_max = buffered_max
-        self._overflow = overflow
+        self._overflow_counter = overflow
         self._counts = counts
-        self._holders: dict[str, BacklogShare] = {}
-        self._noted: dict[str, int] = {}
-        self._is_relieving = False
+        self._buffers: dict[str, BacklogShare] = {}
+        self._sizes: dict[str, int] = {}
+        self._is_evicting = False
 
     def add(self, trigger_id: str, holder: BacklogShare) -> None:
         """Start tracking a trigger's buffer."""
-        self._holders[trigger_id] = holder
-        self._noted[trigger_id] = holder.buffered
+        self._buffers[trigger_id] = holder
+        self._sizes[trigger_id] = holder.buffered
         self.buffered += holder.buffered
 
     def remove(self, trigger_id: str) -> None:
         """Stop tracking a trigger's buffer."""
-        if self._holders.pop(trigger_id, None) is not None:
-            self.buffered -= self._noted.pop(trigger_id)
+        if self._buffers.pop(trigger_id, None) is not None:
+            self.buffered -= self._sizes.pop(trigger_id)
 
-    def note(self, trigger_id: str, out: list[MatcherOutput]) -> None:
+    def update_size(self, trigger_id: str, out: list[MatcherOutput]) -> None:
         """Update the total after a trigger's buffer has changed, and evict if it exceeds the bound."""
-        buffered = self._holders[trigger_id].buffered
-        self.buffered += buffered - self._noted[trigger_id]
-        self._noted[trigger_id] = buffered
-        if self.buffered > self._buffered_max and not self._is_relieving:
-            self._is_relieving = True
-            self._relieve(out)
-            self._is_relieving = False
+        buffered = self._buffers[trigger_id].buffered
+        self.buffered += buffered - self._sizes[trigger_id]
+        self._sizes[trigger_id] = buffered
+        if self.buffered > self._buffered_max and not self._is_evicting:
+            self._is_evicting = True
+            self._evict_largest(out)
+            self._is_evicting = False
 
-    def _relieve(self, out: list[MatcherOutput]) -> None:
+    def _evict_largest(self, out: list[MatcherOutput]) -> None:
         """Evict half of each buffer larger than half the mean. That frees at least a quarter, so evictions are rare."""
-        holding = [(trigger_id, holder) for trigger_id, holder in self._holders.items() if holder.buffered]
+        holding = [(trigger_id, holder) for trigger_id, holder in self._buffers.items() if holder.buffered]
         share = self.buffered // (2 * len(holding))
         for trigger_id, holder in holding:
             if holder.buffered > share:
-                self._counts[self._overflow] += 1
+                self._counts[self._overflow_counter] += 1
                 holder.evict_half(out)
-                self.note(trigger_id, out)
+                self.update_size(trigger_id, out)

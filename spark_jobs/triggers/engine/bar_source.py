@@ -45,9 +45,9 @@ class BarState(msgspec.Struct, omit_defaults=True):
     """The saved state of one ticker's bars.
 
     Attributes:
-        buffer: order of the bars, by start.
-        count: how many were evaluated.
-        volumes: ends and volumes of the last ones that had a volume, in units of 10^-EXACT_DECIMALS.
+        buffer: the bars that wait for the watermark, to be evaluated in order of their start.
+        count: the number of bars evaluated so far.
+        volumes: end time and volume of the latest bars that had a volume, in units of 10^-EXACT_DECIMALS.
         trail: end times of the recent bars that multi-source triggers have not passed yet.
     """
 
@@ -59,32 +59,32 @@ class BarState(msgspec.Struct, omit_defaults=True):
 
 
 class BarEventSource:
-    """Drives all conditions on one ticker's bars of one period.
+    """Evaluates all triggers' conditions on one ticker's bars of one period.
 
     Args:
-        state: of the bars; taken over and changed.
+        state: the source's saved state, which is modified in place.
     """
 
     def __init__(self, state: BarState, rules: MatcherRules, counts: Counter[str]) -> None:
         self.state = state
         self.listeners = SourceListeners()
         key = (EventKind.BAR, *state.source)
-        self.trail = EventTimes(state.trail, key, times_max=rules.trail_max, counts=counts)
+        self.event_times = EventTimes(state.trail, key, times_max=rules.event_times_max, counts=counts)
         self._rules = rules
         self._counts = counts
         self._conditions: list[tuple[SourceListener, int, BarTest | BarSurge]] = []
         self._average_max = 0
 
-    def is_whole(self, from_ns: int, before_ns: int) -> bool:
+    def is_complete(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event in [from_ns, before_ns) has arrived."""
-        return self.state.buffer.is_whole(from_ns, before_ns)
+        return self.state.buffer.is_complete(from_ns, before_ns)
 
-    def lose(self, from_ns: int, to_ns: int) -> None:
+    def mark_missing(self, from_ns: int, to_ns: int) -> None:
         """Record that trades between two times are missing, and with them the bars that they belong to."""
         period = self.state.source.period_seconds
         period_ns = period * SECOND_NS
         origin_ns = origin_seconds(period) * SECOND_NS
-        self.state.buffer.lose(*(at - (at - origin_ns) % period_ns + period_ns for at in (from_ns, to_ns)))
+        self.state.buffer.mark_missing(*(at - (at - origin_ns) % period_ns + period_ns for at in (from_ns, to_ns)))
 
     @property
     def frontier_ns(self) -> int:
@@ -92,8 +92,8 @@ class BarEventSource:
         return self.state.buffer.frontier_ns
 
     def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
-        """Return when the first bar ended between two events or times; None when none did."""
-        return self.trail.first_between(after, before, self.state.count)
+        """Return the end time of the first bar between two events or times, or None if there is none."""
+        return self.event_times.first_between(after, before, self.state.count)
 
     def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
         """Start evaluating a condition."""
@@ -114,31 +114,31 @@ class BarEventSource:
             self.state.volumes.clear()
         self.listeners.remove(listener)
 
-    def take(self, bar: BarEvent, out: list[MatcherOutput]) -> None:
+    def buffer_event(self, bar: BarEvent, out: list[MatcherOutput]) -> None:
         """Buffer a bar until the watermark passes it."""
         if not (0 <= bar.price_decimals <= EXACT_DECIMALS and 0 <= bar.volume_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
             return
         buffer = self.state.buffer
         number = bar.start_ns // (bar.period_seconds * 10**9)
-        if buffer.take(number, bar, _newer, self._counts, from_ns=buffer.frontier_ns) > self._rules.waiting_max:
+        if buffer.add(number, bar, _newer, self._counts, from_ns=buffer.frontier_ns) > self._rules.waiting_max:
             self._counts["forced"] += 1
             buffer.force()
-            self._go_on(out)
+            self._evaluate_released(out)
 
     def advance(self, reached_ns: int, out: list[MatcherOutput]) -> None:
         """Advance the watermark and evaluate the bars that it releases."""
         if self.state.buffer.advance(reached_ns, self._rules.lateness_ns):
-            self._go_on(out)
+            self._evaluate_released(out)
 
     def resume(self) -> None:
         """Do nothing: after a restore, bar conditions have no derived values to recompute."""
 
-    def _go_on(self, out: list[MatcherOutput]) -> None:
+    def _evaluate_released(self, out: list[MatcherOutput]) -> None:
         for bar in self.state.buffer.release(self._rules):
             self._evaluate(bar, out)
-        self.listeners.settle(out)
-        self.trail.trim()
+        self.listeners.on_source_advanced(out)
+        self.event_times.trim()
 
     def _evaluate(self, bar: BarEvent, out: list[MatcherOutput]) -> None:
         self.state.count += 1
@@ -156,7 +156,7 @@ class BarEventSource:
             volumes = self.state.volumes
             volumes.append((bar.time_ns, volume))
             del volumes[: -self._average_max]
-        self.trail.note(bar.time_ns, out)
+        self.event_times.append(bar.time_ns, out)
         if hits or self.listeners.is_watched():
             item = MatchItem(
                 bar.time_ns,
@@ -169,8 +169,8 @@ class BarEventSource:
                 bar.volume_decimals,
                 self.state.count,
             )
-            self.listeners.hand(item, hits, out)
-            self.listeners.show(item, hits, out)
+            self.listeners.deliver_hits(item, hits, out)
+            self.listeners.deliver_misses(item, hits, out)
 
     def _is_surge(self, volume: int | None, leaf: BarSurge, start_ns: int) -> bool:
         """Return whether a volume exceeds a multiple of the mean of the preceding bars; False if there are too few."""

@@ -11,11 +11,11 @@ __all__ = ["NOfMState", "RepeatState"]
 
 
 class NOfMState(msgspec.Struct, omit_defaults=True, tag="n_of_m"):
-    """When each member matched last."""
+    """The state of an N-of-M condition: the time at which each member condition last matched."""
 
     last_ns: list[int | None]
 
-    def judge(self, condition: NOfM, item: MatchItem, mask: int) -> bool:
+    def apply(self, condition: NOfM, item: MatchItem, mask: int) -> bool:
         """Apply an event; return whether it brings the members in the window up to the required number."""
         open_ns = item.time_ns - condition.window_ns
         before = self._count(open_ns)
@@ -31,11 +31,11 @@ class NOfMState(msgspec.Struct, omit_defaults=True, tag="n_of_m"):
 
 
 class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
-    """The time and ordinal of the last n matches."""
+    """The state of a repeat condition: the time and event ordinal of its last n matches."""
 
     matches: list[tuple[int, int]] = msgspec.field(default_factory=list)
 
-    def judge(self, condition: Repeat, item: MatchItem, mask: int) -> bool:
+    def apply(self, condition: Repeat, item: MatchItem, mask: int) -> bool:
         """Apply an event; return whether it brings the matches in the window up to the required number."""
         if not mask >> condition.member & 1:
             return False
@@ -47,7 +47,7 @@ class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
         return is_full and not was_full
 
     def _is_inside(self, count: int, condition: Repeat, now_ns: int, newest: int) -> bool:
-        """Return whether the required number of matches is in the window that ends at a time and event."""
+        """Return whether ``count`` matches lie in the window that ends at ``now_ns`` and at the event ``newest``."""
         if len(self.matches) < count:
             return False
         time_ns, ordinal = self.matches[-count]

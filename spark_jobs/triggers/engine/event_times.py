@@ -12,28 +12,29 @@ __all__ = ["EventTimes", "EventTimesReader"]
 
 
 class EventTimesReader(Protocol):
-    """A trigger that follows a trail."""
+    """A multi-source trigger that looks up the event times of its sources."""
 
     trigger_id: str
 
     @property
     def frontier_ns(self) -> int:
-        """The time before which the trigger looks nothing up."""
+        """The trigger no longer needs event times before this time."""
 
     def force(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
         """Advance to a time without waiting for lagging sources."""
 
 
 class EventTimes:
-    """Times of one source's evaluated events, ascending: from where its slowest follower is, up to now.
+    """The times of one source's evaluated events, ascending, from the position of its slowest reader to now.
 
-    A multi-source trigger queues only its hits while it waits for the slowest source, and looks up the events between
-    them here. So an event costs the same however many strict sequences it may break.
+    While it waits for its slowest source, a multi-source trigger queues only the events that meet a condition, and
+    looks up the other events here. So an event's cost does not depend on how many strict sequences it may break.
 
     Args:
-        times: of the state; taken over and changed.
-        key: kind, ticker and, of bars, period: where the source's events sort among others of their time.
-        times_max: above it, readers are advanced past the oldest quarter.
+        times: the list in the source's saved state, which is modified in place.
+        key: the source's event kind, ticker and, for bars, period. It orders events of different sources at equal
+            times.
+        times_max: the most times that are kept. Beyond that, readers are forced past the oldest quarter.
     """
 
     def __init__(self, times: list[int], key: tuple[int | str, ...], *, times_max: int, counts: Counter[str]) -> None:
@@ -41,33 +42,33 @@ class EventTimes:
         self._key = key
         self._times_max = times_max
         self._counts = counts
-        self._followers: dict[str, EventTimesReader] = {}
+        self._readers: dict[str, EventTimesReader] = {}
 
-    def add(self, follower: EventTimesReader) -> None:
-        """Add a follower, and keep the times that it may look up."""
-        self._followers[follower.trigger_id] = follower
+    def add(self, reader: EventTimesReader) -> None:
+        """Register a reader, so that the times which it may look up are kept."""
+        self._readers[reader.trigger_id] = reader
 
-    def remove(self, follower: EventTimesReader) -> None:
-        """Remove a follower, and drop the times that only it needed."""
-        if self._followers.pop(follower.trigger_id, None) is not None:
+    def remove(self, reader: EventTimesReader) -> None:
+        """Remove a reader, and drop the times that only it needed."""
+        if self._readers.pop(reader.trigger_id, None) is not None:
             self.trim()
 
-    def note(self, time_ns: int, out: list[MatcherOutput]) -> None:
+    def append(self, time_ns: int, out: list[MatcherOutput]) -> None:
         """Append an event's time. Times must not decrease."""
-        if not self._followers:
+        if not self._readers:
             return
         self._times.append(time_ns)
         if len(self._times) > self._times_max:
-            # No further than this event: others of its time may not have come yet.
+            # Force readers no further than this event, because others with the same time may not have arrived yet.
             limit_ns = min(self._times[len(self._times) // 4] + 1, time_ns)
-            for follower in [f for f in self._followers.values() if f.frontier_ns < limit_ns]:
+            for reader in [f for f in self._readers.values() if f.frontier_ns < limit_ns]:
                 self._counts["forced"] += 1
-                follower.force(limit_ns, out)
+                reader.force(limit_ns, out)
             self.trim()
 
     def trim(self) -> None:
-        """Forget what no follower looks up any more."""
-        slowest_ns = min((follower.frontier_ns for follower in self._followers.values()), default=None)
+        """Drop the times that no reader needs any more."""
+        slowest_ns = min((reader.frontier_ns for reader in self._readers.values()), default=None)
         place = len(self._times) if slowest_ns is None else bisect_left(self._times, slowest_ns)
         del self._times[:place]
 
@@ -75,14 +76,14 @@ class EventTimes:
         """Return the time of the first event after one event and before another; None when there is none.
 
         Args:
-            after: an event, or a time from which on events count.
-            before: an event, or a time from which on they do not.
-            count: how many events of the source were evaluated; the last of them is the trail's last.
+            after: the lower bound, either an event (exclusive) or a time (inclusive).
+            before: the exclusive upper bound, either an event or a time.
+            count: the number of the source's evaluated events, which is the ordinal of the last time kept here.
         """
-        place = self._place(after, count, is_behind=True)
-        return self._times[place] if place < self._place(before, count, is_behind=False) else None
+        place = self._index_of(after, count, is_behind=True)
+        return self._times[place] if place < self._index_of(before, count, is_behind=False) else None
 
-    def _place(self, limit: MatchItem | int, count: int, *, is_behind: bool) -> int:
+    def _index_of(self, limit: MatchItem | int, count: int, *, is_behind: bool) -> int:
         """Return the index of the first event at or after a limit; with ``is_behind``, strictly after an event."""
         times = self._times
         if isinstance(limit, int):

@@ -14,7 +14,7 @@ _LATE_SPANS_MAX = 16
 
 
 class GapWait(msgspec.Struct, omit_defaults=True):
-    """The saved state of one ticker's wait.
+    """The saved state of how one ticker's triggers wait for its open gaps to be filled.
 
     Attributes:
         filled: by the first id of each open gap, its next missing id and the time up to which it is filled.
@@ -28,9 +28,9 @@ class GapWait(msgspec.Struct, omit_defaults=True):
     is_connected: bool = False
     is_broken: bool = False
 
-    def follow(self, gaps: GapTimeline) -> None:
-        """Wait for the gaps that are open now."""
-        self.filled = {gap.first: self.filled.get(gap.first, (gap.first, gap.from_ns)) for gap in gaps.awaited}
+    def track_gaps(self, gaps: GapTimeline) -> None:
+        """Start tracking the fills of newly opened gaps, and stop tracking those of closed gaps."""
+        self.filled = {gap.first: self.filled.get(gap.first, (gap.first, gap.from_ns)) for gap in gaps.pending_fills}
 
     def on_trade(self, trade: BarTrade) -> None:
         """Track the progress of a fill. It arrives in id order, so its trades need not wait for the gap to close."""
@@ -43,14 +43,14 @@ class GapWait(msgspec.Struct, omit_defaults=True):
         return min([reached_ns, *(time_ns for _, time_ns in self.filled.values())])
 
     def overdue(self, gaps: GapTimeline, reached_ns: int) -> list[GapNotice]:
-        """Return notices that give up the gaps which were waited for long enough."""
+        """Return an UNFILLABLE notice for each gap that has not been filled within ``FILL_WAIT_NS``."""
         return [
             GapNotice(GapStatus.UNFILLABLE, gap.first, gap.last, gap.from_ns, gap.to_ns)
-            for gap in gaps.awaited
+            for gap in gaps.pending_fills
             if gap.last is not None and reached_ns > gap.to_ns + FILL_WAIT_NS
         ]
 
-    def delay(self, from_ns: int, to_ns: int) -> None:
+    def mark_late(self, from_ns: int, to_ns: int) -> None:
         """Record that the events between two times are late."""
         if from_ns <= to_ns:
             self.late = IntervalSet([*self.late, (from_ns, to_ns)]).spans[-_LATE_SPANS_MAX:]

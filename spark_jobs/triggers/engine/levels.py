@@ -34,7 +34,7 @@ class _Levels:
         self.entries.insert(place, entry)
 
     def remove(self, level: int, listener: SourceListener) -> None:
-        """Take a listener's entries of a level out, if there are any."""
+        """Remove a listener's entries at a level, if there are any."""
         low = bisect_left(self.levels, level)
         high = bisect_right(self.levels, level)
         kept = [entry for entry in self.entries[low:high] if entry[0] is not listener]
@@ -49,18 +49,18 @@ class _Levels:
 
 
 class CrossIndex(_Levels):
-    """Thresholds of one ticker.
+    """The price levels of all crossing conditions on one ticker, sorted.
 
     A level is crossed when the price is beyond it and the last price that differed from it was on the other side; so
     only the last price and the last one that differed from that are needed, for all thresholds together.
     """
 
     def cross(self, before: int | None, last: int, price: int, hits: Hits) -> None:
-        """Note what is crossed when the price goes from ``last`` to another one.
+        """Add the conditions whose level is crossed by a move from ``last`` to ``price`` to the hits.
 
         Args:
             before: the last price that was not ``last``; None when there was none.
-            hits: takes what is crossed.
+            hits: receives the signals of the crossed levels.
         """
         levels = self.levels
         if price > last:
@@ -74,17 +74,17 @@ class CrossIndex(_Levels):
 
 
 class RatioSeries(_Levels):
-    """A number that is computed again at each tick; conditions hold while it is at least their level.
+    """A ratio, such as a price move, recomputed at each tick. A condition holds while the ratio is at least its level.
 
     Attributes:
-        value: at the last tick; None when it had none.
-        reach_ns: how far back it looks.
-        needs_whole: whether the whole reach must lie behind the start of a trigger; else the number means nothing.
+        value: the ratio at the last tick; None if it was undefined.
+        reach_ns: the length of the look-back window.
+        needs_full_window: the ratio is valid only once the whole window lies after the trigger's start.
         grows_with_reach: whether, for positive prices, a shorter window never gives a higher value.
     """
 
     reach_ns = 0
-    needs_whole = False
+    needs_full_window = False
     grows_with_reach = False
 
     def __init__(self) -> None:
@@ -95,17 +95,17 @@ class RatioSeries(_Levels):
         """Return whether the value at the last tick could reach a level if the window began at ``start_ns``.
 
         Args:
-            time_ns: of the last tick.
-            start_ns: how far back it looks.
+            time_ns: the time of the last tick.
+            start_ns: the earliest time that the window may include.
             is_positive: whether all prices of the window are above 0.
         """
-        if self.needs_whole and time_ns - self.reach_ns + 1 < start_ns:
+        if self.needs_full_window and time_ns - self.reach_ns + 1 < start_ns:
             return False
         is_bound = self.grows_with_reach and is_positive
         return not is_bound or (self.value is not None and self.value >= level)
 
     def at(self, window: TickWindow, time_ns: int, price: int, start_ns: int) -> int | None:
-        """Return the number at a tick, looking back no further than to a start."""
+        """Return the ratio at a tick, ignoring ticks before ``start_ns``."""
         raise NotImplementedError
 
     def move(self, value: int | None, hits: Hits) -> None:
@@ -148,7 +148,7 @@ class SurgeSeries(RatioSeries):
     With this rounding, ``value >= level`` holds exactly when the true ratio is strictly above the level.
     """
 
-    needs_whole = True
+    needs_full_window = True
 
     def __init__(self, window_ns: int, count: int) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""What a source knows of the triggers that listen to it."""
+"""The interface through which an event source delivers events and watermarks to triggers."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ class SourceListener(Protocol):
     """A trigger as its sources see it.
 
     Attributes:
-        start_ns: events before it do not exist for the trigger.
+        start_ns: the trigger ignores events before this time.
         fresh: new signals that are still evaluated for this trigger alone, and whether each held at the last tick.
-        is_watching: whether an event on which no signal holds matters now.
+        is_watching: whether the trigger currently needs events that meet none of its conditions.
     """
 
     start_ns: int
@@ -26,15 +26,15 @@ class SourceListener(Protocol):
     def trigger_id(self) -> str:
         """Id of the trigger."""
 
-    def take(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
+    def on_event(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
         """Receive an event; the mask has a bit for each signal that holds."""
 
-    def settle(self, out: list[MatcherOutput]) -> None:
+    def on_source_advanced(self, out: list[MatcherOutput]) -> None:
         """React to a source's advancing watermark."""
 
 
 Hits = dict[SourceListener, int]
-"""Which signals hold on an event, by trigger."""
+"""For each trigger, the bit mask of its conditions (signals) that an event meets."""
 
 
 class SourceListeners:
@@ -44,11 +44,11 @@ class SourceListeners:
         self._strict: dict[str, SourceListener] = {}
         self._timed: dict[str, SourceListener] = {}
 
-    def add(self, listener: SourceListener, *, is_strict: bool, is_timed: bool) -> None:
+    def add(self, listener: SourceListener, *, is_strict: bool, needs_watermarks: bool) -> None:
         """Add a listener that needs every event, or every watermark."""
         if is_strict:
             self._strict[listener.trigger_id] = listener
-        if is_timed:
+        if needs_watermarks:
             self._timed[listener.trigger_id] = listener
 
     def remove(self, listener: SourceListener) -> None:
@@ -57,25 +57,25 @@ class SourceListeners:
         self._timed.pop(listener.trigger_id, None)
 
     def is_watched(self) -> bool:
-        """Return whether any listener needs events on which no signal holds."""
+        """Return whether any listener currently needs events that meet none of its conditions."""
         return any(listener.is_watching for listener in self._strict.values())
 
     @staticmethod
-    def hand(item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
-        """Deliver an event to the listeners for which it is a hit."""
+    def deliver_hits(item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
+        """Deliver an event to the listeners that have a condition which it meets."""
         for listener in sorted(hits, key=_id_of) if len(hits) > 1 else hits:
-            listener.take(item, hits[listener], out)
+            listener.on_event(item, hits[listener], out)
 
-    def show(self, item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
-        """Deliver an event to the strict listeners that are watching and for which it is no hit."""
+    def deliver_misses(self, item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
+        """Deliver an event to the strict sequences in progress that it does not match, since it may end them."""
         for listener in self._strict.values():
             if listener.is_watching and listener not in hits:
-                listener.take(item, 0, out)
+                listener.on_event(item, 0, out)
 
-    def settle(self, out: list[MatcherOutput]) -> None:
-        """Pass an advanced watermark on."""
+    def on_source_advanced(self, out: list[MatcherOutput]) -> None:
+        """Notify the listeners that need every watermark that it has advanced."""
         for listener in list(self._timed.values()):
-            listener.settle(out)
+            listener.on_source_advanced(out)
 
 
 def _id_of(listener: SourceListener) -> str:

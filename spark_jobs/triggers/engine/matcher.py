@@ -38,11 +38,11 @@ class Matcher:
 
     def __init__(self, rules: MatcherRules | None = None) -> None:
         self.counts: Counter[str] = Counter()
-        """What happened since the start of the process, by name."""
+        """Counters, such as of late or duplicate events, by name. They are not part of the saved state."""
         self._rules = rules or MatcherRules()
         self._sources: dict[Source, TickEventSource | BarEventSource] = {}
         self._periods: dict[str, dict[int, TickEventSource | BarEventSource]] = {}
-        self._users: dict[Source, set[str]] = {}
+        self._triggers_by_source: dict[Source, set[str]] = {}
         self._runs: dict[str, TriggerRun] = {}
         self._ended: dict[str, EndReason] = {}
         self._backlog = Backlog(self._rules.buffered_max, "buffer_overflow", self.counts)
@@ -53,7 +53,7 @@ class Matcher:
 
     @property
     def triggers(self) -> Mapping[str, TriggerDefinition]:
-        """Triggers that are matched, by id."""
+        """The active triggers, by id."""
         return {trigger_id: run.state.trigger for trigger_id, run in self._runs.items()}
 
     @property
@@ -68,7 +68,7 @@ class Matcher:
 
     @property
     def buffered(self) -> int:
-        """How many hits triggers of several sources hold back."""
+        """The number of events that multi-source triggers have queued while waiting for their slowest source."""
         return self._backlog.buffered
 
     @property
@@ -80,10 +80,10 @@ class Matcher:
         """Start matching a trigger. A known trigger keeps its state, unless its definition has changed.
 
         Returns:
-            Whether it is matched; False when it is over.
+            Whether the trigger is active; False if it has already ended.
 
         Raises:
-            PatternError: its pattern is wrong.
+            PatternError: the trigger's pattern is invalid.
         """
         trigger_id = trigger.trigger_id
         if trigger_id in self._ended:
@@ -110,32 +110,36 @@ class Matcher:
         self._backlog.remove(trigger_id)
         self._partial_matches.remove(trigger_id)
         for source in run.pattern.sources:
-            self._sources[source].trail.remove(run)
-            self._users[source].discard(trigger_id)
-            if not self._users[source]:
-                del self._users[source], self._sources[source], self._periods[source.ticker][source.period_seconds]
+            self._sources[source].event_times.remove(run)
+            self._triggers_by_source[source].discard(trigger_id)
+            if not self._triggers_by_source[source]:
+                del (
+                    self._triggers_by_source[source],
+                    self._sources[source],
+                    self._periods[source.ticker][source.period_seconds],
+                )
                 if not self._periods[source.ticker]:
                     del self._periods[source.ticker]
         return True
 
-    def on_tick(self, tick: TickEvent, *, is_awaited: bool = False) -> list[MatcherOutput]:
-        """Take a trade; an awaited one fills a gap."""
+    def on_tick(self, tick: TickEvent, *, fills_gap: bool = False) -> list[MatcherOutput]:
+        """Process a trade and return the resulting outputs. ``fills_gap`` is set if it may belong to a gap's fill."""
         out: list[MatcherOutput] = []
         source = self._sources.get(Source(tick.ticker, 0))
         if isinstance(source, TickEventSource):
-            source.take(tick, out, is_awaited=is_awaited)
+            source.buffer_event(tick, out, fills_gap=fills_gap)
             if out:
-                self._retire(out)
+                self._remove_ended(out)
         return out
 
     def on_bar(self, bar: BarEvent) -> list[MatcherOutput]:
-        """Take a final bar."""
+        """Process a final bar and return the resulting outputs."""
         out: list[MatcherOutput] = []
         source = self._sources.get(Source(bar.ticker, bar.period_seconds))
         if isinstance(source, BarEventSource):
-            source.take(bar, out)
+            source.buffer_event(bar, out)
             if out:
-                self._retire(out)
+                self._remove_ended(out)
         return out
 
     def on_watermark(self, watermark: SourceWatermark) -> list[MatcherOutput]:
@@ -145,16 +149,19 @@ class Matcher:
             if watermark.period_seconds is None or watermark.period_seconds == period_seconds:
                 source.advance(watermark.reached_ns, out)
         if out:
-            self._retire(out)
+            self._remove_ended(out)
         return out
 
-    def lose(self, ticker: str, from_ns: int, to_ns: int) -> None:
-        """Record that a ticker's trades may be missing between two times, inclusive. No absence matches there."""
+    def mark_missing(self, ticker: str, from_ns: int, to_ns: int) -> None:
+        """Record that a ticker's trades may be missing between two times, inclusive.
+
+        Conditions on the absence of events cannot match in that time.
+        """
         for source in self._periods.get(ticker, {}).values():
-            source.lose(from_ns, to_ns)
+            source.mark_missing(from_ns, to_ns)
 
     def feed(self, events: Iterable[Event]) -> list[MatcherOutput]:
-        """Take events one after another."""
+        """Process ticks, bars and watermarks in the given order, and return all outputs."""
         out: list[MatcherOutput] = []
         for event in events:
             if isinstance(event, TickEvent):
@@ -187,9 +194,9 @@ class Matcher:
         state, patterns = decode_state(data)
         matcher = cls(rules)
         for ticks in state.ticks:
-            matcher._put(Source(ticks.ticker, 0), TickEventSource(ticks, matcher._rules, matcher.counts))
+            matcher._add_source(Source(ticks.ticker, 0), TickEventSource(ticks, matcher._rules, matcher.counts))
         for bars in state.bars:
-            matcher._put(bars.source, BarEventSource(bars, matcher._rules, matcher.counts))
+            matcher._add_source(bars.source, BarEventSource(bars, matcher._rules, matcher.counts))
         for run, pattern in zip(state.runs, patterns, strict=True):
             matcher._start(pattern, run)
         for source in matcher._sources.values():
@@ -213,11 +220,13 @@ class Matcher:
             if not isinstance(condition, NOfM | Repeat):
                 sources[condition.source].add(run, signal, condition)
         for source, driver in sources.items():
-            self._users.setdefault(source, set()).add(run.trigger_id)
-            driver.listeners.add(run, is_strict=pattern.is_strict and not run.is_waiting, is_timed=run.is_timed)
-            if run.is_waiting and pattern.is_strict:
-                driver.trail.add(run)
-        if run.is_waiting:
+            self._triggers_by_source.setdefault(source, set()).add(run.trigger_id)
+            driver.listeners.add(
+                run, is_strict=pattern.is_strict and not run.is_multi_source, needs_watermarks=run.needs_watermarks
+            )
+            if run.is_multi_source and pattern.is_strict:
+                driver.event_times.add(run)
+        if run.is_multi_source:
             self._backlog.add(run.trigger_id, run)
         self._partial_matches.add(run.trigger_id, run.partials)
 
@@ -230,14 +239,14 @@ class Matcher:
             made = BarEventSource(BarState(source), self._rules, self.counts)
         else:
             made = TickEventSource(TickState(source.ticker), self._rules, self.counts)
-        self._put(source, made)
+        self._add_source(source, made)
         return made
 
-    def _put(self, source: Source, driver: TickEventSource | BarEventSource) -> None:
+    def _add_source(self, source: Source, driver: TickEventSource | BarEventSource) -> None:
         self._sources[source] = driver
         self._periods.setdefault(source.ticker, {})[source.period_seconds] = driver
 
-    def _retire(self, out: list[MatcherOutput]) -> None:
+    def _remove_ended(self, out: list[MatcherOutput]) -> None:
         """Remove the triggers that have ended, and remember their ids."""
         for outcome in out:
             if isinstance(outcome, TriggerEnd):

@@ -1,4 +1,4 @@
-"""The partial matches of one trigger, and how an event moves them on.
+"""The partial matches of one trigger, and how each event advances them through the pattern's stages.
 
 ::
 
@@ -24,7 +24,7 @@ __all__ = ["Complete", "Partial", "PartialMatches", "PartialState"]
 
 Complete = tuple[int, list[Matched]]
 """When a match was completed, and its events."""
-IsWhole = Callable[[Source, int, int], bool]
+IsComplete = Callable[[Source, int, int], bool]
 """Returns whether every event of a source in a half-open time range has arrived."""
 
 
@@ -32,7 +32,7 @@ class Partial(msgspec.Struct, omit_defaults=True):
     """A partial match.
 
     Attributes:
-        entered: how many events the trigger had seen when the last of them came.
+        entered: the trigger's event count when the last of the matched events arrived.
     """
 
     matched: list[Matched]
@@ -40,19 +40,19 @@ class Partial(msgspec.Struct, omit_defaults=True):
 
 
 class PartialState(msgspec.Struct, omit_defaults=True):
-    """Partial matches by place, and how many events the trigger has seen."""
+    """A trigger's partial matches, grouped by the stage that they wait for, and the number of events it has seen."""
 
     places: list[list[Partial]]
     seen: int = 0
 
 
 class PartialMatches:
-    """Moves partial matches.
+    """Advances one trigger's partial matches through the stages of its pattern.
 
     Args:
-        state: of one trigger; taken over and changed.
-        partials_max: over it the one that began first is dropped (counted).
-        is_whole: tells whether a source is complete in a time range.
+        state: the trigger's saved partial matches, which are modified in place.
+        partials_max: the most partial matches. Beyond that, the oldest is dropped and counted.
+        is_complete: returns whether every event of a source in a time range has arrived.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class PartialMatches:
         state: PartialState,
         *,
         partials_max: int,
-        is_whole: IsWhole,
+        is_complete: IsComplete,
         counts: Counter[str],
     ) -> None:
         self.state = state
@@ -70,47 +70,47 @@ class PartialMatches:
         self._pattern = pattern
         self._last = len(pattern.stages)
         self._partials_max = partials_max
-        self._is_whole = is_whole
+        self._is_complete = is_complete
         self._counts = counts
-        self._claims = self._tail is not None or any(stage.absent for stage in self._stages)
-        self._is_blind = False
+        self._has_negation = self._tail is not None or any(stage.absent for stage in self._stages)
+        self._is_skipping = False
 
     def __len__(self) -> int:
         return sum(map(len, self.state.places))
 
     def step(self, item: MatchItem, mask: int) -> list[Complete]:
-        """Take an event; return the matches that it completes, those that began first in front."""
+        """Apply an event, and return the matches that it completes, ordered by their start."""
         self.state.seen += 1
         self._drop_overdue(item.time_ns)
         done: list[Complete] = []
         if self._tail is not None:
-            self._guard_end(self._tail, item, mask, done)
+            self._apply_final_negations(self._tail, item, mask, done)
         for place in range(self._last - 1, 0, -1):
             if self.state.places[place]:
-                self._move(place, item, mask, done)
+                self._advance_stage(place, item, mask, done)
         if mask & self._stages[0].signals:
-            self._enter(1, [Matched(self._stages[0].step, item)], done, item)
-        return self._skipped(done)
+            self._enter_stage(1, [Matched(self._stages[0].step, item)], done, item)
+        return self._without_overlaps(done)
 
     def pass_time(self, time_ns: int, *, before_ns: int = 0) -> list[Complete]:
         """Return, in order, the matches whose final negation window has ended by a time.
 
         Args:
-            time_ns: everything before it is evaluated.
-            before_ns: nothing that completes at or after this counts; 0 for no such bound.
+            time_ns: the time before which all events have been evaluated.
+            before_ns: matches that complete at or after this time are not returned; 0 for no limit.
         """
         tail = self._tail
         if tail is None or not tail.not_between:
             return []
         done: list[Complete] = []
-        # Looked up each time: a match may end others of the same place.
+        # Fetch the list again in each iteration, because a completed match may remove others from it.
         while waiting := self.state.places[self._last]:
             end_ns = self._end_ns(tail, waiting[0])
             if end_ns is None or end_ns > time_ns or (before_ns and end_ns >= before_ns):
                 break
             partial = waiting.pop(0)
-            if self._is_known(tail.absent, partial, end_ns):
-                done += self._skipped([(end_ns, partial.matched)])
+            if self._is_absence_proved(tail.absent, partial, end_ns):
+                done += self._without_overlaps([(end_ns, partial.matched)])
         return done
 
     @property
@@ -119,24 +119,24 @@ class PartialMatches:
         return len(self)
 
     def evict_half(self, out: list[MatcherOutput]) -> None:  # noqa: ARG002
-        """Drop the older half."""
+        """Drop the older half of the partial matches."""
         for _ in range((len(self) + 1) // 2):
             self._drop_oldest()
 
     @contextmanager
-    def blind(self) -> Iterator[None]:
-        """Mark a block in which events are skipped.
+    def skipping_events(self) -> Iterator[None]:
+        """Enclose code that skips events, so that the absence of an event cannot be proved.
 
-        No absence matches in it, or later for partial matches open in it.
+        No negation matches inside the block. If the pattern has one, its partial matches are dropped afterwards.
         """
-        self._is_blind = True
+        self._is_skipping = True
         yield
-        self._is_blind = False
-        if self._claims:
+        self._is_skipping = False
+        if self._has_negation:
             self._counts["unsure"] += len(self)
             self.state.places[:] = [[] for _ in self.state.places]
 
-    def _move(self, place: int, item: MatchItem, mask: int, done: list[Complete]) -> None:
+    def _advance_stage(self, place: int, item: MatchItem, mask: int, done: list[Complete]) -> None:
         places = self.state.places
         stage = self._stages[place]
         moving = places[place]
@@ -147,10 +147,10 @@ class PartialMatches:
             places[place] = []
         if is_hit:
             for partial in moving:
-                if self._is_known(stage.absent, partial, item.time_ns + 1):
-                    self._enter(place + 1, [*partial.matched, Matched(stage.step, item)], done, item)
+                if self._is_absence_proved(stage.absent, partial, item.time_ns + 1):
+                    self._enter_stage(place + 1, [*partial.matched, Matched(stage.step, item)], done, item)
 
-    def _enter(self, place: int, matched: list[Matched], done: list[Complete], item: MatchItem) -> None:
+    def _enter_stage(self, place: int, matched: list[Matched], done: list[Complete], item: MatchItem) -> None:
         if place == self._last and self._tail is None:
             done.append((item.time_ns, matched))
             return
@@ -162,14 +162,16 @@ class PartialMatches:
         self._counts["partials_overflow"] += 1
         next(waiting for waiting in reversed(self.state.places) if waiting).pop(0)
 
-    def _guard_end(self, tail: Tail, item: MatchItem, mask: int, done: list[Complete]) -> None:
+    def _apply_final_negations(self, tail: Tail, item: MatchItem, mask: int, done: list[Complete]) -> None:
         waiting = self.state.places[self._last]
         if mask & tail.not_next:
             waiting = [p for p in waiting if p.entered != self.state.seen - 1]
         if mask & tail.not_between:
             waiting = []
         if not tail.not_between:
-            done += [(item.time_ns, p.matched) for p in waiting if self._is_known(tail.absent, p, item.time_ns + 1)]
+            done += [
+                (item.time_ns, p.matched) for p in waiting if self._is_absence_proved(tail.absent, p, item.time_ns + 1)
+            ]
             waiting = []
         self.state.places[self._last] = waiting
 
@@ -199,15 +201,15 @@ class PartialMatches:
             limits.append(partial.matched[-1].item.time_ns + step_ns)
         return min(limits, default=None)
 
-    def _is_known(self, absent: tuple[Source, ...], partial: Partial, time_ns: int) -> bool:
+    def _is_absence_proved(self, absent: tuple[Source, ...], partial: Partial, time_ns: int) -> bool:
         """Return whether the sources were seen completely from a partial match's last event up to a time."""
         from_ns = partial.matched[-1].item.time_ns
-        if not (absent and self._is_blind) and all(self._is_whole(source, from_ns, time_ns) for source in absent):
+        if not (absent and self._is_skipping) and all(self._is_complete(source, from_ns, time_ns) for source in absent):
             return True
         self._counts["unsure"] += 1
         return False
 
-    def _skipped(self, done: list[Complete]) -> list[Complete]:
+    def _without_overlaps(self, done: list[Complete]) -> list[Complete]:
         """Apply "skip past last": drop the matches and partial matches that overlap a completed match."""
         if not self._pattern.skips_past_last or not done:
             return done

@@ -23,10 +23,10 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
 
     Attributes:
         waiting: events that are not evaluated yet, by number.
-        evaluated: numbers of those that are.
+        evaluated: the numbers of the events that have been evaluated.
         watermark_ns: the source's watermark minus the lateness; all earlier events have arrived.
-        frontier_ns: before it everything is evaluated; ahead of ``watermark_ns`` only when too much waited.
-        unseen: spans of time, both ends included, that may hold events which never came. Ascending.
+        frontier_ns: all events before this time are evaluated. It passes ``watermark_ns`` only after an overflow.
+        unseen: the ascending, inclusive time ranges in which events may be missing.
     """
 
     waiting: dict[int, E] = msgspec.field(default_factory=dict)
@@ -35,7 +35,7 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
     frontier_ns: int = 0
     unseen: list[tuple[int, int]] = msgspec.field(default_factory=list)
 
-    def lose(self, from_ns: int, to_ns: int) -> None:
+    def mark_missing(self, from_ns: int, to_ns: int) -> None:
         """Record that events between two times may be missing for good."""
         spans = IntervalSet([*self.unseen, (from_ns, to_ns)]).spans
         if len(spans) > _UNSEEN_SPANS_MAX:
@@ -49,16 +49,16 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
                 return last_ns >= from_ns
         return False
 
-    def is_whole(self, from_ns: int, before_ns: int) -> bool:
+    def is_complete(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event in [from_ns, before_ns) has arrived."""
         return self.watermark_ns >= before_ns and not self.has_unseen(from_ns, before_ns)
 
-    def take(self, number: int, event: E, prefer: Callable[[E, E], E], counts: Counter[str], *, from_ns: int) -> int:
+    def add(self, number: int, event: E, prefer: Callable[[E, E], E], counts: Counter[str], *, from_ns: int) -> int:
         """Buffer an event and return the buffer's size. Repeats and events before ``from_ns`` are only counted."""
         waiting = self.waiting
         if event.time_ns < from_ns and number not in self.evaluated:
             counts["late"] += 1
-            self.lose(event.time_ns, event.time_ns)
+            self.mark_missing(event.time_ns, event.time_ns)
         elif number in waiting:
             waiting[number] = prefer(waiting[number], event)
             counts["repeats"] += 1
@@ -85,12 +85,12 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
         self.frontier_ns = max(self.frontier_ns, times[len(times) // 4] + 1)
 
     def release(self, rules: MatcherRules) -> list[E]:
-        """Return what is before the frontier, in order."""
+        """Remove and return the buffered events before ``frontier_ns``, in order."""
         waiting = self.waiting
         frontier_ns = self.frontier_ns
         ready = [(event, number) for number, event in waiting.items() if event.time_ns < frontier_ns]
         ready.sort()
         for _, number in ready:
             del waiting[number]
-            self.evaluated.take(number, spans_max=rules.spans_max)
+            self.evaluated.add_bounded(number, spans_max=rules.spans_max)
         return [event for event, _ in ready]

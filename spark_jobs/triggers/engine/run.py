@@ -32,13 +32,13 @@ class SavedTriggerRun(msgspec.Struct, omit_defaults=True):
     """The saved state of one trigger.
 
     Attributes:
-        start_ns: events before it do not exist for the trigger.
+        start_ns: the trigger ignores events before this time.
         fresh: signals that their source evaluates for this trigger alone, and whether they held at the last tick.
-        derived: of derived conditions, in their order.
-        queue: hits of several sources that wait for the slowest; a heap.
-        frontier_ns: before it everything of the trigger is evaluated; kept for several sources only.
-        fired_ns: when it fired last; None before.
-        skipped_ns: up to this time it has left out events of a lagging source; None if it never has.
+        derived: the states of the N-of-M and repeat conditions, in the pattern's order.
+        queue: a heap of the events, with their signal masks, that wait for the slowest of several sources.
+        frontier_ns: all events before this time are evaluated. Used only by multi-source triggers.
+        fired_ns: when the trigger last fired; None if it never has.
+        skipped_ns: the time up to which events of a lagging source were skipped; None if none were.
     """
 
     trigger: TriggerDefinition
@@ -53,7 +53,7 @@ class SavedTriggerRun(msgspec.Struct, omit_defaults=True):
 
     @classmethod
     def new(cls, trigger: TriggerDefinition, pattern: CompiledPattern, start_ns: int) -> SavedTriggerRun:
-        """Return the state of a trigger that begins."""
+        """Return the initial state of a trigger."""
         derived: list[NOfMState | RepeatState] = []
         fresh: dict[int, bool] = {}
         for signal, condition in enumerate(pattern.conditions):
@@ -67,9 +67,9 @@ class SavedTriggerRun(msgspec.Struct, omit_defaults=True):
 
 
 class SourceProgress(Protocol):
-    """How far a source has come."""
+    """What a trigger can ask an event source about its progress and completeness."""
 
-    def is_whole(self, from_ns: int, before_ns: int) -> bool:
+    def is_complete(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event in [from_ns, before_ns) has arrived."""
 
     @property
@@ -77,15 +77,15 @@ class SourceProgress(Protocol):
         """The time before which all events are evaluated."""
 
     def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
-        """Return when its first event was between two events or times; None when there was none."""
+        """Return the time of the source's first event between two events or times, or None if there is none."""
 
 
 class TriggerRun:
-    """Drives one trigger.
+    """Matches one trigger against the events of its sources, and emits its matches and its end.
 
     Args:
-        state: of the trigger; taken over and changed.
-        sources: all that the pattern names.
+        state: the trigger's saved state, which is modified in place.
+        sources: the event sources that the pattern names.
         backlog: counts buffered hits.
     """
 
@@ -111,26 +111,26 @@ class TriggerRun:
         self._counts = counts
         self._backlog = backlog
         self._partial_matches = partial_matches
-        self._only = next(iter(sources.values())) if len(sources) == 1 else None
+        self._only_source = next(iter(sources.values())) if len(sources) == 1 else None
         self._derived = [
             (signal, condition)
             for signal, condition in enumerate(pattern.conditions)
             if isinstance(condition, NOfM | Repeat)
         ]
         self.partials = PartialMatches(
-            pattern, state.partials, partials_max=rules.partials_max, is_whole=self._is_whole, counts=counts
+            pattern, state.partials, partials_max=rules.partials_max, is_complete=self._is_complete, counts=counts
         )
         self.is_watching = False
-        self._watch()
+        self._update_watching()
 
     @property
-    def is_waiting(self) -> bool:
-        """Whether it has several sources, so that its hits wait for the slowest."""
-        return self._only is None
+    def is_multi_source(self) -> bool:
+        """Whether the trigger has several sources, so that its events are queued until the slowest catches up."""
+        return self._only_source is None
 
     @property
     def buffered(self) -> int:
-        """How many hits wait."""
+        """The number of queued events that wait for the slowest source."""
         return len(self.state.queue)
 
     @property
@@ -139,69 +139,69 @@ class TriggerRun:
         return self.state.frontier_ns
 
     @property
-    def is_timed(self) -> bool:
-        """Whether it needs every watermark."""
-        return self._only is None or self.pattern.tail is not None or self.state.trigger.expires_ns != 0
+    def needs_watermarks(self) -> bool:
+        """Whether the trigger needs every watermark: it has several sources, a final negation or an expiry."""
+        return self._only_source is None or self.pattern.tail is not None or self.state.trigger.expires_ns != 0
 
-    def take(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
+    def on_event(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
         """Process an event from a source. With several sources, queue it until the slowest has caught up."""
         if self.is_over or item.time_ns < self.start_ns:
             return
-        if self._only is not None:
+        if self._only_source is not None:
             self._step(item, mask, out)
         elif item.time_ns < self.state.frontier_ns:
             self._counts["left_behind"] += 1
             self.state.skipped_ns = max(self.state.skipped_ns or 0, item.time_ns)
         else:
             heapq.heappush(self.state.queue, (item, mask))
-            self._backlog.note(self.trigger_id, out)
+            self._backlog.update_size(self.trigger_id, out)
             if len(self.state.queue) > self._rules.queue_max:
                 self._counts["forced"] += 1
                 self.force(self.state.queue[0][0].time_ns + 1, out)
 
-    def settle(self, out: list[MatcherOutput]) -> None:
+    def on_source_advanced(self, out: list[MatcherOutput]) -> None:
         """Process what was waiting for a source's watermark."""
         if self.is_over:
             return
-        if self._only is not None:
-            self._pass_time(self._only.frontier_ns, out)
+        if self._only_source is not None:
+            self._pass_time(self._only_source.frontier_ns, out)
             return
         reached = [source.frontier_ns for source in self._sources.values()]
-        self._go_on(max(min(reached), max(reached) - self._rules.hold_ns), out)
+        self._advance_to(max(min(reached), max(reached) - self._rules.hold_ns), out)
 
     def force(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
         """Advance to a time without waiting for lagging sources."""
         if not self.is_over:
-            self._go_on(frontier_ns, out)
+            self._advance_to(frontier_ns, out)
 
     def evict_half(self, out: list[MatcherOutput]) -> None:
         """Process the older half of the buffer without waiting for the sources; absences there stay unproven."""
         times = sorted(item.time_ns for item, _ in self.state.queue)
-        with self.partials.blind():
+        with self.partials.skipping_events():
             self.force(times[len(times) // 2] + 1, out)
-        self._partial_matches.note(self.trigger_id, out)
-        self._watch()
+        self._partial_matches.update_size(self.trigger_id, out)
+        self._update_watching()
 
-    def _go_on(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
+    def _advance_to(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
         state = self.state
         before: MatchItem | int = state.frontier_ns
         state.frontier_ns = max(state.frontier_ns, frontier_ns)
         while state.queue and state.queue[0][0].time_ns < state.frontier_ns and not self.is_over:
             item, mask = heapq.heappop(state.queue)
-            self._pass_over(before, item, out)
+            self._process_first_miss(before, item, out)
             if not self.is_over:
                 self._step(item, mask, out)
             before = item
-        self._backlog.note(self.trigger_id, out)
-        self._pass_over(before, state.frontier_ns, out)
+        self._backlog.update_size(self.trigger_id, out)
+        self._process_first_miss(before, state.frontier_ns, out)
         if not self.is_over:
             self._pass_time(state.frontier_ns, out)
         if self.pattern.is_strict and any(source.frontier_ns < state.frontier_ns for source in self._sources.values()):
-            # Any event counts for a strict sequence, and those that are no hits would be left out unnoticed.
+            # Record a skip: any event can break a strict sequence, and a lagging source's non-matching ones go unseen.
             state.skipped_ns = state.frontier_ns - 1
 
-    def _pass_over(self, after: MatchItem | int, before: MatchItem | int, out: list[MatcherOutput]) -> None:
-        """Process the first non-hit between two events or times. Only the first matters for a strict sequence."""
+    def _process_first_miss(self, after: MatchItem | int, before: MatchItem | int, out: list[MatcherOutput]) -> None:
+        """Process the first non-matching event between two events or times. Only it can affect a strict sequence."""
         if not self.is_watching or self.is_over:
             return
         times = [source.first_between(after, before) for source in self._sources.values()]
@@ -215,20 +215,20 @@ class TriggerRun:
         if self.is_over or (expires_ns and item.time_ns >= expires_ns):
             self._end(EndReason.EXPIRED, out)
             return
-        for (signal, condition), judge in zip(self._derived, self.state.derived, strict=True):
-            if judge.judge(condition, item, mask):  # type: ignore[arg-type]  # made for this condition
+        for (signal, condition), derived_state in zip(self._derived, self.state.derived, strict=True):
+            if derived_state.apply(condition, item, mask):  # type: ignore[arg-type]  # made for this condition
                 mask |= 1 << signal
         self._fire(self.partials.step(item, mask), out)
-        self._partial_matches.note(self.trigger_id, out)
-        self._watch()
+        self._partial_matches.update_size(self.trigger_id, out)
+        self._update_watching()
 
     def _pass_time(self, time_ns: int, out: list[MatcherOutput]) -> None:
         """Advance to a time: fire the matches whose final window has ended, and end the trigger if it has expired."""
         expires_ns = self.state.trigger.expires_ns
         if self.pattern.tail is not None:
             self._fire(self.partials.pass_time(time_ns, before_ns=expires_ns), out)
-            self._partial_matches.note(self.trigger_id, out)
-            self._watch()
+            self._partial_matches.update_size(self.trigger_id, out)
+            self._update_watching()
         if expires_ns and time_ns >= expires_ns:
             self._end(EndReason.EXPIRED, out)
 
@@ -251,10 +251,10 @@ class TriggerRun:
             self.is_over = True
             out.append(TriggerEnd(self.trigger_id, reason))
 
-    def _watch(self) -> None:
-        """Update whether events on which no signal holds are needed."""
+    def _update_watching(self) -> None:
+        """Update whether the trigger needs non-matching events, as it does while a strict sequence is in progress."""
         self.is_watching = self.pattern.is_strict and len(self.partials) > 0
 
-    def _is_whole(self, source: Source, from_ns: int, before_ns: int) -> bool:
+    def _is_complete(self, source: Source, from_ns: int, before_ns: int) -> bool:
         skipped_ns = self.state.skipped_ns
-        return (skipped_ns is None or skipped_ns < from_ns) and self._sources[source].is_whole(from_ns, before_ns)
+        return (skipped_ns is None or skipped_ns < from_ns) and self._sources[source].is_complete(from_ns, before_ns)

@@ -1,4 +1,4 @@
-"""Gives the matcher the values of a series, its watermark, and the times in which values may be missing."""
+"""Passes a series such as the mid price to the matcher: its values, its watermark and its gaps."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _LATE_MAX = 16
 
 
 class SeriesFeed(msgspec.Struct, array_like=True):
-    """The number of the last value, and the time up to which the series is accounted for.
+    """Tracks one series: the number of its last value, and the time up to which its values or gaps are known.
 
     Attributes:
         late: the numbers of the first values after recent gaps. A level that they cross was crossed in the gap.
@@ -28,8 +28,8 @@ class SeriesFeed(msgspec.Struct, array_like=True):
     known_ns: int = 0
     late: list[int] = msgspec.field(default_factory=list)
 
-    def take(self, matcher: Matcher, message: Any, offset: int) -> list[MatcherOutput]:
-        """Take any message that is logged for the series' ticker."""
+    def on_message(self, matcher: Matcher, message: Any, offset: int) -> list[MatcherOutput]:
+        """Pass a logged value or heartbeat of this series to the matcher. Other messages are ignored."""
         series = SERIES[split_series(self.name)[1]]
         if isinstance(message, market_pb2.Heartbeat):
             if message.feed != series.kind.name or message.state != market_pb2.Heartbeat.UP:
@@ -37,17 +37,17 @@ class SeriesFeed(msgspec.Struct, array_like=True):
             reached_ns = message.exchange_time_reached
             if reached_ns > self.known_ns:
                 if message.last_trade_id != str(self.number):
-                    matcher.lose(self.name, self.known_ns, reached_ns)
+                    matcher.mark_missing(self.name, self.known_ns, reached_ns)
                 self.known_ns = reached_ns
             return matcher.on_watermark(SourceWatermark(self.name, reached_ns, 0))
         if not isinstance(message, series.kind.message):
             return []
         row: Any = message
-        # An attempt that was replaced may still log its own, lower numbers.
+        # Skip old rows, because an attempt that was replaced may still log its own, lower numbers.
         if (row.number <= self.number and row.timestamp <= self.known_ns) or (value := series.value(row)) is None:
             return []
         if row.number != self.number + 1 and row.timestamp > self.known_ns:
-            matcher.lose(self.name, self.known_ns, row.timestamp - 1)
+            matcher.mark_missing(self.name, self.known_ns, row.timestamp - 1)
         if series.is_slow and 0 <= self.number != row.number - 1:
             self.late = [*self.late, row.number][-_LATE_MAX:]
         self.number = row.number

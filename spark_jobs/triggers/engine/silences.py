@@ -1,4 +1,4 @@
-"""Silences of one ticker: how long nothing was traded, by the ticker's own time."""
+"""Detects silences of one ticker: periods without a trade, measured in exchange time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["SilenceTimers"]
 
 
 class SilenceTimers:
-    """Durations that triggers wait for, shortest first."""
+    """The durations of the silence conditions on one ticker, shortest first."""
 
     def __init__(self) -> None:
         self._entries: list[tuple[int, str, int, SourceListener]] = []
@@ -24,7 +24,7 @@ class SilenceTimers:
         insort(self._entries, (duration_ns, listener.trigger_id, mask, listener))
 
     def remove(self, listener: SourceListener) -> None:
-        """Take all durations of a trigger out."""
+        """Remove all of a trigger's durations."""
         self._entries = [entry for entry in self._entries if entry[3] is not listener]
 
     def ended(
@@ -33,9 +33,9 @@ class SilenceTimers:
         """Return, in order, the silences that reached their duration between two times, inclusive.
 
         Args:
-            last_ns: last trade; a silence begins with it or with the start of the trigger, whichever is later.
-            from_ns, until_ns: the times.
-            unseen: ascending spans that may hold trades; a silence begins again after each.
+            last_ns: the time of the last trade. A silence begins then or at the trigger's start, whichever is later.
+            from_ns, until_ns: the inclusive time range to search.
+            unseen: ascending time ranges in which trades may be missing; a silence restarts after each.
 
         Returns:
             For each: when it reached its duration, the duration, and the hits.
@@ -52,8 +52,8 @@ class SilenceTimers:
             if from_ns <= due_ns <= until_ns:
                 hits = found.setdefault((due_ns, duration_ns), {})
                 hits[listener] = hits.get(listener, 0) | mask
-        return [(due_ns, duration_ns, hits) for (due_ns, duration_ns), hits in sorted(found.items(), key=_when)]
+        return [(due_ns, duration_ns, hits) for (due_ns, duration_ns), hits in sorted(found.items(), key=_sort_key)]
 
 
-def _when(entry: tuple[tuple[int, int], Hits]) -> tuple[int, int]:
+def _sort_key(entry: tuple[tuple[int, int], Hits]) -> tuple[int, int]:
     return entry[0]

@@ -6,9 +6,9 @@
     +--------+---------+---------+---------- - -
     | magic  | length  | CRC-32  | JSON
     +--------+---------+---------+---------- - -
-      MRCEP2\\n\\0   u64 LE    u32 LE    of ``length`` bytes; the checksum is theirs
+      MRCEP2\\n\\0   u64 LE    u32 LE    ``length`` bytes, which the checksum covers
 
-JSON because scaled numbers outgrow 64 bits.
+The body is JSON, because scaled numbers can exceed 64 bits.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from spark_jobs.triggers.engine.windows import TickWindow
 __all__ = ["MatcherState", "StateError", "compile_trigger", "decode_state", "encode_state"]
 
 _MAGIC = b"MRCEP2\n\0"
-_OLDER = (b"MRCEP1\n\0",)
-"""Version 1 has no trails. It kept the events between hits in the queues, which this version still reads."""
+_OLD_MAGICS = (b"MRCEP1\n\0",)
+"""Older formats that are still read. Version 1 kept non-matching events in the triggers' queues, not in ``trail``."""
 _PATTERNS_CACHED = 32_768
 _HEAD_BYTES = len(_MAGIC) + 8 + 4
 
@@ -49,8 +49,8 @@ class MatcherState(msgspec.Struct, omit_defaults=True):
     """The saved state of a matcher.
 
     Attributes:
-        ticks, bars: by source.
-        runs: by trigger, in the order in which they were added.
+        ticks, bars: the state of each tick source and each bar source.
+        runs: the state of each trigger, in the order in which the triggers were added.
         ended: triggers that are over, oldest first.
     """
 
@@ -70,12 +70,12 @@ def encode_state(state: MatcherState) -> bytes:
 
 
 def decode_state(data: bytes) -> tuple[MatcherState, list[CompiledPattern]]:
-    """Return the state of bytes, and the pattern of each run.
+    """Decode a saved state, and return it with the compiled pattern of each trigger.
 
     Raises:
-        StateError: it is cut short, damaged, of another version, or inconsistent.
+        StateError: the data are truncated, damaged, of an unknown version, or inconsistent.
     """
-    if data[: len(_MAGIC)] not in (_MAGIC, *_OLDER):
+    if data[: len(_MAGIC)] not in (_MAGIC, *_OLD_MAGICS):
         raise StateError(f"expected the state of triggers to begin with {_MAGIC!r}, got {data[: len(_MAGIC)]!r}")
     body = data[_HEAD_BYTES:]
     length = int.from_bytes(data[len(_MAGIC) : len(_MAGIC) + 8], "little")
@@ -98,14 +98,14 @@ def compile_trigger(trigger: TriggerDefinition) -> CompiledPattern:
     """Return the pattern of a trigger.
 
     Raises:
-        PatternError: it is wrong.
+        PatternError: the pattern is invalid.
     """
     return _compiled(trigger.pattern)
 
 
 @lru_cache(_PATTERNS_CACHED)
 def _compiled(serialized: bytes) -> CompiledPattern:
-    """Cached, because an executor decodes a shard's state for every micro-batch."""
+    """Compile a serialized pattern. It is cached, because an executor decodes a shard's state for every micro-batch."""
     pattern = trigger_pb2.Pattern()
     try:
         pattern.ParseFromString(serialized)
@@ -120,18 +120,18 @@ def _check(state: MatcherState, patterns: list[CompiledPattern]) -> None:
         state.runs
     ):
         raise StateError("the state of triggers names a source or a trigger twice")
-    if not all(_is_window(tick.window) for tick in state.ticks):
+    if not all(_is_valid_window(tick.window) for tick in state.ticks):
         raise StateError("the state of triggers holds a window whose parts do not fit each other")
     waiting = [(t.price_decimals, t.amount_decimals) for s in state.ticks for t in s.buffer.waiting.values()]
     waiting += [(b.price_decimals, b.volume_decimals) for s in state.bars for b in s.buffer.waiting.values()]
     if not all(0 <= d <= EXACT_DECIMALS for pair in waiting for d in pair):
         raise StateError("the state of triggers holds an event of an impossible scale")
     for run, pattern in zip(state.runs, patterns, strict=True):
-        if not (set(pattern.sources) <= sources and _is_run(run, pattern)):
+        if not (set(pattern.sources) <= sources and _is_valid_run(run, pattern)):
             raise StateError(f"the state of trigger {run.trigger.trigger_id} does not fit its pattern")
 
 
-def _is_window(window: TickWindow) -> bool:
+def _is_valid_window(window: TickWindow) -> bool:
     for extremes in (window.lows, window.highs):
         if extremes is not None and not 0 <= extremes.head <= len(extremes.times) == len(extremes.values):
             return False
@@ -139,7 +139,7 @@ def _is_window(window: TickWindow) -> bool:
     return kept is None or 0 <= kept.head <= len(kept.times) == len(kept.prices) == len(kept.sums)
 
 
-def _is_run(run: SavedTriggerRun, pattern: CompiledPattern) -> bool:
+def _is_valid_run(run: SavedTriggerRun, pattern: CompiledPattern) -> bool:
     derived = [condition for condition in pattern.conditions if isinstance(condition, NOfM | Repeat)]
     return (
         len(run.partials.places) == len(pattern.stages) + 1

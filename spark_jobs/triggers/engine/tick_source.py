@@ -27,13 +27,13 @@ class TickState(msgspec.Struct, omit_defaults=True):
     """The saved state of one ticker's ticks.
 
     Attributes:
-        buffer: order of its ticks.
-        count: how many were evaluated.
-        last_ns: time of the last one.
+        buffer: the ticks that wait for the watermark, to be evaluated in order.
+        count: the number of ticks evaluated so far.
+        last_ns: the time of the last evaluated tick.
         price, price_before: the last price and the last that differed from it, in units of 10^-EXACT_DECIMALS.
-        window: what conditions look back to.
+        window: the recent prices and amounts that move and surge conditions need.
         trail: times of the recent ticks that multi-source triggers have not passed yet.
-        last_number: of the last evaluated value of a series.
+        last_number: for a series such as the mid price, the number of the last evaluated value.
     """
 
     ticker: str
@@ -49,16 +49,18 @@ class TickState(msgspec.Struct, omit_defaults=True):
 
 
 class TickEventSource:
-    """Drives all conditions on one ticker's ticks.
+    """Evaluates all triggers' conditions on one ticker's ticks.
 
     Args:
-        state: of the ticker; taken over and changed.
+        state: the source's saved state, which is modified in place.
     """
 
     def __init__(self, state: TickState, rules: MatcherRules, counts: Counter[str]) -> None:
         self.state = state
         self.listeners = SourceListeners()
-        self.trail = EventTimes(state.trail, (EventKind.TICK, state.ticker), times_max=rules.trail_max, counts=counts)
+        self.event_times = EventTimes(
+            state.trail, (EventKind.TICK, state.ticker), times_max=rules.event_times_max, counts=counts
+        )
         self._rules = rules
         self._counts = counts
         self._crosses = CrossIndex()
@@ -71,13 +73,13 @@ class TickEventSource:
         self._is_trades = series is None
         self._forgets_at_gaps = series is not None and not series.is_slow
 
-    def is_whole(self, from_ns: int, before_ns: int) -> bool:
+    def is_complete(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event in [from_ns, before_ns) has arrived."""
-        return self.state.buffer.is_whole(from_ns, before_ns)
+        return self.state.buffer.is_complete(from_ns, before_ns)
 
-    def lose(self, from_ns: int, to_ns: int) -> None:
+    def mark_missing(self, from_ns: int, to_ns: int) -> None:
         """Record that trades between two times are missing."""
-        self.state.buffer.lose(from_ns, to_ns)
+        self.state.buffer.mark_missing(from_ns, to_ns)
 
     @property
     def frontier_ns(self) -> int:
@@ -85,8 +87,8 @@ class TickEventSource:
         return self.state.buffer.frontier_ns
 
     def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
-        """Return when the first tick was between two events or times; None when there was none."""
-        return self.trail.first_between(after, before, self.state.count)
+        """Return the time of the first tick between two events or times, or None if there is none."""
+        return self.event_times.first_between(after, before, self.state.count)
 
     def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
         """Start evaluating a condition. It is evaluated separately while its signal is in ``listener.fresh``."""
@@ -122,17 +124,17 @@ class TickEventSource:
                 series = self._series_for(leaf)
                 series.remove(_level(leaf), listener)
                 self._new_ratios = [new for new in self._new_ratios if new[0] is not listener]
-                self._drop_idle()
+                self._drop_unused_series()
             case _:
                 raise ValueError(f"expected a condition on ticks, got {leaf}")
         self.listeners.remove(listener)
 
-    def take(self, tick: TickEvent, out: list[MatcherOutput], *, is_awaited: bool = False) -> None:
+    def buffer_event(self, tick: TickEvent, out: list[MatcherOutput], *, fills_gap: bool = False) -> None:
         """Buffer a tick until the watermark passes it.
 
         Args:
-            is_awaited: it fills a gap. A gap may begin before the frontier, because the watermark of a quiet ticker
-                runs ahead of its last trade; such a tick counts as long as no later one was evaluated.
+            fills_gap: accept the tick even before the frontier, unless a later one was evaluated. A gap may begin
+                before the frontier, because the watermark of a quiet ticker runs ahead of its last trade.
         """
         if not (0 <= tick.price_decimals <= EXACT_DECIMALS and 0 <= tick.amount_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
@@ -141,19 +143,19 @@ class TickEventSource:
             self._counts["repeats"] += 1
             return
         buffer = self.state.buffer
-        from_ns = min(buffer.frontier_ns, self.state.last_ns) if is_awaited else buffer.frontier_ns
-        if buffer.take(tick.number, tick, min, self._counts, from_ns=from_ns) > self._rules.waiting_max:
+        from_ns = min(buffer.frontier_ns, self.state.last_ns) if fills_gap else buffer.frontier_ns
+        if buffer.add(tick.number, tick, min, self._counts, from_ns=from_ns) > self._rules.waiting_max:
             self._counts["forced"] += 1
             checked_ns = buffer.frontier_ns
             buffer.force()
-            self._go_on(checked_ns, out)
+            self._evaluate_released(checked_ns, out)
 
     def advance(self, reached_ns: int, out: list[MatcherOutput]) -> None:
         """Advance the watermark and evaluate the ticks that it releases."""
         buffer = self.state.buffer
         checked_ns = buffer.frontier_ns
         if buffer.advance(reached_ns, self._rules.lateness_ns):
-            self._go_on(checked_ns, out)
+            self._evaluate_released(checked_ns, out)
 
     def resume(self) -> None:
         """Recompute the values of the ratio series, once all conditions of a restored state have been added."""
@@ -162,7 +164,7 @@ class TickEventSource:
             for series in self._series.values():
                 series.value = series.at(state.window, state.last_ns, state.price, 0)
 
-    def _go_on(self, checked_ns: int, out: list[MatcherOutput]) -> None:
+    def _evaluate_released(self, checked_ns: int, out: list[MatcherOutput]) -> None:
         """Evaluate up to the frontier; silences that ended before ``checked_ns`` were already emitted."""
         for tick in self.state.buffer.release(self._rules):
             if self._silences:
@@ -170,8 +172,8 @@ class TickEventSource:
             self._evaluate(tick, out)
         if self._silences:
             self._emit_silences(checked_ns, self.frontier_ns - 1, out)
-        self.listeners.settle(out)
-        self.trail.trim()
+        self.listeners.on_source_advanced(out)
+        self.event_times.trim()
 
     def _emit_silences(self, checked_ns: int, until_ns: int, out: list[MatcherOutput]) -> None:
         state = self.state
@@ -180,7 +182,7 @@ class TickEventSource:
             if due_ns >= state.buffer.watermark_ns:
                 self._counts["unsure"] += len(hits)  # ahead of the watermark, so the silence is not proven
             else:
-                self.listeners.hand(MatchItem(due_ns, EventKind.SILENCE, state.ticker, duration_ns), hits, out)
+                self.listeners.deliver_hits(MatchItem(due_ns, EventKind.SILENCE, state.ticker, duration_ns), hits, out)
 
     def _evaluate(self, tick: TickEvent, out: list[MatcherOutput]) -> None:
         state = self.state
@@ -189,7 +191,7 @@ class TickEventSource:
         state.count += 1
         if self._forgets_at_gaps:
             if tick.number != state.last_number + 1:
-                # Nothing is known about the way from the value before a gap to the one after it.
+                # Forget the previous value after a gap, because it is unknown which levels were crossed in between.
                 state.price = state.price_before = None
             state.last_number = tick.number
         if state.price is None:
@@ -200,11 +202,11 @@ class TickEventSource:
             state.price_before = state.price
             state.price = price
         if self._new_crosses:
-            self._enter_crosses(tick.time_ns, price)
+            self._index_new_crosses(tick.time_ns, price)
         if self._series:
-            self._judge_ratios(tick, price, hits)
+            self._evaluate_ratios(tick, price, hits)
         state.last_ns = tick.time_ns
-        self.trail.note(tick.time_ns, out)
+        self.event_times.append(tick.time_ns, out)
         if hits or self.listeners.is_watched():
             item = MatchItem(
                 tick.time_ns,
@@ -217,10 +219,10 @@ class TickEventSource:
                 tick.amount_decimals,
                 state.count,
             )
-            self.listeners.hand(item, hits, out)
-            self.listeners.show(item, hits, out)
+            self.listeners.deliver_hits(item, hits, out)
+            self.listeners.deliver_misses(item, hits, out)
 
-    def _enter_crosses(self, time_ns: int, price: int) -> None:
+    def _index_new_crosses(self, time_ns: int, price: int) -> None:
         """Move new thresholds into the index, once a price has been seen on one side of them."""
         kept = []
         for new in self._new_crosses:
@@ -232,7 +234,7 @@ class TickEventSource:
                 self._crosses.add(leaf.level, (listener, 1 << signal, leaf.direction))
         self._new_crosses = kept
 
-    def _judge_ratios(self, tick: TickEvent, price: int, hits: Hits) -> None:
+    def _evaluate_ratios(self, tick: TickEvent, price: int, hits: Hits) -> None:
         window = self.state.window
         time_ns = tick.time_ns
         amount = tick.amount * _POWERS[tick.amount_decimals]
@@ -240,11 +242,11 @@ class TickEventSource:
         if over:
             self._counts["window_overflow"] += over
         for series in self._series.values():
-            series.move(series.at(window, time_ns, price, 0), hits if self._is_known(series, time_ns) else {})
+            series.move(series.at(window, time_ns, price, 0), hits if self._is_value_reliable(series, time_ns) else {})
         if self._new_ratios:
-            self._judge_alone(time_ns, price, hits)
+            self._evaluate_new_ratios(time_ns, price, hits)
 
-    def _judge_alone(self, time_ns: int, price: int, hits: Hits) -> None:
+    def _evaluate_new_ratios(self, time_ns: int, price: int, hits: Hits) -> None:
         """Evaluate separately the conditions whose window still reaches back before their trigger's start."""
         kept = []
         is_positive = self.state.window.is_positive()
@@ -257,7 +259,11 @@ class TickEventSource:
             if series.may_reach(level, time_ns, listener.start_ns, is_positive=is_positive):
                 value = series.at(self.state.window, time_ns, price, listener.start_ns)
                 holds = value is not None and value >= level
-            if holds and not listener.fresh.get(signal, False) and self._is_known(series, time_ns, listener.start_ns):
+            if (
+                holds
+                and not listener.fresh.get(signal, False)
+                and self._is_value_reliable(series, time_ns, listener.start_ns)
+            ):
                 hits[listener] = hits.get(listener, 0) | 1 << signal
             if time_ns - series.reach_ns + 1 >= listener.start_ns:
                 listener.fresh.pop(signal, None)
@@ -267,7 +273,7 @@ class TickEventSource:
                 kept.append(new)
         self._new_ratios = kept
 
-    def _is_known(self, series: RatioSeries, time_ns: int, start_ns: int = 0) -> bool:
+    def _is_value_reliable(self, series: RatioSeries, time_ns: int, start_ns: int = 0) -> bool:
         """Return whether a series' value can be trusted.
 
         Missing trades cannot undo a move from an extreme, but they change a mean and a window's first price.
@@ -280,17 +286,17 @@ class TickEventSource:
         series = self._series.get(key)
         if series is None:
             series = self._series[key] = series_of(leaf)
-            self._reach = self._needed()
+            self._reach = self._needed_reach()
             self.state.window.grow(self._reach)
         return series
 
-    def _drop_idle(self) -> None:
+    def _drop_unused_series(self) -> None:
         used = {id(new[3]) for new in self._new_ratios}
         self._series = {key: s for key, s in self._series.items() if s or id(s) in used}
-        self._reach = self._needed()
+        self._reach = self._needed_reach()
         self.state.window.shrink(self._reach)
 
-    def _needed(self) -> Reach:
+    def _needed_reach(self) -> Reach:
         extremes_ns = history_ns = 0
         for leaf, series in self._series.items():
             if isinstance(leaf, Move) and leaf.reference is Reference.EXTREME:

@@ -1,4 +1,4 @@
-"""What the matcher takes and gives. Times are nanoseconds since the epoch; numbers are scaled integers."""
+"""The matcher's input and output types. Times are nanoseconds since the epoch; numbers are scaled integers."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ __all__ = [
 
 
 class TickEvent(NamedTuple):
-    """A trade. Of one ticker ticks sort by (time, trade number, log offset).
+    """A trade. The ticks of one ticker sort by (time, trade number, log offset).
 
     Attributes:
         number: the exchange's trade id.
         price, amount: in units of ``10^-price_decimals`` and ``10^-amount_decimals``.
-        offset: place in its log partition.
+        offset: the trade's offset in its log partition.
     """
 
     ticker: str
@@ -48,13 +48,13 @@ class TickEvent(NamedTuple):
 
 
 class BarEvent(NamedTuple):
-    """A final bar. It counts at its end.
+    """A final bar. Its event time is the bar's end.
 
     Attributes:
         open, high, low, close: in units of ``10^-price_decimals``.
         volume: in units of ``10^-volume_decimals``; None when it is not known.
         trades: None when it is not known.
-        revision: before the bar is evaluated the highest one that has come counts, later ones do not.
+        revision: the highest revision that arrives before the bar is evaluated is used; later ones are ignored.
     """
 
     ticker: str
@@ -77,7 +77,7 @@ class BarEvent(NamedTuple):
 
 
 class SourceWatermark(NamedTuple):
-    """Everything of a ticker with a time before ``reached_ns`` has come, or is declared missing.
+    """A watermark: all of a ticker's events before ``reached_ns`` have arrived or are declared missing.
 
     Attributes:
         period_seconds: None for all the ticker's events, 0 for its ticks only, else for its bars of that period.
@@ -100,11 +100,11 @@ class EventKind(IntEnum):
 
 
 class MatchItem(NamedTuple):
-    """Something that happened, as one trigger sees it. Items sort in the order in which they count.
+    """A tick, bar or silence as it is delivered to triggers. Items sort in evaluation order.
 
     Attributes:
         number: a tick's trade number, a bar's period in seconds, a silence's duration in ns.
-        price, volume: of a bar its close and volume.
+        price, volume: a tick's price and amount, or a bar's close and volume.
         ordinal: its position among the events of its source, from 1.
     """
 
@@ -134,13 +134,13 @@ class Matched(NamedTuple):
 
 
 class TriggerMatch(NamedTuple):
-    """A trigger has fired.
+    """One firing of a trigger, with the events that matched.
 
     Attributes:
         fired_at_ns: time of the event, or of the end of the window, that completed the match.
         matched: the events, in order.
         match_id: the same for the same trigger and events, so that a repeat can be dropped.
-        is_late: it lies in a gap of the feed, or was held back until that gap was closed.
+        is_late: the match lies in a gap of the feed, or was delayed until that gap was closed.
     """
 
     trigger_id: str
@@ -158,7 +158,7 @@ class EndReason(StrEnum):
 
 
 class TriggerEnd(NamedTuple):
-    """A trigger is over and is matched no longer."""
+    """The notice that a trigger has ended and is no longer evaluated."""
 
     trigger_id: str
     reason: EndReason
@@ -172,9 +172,9 @@ class TriggerDefinition(NamedTuple):
 
     Attributes:
         pattern: serialised ``Pattern``.
-        since_ns: events before it do not exist for the trigger.
+        since_ns: the trigger ignores events before this time.
         cooldown_ns: the least time between two trigger events; 0 for none.
-        expires_ns: events from here on do not exist for the trigger; 0 for never.
+        expires_ns: the trigger ignores events from this time on; 0 if it never expires.
     """
 
     trigger_id: str
@@ -198,20 +198,20 @@ class TriggerDefinition(NamedTuple):
 
 
 class MatcherRules(NamedTuple):
-    """Bounds.
+    """The time and memory limits of the matcher.
 
     Attributes:
-        lateness_ns: an event counts once its source's watermark is past it by this.
+        lateness_ns: an event is evaluated once its source's watermark is this far past it.
         hold_ns: a trigger stops waiting for a source whose watermark is this far behind another's.
         waiting_max: buffered events of one source; above it, the oldest are evaluated without the watermark.
-        queue_max: hits that one trigger of several sources holds back; over it likewise.
+        queue_max: the most events that one multi-source trigger queues; beyond that, it stops waiting for the oldest.
         buffered_max: hits that all triggers buffer; above it, the largest buffers stop waiting.
-        trail_max: events of one source whose times are kept for triggers that ask which event was next; likewise.
-        partials_max: partial matches of one trigger; over it the one that began first is dropped.
+        event_times_max: the most event times kept for one source; beyond that, triggers stop waiting for the oldest.
+        partials_max: the most partial matches of one trigger; beyond that, the oldest is dropped.
         all_partials_max: partial matches of all triggers; above it, those with most lose their older half.
-        window_ticks_max: ticks that one ticker's windows reach back to; over it the oldest leave early.
-        spans_max: spans of trade numbers that are remembered against repeats.
-        ended_max: triggers that are remembered as over.
+        window_ticks_max: the most ticks in one ticker's look-back window; beyond that, the oldest are dropped early.
+        spans_max: the most ranges of trade numbers that are kept to detect duplicates.
+        ended_max: the most ids of ended triggers that are remembered.
     """
 
     lateness_ns: int = 2 * SECOND_NS
@@ -219,7 +219,7 @@ class MatcherRules(NamedTuple):
     waiting_max: int = 200_000
     queue_max: int = 20_000
     buffered_max: int = 500_000
-    trail_max: int = 200_000
+    event_times_max: int = 200_000
     partials_max: int = 256
     all_partials_max: int = 1_000_000
     window_ticks_max: int = 200_000

@@ -1,4 +1,4 @@
-"""What is remembered of a ticker's ticks: extremes, prices and sums of amounts over any recent span of time.
+"""Sliding windows over a ticker's recent ticks: extremes, prices and sums of amounts.
 
 One window serves all conditions of a ticker, whatever their lengths: each asks for its own start.
 """
@@ -16,7 +16,7 @@ _COMPACT_MIN = 64
 
 
 class Reach(NamedTuple):
-    """How far conditions look back to extremes and to single ticks; 0 for not at all."""
+    """The look-back times that conditions need, for price extremes and for individual ticks; 0 if not needed."""
 
     extremes_ns: int = 0
     history_ns: int = 0
@@ -62,8 +62,8 @@ class TickHistory(msgspec.Struct, omit_defaults=True):
     """Prices and running sums of amounts by time.
 
     Attributes:
-        times, prices, sums: of each tick; a sum includes all amounts up to and with its tick.
-        before: sum before the first one held.
+        times, prices, sums: each tick's time, price, and cumulative amount including that tick.
+        before: the cumulative amount before the first tick that is kept.
     """
 
     times: list[int] = msgspec.field(default_factory=list)
@@ -104,9 +104,9 @@ class TickHistory(msgspec.Struct, omit_defaults=True):
 
 
 class TickWindow(msgspec.Struct, omit_defaults=True):
-    """All that is remembered of one ticker; parts that no condition needs are None.
+    """One ticker's sliding windows of lows, highs and ticks. Those that no condition needs are None.
 
-    How far back each part reaches is not saved: the conditions set it again.
+    The windows' lengths are not saved. After a restore, they are derived from the conditions again.
     """
 
     lows: Extremes | None = None
@@ -114,7 +114,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
     history: TickHistory | None = None
 
     def grow(self, reach: Reach) -> None:
-        """Create the parts that the conditions now need."""
+        """Create the windows that the conditions now need."""
         if reach.extremes_ns and self.lows is None:
             self.lows = Extremes(-1)
             self.highs = Extremes(1)
@@ -122,7 +122,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
             self.history = TickHistory()
 
     def shrink(self, reach: Reach) -> None:
-        """Drop the parts that no condition needs."""
+        """Drop the windows that no condition needs."""
         if not reach.extremes_ns:
             self.lows = self.highs = None
         if not reach.history_ns:
@@ -134,7 +134,10 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
         return lows is not None and lows.head < len(lows.values) and lows.values[lows.head] < 0
 
     def push(self, time_ns: int, price: int, amount: int, reach: Reach, entries_max: int) -> int:
-        """Add a tick and forget what is older than the reach; return how many entries left too early."""
+        """Add a tick and drop those outside the look-back time.
+
+        Return how many more were dropped for ``entries_max``.
+        """
         over = 0
         if self.lows is not None and self.highs is not None:
             start_ns = time_ns - reach.extremes_ns + 1

@@ -11,20 +11,25 @@ from relay.protocol.v1.recording_pb2 import Recording
 from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.upkeep.deletion.refetches import would_be_refetched
 
-__all__ = ["tend_deletions"]
+__all__ = ["clean_up_deletions"]
 
 _LOG = structlog.get_logger(__name__)
 _ABANDONED_NS = 600 * SECOND_NS
-"""A younger deletion is probably still running. Two at once would only get in each other's way."""
+"""The age at which an unfinished deletion is resumed. A younger one is probably still running, and would conflict."""
 _KEPT_NS = 2 * 86_400 * SECOND_NS
-"""Rows may be on their way for this long: in a spill, in the log, or in the refetches of a job, which take a day."""
+"""How long a deletion's record is kept at least, to block rows that are still in transit.
+
+Such rows may be in a spill, in the log, or in the refetches of a job, which take a day.
+"""
 
 
-def tend_deletions(tables: TableDeleter, recordings: Callable[[], Sequence[Recording] | None], *, now_ns: int) -> None:
+def clean_up_deletions(
+    tables: TableDeleter, recordings: Callable[[], Sequence[Recording] | None], *, now_ns: int
+) -> None:
     """Finish abandoned deletions, and drop old records that no recording needs.
 
     Args:
-        recordings: returns the standing recordings, or None if they are unknown. Then every record stays.
+        recordings: returns the current recordings, or None if they are unknown, which keeps the records they may need.
     """
     for one in tables.finish(lambda one: now_ns > one.at_ns + _ABANDONED_NS):
         _LOG.info("deletion_finished", ticker=one.ticker, kind=one.kind)

@@ -138,10 +138,10 @@ def list_deletions(drop: str | None, data: Path | None, config: Path | None, *, 
 def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) -> None:
     """Delete the rows that are older than keep_days now. Run it on the server.
 
-    Maintenance does so every day, but waits for this command when more than three days would go at once.
+    Maintenance does so every day, but waits for this command if it would delete more than three days at once.
     """
     from relay.tables.upkeep.deletion import TableDeleter
-    from spark_jobs.upkeep.deletion.retention import due_cuts
+    from spark_jobs.upkeep.deletion.retention import due_cutoff_changes
 
     settings = _settings(data, config)
     if not settings.keep_days:
@@ -150,7 +150,7 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
     room_bytes = _make_room(settings)
     with closing(TableDeleter(settings.tables(), room_bytes=room_bytes)) as tables:
         now_ns = time.time_ns()
-        cuts = due_cuts(tables, settings.keep_days, now_ns=now_ns)
+        cuts = due_cutoff_changes(tables, settings.keep_days, now_ns=now_ns)
         if not cuts:
             click.echo("nothing is due")
             return
@@ -158,12 +158,12 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
         click.echo(f"by this machine's clock it is {format_ns(now_ns - now_ns % 10**9)}")
         lines = [_described(cut.deletion) for cut in cuts]
         click.echo("\n".join(lines))
-        if not _is_wanted(dry_run=dry_run, yes=yes):
+        if not _confirm_deletion(dry_run=dry_run, yes=yes):
             return
         _audit(audit, "data_expired", who, "; ".join(lines))
         for cut in cuts:
             tables.delete(cut.name, cut.deletion)
-    click.echo(f"deleted them; {_about_space(room_bytes)}")
+    click.echo(f"deleted them; {_disk_space_text(room_bytes)}")
 
 
 @click.command("set-aside")
@@ -175,7 +175,7 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
 def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) -> None:
     """Take damaged or lost data files out of the tables, and keep them. Run it on the server.
 
-    FILES are named as in the error; without any, all stored files are checked. Sound files stay.
+    FILES are named as in the error; without any, all stored files are checked. Intact files stay.
 
     Their time becomes missing, so recordings, `relay import --raw` and `relay import --fill` can fill it. If a backup
     has such a file, copy it back instead.
@@ -213,7 +213,7 @@ def _damage_lines(one: DamagedFile) -> str:
 
 
 def finish_deletions(settings: TableSettings) -> None:
-    """Finish the deletions that were interrupted, and say so."""
+    """Finish the deletions that were interrupted, and print a line for each."""
     from relay.tables.upkeep.deletion import TableDeleter
 
     with closing(TableDeleter(settings)) as tables:
@@ -226,7 +226,7 @@ def undo_import(
 ) -> None:
     """Delete the rows imported from files of this name.
 
-    The file itself is needed only for a whole capture or backup.
+    The file itself must exist only to undo a whole capture or backup.
     """
     from relay.files.captures import is_capture
     from relay.tables.rows.deleted import Deletion
@@ -277,7 +277,7 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
             raise PeerError(text, code=ErrorCode.NO_DATA)
         if len(tickers) > 1:
             raise SettingsError(f"files of this name were imported as {', '.join(tickers)}; choose one with --ticker")
-        # Candles of the mark price often have the file name of the market's bars.
+        # Require --kind if it is ambiguous: mark price candles often have the same file name as the market's bars.
         kinds = sorted({one.kind for one in plan if one.kind == BARS or KINDS[one.kind].no_feed})
         if deletion.imported_from and len(kinds) > 1:
             raise SettingsError(f"files of this name were imported as {', '.join(kinds)}; choose one with --kind")
@@ -290,27 +290,27 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
             click.echo(f"Rows before {until} that were received but are not stored yet go too; --end keeps them.")
         if deletion.imported_from and tables.has_replaced(deletion):
             click.echo("This import replaced stored rows. They cannot be restored; fetch or import them again.")
-        if not _is_wanted(dry_run=dry_run, yes=yes):
+        if not _confirm_deletion(dry_run=dry_run, yes=yes):
             return
         action = "import_undone" if deletion.imported_from else "data_deleted"
         _audit(audit, action, who, "; ".join(map(_line, plan)))
         tables.order(_id_of(deletion), replace(deletion, at_ns=time.time_ns()))
-    click.echo(f"deleted {sum(one.rows for one in plan):,} rows; {_about_space(room_bytes)}")
+    click.echo(f"deleted {sum(one.rows for one in plan):,} rows; {_disk_space_text(room_bytes)}")
 
 
 def _make_room(settings: JobSettings) -> int | None:
-    """Give up the reserve of a full disk; return how much may be written at a time, if room is scarce."""
+    """Free the reserved disk space if the disk is full. Return a deletion's write limit, or None if space is ample."""
     from relay.disk.room import FREE_BY_HAND, SpaceNeed, give_up_reserve, lack_of_room
-    from spark_jobs.upkeep.deletion.room import home_of, scarce_room_bytes
+    from spark_jobs.upkeep.deletion.room import data_root_of, scarce_room_bytes
 
-    folder = home_of(settings)
+    folder = data_root_of(settings)
     give_up_reserve(folder)
     if lack := lack_of_room(folder, SpaceNeed.LOG_RUNNING):
         raise StorageError(f"nothing was deleted, because the disk is full: {lack}; {FREE_BY_HAND}")
     return scarce_room_bytes(settings)
 
 
-def _about_space(room_bytes: int | None) -> str:
+def _disk_space_text(room_bytes: int | None) -> str:
     if room_bytes is None:
         return "maintenance frees their disk space when the table snapshots expire"
     return "their disk space is free, and the tables' earlier snapshots are gone"
@@ -329,7 +329,7 @@ def _show_tables(settings: JobSettings, deletions: Sequence[Deletion]) -> None:
     click.echo(f"this changes the tables in {redact(settings.tables().warehouse)}: {', '.join(names)}")
 
 
-def _is_wanted(*, dry_run: bool, yes: bool) -> bool:
+def _confirm_deletion(*, dry_run: bool, yes: bool) -> bool:
     if dry_run:
         click.echo("dry run: nothing was deleted")
         return False
@@ -390,7 +390,7 @@ def _administrator(settings: JobSettings) -> tuple[AuditLog, str]:
     """Return the audit log and who is acting: an administrator's key, or an account that may change the keys.
 
     Raises:
-        AccessError: neither.
+        AccessError: the key is not an administrator's, or the account cannot write to the keys folder.
     """
     try:
         who = f"shell:{getpass.getuser()}"

@@ -19,11 +19,11 @@ from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["ask_recordings", "would_be_refetched"]
 
-_ANSWER_S = 10
+_REPLY_TIMEOUT_S = 10
 
 
 def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> bool:
-    """Return whether a recording reaches into time that a deletion keeps empty."""
+    """Return whether any recording covers deleted time, and so would fetch it again without the deletion's record."""
     for recording in recordings:
         if not matches_market(deletion.ticker, recording.name):
             continue
@@ -38,7 +38,7 @@ def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> b
 
 def ask_recordings(settings: JobSettings) -> list[Recording] | None:
     """Return the recordings of all users; None if no manager answers."""
-    # At the default address there may be the manager of other tables.
+    # Ask only an explicitly configured manager, because one at the default address may manage other tables.
     if "manager_request_endpoint" not in settings.model_fields_set:
         return None
     with ExitStack() as opened:
@@ -59,11 +59,11 @@ def ask_recordings(settings: JobSettings) -> list[Recording] | None:
 
 
 def _page(sockets: Sequence[Any], offset: int) -> RecordingReply | None:
-    """Ask every manager; only the leader answers with a page."""
+    """Request one page of recordings from every manager. Return the leader's reply, or None after a timeout."""
     for socket in sockets:
         send(socket, encode(RecordingRequest(action=RecordingRequest.LIST, offset=offset)))
     poller = Poller(sockets)
-    deadline = time.monotonic() + _ANSWER_S
+    deadline = time.monotonic() + _REPLY_TIMEOUT_S
     while time.monotonic() < deadline:
         poller.wait(100)
         for frames in filter(None, map(receive, sockets)):

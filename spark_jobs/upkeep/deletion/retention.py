@@ -16,18 +16,18 @@ from relay.model.times import format_ns
 from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
 
-__all__ = ["Cut", "due_cuts", "expire_rows"]
+__all__ = ["CutoffChange", "due_cutoff_changes", "expire_rows"]
 
 _LOG = structlog.get_logger(__name__)
 _RETENTION = "retention-"
 _STEP_DAYS_MAX = 3
 
 
-class Cut(NamedTuple):
-    """A move of one kind's cut-off.
+class CutoffChange(NamedTuple):
+    """A change of one data kind's retention cut-off, with the deletion that applies it.
 
     Attributes:
-        name: the id of its record.
+        name: the id of the deletion's record.
         held_days: the length of a move that needs the operator's confirmation; otherwise 0.
     """
 
@@ -42,7 +42,7 @@ def expire_rows(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: i
         if one.is_retention and one.kind not in keep_days:
             tables.forget(name)
     warnings = []
-    for name, deletion, held_days in due_cuts(tables, keep_days, now_ns=now_ns):
+    for name, deletion, held_days in due_cutoff_changes(tables, keep_days, now_ns=now_ns):
         before = format_ns(deletion.end_ns)
         if held_days:
             _LOG.warning("retention_held", kind=deletion.kind, before=before, days=held_days)
@@ -56,20 +56,20 @@ def expire_rows(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: i
     return warnings
 
 
-def due_cuts(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: int) -> list[Cut]:
-    """Return the moves that are due."""
+def due_cutoff_changes(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: int) -> list[CutoffChange]:
+    """Return the changes of retention cut-offs that are due."""
     records = tables.records()
     cuts = (_due_cut(tables, kind, days, records.get(_RETENTION + kind), now_ns) for kind, days in keep_days.items())
     return [cut for cut in cuts if cut is not None]
 
 
-def _due_cut(tables: TableDeleter, kind: str, days: int, known: Deletion | None, now_ns: int) -> Cut | None:
+def _due_cut(tables: TableDeleter, kind: str, days: int, known: Deletion | None, now_ns: int) -> CutoffChange | None:
     name = _RETENTION + kind
-    # Only a new setting moves the cut-off back. A clock that was slow for a while would make the next step a jump.
+    # Move the cut-off back only if keep_days has changed. Following a slow clock back would cause a jump later.
     reached_ns = -1
     if known is not None and known.keep_days == days:
         if not known.is_done:
-            return Cut(name, known)
+            return CutoffChange(name, known)
         reached_ns = known.end_ns
     if _cut_off_ns(now_ns, days) <= reached_ns:
         return None
@@ -83,12 +83,12 @@ def _due_cut(tables: TableDeleter, kind: str, days: int, known: Deletion | None,
         return None
     wanted = Deletion("", kind, 0, 0, end_ns, now_ns, keep_days=days)
     if known is None or stored is None or end_ns <= max(known.end_ns, stored.start_ns):
-        return Cut(name, wanted)
+        return CutoffChange(name, wanted)
     # Lowering the setting counts as confirmation for the days between the old and the new value.
     days_before = known.keep_days or (known.at_ns - known.end_ns) // DAY_NS
     step_days = (end_ns - known.end_ns) // DAY_NS
     is_ordinary = step_days <= max(0, days_before - days) + _STEP_DAYS_MAX
-    return Cut(name, wanted, 0 if is_ordinary else step_days)
+    return CutoffChange(name, wanted, 0 if is_ordinary else step_days)
 
 
 def _cut_off_ns(newest_ns: int, days: int) -> int:

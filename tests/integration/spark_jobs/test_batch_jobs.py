@@ -107,7 +107,7 @@ def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path
         lake.run(*rebuild)
 
     with monkeypatch.context() as patch:
-        patch.setattr("spark_jobs.batch.command._STORE_PATIENCE_S", 0)
+        patch.setattr("spark_jobs.batch.command._STORE_TIMEOUT_S", 0)
         options = BatchOptions(period="7s", store=True, as_json=True, output=str(tmp_path / "out"))
         capsys.readouterr()
         with pytest.raises(RetryableError, match="the bars are in the log, but the history job has stored none"):

@@ -117,7 +117,7 @@ def test_a_table_that_was_rolled_back_gets_its_rows_again(sink):
 
 def test_after_an_upgrade_the_progress_of_reading_again_is_saved(sink, monkeypatch):
     with monkeypatch.context() as release:
-        release.setattr(TableSink, "passed", lambda *_: None)
+        release.setattr(TableSink, "mark_finished", lambda *_: None)
         sink.quotes(30)
         sink.driven.turn()
     monkeypatch.setattr(sink_job, "_REREAD_MAX", 5)

@@ -158,7 +158,7 @@ def check_triggers(folder: Path, seed: int, patterns: Sequence[Any], *, session:
     passing = [register(pattern, one_shot=rng.random() < 0.3) for pattern in patterns]
     driven, matches = DrivenJob(lambda: TriggersJob(feeds.context()), session), []
     for second in range(SECONDS):
-        matches += one.take(feeds.next_second())
+        matches += one.process(feeds.next_second())
         feeds.disturb(driven, second, batches=batches)
         if second % 8 == 4:
             driven.turn()

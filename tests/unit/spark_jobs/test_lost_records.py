@@ -47,7 +47,7 @@ def test_bars_and_silences_are_true_whichever_records_are_lost(seed, is_refetche
             losing = rng.randint(1, 8) if is_troubled and rng.random() < 0.04 else max(losing - 1, 0)
             if not losing:
                 bars += fold(builder, record)
-                fired += evaluator.take([record])
+                fired += evaluator.process([record])
         read = len(feed.records)
         if rng.random() < 0.01:
             builder.restore(builder.encode())
@@ -62,7 +62,7 @@ def test_bars_and_silences_are_true_whichever_records_are_lost(seed, is_refetche
     if is_refetched:
         last = {bar.start_ns: bar for bar in bars}
         assert sum(bar.trades for bar in last.values() if not bar.incomplete) == len(trades) - 1
-    assert not builder.tickers[BTC].gaps.awaited
+    assert not builder.tickers[BTC].gaps.pending_fills
 
 
 def ticks(*numbers):
@@ -80,16 +80,16 @@ def gaps(*rows):
 
 def test_the_archive_misses_the_ids_after_its_newest_trade_until_they_come():
     holes = SinkHoles({BTC: (10, 10)})
-    assert holes.take(ticks(15, 14, 14), gaps()) == [(BTC, 11, 13, 10, 14)]
-    assert holes.take(ticks(11, 12, 16), gaps(("OPEN", 11, 13))) == [(BTC, 11, 13, 10, 14)]
-    assert holes.take(ticks(13), gaps(("FILLED", 11, 13))) == []
+    assert holes.process(ticks(15, 14, 14), gaps()) == [(BTC, 11, 13, 10, 14)]
+    assert holes.process(ticks(11, 12, 16), gaps(("OPEN", 11, 13))) == [(BTC, 11, 13, 10, 14)]
+    assert holes.process(ticks(13), gaps(("FILLED", 11, 13))) == []
 
 
 def test_the_archive_leaves_a_gap_to_its_feed_unless_the_fill_is_lost():
     holes = SinkHoles({})
-    assert holes.take(ticks(1, 5, 9), gaps(("OPEN", 2, 4), ("OPEN", 6, 8), ("UNFILLABLE", 6, 8))) == []
-    assert holes.take(ticks(2), gaps(("FILLED", 2, 4))) == [(BTC, 3, 4, 1, 5)]
-    assert holes.take([], gaps(("OPEN", 3, 4), ("UNFILLABLE", 3, 4))) == []
+    assert holes.process(ticks(1, 5, 9), gaps(("OPEN", 2, 4), ("OPEN", 6, 8), ("UNFILLABLE", 6, 8))) == []
+    assert holes.process(ticks(2), gaps(("FILLED", 2, 4))) == [(BTC, 3, 4, 1, 5)]
+    assert holes.process([], gaps(("OPEN", 3, 4), ("UNFILLABLE", 3, 4))) == []
 
 
 def test_a_java_stack_trace_is_reported_by_its_cause():

@@ -68,7 +68,7 @@ class BookFiles:
                 if lines is None:
                     break
                 for start in range(0, len(lines), _LINES_AT_ONCE):
-                    book.take(lines[start : start + _LINES_AT_ONCE])
+                    book.apply_lines(lines[start : start + _LINES_AT_ONCE])
                     await asyncio.sleep(0)
                 for record in records.take():
                     await self._task.emit(record)

@@ -21,7 +21,7 @@ from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask, with_unit
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.fetch.engine.past_trades import TradeColumns, TradeWalk, unnumbered_records
-from relay.files.contracts import has_own_size
+from relay.files.contracts import has_contract_size
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.rows import ROW_COLUMNS, unique_trades
@@ -157,7 +157,7 @@ def _in_order(path: Path, listing: Listing, span: Range | None = None) -> Iterat
         ArchiveError, SettingsError: a row is bad, has no side, or lies outside the span.
     """
     unit = ""
-    if listing.ticker.settle and has_own_size(listing.ticker):
+    if listing.ticker.settle and has_contract_size(listing.ticker):
         asset = listing.ticker.quote if listing.unit.is_inverse else listing.ticker.base
         unit = plain_text(listing.unit.size) + asset
     options = ReadOptions(kind="tick", symbol=listing.exchange_id, volume_unit=unit)

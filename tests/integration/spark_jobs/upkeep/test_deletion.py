@@ -27,7 +27,7 @@ from relay.tables.upkeep.rewrites import TableRewriter
 from relay_client.cli.data import command as data
 from spark_jobs.imports.cli import command as importing
 from spark_jobs.runtime.settings import JobSettings
-from spark_jobs.upkeep.deletion.cleanup import tend_deletions
+from spark_jobs.upkeep.deletion.cleanup import clean_up_deletions
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
 from tests.integration.spark_jobs.imports.test_import import (
     BTC,
@@ -161,7 +161,7 @@ def test_after_a_kill_at_any_commit_no_coverage_is_without_its_rows_and_maintena
                     break
                 except KeyboardInterrupt:
                     assert (lake.covered(), len(lake.bars("close"))) in (([span(0, 10)], 10), ([span(6, 10)], 10))
-            tend_deletions(tables, list, now_ns=time.time_ns() + DAY_NS)
+            clean_up_deletions(tables, list, now_ns=time.time_ns() + DAY_NS)
             assert (lake.covered(), len(lake.bars("close")), tables.records()["one"].is_done) == (
                 [span(6, 10)],
                 4,

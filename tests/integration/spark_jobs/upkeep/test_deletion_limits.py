@@ -22,7 +22,7 @@ from relay.tables.upkeep.rewrites import TableRewriter
 from relay_client.cli.data import command as data
 from spark_jobs.imports.cli import command as importing
 from spark_jobs.runtime.settings import JobSettings
-from spark_jobs.upkeep.deletion.cleanup import tend_deletions
+from spark_jobs.upkeep.deletion.cleanup import clean_up_deletions
 from spark_jobs.upkeep.deletion.refetches import ask_recordings, would_be_refetched
 from spark_jobs.upkeep.deletion.retention import expire_rows
 from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, bar_file, span, trade_file
@@ -83,7 +83,7 @@ def test_an_import_after_an_interrupted_deletion_stays_also_where_it_repeats_del
     assert len(lake.ticks("price")) == 100
     (lake.folder / "right.csv").write_text(trade_file(range(50, 150)))
     assert "finished the earlier deletion" in lake.run(importing, str(lake.folder / "right.csv"), "--ticker", BTC)
-    tend_deletions(tables, list, now_ns=time.time_ns() + DAY_NS)
+    clean_up_deletions(tables, list, now_ns=time.time_ns() + DAY_NS)
     assert lake.ticks("trade_number") == list(range(50, 150))
 
 
@@ -171,9 +171,9 @@ def test_a_record_lasts_while_a_recording_promises_its_time(lake, tables):
     lake.delete("--yes")
     later_ns = time.time_ns() + 3 * DAY_NS
     promise = Recording(name="*/USDT.BINANCE", kinds=["tick"], since=FIRST_DAY_NS)
-    tend_deletions(tables, list, now_ns=time.time_ns())
-    tend_deletions(tables, lambda: None, now_ns=later_ns)
-    tend_deletions(tables, lambda: [promise], now_ns=later_ns)
+    clean_up_deletions(tables, list, now_ns=time.time_ns())
+    clean_up_deletions(tables, lambda: None, now_ns=later_ns)
+    clean_up_deletions(tables, lambda: [promise], now_ns=later_ns)
     assert blocked_ranges(lake) == [traded(0, 4)]
     others = [
         Recording(name=ETH, kinds=["tick"], since=FIRST_DAY_NS),
@@ -182,7 +182,7 @@ def test_a_record_lasts_while_a_recording_promises_its_time(lake, tables):
     ]
     [record] = tables.records().values()
     assert would_be_refetched(replace(record, stored=None), others)
-    tend_deletions(tables, lambda: others, now_ns=later_ns)
+    clean_up_deletions(tables, lambda: others, now_ns=later_ns)
     assert tables.records() == {}
 
 

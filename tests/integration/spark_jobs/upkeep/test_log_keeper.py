@@ -68,7 +68,7 @@ def _keeper(log, spec, folder, stored=None):
 
 def _turn_until_settled(keeper):
     for minute in (30, 31):
-        keeper.turn(time.time_ns() + minute * MINUTE_NS)
+        keeper.run_once(time.time_ns() + minute * MINUTE_NS)
 
 
 def test_a_lower_retention_stops_where_the_jobs_are(embedded, log, spec, tmp_path):
@@ -116,7 +116,7 @@ def test_old_records_stay_while_their_commit_may_be_rolled_back(log, spec, tmp_p
     starts = []
     for seconds, offset in [(0, 1), (59, 3), (60, 3), (120, 2)]:
         stored[0] = offset
-        keeper.turn(first_ns + seconds * 10**9)
+        keeper.run_once(first_ns + seconds * 10**9)
         starts += log.start_offsets(spec.name)
     assert starts == [0, 0, 1, 2]
 
@@ -137,7 +137,7 @@ def test_a_retention_on_the_broker_holds_against_the_budget(embedded, log, spec,
 def test_a_replaced_log_is_reported_across_restarts_until_it_is_acknowledged(embedded, log, spec, tmp_path):
     def warnings_of_a_new_process():
         keeper = _keeper(log, spec, tmp_path)
-        keeper.turn(time.time_ns())
+        keeper.run_once(time.time_ns())
         return keeper.warnings()
 
     assert warnings_of_a_new_process() == []

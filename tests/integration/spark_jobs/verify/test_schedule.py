@@ -87,7 +87,7 @@ def test_the_night_the_report_and_the_warning_judge_candles_alike_across_midnigh
             listed = tables.disagreements(ticker, within=Range(start_ns, start_ns + DAY_NS))
         counters = Counters()
         pairs = contradictions(bar_rows(ticker, candles_of(trades), is_fetched=False), bar_rows(ticker, candles))
-        ContradictionLog(counters, lake).note_all(pairs)
+        ContradictionLog(counters, lake).log_disputed(pairs)
         assert bool(len(listed)) == bool(counters.snapshot()) == ("WRONG" in ticker), ticker
         assert not len(listed) or (start_ns + 4 * MINUTE) // 1_000 in listed["start"].cast(pa.int64()).to_pylist()
 

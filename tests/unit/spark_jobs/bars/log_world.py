@@ -76,7 +76,7 @@ class LogWorld:
             self.gaps.begin(placed.time_ns)
             self.book.on_trade(TICKER, placed)
         elif isinstance(record, GapNotice):
-            self.gaps.take(record)
+            self.gaps.apply(record)
             self.book.on_gap(TICKER, record, offset=self.offset)
         else:
             for made in self.book.on_heartbeat(TICKER, record):

@@ -211,7 +211,7 @@ def test_a_period_that_is_asked_for_later_has_its_first_bucket_from_the_store() 
     world = warm()
     world.read([trade(2, 61, 300)])
     world.periods = (60, 120)
-    world.book.want(TICKER)
+    world.book.update_periods(TICKER)
     world.read([trade(3, 100, 200), heartbeat(240)])
     longer = [bar for bar in world.said if bar.period_seconds == 120]
     assert [(bar.open, bar.close, bar.trades, bar.incomplete) for bar in longer] == [(100, 200, 3, True)]

@@ -285,7 +285,7 @@ def test_of_a_ticker_that_has_moved_nothing_is_made_before_the_archive_has_its_o
     growing.trade(5, 50).turn().grow(3).trade(6, 51).heartbeat(60).turn()
     store = growing.job.job._store
     assert [one.partition for one in store.waiting()] == [0]
-    assert store._turn(growing) == 0
+    assert store._publish_ready(growing) == 0
     growing.archived[1] = 1
     wait_until(lambda: growing.logged() == [(0, 0, 51)], what="the bar", deadline_s=60)
     assert [bar.trades for bar, _ in growing._bars()] == [2]

@@ -23,8 +23,8 @@ from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, MadeBar
 from spark_jobs.bars.messages import is_same_bar, message_of_bar, message_of_row
+from spark_jobs.bars.period_leases import WantedPeriods
 from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of
-from spark_jobs.bars.wanted import WantedPeriods
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.runtime.state.snapshot import JobSnapshot
 from spark_jobs.runtime.state.state_store import StateStore

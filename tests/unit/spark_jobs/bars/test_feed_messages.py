@@ -145,10 +145,10 @@ def test_an_interruption_is_replaced_by_the_next_and_ends_with_its_own_word() ->
     book = GapTimeline()
     book.begin(5)
     for word in (notice("OPEN", 20, 25, 7, 8), notice("OPEN", 40, 45, 10, 20), notice("OPEN", 46, None, 20)):
-        assert book.take(word) is None
-    assert book.take(notice("OPEN", 40, None, 0)) is None
+        assert book.apply(word) is None
+    assert book.apply(notice("OPEN", 40, None, 0)) is None
     assert [(gap.first, gap.last, gap.from_ns) for gap in book.open] == [(20, 25, 7), (40, None, 10)]
-    assert book.take(notice("FILLED", 40, 45, 0, 30)) == (10, 30)
+    assert book.apply(notice("FILLED", 40, 45, 0, 30)) == (10, 30)
     assert [(gap.first, gap.last) for gap in book.open] == [(20, 25)]
 
 
@@ -176,15 +176,15 @@ def test_a_gap_of_an_attempt_that_was_killed_holds_no_bar_back(resumed_after: in
 
 def test_an_interruption_that_begins_later_sets_the_time_before_it_free() -> None:
     book = GapTimeline()
-    book.take(notice("OPEN", 40, None, 10))
-    assert book.take(notice("OPEN", 50, None, 60)) == (10, 60)
+    book.apply(notice("OPEN", 40, None, 10))
+    assert book.apply(notice("OPEN", 50, None, 60)) == (10, 60)
     assert not book.is_open(10, 60)
     assert book.is_open(10, 61)
 
 
 def test_a_first_attempt_anew_ends_an_interruption_that_nobody_remembers() -> None:
     book = GapTimeline()
-    book.take(notice("OPEN", 46, None, 10))
-    book.take(notice("OPEN", None, 99, 50, 80))
-    assert book.take(notice("UNFILLABLE", None, 99, 50, 80)) == (10, 80)
+    book.apply(notice("OPEN", 46, None, 10))
+    book.apply(notice("OPEN", None, 99, 50, 80))
+    assert book.apply(notice("UNFILLABLE", None, 99, 50, 80)) == (10, 80)
     assert (book.open, book.lost) == ([], [(10, 80)])

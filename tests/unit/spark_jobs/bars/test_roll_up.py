@@ -13,7 +13,7 @@ from relay.model.ranges import Range
 from relay.tables.schema import STORED_NUMBER, TICK_BARS_COLUMNS
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import MadeBar
-from spark_jobs.bars.roll_up import children_of, pieces
+from spark_jobs.bars.roll_up import pieces, summable_bars
 from spark_jobs.bars.stored_bar import bar_of_ticks, joined_bar
 
 TICKER, MINUTE = "BTC/USDT.BINANCE", 60 * 10**9
@@ -131,7 +131,7 @@ def test_stored_rows_become_the_bars_that_they_were_and_what_cannot_be_added_up_
     stored = raw.set_column(
         at, TICK_BARS_COLUMNS.field("start"), raw["start"].cast(TICK_BARS_COLUMNS.field("start").type)
     )
-    assert children_of(stored) == bars[:-1]
+    assert summable_bars(stored) == bars[:-1]
 
 
 def test_a_trade_without_a_side_makes_a_live_bar_incomplete():

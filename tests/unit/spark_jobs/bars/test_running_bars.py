@@ -6,8 +6,8 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.tick_batch import TickRow
 from relay.protocol.v1.market_pb2 import Heartbeat
 from spark_jobs.bars.engine.values import BarRules
+from spark_jobs.bars.period_leases import TickerPeriods
 from spark_jobs.bars.step import BarParameters, bars_step
-from spark_jobs.bars.wanted import TickerPeriods
 from spark_jobs.runtime.records import NO_RECORDS
 from tests.conformance.test_tick_batches import batch, table
 

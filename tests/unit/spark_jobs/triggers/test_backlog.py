@@ -19,6 +19,6 @@ def test_an_overflow_halves_each_large_buffer_once_and_spares_the_small():
     for name, buffer in buffers.items():
         backlog.add(name, buffer)
     buffers["growing"].buffered = 80
-    backlog.note("growing", [])
+    backlog.update_size("growing", [])
     assert [buffer.buffered for buffer in buffers.values()] == [24, 4, 40]
     assert (backlog.buffered, counts) == (68, {"overflow": 2})

@@ -141,7 +141,7 @@ def evaluated(wanted, rng, *, refuses):
     for step in range(-6, 3 * STEPS):
         for feed in feeds:
             records = feed.step(BASE + step * STEP_NS, faults=0.1 * (0 <= step < STEPS))
-            fired += [one.match for one in evaluator.take(records)]
+            fired += [one.match for one in evaluator.process(records)]
         if rng.random() < 0.03:
             evaluator = TriggerEvaluator(evaluator.encode(), lateness_ns=0)
     ticks = [TickEvent(t, at, n, price, 0, amount, 0, 0) for t in TICKERS for n, at, price, amount in markets[t]]

@@ -116,7 +116,7 @@ def test_a_removed_trigger_fires_no_more_and_leaves_the_others_alone():
     market.matcher.remove(ID)
     assert not market.matcher.sources
     assert not market.matcher._periods
-    assert not market.matcher._users
+    assert not market.matcher._triggers_by_source
 
 
 def test_a_wrong_pattern_is_refused_and_changes_nothing():

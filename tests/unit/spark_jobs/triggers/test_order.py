@@ -181,7 +181,7 @@ def test_an_event_of_a_source_that_was_slow_still_breaks_a_strict_sequence():
 
 
 def test_a_trail_is_bounded_and_its_followers_go_on_without_the_slow_source():
-    market = Market(STRICT, rules=RULES._replace(trail_max=8)).mark(0)
+    market = Market(STRICT, rules=RULES._replace(event_times_max=8)).mark(0)
     for second in range(40):
         market.tick(second, 40).mark(second + 1, BTC)
     assert trail(market) <= 8
@@ -250,7 +250,7 @@ def test_under_every_bound_too_batches_and_restarts_change_nothing(wanted, seed)
     rng.shuffle(sent)
     rules = MatcherRules(lateness_ns=S, hold_ns=2 * S, waiting_max=12, queue_max=6, partials_max=3, window_ticks_max=8)
     rules = rules._replace(
-        buffered_max=rng.choice([5, 500]), all_partials_max=rng.choice([4, 500]), trail_max=rng.choice([4, 500])
+        buffered_max=rng.choice([5, 500]), all_partials_max=rng.choice([4, 500]), event_times_max=rng.choice([4, 500])
     )
     triggers = [worlds.trigger_of(f"{n:08d}", w) for n, w in enumerate(wanted)]
     whole = worlds.run(triggers, sent, random.Random(1), rules)

@@ -34,7 +34,7 @@ class WantedPeriods:
     Args:
         always: periods of every ticker, in seconds.
         clock: monotonic seconds.
-        asked_max: leased periods of one ticker; beyond it, those that were leased first stay.
+        asked_max: the most leased periods for one ticker. If more are requested, those leased first are kept.
     """
 
     def __init__(

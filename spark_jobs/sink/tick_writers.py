@@ -1,4 +1,4 @@
-"""Lets the two jobs that write ``market.ticks`` take turns, so that neither stores a trade that the other has."""
+"""A lock and shared ids for the two jobs that write ``market.ticks``, so that no trade is stored twice."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ __all__ = ["TICK_WRITERS"]
 
 
 class _TickWriters:
-    """State shared by the two jobs, which always run in one driver under the lease of the job "ticks"."""
+    """State shared by the sink and the job for fetched rows. Both run in one driver, under the lease of ``ticks``."""
 
     def __init__(self) -> None:
-        self.turn = threading.Lock()
+        self.batch_lock = threading.Lock()
         self._fetched: dict[str, int] = {}
 
     def note_fetched(self, fetched: Iterable[PendingWrite]) -> None:
@@ -25,7 +25,7 @@ class _TickWriters:
             self._fetched[ticker] = max(number, self._fetched.get(ticker, number))
 
     def with_fetched(self, table: TableVersion) -> TableVersion:
-        """Raise the sink's cached highest ids to those that fetches have stored, so that it looks those ids up."""
+        """Raise the sink's cached highest ids to the highest fetched ones, so that it checks them for duplicates."""
         ahead = {t: number for t, number in self._fetched.items() if number > table.highest.get(t, number)}
         return replace(table, highest={**table.highest, **ahead}) if ahead else table
 
