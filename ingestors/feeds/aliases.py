@@ -12,7 +12,7 @@ __all__ = ["AliasedConnections"]
 
 
 class AliasedConnections:
-    """A connection knows one ticker for each market, so each further ticker of a market goes to other connections."""
+    """Gives each further ticker of a market other connections, since a connection has one ticker per market."""
 
     def __init__(self, first: LiveConnections, open_more: Callable[[], LiveConnections]) -> None:
         self._groups = [first]

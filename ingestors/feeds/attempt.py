@@ -39,14 +39,14 @@ LiveProgress = Callable[[int, int, Logged], None]
 """Called with emitted messages, the newest exchange time, and the watermark of the log."""
 
 _LONG_WAIT_NS = 40 * SECOND_NS
-"""A shorter one cannot be foretold: it depends on where in the exchange's minute it falls."""
+"""The shortest snapshot wait to report. A shorter one depends on when the rate limit's minute starts."""
 
 
 class Attempt:
-    """Every method but :meth:`wait` returns at once.
+    """One attempt at a live feed. Every method but :meth:`wait` returns at once.
 
     Args:
-        name: of the feed.
+        name: the feed's name.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class Attempt:
             feed.hold()
 
     def channel(self) -> WatchedChannel | None:
-        """Return its subscription for the witnesses, if it has best levels that they could check."""
+        """Return the feed's channel for the witness checks; None if it has no best levels to compare."""
         market = self.market
         if self._kind not in (BOOK, QUOTE) or self._own is None or not isinstance(self.feed, WitnessedFeed):
             return None
@@ -96,7 +96,7 @@ class Attempt:
         )
 
     def subscribe(self) -> None:
-        """Let the source deliver. Only trades are polled while they are silent."""
+        """Subscribe to the market. Only a trade feed is also polled by REST while it is silent."""
         feed = self.feed
         if self._own is None:
             self.market.connections.add(self._listing, self.on_event)
@@ -105,7 +105,7 @@ class Attempt:
             self._own.add(self._listing, self.on_event, reached, lambda: feed.output.emitted, feed.newest_sequence)
 
     async def wait(self) -> JobResult:
-        """Return its result once it is cut, its shadow is of no use any more, or the exchange refuses the ticker."""
+        """Return the result once the attempt ends at a cut, fails as a shadow, or is refused by the exchange."""
         ends: list[asyncio.Future[Any]] = [self._refused, self._result]
         wait = partial(asyncio.wait, ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED)
         while not (await wait())[0]:
@@ -124,7 +124,7 @@ class Attempt:
         self.feed.stop()
 
     def on_event(self, event: SocketEvent) -> None:
-        """Take what the source delivers."""
+        """Pass a socket event to the attempt's role and feed."""
         has_ended = type(self.role) is Ended
         has_standby = self.role.standby is not None
         if not self.role.is_idle and isinstance(event, Disconnected | Stalled | BadMessage):
@@ -147,25 +147,25 @@ class Attempt:
         return self.feed.awaited_from_ns() if self.role.is_idle else 0
 
     def heartbeat(self) -> None:
-        """Tell the feed how far its connection is, and report."""
+        """Update the feed with its connection's progress, send its heartbeat, and report to the worker."""
         feed = self.feed
         connections = self.market.connections
         feed.on_alive(connections.alive_ns(self._ticker), lag_ns=connections.lag_ns(self._ticker))
         feed.fault = connections.fault(self._ticker)
         feed.heartbeat()
         if self._own is not None and not self._kind.has_state:
-            # Otherwise a half-open connection would last for longer than a shadow holds its messages.
+            # Check for a stale connection, because a half-open one would outlast the shadow's buffer.
             feed.is_connection_in_doubt = not self.role.is_idle and self._own.is_in_doubt(self._ticker)
         self._read_on_after_pause()
         self._become(self.role.on_heartbeat(self._shared.monotonic_ns()))
         self.report()
 
     def report(self) -> None:
-        """Tell the worker its progress."""
+        """Report the feed's progress to the worker."""
         self._progress(self.feed.output.emitted, self.feed.output.newest_ns, self.feed.logged)
 
     def status(self) -> dict[str, Any]:
-        """Return its entry of the status page."""
+        """Return the attempt's entry on the status page."""
         status = self.feed.status()
         if end := self._market_end():
             status |= {"reason": end, "has_ended": True}
@@ -174,7 +174,7 @@ class Attempt:
         return status
 
     def problem(self) -> str:
-        """Return why it receives nothing; empty if it is connected."""
+        """Return why the feed receives nothing; empty if it is connected."""
         if end := self._market_end():
             return end
         feed = self.feed
@@ -187,11 +187,11 @@ class Attempt:
         return self._snapshot_wait() or f"{what}: {feed.reason(phase) or 'connecting'}"
 
     def take_over(self, cut: FeedCut) -> bool:
-        """Let a shadow go on from its predecessor's cut; return whether it does."""
+        """Make a shadow continue from its predecessor's cut; return whether it has taken over."""
         return self._become(self.role.on_take_over(cut))
 
     def release(self, successor: int, from_ns: int) -> None:
-        """Set the attempt that is ready to take the feed over; 0 takes the release back."""
+        """Set the attempt that is ready to take the feed over; 0 cancels the handover."""
         self._become(self.role.on_release(self._successor(successor, from_ns), self._shared.monotonic_ns()))
         self.feed.on_activated()
 
@@ -201,24 +201,24 @@ class Attempt:
         self.feed.on_activated()
 
     def set_awaited(self, *, is_awaited: bool) -> None:
-        """Take whether a subscriber or a trigger waits for its feed."""
+        """Set whether a subscriber or a trigger uses the feed."""
         if is_awaited != self.feed.is_log_awaited:
             self.feed.is_log_awaited = is_awaited
             self.feed.on_activated()
 
     def check_standby(self) -> None:
-        """End if its standby may have what it has missed."""
+        """End the attempt if it may have missed a message that its standby has."""
         self._read_on_after_pause()
         self._become(self.role.on_change())
 
     def abandon(self, *, reads_on: bool = False) -> None:
-        """Another attempt has the feed, so nothing more is to be published, or only what has arrived until now."""
+        """Stop publishing, because another attempt has the feed. With ``reads_on``, first process what has arrived."""
         self.feed.is_overtaken = True
         self._become(self.role.on_overtaken(self._shared.wall_ns()) if reads_on else self.role.on_replaced())
         self.feed.on_activated()
 
     def _read_on_after_pause(self) -> None:
-        """Do not give way to a standby for a delay that a pause explains: the standby may have been paused too."""
+        """Drop the standby if a process pause explains the stale feed, because the standby may have paused too."""
         if self.role.standby is None or not self.feed.is_in_doubt:
             return
         if self._shared.pauses.recent(self._shared.monotonic_ns()):
@@ -228,7 +228,7 @@ class Attempt:
         return Successor(attempt, from_ns, self._shared.wall_ns()) if attempt else None
 
     def _become(self, role: AttemptRole) -> bool:
-        """Take the role that an event has led to; return whether it is another."""
+        """Switch to a role; return whether it differs from the current one."""
         if role is self.role:
             return False
         self.role = role
@@ -239,13 +239,13 @@ class Attempt:
         return True
 
     def _market_end(self) -> str:
-        """Return why its market has ended, if the feed has stopped working."""
+        """Return why the market has ended, if the feed has stopped working."""
         if self.feed.phase not in (FeedPhase.CONNECTING, FeedPhase.DOWN, FeedPhase.MUTE):
             return ""
         return self.feed.market.end(0, self._shared.wall_ns())
 
     def _snapshot_wait(self) -> str:
-        """Say how long the snapshots of its host will take, if that is long."""
+        """Return a notice of how long the host's queued snapshots will take; empty if the wait is short."""
         market = self.market
         if not isinstance(market.ordering, BookSync) or self.feed.fault:
             return ""
@@ -254,10 +254,10 @@ class Attempt:
         return snapshot_wait_notice(wait_ns // SECOND_NS) if wait_ns >= _LONG_WAIT_NS else ""
 
     async def _check_listing(self) -> None:
-        """Tell a silent feed what the exchange's market list says now."""
+        """Refresh a silent feed's listing from the exchange's market list."""
         try:
             self.feed.market.listing = await self.market.find(self._ticker)
         except RelayError as error:
-            # Some exchanges drop a delisted market from their list. Its state must not stand for ever.
+            # Some exchanges drop a delisted market from their list. Its last state must not stay valid for ever.
             if error.code == ErrorCode.UNKNOWN_SYMBOL and not isinstance(self.feed, TradeFeed):
                 self.feed.market.listing = replace(self._listing, status=ListingStatus.DELISTED)

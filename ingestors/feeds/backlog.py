@@ -14,12 +14,12 @@ __all__ = ["FrameBacklog", "FrameHandler"]
 
 
 _SLICE_BYTES = 128 * 1024
-"""Processed in one turn of the loop: about five hundred JSON trades of one read."""
+"""The bytes processed in one loop iteration: about five hundred JSON trades of one read."""
 _DEFERRED_MAX = 64
-"""A turn reads a socket once, and after a large read more is waiting there. So many turns in a row may only read."""
+"""The most loop iterations in a row that only read. Each reads a socket once, and a large read leaves more."""
 _FRAME_BYTES = 56
 _READ_BYTES = 200
-"""Memory of a waiting frame beside its payload, and of the read that it came with."""
+"""The memory overhead of each queued frame, and of each queued read."""
 
 FrameHandler = Callable[[int, list[bytes], int], None]
 """Called with the connection's number, the payloads of one read and the receive time."""
@@ -30,10 +30,10 @@ def _size(data: list[bytes]) -> int:
 
 
 class FrameBacklog:
-    """A bounded queue, in order of arrival; a small read that finds it idle is processed at once.
+    """A bounded FIFO queue of frames. A small read is processed at once if the queue is empty.
 
     Args:
-        bytes_max: above it reading is paused, until a quarter of it is free.
+        bytes_max: the size at which reading pauses, until a quarter of the queue is free.
         set_reading: pauses (False) or resumes (True) the sockets.
     """
 
@@ -53,7 +53,7 @@ class FrameBacklog:
         return max(0, wall_ns - self._waiting[0][3]) if self._waiting else 0
 
     def put(self, handle: FrameHandler, number: int, data: list[bytes], received_ns: int) -> None:
-        """Process frames, now or in a later turn of the loop."""
+        """Process frames, now or in a later loop iteration."""
         size = _size(data)
         self._is_arriving |= size >= _SLICE_BYTES
         if not self._waiting:
@@ -69,11 +69,11 @@ class FrameBacklog:
             self._set_reading(False)
 
     def discount(self, count: int) -> None:
-        """Refund most of the slice's budget for so many frames of the present read, which were cheap to process."""
+        """Refund most of the processing budget for ``count`` frames of this read that were cheap to process."""
         self._credit += count * self._frame_bytes * 31 // 32
 
     def clear(self) -> None:
-        """Drop what waits."""
+        """Drop all queued frames."""
         self._waiting.clear()
         self.size_bytes = 0
 

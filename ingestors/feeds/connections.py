@@ -1,4 +1,4 @@
-"""An exchange's WebSockets at work: executes the connection plan's commands on the event loop."""
+"""Runs an exchange's WebSockets by executing the connection plan's commands on the event loop."""
 
 from __future__ import annotations
 
@@ -58,9 +58,9 @@ _BEHIND_NS = 250_000_000
 _POLL_BURST = 2
 
 EventConsumer = Callable[[SocketEvent], None]
-"""Takes the events of one market and returns at once."""
+"""Handles the events of one market without blocking."""
 ReachedId = Callable[[], int | None]
-"""Returns what :data:`FetchLatestId` reports if a feed has missed nothing; None if the feed cannot tell."""
+"""Returns a feed's last trade id, to compare with :data:`FetchLatestId`; None if it is unknown."""
 
 
 class LiveConnections:
@@ -70,19 +70,19 @@ class LiveConnections:
         exchange: upper-case name.
         make_protocol: makes one connection's protocol.
         base_url: ``ws`` or ``wss``.
-        counters: of the process, under ``live.{exchange}``.
+        counters: the process's counters; names start with ``live.{exchange}``.
         jitter: returns a whole number of [0, n).
         deliver: gets the events of markets that are added without a consumer of their own.
         fetch_latest: asks REST for a silent market's newest trade; None to trust silence.
-        bounds: of each connection.
-        headers: of each handshake.
+        bounds: the size limits of each connection.
+        headers: sent with each handshake.
         proxy_url: empty for the proxy of the environment.
         setting: the setting that holds ``base_url``, named when the host blocks us.
-        advice: further advice for that error.
-        address: shared with the other kinds and segments on this host.
-        lanes: get every message first.
+        advice: added to the error message when the host blocks us.
+        address: the host's per-address limits, shared with other kinds and segments.
+        lanes: are offered every message before Python parses it.
         batched: context manager around the messages of one read, used where there are no lanes.
-        raw: keeps the traffic.
+        raw: stores the traffic as raw messages.
     """
 
     def __init__(
@@ -136,7 +136,7 @@ class LiveConnections:
         self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
         self._pauses = PauseWatch()
         self._trails: dict[int, DelayedReads] = {}
-        # Bound once, because every waiting frame refers to it.
+        # Bind the method once, because every queued frame holds a reference to it.
         self._message_handler = self._on_messages
         self._poll_budget = HostBudget(
             BudgetLimits(make_protocol().limits.polls_per_minute, _POLL_BURST), jitter=jitter
@@ -157,7 +157,7 @@ class LiveConnections:
         count: Callable[[], int] = int,
         sequence: Callable[[], int | None] = lambda: None,
     ) -> None:
-        """Subscribe a market; its events come from now on. For the callbacks, see :meth:`ConnectionPlan.add`."""
+        """Subscribe a market and start delivering its events. For the callbacks, see :meth:`ConnectionPlan.add`."""
         ticker = str(listing.ticker)
         consumer = consumer or self._deliver
         if refusal := self._address.subscribe((self, ticker)):
@@ -183,11 +183,11 @@ class LiveConnections:
         self._execute(self._plan.remove(ticker))
 
     def resubscribe(self, ticker: str) -> None:
-        """Make the exchange start a market again."""
+        """Unsubscribe a market and subscribe it again."""
         self._execute(self._plan.resubscribe(ticker, self._clock.monotonic_ns()))
 
     def note(self, ticker: str, fields: Mapping[str, object]) -> None:
-        """Keep something about a market's channel among its raw messages."""
+        """Store an annotation about a market's channel among its raw messages."""
         for number in self._plan.numbers_of(ticker):
             if (kept := self._kept.get(number)) is not None:
                 kept.note({"channel": ticker, **fields})
@@ -199,11 +199,11 @@ class LiveConnections:
         return max(0, alive_ns - self._plan.delay_ns(ticker, now_ns))
 
     def is_in_doubt(self, ticker: str) -> bool:
-        """Return whether the ticker's connection is silent or late. The first call starts the pings that show this."""
+        """Return whether the ticker's connection is silent or late. The first call starts pinging it."""
         return self._plan.is_in_doubt(ticker, self._clock.monotonic_ns())
 
     def passed_ns(self, ticker: str) -> int:
-        """Return the wall time before which all that the exchange has sent has come. It starts the pings, too."""
+        """Return the wall time up to which all of the exchange's messages have arrived. The first call starts pings."""
         return self.alive_ns(ticker) - self._plan.lateness_ns(ticker, self._clock.monotonic_ns())
 
     def fault(self, ticker: str) -> str:
@@ -292,7 +292,7 @@ class LiveConnections:
                 del self._trails[number]
 
     def _pass_trail(self, number: int, processed_ns: int = INT64_MAX) -> None:
-        """Process a successor's waiting reads; by default all, so that no later frame overtakes them."""
+        """Process a replacement connection's delayed reads; by default all, so that no later frame overtakes them."""
         if (trail := self._trails.get(number)) is None or self.lanes is None:
             return
         for messages, received_ns, read_ns in trail.due(processed_ns):
@@ -300,9 +300,9 @@ class LiveConnections:
             self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
     def _process(self, number: int, messages: list[bytes], received_ns: int, read_ns: int, count: int) -> None:
-        """``count`` includes the repeats that were dropped."""
+        """Process the messages of one read. ``count`` includes the duplicates that were dropped."""
         if self._plan.has_ended(number):
-            # A lane would take them, and leave the successor's copies to Python.
+            # Ignore a closed connection. A lane would accept its messages and leave the successor's copies to Python.
             return
         is_prompt = self._plan.on_read(number, read_ns, count)
         if self._batched is not None and self.lanes is None and len(messages) > 1:
@@ -436,7 +436,7 @@ class LiveConnections:
         if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
             outcome = blocked(outcome, host=self._host, setting=self._setting, advice=self._advice)
         self._counters.add(f"{self._prefix}.connects.failed")
-        # An outage is probed every second.
+        # Log an outage only once, because the connection is retried every second.
         if not outcome.is_unreachable or outcome.message != self._address.gate.failure:
             _LOG.warning("socket_refused", exchange=self._exchange, kind=str(outcome.kind), reason=outcome.message)
         self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))
@@ -452,7 +452,7 @@ class LiveConnections:
             opening.cancel()
 
     def _poll(self, poll: PollLatest) -> None:
-        """Ask one market after another, so that many silent ones take little of the REST budget at a time."""
+        """Queue a poll of a silent market. Polls run one at a time, to use little of the REST budget."""
         if self._fetch_latest is None:
             return
         self._to_poll[str(poll.listing.ticker)] = poll

@@ -26,8 +26,8 @@ class FeedDependencies:
     """The outputs and clocks of a process.
 
     Attributes:
-        sink: fast path.
-        topic_prefix: of the event log's topics.
+        sink: publishes to the gateways.
+        topic_prefix: the prefix of the event log's topics.
         lagging_after_ns: a feed that is further behind reports it in its heartbeats.
         is_batched: the log gets tick batches instead of one record for each tick.
     """

@@ -1,4 +1,4 @@
-"""Puts the live side of a process together: fast path, forwarder, spill, sockets of every exchange."""
+"""Builds a process's live service: publisher, log forwarder, spill, and each exchange's sockets."""
 
 from __future__ import annotations
 
@@ -58,14 +58,14 @@ def open_live_service(
     counters: Counters,
     raw: RawKeeper | None = None,
 ) -> LiveService:
-    """Open the live side; nothing connects to an exchange before a ticker is wanted.
+    """Build the live service. It connects to an exchange only once a feed starts.
 
     Args:
-        exchanges: REST sides by name.
+        exchanges: the exchanges' REST clients, by name.
         source_id: name of this ingestor in heartbeats.
-        epoch: of its publisher, random for each start.
+        epoch: the publisher's epoch, random for each start.
         jitter: randomness of back-off.
-        raw: keeps the traffic.
+        raw: stores the traffic as raw messages.
 
     Raises:
         SettingsError: the spill folder is in use or cannot be made, or a relay's address does not fit.

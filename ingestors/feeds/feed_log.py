@@ -1,4 +1,4 @@
-"""Warnings that all feeds of a connection give at once. Logging thousands would make a late ingestor later still."""
+"""Rate-limits the warnings that all feeds of a connection raise at once, which would slow a late ingestor."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ class FeedLog:
         self._second = 0
 
     def warn(self, event: str, **fields: object) -> None:
-        """Take a feed's warning."""
+        """Log a feed's warning, or only count it if this second's limit is reached."""
         self._counts[event] += 1
         if self._counts[event] <= _LINES_MAX:
             _LOG.warning(event, **fields)
 
     def on_timer(self, now_ns: int) -> None:
-        """Log what the last second has left out."""
+        """Log how many warnings were suppressed in the last second."""
         if now_ns // SECOND_NS == self._second:
             return
         self._second = now_ns // SECOND_NS

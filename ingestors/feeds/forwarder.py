@@ -1,4 +1,4 @@
-"""Live records on their way to the event log: straight, or over the spill while the log is unreachable."""
+"""Sends live records to the event log, through the spill while the log is unreachable."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ __all__ = ["LogForwarder"]
 _TURN_MAX = 2_000
 _RECORDS_MIN = 20
 _ANSWERS_MIN = 1_000
-"""An answer costs far less than a record."""
+"""The fewest acknowledgements to handle per iteration. They cost far less than records."""
 _STEP_NS = 2_000_000
-"""How long a turn spends on old acknowledgements, and as long on old records. It runs on the feeds' thread."""
+"""The time per iteration for queued acknowledgements, and again for queued records, on the feeds' thread."""
 _REFUSAL_CHARACTERS_MAX = 400
 _ADOPT_EVERY_NS = 5_000_000_000
 _SILENCE_NS = 5_000_000_000
@@ -28,7 +28,7 @@ _SILENCE_NS = 5_000_000_000
 
 
 class LogForwarder:
-    """Appends in order for every key; never blocks for the log's sake.
+    """Appends records to the event log in order for each key, without ever blocking on it.
 
     Args:
         spill: where records wait on disk.
@@ -58,19 +58,19 @@ class LogForwarder:
         self._refusals: dict[tuple[str, bytes], str] = {}
         self._with_holes: set[tuple[str, bytes]] = set()
         self._spent_at: deque[int] = deque()
-        """For each spent segment of the spill, a value of :attr:`appended` that includes all its records."""
+        """For each fully read spill segment, a value of :attr:`appended` that includes all its records."""
         self._has_refused_spill = False
         """Whether a record was given up since the spill was last empty."""
         self._arrived = 0
-        """Records since the last turn. A turn does at least as much, or a busy feed would outrun it."""
+        """New records since the last iteration. Each handles at least as many, or a busy feed would outrun it."""
         self._oldest = 0
         self.appended = 0
         """How many records were handed to the log."""
         self.is_prepared = False
-        """Set once the log knows the topic: an append never waits then."""
+        """Set once the log's topics are looked up, after which an append never blocks."""
         self.prepare_error = ""
         self.partitions: dict[str, int] = {}
-        """How many each prepared topic has."""
+        """The number of partitions of each prepared topic."""
 
     @property
     def is_straight(self) -> bool:
@@ -103,7 +103,7 @@ class LogForwarder:
         return True
 
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
-        """Append an entry; return False when it could be kept nowhere."""
+        """Append an entry; return False if neither the log nor the spill can take it."""
         self._arrived += 1
         if self.is_straight and self._append(entry):
             return True
@@ -112,7 +112,7 @@ class LogForwarder:
         return kept
 
     def turn(self) -> None:
-        """Hand out acknowledgements, and forward what waits."""
+        """Dispatch acknowledgements, and forward queued records to the log."""
         may_forward = self._watch_silence()
         self._take_answers()
         self._adopt()
@@ -135,18 +135,18 @@ class LogForwarder:
             self._spill.adopt()
 
     def _watch_silence(self) -> bool:
-        """Note whether the log answers; return whether to forward spilled records in this turn."""
+        """Check whether the log answers; return whether to forward spilled records in this iteration."""
         now_ns = self._monotonic_ns()
         is_answering = bool(self._done) or not self._unacknowledged
         if not is_answering and now_ns - self._waiting_since_ns < _SILENCE_NS:
             return not self._is_silent
-        # A silent log still gets some now and then, because its other partitions may work. They also stay on disk.
+        # Send a silent log some records now and then, because its other partitions may work. They also stay on disk.
         self._is_silent = not is_answering
         self._waiting_since_ns = now_ns
         return True
 
     def _allowance(self, at_least: int = _RECORDS_MIN) -> Iterator[None]:
-        """Yield once for each record that one step of a turn may handle."""
+        """Yield once for each record that one step of an iteration may handle."""
         until_ns = self._monotonic_ns() + _STEP_NS
         yield from repeat(None, self._arrived + at_least)
         for _ in range(_TURN_MAX):
@@ -163,7 +163,7 @@ class LogForwarder:
                     self._refusals.pop((entry.topic, entry.key), None)
                 self._acknowledged(entry)
             elif not self._gives_up(entry, error):
-                # The log refused it although it was reachable: it goes again, in front of everything newer.
+                # Retry the refused record before any newer one.
                 self._refused.append(entry)
         while self._oldest < self.appended and self._oldest not in self._unacknowledged:
             self._oldest += 1
@@ -212,7 +212,7 @@ class LogForwarder:
     def _gives_up(self, refused: LogEntry, error: BaseException) -> bool:
         """Count a refusal; return whether the record is dropped.
 
-        What may pass is retried. Of a lasting refusal only trades are, so that nothing holds them up.
+        Transient errors are retried. After a permanent error only trades are, so that other records cannot block them.
         """
         self._counters.add("live.log.refused")
         self._refusals[refused.topic, refused.key] = str(error)[:_REFUSAL_CHARACTERS_MAX]

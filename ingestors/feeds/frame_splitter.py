@@ -17,9 +17,10 @@ _LENGTH_BYTES = {126: 2, 127: 8}
 
 
 class FrameSplitter(asyncio.BufferedProtocol):
-    """Takes a transport over between two frames, and hands the library each frame of another kind.
+    """Reads a transport in place of the WebSocket library, and passes on the frames that it cannot split itself.
 
-    It never gives the transport back. In a burst hardly any read ends between two frames, so it could not return.
+    It keeps the transport for good. Taking it again would need a read that ends between frames, which is rare in a
+    burst.
 
     Args:
         deliver: gets the messages of one read.
@@ -44,7 +45,7 @@ class FrameSplitter(asyncio.BufferedProtocol):
         self._is_fragmented = False
 
     def take_over(self) -> None:
-        """Read from now on. The library must have no part of a frame left."""
+        """Start reading the transport. The library must not hold a partial frame."""
         if not self._transport.is_closing():
             self._transport.set_protocol(self)
 

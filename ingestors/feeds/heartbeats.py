@@ -22,21 +22,21 @@ _LOG = structlog.get_logger(__name__)
 _AT_ONCE = 32
 _FEEDS_WITHOUT_REST = 200
 _PHASES_S = {name: index for index, name in enumerate(sorted(KINDS, key=lambda name: name != TICK.name))}
-"""The feeds of a kind have their turn together, and so share requests to the log. That of trades ends bars."""
+"""Each kind's offset for idle heartbeats, so that its feeds share log requests. Trades get 0, where bars end."""
 
 
 def bar_wait_ns(due_ns: int, *, told_ns: int, traded_ns: int) -> int:
     """Return how long it is until a heartbeat may end a bar of one second, or of a multiple of five seconds.
 
     Args:
-        due_ns: the exchange time that it would report if its connection had just had a frame.
-        told_ns: what the last one has reported.
+        due_ns: the watermark that a heartbeat would report if the connection had just had a frame.
+        told_ns: the watermark of the last heartbeat.
         traded_ns: the time of the newest trade.
     """
     step_ns = AWAITED_REST_NS if due_ns - traded_ns <= MINUTE_NS else MINUTE_NS
     step_end_ns = due_ns - due_ns % step_ns
     second_end_ns = traded_ns - traded_ns % SECOND_NS + SECOND_NS
-    # The last bound lets a feed whose time stands still return to the slower rate.
+    # The upper bound lets a feed with a stuck watermark return to the slower heartbeat rate.
     for end_ns in (step_end_ns, second_end_ns):
         if told_ns < end_ns <= due_ns < end_ns + AWAITED_REST_NS:
             return 0
@@ -51,7 +51,7 @@ class _Entry(NamedTuple):
     phase_s: int
 
     def turn_after(self, second: int) -> int:
-        """Return the next second in which it has a heartbeat even at rest."""
+        """Return the next second in which the feed sends a heartbeat even if it is idle."""
         rest_s = self.rest_ns() // SECOND_NS
         return second + rest_s - (second - self.phase_s) % rest_s
 
@@ -71,7 +71,7 @@ class Heartbeats:
 
     @property
     def are_many(self) -> bool:
-        """Whether there are so many feeds that they rest."""
+        """Whether there are so many feeds that idle ones send heartbeats less often."""
         return len(self._entries) > _FEEDS_WITHOUT_REST
 
     def add(
@@ -83,7 +83,7 @@ class Heartbeats:
         self._entries[name] = _Entry(send, awaited_from_ns, rest_ns, _PHASES_S[kind])
 
     def activate(self, name: str) -> None:
-        """Something has happened to a feed, so its next heartbeat may be awaited sooner than it has said."""
+        """Reschedule a feed's heartbeat after an event that may make it due sooner."""
         self._timetable.put(name)
 
     def remove(self, name: str) -> None:

@@ -19,17 +19,17 @@ __all__ = ["ANY_CONNECTION", "ExchangeLanes", "Lane", "SocketRead", "Terms"]
 
 _LOG = structlog.get_logger(__name__)
 ANY_CONNECTION = 2**64 - 1
-"""As the connection of a read: it counts for a lane whichever connection that follows."""
+"""A wildcard connection number: every lane accepts a read that has it."""
 
 
 class Terms(NamedTuple):
     """The conditions under which a lane takes messages.
 
     Attributes:
-        is_read: its topic has a subscriber.
-        connection: the number of the only connection that counts; 0 for all.
-        lease_end_ns: by the monotonic clock.
-        is_withheld: the feed's state is in doubt, so its messages are not published.
+        is_read: the feed's topic has a subscriber.
+        connection: the only connection whose messages the lane accepts; 0 for any.
+        lease_end_ns: when the attempt's lease ends, by the monotonic clock.
+        is_withheld: the feed is stale, so its messages are not published.
     """
 
     is_read: bool
@@ -39,13 +39,13 @@ class Terms(NamedTuple):
 
 
 class SocketRead(NamedTuple):
-    """What holds for the messages of one read.
+    """The times and the connection that the messages of one socket read share.
 
     Attributes:
         received_ns, published_ns: by the wall clock.
         now_ns: by the monotonic clock.
         current_from_ns: see :meth:`~ingestors.feeds.engine.proof.ConnectionProof.current_from_ns`.
-        is_prompt: they were read on time.
+        is_prompt: the messages were read on time.
     """
 
     received_ns: int
@@ -101,7 +101,7 @@ class ExchangeLanes:
         return self._native.without_repeats(messages)
 
     def publish(self, messages: list[bytes], start: int, read: SocketRead) -> tuple[int, int]:
-        """Take messages up to the first that needs Python; return its index, and the newest exchange time or 0."""
+        """Publish messages up to the first that needs Python; return its index, and the newest exchange time or 0."""
         end, records, time_ns = self._native.take(messages, start, *read, not self._sink.knows_readers)
         if count := len(records):
             try:

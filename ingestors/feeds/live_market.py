@@ -17,11 +17,11 @@ __all__ = ["LiveMarket"]
 
 @dataclass(frozen=True, slots=True)
 class LiveMarket:
-    """The source of its feeds, and how they are ordered.
+    """The connections and the ordering strategy for one exchange and data kind.
 
     Attributes:
         find: looks a listing up by ticker; raises ``RelayError`` when it is unknown or the exchange is unreachable.
-        feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
+        feed: the encoding and stream of trades, such as ``sbe trade`` or ``json aggTrade``.
         weight_per_minute: returns how much of the host's budget a class of requests gets.
         clock_lead_ns: returns by how much the wall clock is ahead of the exchange's at most.
     """
@@ -38,5 +38,5 @@ class LiveMarket:
 
     @property
     def own_connections(self) -> LiveConnections | AliasedConnections | None:
-        """Its connections, unless a library keeps them. Only our own have lanes, proofs and polls."""
+        """The connections; None if a library manages them, which rules out lanes, freshness checks and polls."""
         return self.connections if isinstance(self.connections, LiveConnections | AliasedConnections) else None

@@ -24,13 +24,13 @@ __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
 
 _OPEN_SECONDS = 15
 _TCP_SECONDS = 5
-"""After that the system repeats its attempts so rarely that it would miss the network's return."""
+"""The TCP connect timeout. Later, the kernel retries too rarely to notice promptly that the network is back."""
 _CLOSE_SECONDS = 1
 _NEXT_ADDRESS_SECONDS = 0.25
 """RFC 8305: how long an address may take before the next one is tried beside it."""
 _BATCH_MAX = 128
 _PEER_CLOSED = getattr(select, "POLLRDHUP", select.POLLHUP)
-"""Only Linux has the first."""
+"""The poll event for a closed peer. Only Linux has ``POLLRDHUP``."""
 _WHOLE = (WSMsgType.TEXT, WSMsgType.BINARY)
 _GOING = (WSMsgType.TEXT, WSMsgType.BINARY, WSMsgType.CONTINUATION)
 _QUIET = logging.getLogger(f"{__name__}.frames")
@@ -56,28 +56,28 @@ class SocketOwner(Protocol):
     """Receives a socket's events; every call returns at once."""
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
-        """The connection has opened."""
+        """Handle a connection that has opened."""
 
     def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
-        """Whole messages came with one read."""
+        """Handle the complete messages of one read."""
 
     def socket_alive(self, number: int, received_ns: int) -> None:
-        """A frame without a message came."""
+        """Handle a frame that completes no message."""
 
     def socket_pong(self, number: int, ping_number: int, received_ns: int) -> None:
-        """The answer to a ping came."""
+        """Handle the answer to a ping."""
 
     def socket_ended(self, number: int, text: str) -> None:
-        """The connection has ended."""
+        """Handle a connection that has closed."""
 
 
 class LiveSocket(WSListener):
     """Receives the frames of one connection.
 
     Args:
-        number: of the connection, handed back with every call.
+        number: the connection's number, passed to every call of the owner.
         wall_ns: the clock that messages are stamped with, before anything reads them.
-        bounds: of the connection.
+        bounds: the connection's size limits.
     """
 
     def __init__(self, number: int, owner: SocketOwner, *, wall_ns: Callable[[], int], bounds: SocketBounds) -> None:
@@ -128,7 +128,7 @@ class LiveSocket(WSListener):
             (stream.resume_reading if is_on else stream.pause_reading)()
 
     def close(self) -> None:
-        """Say goodbye and close, without waiting for the exchange's answer."""
+        """Send a close frame and disconnect, without waiting for the exchange's answer."""
         if self._transport is not None and not self._transport.is_disconnected:
             self._transport.send_close(WSCloseCode.OK)
             self._transport.disconnect(graceful=True)
@@ -200,7 +200,7 @@ class LiveSocket(WSListener):
 
 
 def _is_writable(transport: WSTransport) -> bool:
-    """A write to a peer that has closed would fail, and end the connection before its last messages are read."""
+    """Return whether the peer is still open. A failed write would discard the connection's unread messages."""
     stream = transport.underlying_transport
     if stream.is_closing() or (socket := stream.get_extra_info("socket")) is None or socket.fileno() < 0:
         return False
@@ -230,8 +230,8 @@ async def open_socket(
         socket: notified when it is up.
         url: ``ws`` or ``wss``.
         wall_ns: for dates in headers.
-        bounds: of the connection.
-        headers: of the handshake; they may hold a key, so a redirect to elsewhere is not followed with them.
+        bounds: the connection's size limits.
+        headers: sent with the handshake. They may hold an API key, so they disable redirects.
         proxy_url: empty for the proxy of the environment.
     """
     proxy = proxy_for(url, proxy_url)
@@ -276,14 +276,14 @@ async def _connect(url: WSParsedURL) -> sockets.socket:
 
 
 def _look_up(host: str, port: int) -> asyncio.Future[Any]:
-    """Return the lookup that is under way, or a new one. None can be cancelled, so an outage would pile them up."""
+    """Return the pending DNS lookup, or a new one. Lookups cannot be cancelled, and would pile up in an outage."""
     loop = asyncio.get_running_loop()
     key = (loop, host, port)
 
     def forget(lookup: asyncio.Future[Any]) -> None:
         del _LOOKUPS[key]
         if not lookup.cancelled():
-            # Nobody may be waiting any more, and asyncio would log the error.
+            # Retrieve the error, or asyncio would log it if no caller is waiting any more.
             lookup.exception()
 
     if key not in _LOOKUPS:

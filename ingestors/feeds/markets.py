@@ -1,4 +1,4 @@
-"""Live sides of the exchanges by name: protocol, sockets and filler put together."""
+"""Builds an exchange's live source from its protocol, sockets and gap filler."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def open_live(
         rules: bounds of the connection plan; those of the settings by default.
         shared: lets the accelerator take the messages that arrive in order.
         tap: wraps each connection's protocol, to see its messages.
-        raw: keeps the traffic.
+        raw: stores the traffic as raw messages.
 
     Raises:
         SettingsError: UNKNOWN_EXCHANGE, the exchange has no live feed here; or its settings do not fit together.
@@ -100,7 +100,7 @@ def open_live(
     bounds = SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max)
     make_protocol = parts.make_protocol
     if is_book or local is not None:
-        # Neither has ids that would show whose message was lost.
+        # Books and locally numbered trades have no ids that would reveal which ticker lost a message.
         make_protocol = partial(IsolatedBooks.around, make_protocol, bytes_max=bounds.message_bytes_max)
     if is_book:
         bounds = replace(bounds, message_bytes_max=_BOOK_FRAME_FACTOR * bounds.message_bytes_max)

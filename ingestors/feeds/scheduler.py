@@ -1,4 +1,4 @@
-"""Which feeds have something to do, so that a turn costs nothing for the thousands that have not."""
+"""Tracks which feeds have work, so that thousands of idle ones cost nothing in a loop iteration."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ __all__ = ["FeedScheduler"]
 _Feeds = dict[Feed, None]
 """A set that keeps its order, so that a seeded run repeats."""
 _Rest = tuple[ConnectionProof, str]
-"""A connection, and its doubt when a feed came to rest."""
+"""A connection, and its stale reason at the time when a feed became idle."""
 
 
 class FeedScheduler:
-    """A feed rests until it is stirred or its connection's doubt changes."""
+    """Skips an idle feed until it is activated or its connection's staleness changes."""
 
     def __init__(self) -> None:
         self._active: _Feeds = {}
@@ -61,7 +61,7 @@ class FeedScheduler:
         return list(self._active)
 
     def flush(self, *, are_many: bool) -> int:
-        """Flush the feeds that may not hold their messages back; return how many had any."""
+        """Flush the feeds whose log records are urgent; return how many had any."""
         self._gather()
         flushed = 0
         for feed in _in_log_order(feed for feed in self._unflushed if not feed.may_hold_back(are_many=are_many)):
@@ -70,14 +70,14 @@ class FeedScheduler:
         return flushed
 
     def flush_held_back(self, *, are_many: bool) -> None:
-        """Flush the other feeds. Call it once a second."""
+        """Flush the feeds that :meth:`flush` skips. Call this once a second."""
         self._gather()
         for feed in _in_log_order(feed for feed in self._unflushed if feed.may_hold_back(are_many=are_many)):
             feed.flush()
             del self._unflushed[feed]
 
     def take_news(self) -> list[str]:
-        """Return the names of the feeds that may have had a message, or were stirred, since the last call."""
+        """Return the names of the feeds that were activated, or may have had a message, since the last call."""
         self._gather()
         names = [feed.output.feed_name for feed in self._with_news | self._active]
         self._with_news = {}

@@ -1,4 +1,4 @@
-"""All live jobs of a process: one attempt for each ticker and kind, and the turns that they share."""
+"""Runs all live jobs of a process in one loop, with one attempt for each ticker and kind."""
 
 from __future__ import annotations
 
@@ -56,9 +56,9 @@ _HEARTBEAT_PHASE_NS = 100_000_000
 _EARLY_NS = 5_000_000
 _FLUSH_NS = 2_000_000_000
 _CUT_FLUSH_NS = 500_000_000
-"""After a cut, subscribers wait for the successor, which starts only once the attempt has ended."""
+"""The wait for the log after a cut. It is short, because the successor starts only once the attempt has ended."""
 _FAILURE_SHOWN_NS = 90_000_000_000
-"""The manager tries a failed feed again within about a minute, for as long as it is wanted."""
+"""How long a failure stays on the status page. The manager retries a failed feed within about a minute."""
 
 
 class LiveService:
@@ -66,7 +66,7 @@ class LiveService:
 
     Args:
         markets: by ``EXCHANGE|kind``; for ticks, by the exchange alone. A segment is named ``EXCHANGE:segment``.
-        ended_epoch: of an earlier process that is known to have ended.
+        ended_epoch: the epoch of an earlier process that is known to have ended.
     """
 
     def __init__(
@@ -106,7 +106,7 @@ class LiveService:
 
     @property
     def feeds(self) -> Mapping[str, str]:
-        """How the trades of each exchange come and whose ids they have."""
+        """The encoding and stream that each exchange's trades use."""
         return {name: market.feed for name, market in self._markets.items()}
 
     def tickers(self) -> dict[str, dict[str, Any]]:
@@ -119,11 +119,14 @@ class LiveService:
         return dict(sorted(found.items()))
 
     def start(self) -> None:
-        """Begin to forward what waits for the log, also from before a restart; inside the running loop."""
+        """Start the service's loop, which also forwards records spilled before a restart.
+
+        Needs a running event loop.
+        """
         self._pump = asyncio.get_running_loop().create_task(self._turns())
 
     def acknowledged(self, entry: LogEntry) -> None:
-        """Take an acknowledgement of the log."""
+        """Pass the log's acknowledgement of a record to its feed."""
         feed = self._feed_of(entry.key.decode())
         if feed is not None:
             feed.on_acknowledged(entry)
@@ -145,7 +148,7 @@ class LiveService:
         return self._by_key.get(key)
 
     def take_over(self, key: JobKey, name: str, cut: work_pb2.FeedCut) -> None:
-        """Let the shadow of a feed go on from its predecessor's cut."""
+        """Make the shadow of a feed continue from its predecessor's cut."""
         attempt = self._by_key.get(key)
         if attempt is None or not attempt.take_over(cut):
             return
@@ -153,7 +156,7 @@ class LiveService:
         _LOG.info("feed_taken_over", feed=name, is_whole=cut.is_whole, from_mark=cut.is_mark)
         for topic in self._subscribed.get(name, ()):
             attempt.on_subscription(topic, is_on=True)
-        # A subscriber drops its book at a heartbeat of a publisher whose snapshot it has not had.
+        # Send snapshots first: a subscriber drops its book at a heartbeat from a publisher that has sent it none.
         attempt.feed.on_timer(self._clock.monotonic_ns())
         self._heartbeats.send(name)
 
@@ -185,7 +188,7 @@ class LiveService:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
 
         Args:
-            lease_end_ns, is_confirmed: of the attempt's lease. Messages without ids of their own wait for both.
+            lease_end_ns, is_confirmed: the state of the lease. Messages without ids need a confirmed, unexpired one.
 
         Raises:
             RelayError: the ticker is unknown, or the exchange cannot be asked.
@@ -241,7 +244,7 @@ class LiveService:
         self._shared.forwarder.close()
 
     async def _end_earlier(self, name: str) -> None:
-        """The manager runs one attempt for a feed, so an earlier one here has lost its lease or is stopping."""
+        """End this process's earlier attempt at the feed, which has lost its lease or is stopping."""
         while (earlier := self._tasks.get(name)) is not None:
             if name in self._attempts and isinstance(self._attempts[name].role, Behind):
                 await asyncio.wait([earlier], timeout=RELEASE_NS / 1e9)
@@ -289,7 +292,7 @@ class LiveService:
         self._ages_ms[name] = attempt.feed.lag.age_ms
 
     async def _settle(self, feed: Feed) -> None:
-        """Let the last records reach the log, as far as it takes them, so that the next attempt resumes behind them."""
+        """Wait briefly for the log to acknowledge the last records, so that the next attempt resumes after them."""
         is_cut = not feed.output.is_open
         deadline_ns = self._clock.monotonic_ns() + (_CUT_FLUSH_NS if is_cut else _FLUSH_NS)
         while self._clock.monotonic_ns() < deadline_ns:
@@ -299,7 +302,7 @@ class LiveService:
             await self._clock.sleep_ns(_BUSY_TURN_NS)
 
     async def _turns(self) -> None:
-        """Every few milliseconds: acknowledgements, what waits for the log, and what is due in feeds."""
+        """Every few milliseconds, handle acknowledgements, forward queued records, and run the feeds' timers."""
         preparing = asyncio.create_task(self._prepare())
         heartbeats = asyncio.create_task(self._send_heartbeats())
         try:
@@ -367,7 +370,7 @@ class LiveService:
             self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
             self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
         if now_ns >= self._held_until_ns:
-            # Together with the heartbeats, so that they share requests to the log.
+            # Flush together with the heartbeats, so that they share requests to the log.
             self._held_until_ns = now_ns + self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) - _EARLY_NS
             self._scheduler.flush_held_back(are_many=are_many)
 
@@ -411,6 +414,6 @@ class LiveService:
 
 
 def _spare_snapshot_ns(market: LiveMarket) -> int:
-    """Return how long a shadow's snapshot takes, if it gets a third of what is free."""
+    """Return how long a shadow's snapshot takes with a third of the available request budget."""
     weight = market.ordering.weight if isinstance(market.ordering, BookSync) else 0
     return 3 * weight * MINUTE_NS // market.weight_per_minute(Need.FEED)

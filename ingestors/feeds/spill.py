@@ -35,7 +35,7 @@ _FRAME = struct.Struct("<II")
 _HEAD = struct.Struct("<qqHH")
 _ENTRY_OVERHEAD_BYTES = 256
 _MOVES_AN_APPEND = 8
-"""Memory empties faster than it fills, but never in one long step."""
+"""The entries moved from memory to disk per append, so that memory empties without one long pause."""
 
 
 class LogEntry(msgspec.Struct, frozen=True, gc=False):
@@ -76,9 +76,9 @@ class Spill:
 
     Args:
         folder: made when it does not exist.
-        bytes_max: bound of everything that waits on disk.
+        bytes_max: the limit on bytes queued on disk.
         segment_bytes: size at which the next segment begins. Small, because deleting one blocks the feeds' thread.
-        memory_bytes_max: bound of what waits in memory.
+        memory_bytes_max: the limit on bytes queued in memory.
 
     Raises:
         SettingsError: the folder cannot be used, or another process uses it.
@@ -119,7 +119,7 @@ class Spill:
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes on disk and in memory, spent segments included."""
+        """The bytes on disk and in memory, including fully read segments."""
         return self._disk_bytes + self._memory_bytes
 
     def claim(self, epoch: int) -> int:
@@ -178,28 +178,28 @@ class Spill:
         return self._next
 
     def take(self) -> None:
-        """Take the entry that was just peeked at."""
+        """Remove the entry that :meth:`peek` has just returned."""
         if self._next is None and self._memory:
             self._memory_bytes -= _memory_bytes_of(self._memory.popleft())
         self._next = None
 
     @property
     def spent(self) -> int:
-        """How many segments are taken to their end, and would be read again after a restart."""
+        """How many segments are fully read but not yet deleted. A restart would read them again."""
         return len(self._spent)
 
     def remove_spent(self) -> None:
-        """Delete the oldest spent segment."""
+        """Delete the oldest fully read segment."""
         path = self._spent.popleft()
         self._disk_bytes -= self._sizes.pop(path)
         path.unlink(missing_ok=True)
 
     def keep_spent(self) -> None:
-        """Leave the oldest spent segment for the next start."""
+        """Leave the oldest fully read segment on disk for the next start."""
         self._spent.popleft()
 
     def close(self) -> None:
-        """Close; what waits stays for the next start, from the beginning of its segment."""
+        """Close the spill. The next start reads each remaining segment from its beginning."""
         while has_room(self._folder, SpaceNeed.LAST_SPILL) and self._move_to_disk():
             pass
         self._end_segment()
@@ -218,7 +218,7 @@ class Spill:
             writer.write(frame)
             writer.flush()
         except OSError:
-            # The frame may be cut short, and the reader stops there.
+            # Start a new segment, because the frame may be truncated and the reader stops there.
             self._end_segment()
             return False
         self._disk_bytes += len(frame)

@@ -35,15 +35,15 @@ _CLOCK_STEP_NS = SECOND_NS // 10
 _REST_MAX_NS = 10 * SECOND_NS
 _AT_ONCE = 64
 _REQUESTS_AT_ONCE = 4
-"""Where each market needs a request, so that the budget sets the pace, and not the round trip."""
+"""Concurrent polls where each market needs its own, so that the budget sets the pace and not the round trip."""
 _ALONG_MAX = 400
-"""With more channels, only those come along that would be due before the next request: each comparison costs CPU."""
+"""Above this many channels, a bulk poll compares only those due before the next poll, to save CPU."""
 _BOOK_DELAY_NS = 60 * 10**9
-"""Books give way to quotes for so long. Their witnesses only notice a fault, and those of quotes prove time."""
+"""How long book polls yield to quote polls. Book polls only detect faults; quotes need theirs to be complete."""
 _BOOK_WAIT_NS = 6 * SECOND_NS
-"""How long the quotes that end an unproved silence wait for the book's update before they are stored."""
+"""How long quotes after an unconfirmed silence wait for a book update to confirm it before they are stored."""
 _ONE_LOOK_NS = 3 * SECOND_NS // 2
-"""The two channels may show one change in successive looks."""
+"""The tolerance between quotes and book, which may show the same change in successive checks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,9 +54,9 @@ class WatchedChannel:
         source: names the exchange and segment. Their feeds share requests.
         begins_empty: the exchange answers a subscription with no present state.
         deliver: passes an event to the feed, as its socket would.
-        passed_ns: returns the wall time before which all that the exchange has sent on its connection has come.
+        passed_ns: returns the wall time up to which all of the connection's messages have arrived.
         clock_lead_ns: returns by how much the wall clock is ahead of the exchange's at most.
-        note: keeps something among its raw messages, so that parsing those again gives the same rows.
+        note: stores an annotation among the raw messages, so that parsing them again gives the same rows.
     """
 
     listing: Listing
@@ -77,9 +77,9 @@ class _Watched:
     """A channel and its evidence.
 
     Attributes:
-        best, chain: the feed's at the last look. Quotes that wait for a witness keep those of their silence.
-        unchanged_ns: of quotes: an update of the book has proved that it had ``best`` until then.
-        ended_ns: the last look of a silence whose end waits for a witness; 0 if none does.
+        best, chain: the feed's values at the last check. Quotes that wait for a witness keep their earlier values.
+        unchanged_ns: for quotes, the time until which a book update shows that ``best`` was unchanged.
+        ended_ns: the last check before a silence ended that still needs a witness; otherwise 0.
     """
 
     name: str
@@ -99,7 +99,7 @@ class _Watched:
 
 
 class Witnesses:
-    """The watches of one process. A silent channel rests until it or a witness has news, or a deadline comes.
+    """Checks a process's channels for muteness, each at its deadline or after a message of its market.
 
     Args:
         feed_of: returns the running feed of a name, or None.
@@ -117,7 +117,7 @@ class Witnesses:
         self._looked_ns = 0
         self._offset_ns = 0
         self._is_unfinished = False
-        """A look has failed, and the channels that it has not reached have no next one."""
+        """Whether the last round of checks did not finish, which leaves the remaining channels unscheduled."""
 
     def add(self, channel: WatchedChannel) -> None:
         """Watch a channel."""
@@ -132,7 +132,7 @@ class Witnesses:
         self._timetable.put(name)
 
     def activate(self, name: str) -> None:
-        """A feed of any kind may have had a message since the last look began."""
+        """Schedule a check of the affected channels, because this feed may have had a message."""
         if (one := self._watched.get(name)) is not None:
             one.looked_ns = max(one.looked_ns, self._looked_ns)
             self._timetable.put(name)
@@ -146,12 +146,12 @@ class Witnesses:
         self._watched.pop(name, None)
 
     def close(self) -> None:
-        """End the requests."""
+        """Cancel the running polls."""
         for task in self._polls.values():
             task.cancel()
 
     async def look(self) -> None:
-        """Look at the channels that are due, and yield to the loop between batches. Call it once a second."""
+        """Check the channels that are due, and yield to the loop between batches. Call this once a second."""
         names = self._take_due()
         for start in range(0, len(names), _AT_ONCE):
             now_ns = self._clock.monotonic_ns()
@@ -168,7 +168,7 @@ class Witnesses:
         now_ns = self._clock.monotonic_ns()
         offset_ns = self._clock.wall_ns() - now_ns
         self._allow_for_pause(now_ns)
-        # Feeds keep their witnessed time by the wall clock.
+        # Check all channels after a clock step, because feeds store their confirmed time as wall time.
         has_stepped = abs(offset_ns - self._offset_ns) >= _CLOCK_STEP_NS
         is_late = any(now_ns - asked_ns >= _LATE_NS for asked_ns in self._asked_ns.values())
         names = self._timetable.take(now_ns // SECOND_NS)
@@ -186,7 +186,7 @@ class Witnesses:
                 one.watch.on_resumed(now_ns - paused_ns, now_ns)
 
     def _plan(self, one: _Watched, now_ns: int) -> None:
-        """Set the next look at a channel, and at its sibling if this one has proved more than that has seen."""
+        """Schedule a channel's next check, and one of the market's other channel if there is new evidence for it."""
         other = self._watched.get(one.sibling)
         if other is not None and one.watch.proved_ns > other.compared_ns:
             self._timetable.put(other.name)
@@ -204,7 +204,7 @@ class Witnesses:
         return poll_ns if one.is_unproved else min(poll_ns, watch.unproved_from_ns)
 
     def _look_at(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
-        """``offset_ns`` is the wall clock minus the monotonic one."""
+        """Check one channel against its witnesses. ``offset_ns`` is the wall clock minus the monotonic one."""
         channel = one.channel
         if not self._hears(one, now_ns):
             if now_ns - self._asked_ns.get(channel.source, now_ns) >= _LATE_NS:
@@ -224,7 +224,7 @@ class Witnesses:
             channel.resubscribe()
 
     def _vouch(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
-        """Tell a feed of quotes how much of its silence is proved. A book's sequence shows a loss by itself."""
+        """Report to a quote feed how much of its silence is confirmed. A book's sequence reveals a loss by itself."""
         is_unproved = one.watch.is_unproved(now_ns)
         witnessed_ns = one.watch.proved_ns + offset_ns
         may_be_proved = is_unproved and not one.watch.is_suspected and self._has_sibling(one)
@@ -236,7 +236,7 @@ class Witnesses:
             one.channel.note({"is_unproved": is_unproved})
 
     def _settle(self, one: _Watched, now_ns: int) -> None:
-        """Decide on a silence that has ended, once the book has proved it or has had its time."""
+        """Release the quotes after a silence, once the book has confirmed the silence or the wait has timed out."""
         if not one.ended_ns:
             return
         feed = one.channel.feed
@@ -248,7 +248,7 @@ class Witnesses:
             one.best = feed.best
 
     def _has_sibling(self, one: _Watched) -> bool:
-        """Return whether the market's other channel has shown the same best levels at its last look."""
+        """Return whether the market's other channel had the same best levels at its last check."""
         other = self._watched.get(one.sibling)
         return other is not None and one.watch.agrees(one.best, other.best)
 
@@ -275,13 +275,13 @@ class Witnesses:
         return True
 
     def _on_next_update(self, book: _Watched, since_ns: int) -> None:
-        """An update after ``since_ns`` proves that the book had not changed until then."""
+        """Confirm the quotes' silence until ``since_ns``, because the book's next update came only after that."""
         quotes = self._watched.get(book.sibling)
         if quotes is not None and quotes.watch.agrees(quotes.best, book.best):
             quotes.unchanged_ns = since_ns - book.channel.feed.lag.age_ms * 1_000_000
 
     def _compare(self, one: _Watched, now_ns: int) -> None:
-        """Take what the market's other feeds in this process have shown since the last call."""
+        """Compare a silent channel with what the market's other feeds have received since the last call."""
         watch = one.watch
         if one.best is not None and not one.ended_ns and one.unchanged_ns > watch.proved_ns:
             watch.on_sibling(one.best, one.best, one.unchanged_ns, now_ns)
@@ -314,7 +314,7 @@ class Witnesses:
         return self._due_ns(one) + (_BOOK_DELAY_NS if one.channel.kind == BOOK.name else 0)
 
     async def _poll(self, source: str, prices: BestPrices) -> None:
-        """Ask for the markets that are due, the longest waiting first, until none is."""
+        """Poll the best prices of all markets that are due, the longest waiting first."""
         try:
             while True:
                 now_ns = self._clock.monotonic_ns()
@@ -347,7 +347,7 @@ class Witnesses:
         for one in asked:
             self._timetable.put(one.name)
             if not self._is_unfinished:
-                # A message before the last look would have ended its rest.
+                # The channel was silent until the last round of checks, or a message would have activated it.
                 one.looked_ns = max(one.looked_ns, self._looked_ns)
             if self._watched.get(one.name) is one and not self._hears(one, now_ns):
                 self._on_answer(one, quotes.get(one.ticker), asked_ns, now_ns)
@@ -369,7 +369,7 @@ def _groups(prices: BestPrices, due: Sequence[_Watched], own: Sequence[_Watched]
     """Return the tickers of each of the next requests."""
     tickers = list(dict.fromkeys(one.ticker for one in due))
     if (size := prices.markets_max) is None:
-        # The others come along in the same request, and are then due together.
+        # One request returns all markets, so check the others too. They are then due together.
         if len(own) > _ALONG_MAX:
             until_ns = now_ns + prices.pause_ns
             own = [one for one in own if one.watch.poll_due_ns(is_waiting=False) <= until_ns]
@@ -378,5 +378,5 @@ def _groups(prices: BestPrices, due: Sequence[_Watched], own: Sequence[_Watched]
 
 
 def _is_comparable(one: _Watched) -> bool:
-    """Quotes that are not known yet are still to begin, but a book that is crossed or incomplete says nothing."""
+    """Return whether a witness can be compared: with quotes always, with a book unless crossed or incomplete."""
     return one.channel.kind == QUOTE.name or one.channel.feed.best is not None

@@ -5,7 +5,7 @@ from __future__ import annotations
 __all__ = ["ForwardSteps"]
 
 _STEP_MIN_NS = 500_000_000
-"""The two clocks are not read at the same moment."""
+"""The smallest change that is a clock step. Smaller ones arise because the clocks are read one after the other."""
 
 
 class ForwardSteps:
@@ -20,12 +20,12 @@ class ForwardSteps:
         self.total_ns = 0
 
     def take(self, monotonic_ns: int, wall_ns: int) -> None:
-        """Take the present time of both clocks."""
+        """Add any step of the wall clock since the last call to :attr:`total_ns`."""
         offset_ns = wall_ns - monotonic_ns
         if self._offset_ns is not None and abs(offset_ns - self._offset_ns) >= _STEP_MIN_NS:
             self.total_ns = max(0, self.total_ns + offset_ns - self._offset_ns)
         self._offset_ns = offset_ns
 
     def reset(self) -> None:
-        """Count from now on."""
+        """Forget the steps so far."""
         self.total_ns = 0

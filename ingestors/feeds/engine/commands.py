@@ -14,7 +14,7 @@ __all__ = ["Emit", "EmitGap", "FeedCommand", "FeedPhase", "Fill", "GapFillRules"
 
 
 class FeedPhase(Enum):
-    """State of a ticker's connection; the names are those of the wire."""
+    """The state of a ticker's connection, named as in the wire protocol."""
 
     UP = "UP"
     CONNECTING = "CONNECTING"
@@ -23,7 +23,7 @@ class FeedPhase(Enum):
 
 
 class GapPhase(Enum):
-    """Life of a gap; the names are those of the wire."""
+    """The state of a gap, named as in the wire protocol."""
 
     OPEN = "OPEN"
     FILLED = "FILLED"
@@ -32,7 +32,7 @@ class GapPhase(Enum):
 
 @dataclass(frozen=True, slots=True)
 class GapFillRules:
-    """Bounds of one feed; times in nanoseconds.
+    """The limits and timeouts for filling a feed's gaps, in nanoseconds.
 
     Attributes:
         hold_ns: how long a gap in the ids may hold the later trades up.
@@ -43,7 +43,7 @@ class GapFillRules:
         poll_ns: if no trade comes for this long after a reconnect, the exchange is asked for missed trades.
         check_ns: how long trades may wait after a long interruption, while the exchange is asked whether its ids have
             started again and passed the old ones; 0 for never asking.
-        quiet_ns: how far behind the newest frame of its connection a silent ticker's time is reported as.
+        quiet_ns: how far a silent ticker's watermark stays behind its connection's newest frame.
     """
 
     hold_ns: int = 50 * MILLISECOND_NS
@@ -72,7 +72,7 @@ class EmitGap:
     Attributes:
         first, last: trade ids, inclusive; None where they are not known. ``last`` below ``first`` says that
             nothing was missing after all.
-        from_ns, to_ns: exchange times around it; 0 where the end is not known.
+        from_ns, to_ns: the exchange times before and after the gap; 0 if the end is unknown.
     """
 
     state: GapPhase

@@ -13,12 +13,12 @@ __all__ = ["TradeGap"]
 
 @dataclass(slots=True, eq=False)
 class TradeGap:
-    """A declared range of ids; ``missing`` shrinks as they come.
+    """A range of missed trade ids. ``missing`` shrinks as the trades arrive.
 
     Attributes:
         after_ns: exchange time of the trade before the first missing one.
         failures, failing_ns: failed fetches since a missing trade last came, and when the first of them failed.
-        earliest_ns: an earlier trade with one of these ids is of an older series.
+        earliest_ns: trades before this time are rejected, because their ids predate a restart of the ids.
         previous_until_ns: after an interruption, the latest time that the trade before the gap can have.
         is_severed: the ids have restarted, so the first missing trade does not follow the last emitted one.
     """
@@ -43,10 +43,11 @@ class TradeGap:
         self.after_ns = self.from_ns
 
     def check_previous(self, trade: LiveTrade) -> bool:
-        """Take the exchange's trade before the gap; return whether it shows that the ids have started again.
+        """Return whether the refetched trade before the gap reveals that the ids have restarted.
 
-        The new ids have then passed the old ones, and trades after the gap are published already. So there is no room
-        for a new series. The first id stays missing instead, because it would prove the time since the last old trade.
+        In that case the new ids have overtaken the old ones, and trades after the gap are already published, so it is
+        too late to renumber them. The first id is left missing, or the time since the last old trade would look
+        complete.
         """
         was_severed = self.is_severed
         self.is_severed |= is_restart((trade.number, self.previous_until_ns), (trade.number, trade.time_ns))

@@ -1,6 +1,6 @@
 """The joiner: the stage that lets one stream continue another attempt's at its cut (decision 0085).
 
-Until the cut is known it holds the recent messages. Those of messages and of books build on what is here.
+A joiner buffers recent messages until the cut is known. The message and book joiners build on this module.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ T = TypeVar("T")
 
 
 class Held(Generic[T]):
-    """The recent messages of one unbroken subscription.
+    """A bounded buffer of the recent messages of one uninterrupted subscription.
 
     Attributes:
-        interruptions: how often it was cleared.
+        interruptions: how often the buffer was cleared.
         dropped: the newest item that was evicted for its age or to make room.
     """
 
@@ -33,7 +33,7 @@ class Held(Generic[T]):
         self.dropped: T | None = None
 
     def add(self, item: T, now_ns: int) -> None:
-        """Keep an item."""
+        """Buffer an item, and evict those beyond the limits of age and count."""
         items = self._items
         items.append((now_ns, item))
         while len(items) > _ITEMS_MAX or now_ns - items[0][0] > HOLD_NS:
@@ -56,7 +56,7 @@ class JoinPoint:
 
     Args:
         until: no message of the predecessor has a higher time or sequence.
-        last: identifies its last one.
+        last: the identity of the predecessor's last message.
 
     Attributes:
         is_matched: the predecessor's last message was found.
@@ -70,7 +70,7 @@ class JoinPoint:
         self.is_matched = False
 
     def is_behind(self, position: int, identity: object) -> bool:
-        """Take the stream's next message; return whether the predecessor has had it."""
+        """Advance by the stream's next message; return whether the predecessor has already delivered it."""
         if identity == self._last:
             self.is_matched = self._is_passed = True
             return True
@@ -78,7 +78,7 @@ class JoinPoint:
         return not self._is_passed
 
     def events_after(self, events: Sequence[tuple[int, object]]) -> list[int]:
-        """Take the positions and identities of one frame's events, and return the indexes of the new ones.
+        """Return the indexes of the new events in a frame, given each event's position and identity.
 
         Events such as liquidations may be equal, or out of the order of their times. A cut lies at a frame's end.
         """
@@ -93,7 +93,7 @@ class JoinPoint:
 
     @property
     def may_have_lost(self) -> bool:
-        """Whether it has skipped events although the last one never came, so that they may have been new."""
+        """Whether events were skipped without finding the predecessor's last one, so that some may have been new."""
         return self._has_skipped and not self.is_matched
 
     @property
@@ -103,7 +103,7 @@ class JoinPoint:
 
 
 class TradeJoiner:
-    """Holds trades as they came. Their ordering finds the cut among them, by the ids."""
+    """Buffers a shadow's trades in arrival order. The trade engine later finds the cut by their ids."""
 
     def __init__(self) -> None:
         self._held: Held[Trades] | None = None
@@ -118,7 +118,7 @@ class TradeJoiner:
         self._held = Held()
 
     def takes(self, event: SocketEvent, now_ns: int) -> bool:
-        """Return whether an event is held. Any other goes on to the ordering."""
+        """Buffer a shadow's trades; return False for an event that the caller must pass to the engine."""
         if self._held is None:
             return False
         if isinstance(event, Trades):
@@ -137,7 +137,7 @@ class TradeJoiner:
         return newest.time_ns < time_ns or newest.native_id in last_ids
 
     def release(self) -> list[Trades]:
-        """Hold no more, and return what was held."""
+        """Stop buffering, and return the buffered trades."""
         held = self._held or Held()
         self._held = None
         return held.take()

@@ -6,13 +6,13 @@ __all__ = ["FeedLag"]
 
 
 class FeedLag:
-    """Times are monotonic.
+    """Tracks the age of a feed's data, and whether the feed is lagging. Times are monotonic.
 
     Args:
         limit_ns: a feed that is further behind is lagging.
 
     Attributes:
-        age_ms: of the newest data that its connection has delivered.
+        age_ms: the age of the newest data that the feed's connection has delivered.
     """
 
     def __init__(self, limit_ns: int, now_ns: int) -> None:
@@ -22,11 +22,11 @@ class FeedLag:
         self.is_lagging = False
 
     def take(self, lag_ns: int, now_ns: int, *, is_connected: bool) -> bool:
-        """Take how far the connection is behind; return whether :attr:`is_lagging` has changed."""
+        """Record the connection's lag; return whether :attr:`is_lagging` has changed."""
         if is_connected:
             self._current_ns = now_ns - lag_ns
         self.age_ms = (now_ns - self._current_ns) // 1_000_000
-        # It ends at half of the limit, so that a feed near the limit does not flap.
+        # Lagging ends at half of the limit, so that a feed near the limit does not flap.
         is_lagging = lag_ns > self._limit_ns // (2 if self.is_lagging else 1)
         if is_lagging == self.is_lagging or not (is_connected or is_lagging):
             return False

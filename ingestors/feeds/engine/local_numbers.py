@@ -21,29 +21,29 @@ from ingestors.feeds.engine.values import LiveTrade
 __all__ = ["Bridge", "LocalNumbering"]
 
 _REMEMBERED_MAX = 5_000
-"""More than any exchange repeats or returns as recent trades."""
+"""The trade ids kept for deduplication: more than any exchange repeats or returns as recent trades."""
 _PASSED_ON_MAX = 200
 """How many recent ids a successor gets. REST may order the newest trades differently than the stream."""
 
 
 class Bridge(Enum):
-    """What a page of recent trades says about an interruption."""
+    """Whether a page of recent trades from REST covers an interruption."""
 
     COMPLETE = "complete"
     BEHIND = "behind"
-    """It ends before the stream resumed. A later page may be complete."""
+    """The page ends before the stream resumed. A later page may be complete."""
     TOO_SHORT = "too short"
-    """It begins after the last numbered trade."""
+    """The page begins after the last numbered trade."""
 
 
 class LocalNumbering:
-    """State of one attempt. Trades are told apart by ``native_id``.
+    """Numbers the trades of one attempt, and drops duplicates by ``native_id``.
 
     Args:
         resume_after, resumed_ns: number and time of the last trade that earlier attempts settled.
 
     Attributes:
-        seen_until_ns: the highest time of a trade that it has seen. A later trade is no repeat.
+        seen_until_ns: the highest trade time so far. A later trade cannot be a duplicate.
     """
 
     def __init__(self, resume_after: int | None = None, resumed_ns: int = 0) -> None:
@@ -71,18 +71,18 @@ class LocalNumbering:
 
     @property
     def last_ids(self) -> list[str]:
-        """The ids of the run's last trades, for a successor. The last is that of the last number."""
+        """The exchange's ids of the most recent trades, for a successor. The highest-numbered trade is last."""
         if self._last is None:
             return []
         return [*islice(reversed(self._seen), _PASSED_ON_MAX), self._last.native_id]
 
     def succeed(self, number: int, time_ns: int, until_ns: int, ids: Sequence[str], *, has_all: bool = False) -> None:
-        """Before the first trade: go on after another attempt.
+        """Continue after another attempt's last trade. Call this before the first trade.
 
-        Its run goes on only once its last trade is found: in this attempt's stream, or else by a bridge.
+        The numbers stay consecutive only if that trade is found, in this attempt's stream or in REST's recent trades.
 
         Args:
-            has_all: the stream is known to have every later trade, so that no bridge is needed.
+            has_all: the stream is known to have every later trade, so REST is not needed.
         """
         self._number = number
         self._floor_ns = self.seen_until_ns = until_ns
@@ -106,7 +106,7 @@ class LocalNumbering:
         return []
 
     def advance(self, ids: Sequence[str], last_ns: int) -> None:
-        """Account for new trades that were numbered from :attr:`next_number` on, the last of them at this time."""
+        """Record the trades that a lane has numbered from :attr:`next_number` on; ``last_ns`` is the last one's time."""
         if self._last is None:
             raise ValueError("expected a run to continue")
         self._number += len(ids)
@@ -117,21 +117,21 @@ class LocalNumbering:
             self._seen.popitem(last=False)
 
     def on_repeated(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
-        """Take trades that a subscription begins with. Before a run, an earlier attempt may have published them."""
+        """Number the new trades in a subscription's snapshot. Skip a first snapshot, which may be published already."""
         if (last := self._last) is None:
             self._remember(trades)
             return []
         return [] if self.is_interrupted else self._numbered(one for one in trades if one.time_ns >= last.time_ns)
 
     def interrupt(self) -> list[LiveTrade]:
-        """Trades may be missed from here on. Return those that still wait, as a run of their own."""
+        """Record an interruption. Return any buffered trades, numbered as a new run."""
         released = self.restart() if self._held else []
         self.is_interrupted = self._last is not None
         self._is_replaced = False
         return released
 
     def on_replaced(self) -> None:
-        """A second connection takes over. The run goes on once a trade has come on both, or else by a bridge."""
+        """Buffer trades after a connection switch, until one arrives on both connections or REST covers the switch."""
         if self._last is not None and not self.is_interrupted:
             self.is_interrupted = True
             self._is_replaced = True
@@ -145,7 +145,7 @@ class LocalNumbering:
         return Bridge.COMPLETE if not self._held or self._held[0].native_id in ids else Bridge.BEHIND
 
     def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
-        """Go on with the run after a complete bridge. Return the missed trades, and those that were held."""
+        """Continue the run once ``recent`` covers the interruption. Return the missed trades and the buffered ones."""
         self._join_point = None
         held = self._release()
         last_ns = self._last.time_ns if self._last else 0

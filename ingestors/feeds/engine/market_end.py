@@ -1,4 +1,4 @@
-"""Whether a market is traded, or has ceased to exist. Its channel then only falls silent, like that of a quiet one."""
+"""Detects a halted, expired or delisted market, whose channel just falls silent like that of a quiet one."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ LISTING_CHECK_NS = 60_000_000_000
 
 
 class MarketWatch:
-    """What one feed knows of its market.
+    """Tracks the status and expiry of one feed's market.
 
     Args:
-        started_ns: by the local clock. That clock does not count for a feed that began after the expiry, which may be
-            playing a recording.
+        started_ns: the feed's start by the local clock. If that is after the expiry, the feed may be replaying a
+            capture, and only the exchange's time ends it.
 
     Attributes:
-        listing: what the exchange's market list has said last.
+        listing: the market's latest entry in the exchange's market list.
     """
 
     def __init__(self, listing: Listing, started_ns: int) -> None:

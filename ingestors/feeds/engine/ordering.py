@@ -11,7 +11,7 @@ __all__ = ["DistinctEvents", "InOrder", "Latest", "Merged", "OutOfSequence", "Ri
 
 _OVERLAP_NS = 10 * 10**9
 _REMEMBERED_NS = 240 * 10**9
-"""Longer than a stalled connection is kept."""
+"""How long events are remembered for deduplication: longer than a stalled connection is kept."""
 _STEP_BACK_NS = 3 * 10**9
 _COMMON_FIELDS = ("ticker", "timestamp", "received_at")
 
@@ -37,14 +37,14 @@ class InOrder:
 class Latest:
     """For messages that each replace the one before, such as quotes.
 
-    Their times may stay or step back. So the time only finds the repeats while two connections overlap.
+    Their timestamps may repeat or step back, so they identify duplicates only while two connections overlap.
     """
 
     def __init__(self) -> None:
         self._time_ns = 0
         self._received_ns = 0
         self._stood_ns: int | None = None
-        """The time of the last state that stood for so long that its repeat would look like a step of the clock."""
+        """The time of the last state that lasted so long that a duplicate of it would look like a clock step."""
         self._seen: set[bytes] = set()
         self._last = b""
 
@@ -55,7 +55,7 @@ class Latest:
 
     def take(self, message: Any) -> Sequence[Any]:
         if message.timestamp < self._time_ns - _STEP_BACK_NS and not self._is_overtaken(message):
-            # Dropping it, and all that follow it, would leave an old state standing.
+            # Resubscribe, because dropping this message and those after it would leave an old state in effect.
             raise OutOfSequence("the exchange's time fell by more than 3 s")
         if message.timestamp > self._time_ns + _STEP_BACK_NS:
             self._stood_ns = self._time_ns
@@ -71,19 +71,19 @@ class Latest:
         return (message,)
 
     def take_new(self, message: Any) -> Sequence[Any]:
-        """Take a message that no other connection has delivered. Only a copy of the last one is dropped."""
+        """Accept a message that no other connection has delivered, unless it equals the last one."""
         if ordered := self.take(message):
             return ordered
         if (content := _content(message)) == self._last:
             return ()
         self._last = content
         if message.timestamp != message.received_at:
-            # Readers sort by time, and the state did not hold before the one that it follows.
+            # Raise the timestamp to that of the previous state, because readers sort by time.
             message.timestamp = self._time_ns
         return (message,)
 
     def _is_overtaken(self, message: Any) -> bool:
-        """Return whether it is a new connection's first state, which the replaced connection has gone beyond."""
+        """Return whether a message is a new connection's first state, and the old connection has sent a newer one."""
         is_dated = message.timestamp != message.received_at
         has_waited = 0 < self._received_ns - message.received_at < DRAIN_MAX_NS
         return bool(is_dated and (has_waited or message.timestamp == self._stood_ns))
@@ -136,7 +136,7 @@ class Merged:
         )
 
     def take_new(self, message: Any) -> Sequence[Any]:
-        """Take a message that no other connection has delivered, so that its fields count whatever its time."""
+        """Merge a message that no other connection has delivered, whatever its timestamp."""
         for field, _ in message.ListFields():
             self._times_ns.pop(field.name, None)
         return self.take(message)

@@ -41,7 +41,7 @@ class PositionCounter:
 
 
 class Positioned:
-    """The sequencer. Positions rise on each connection, so it drops a change only while two of them overlap."""
+    """Orders quotes by position. Positions rise on each connection, so changes are dropped only during an overlap."""
 
     def __init__(self) -> None:
         self._position = 0
@@ -51,7 +51,7 @@ class Positioned:
         levels = _levels(message)
         if self._recent and levels == self._recent[-1][0]:
             if not is_shared(message.position):
-                # A new connection has come level with the old one.
+                # A new connection has caught up with the old one, so adopt its positions.
                 self._position = message.position
             return ()
         if message.position <= self._position and self._is_repeat(message, levels):
@@ -61,11 +61,11 @@ class Positioned:
         return (message,)
 
     def _is_repeat(self, quote: Quote, levels: tuple[int, ...]) -> bool:
-        """A lower position alone proves nothing: the connections may not agree on positions yet."""
+        """Return whether a quote is a duplicate, by its levels: the connections may not agree on positions yet."""
         if not self._recent:
             return False
         is_forgotten = len(self._recent) == _REMEMBERED and quote.received_at < self._recent[0][1]
-        # A new connection begins with a state that may have stood for long, so the time of its successor counts.
+        # A new connection's first state may be old, so measure from the time at which each state was replaced.
         replaced = pairwise(self._recent)
         return is_forgotten or any(
             one == levels and quote.received_at - until_ns < DOUBT_NS for (one, _), (_, until_ns) in replaced

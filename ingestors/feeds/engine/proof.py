@@ -1,4 +1,4 @@
-"""Whether what a connection has delivered is the exchange's present state (decision 0076).
+"""Tracks whether a connection is fresh, or stale because it is silent or late (decision 0076).
 
 ::
 
@@ -21,16 +21,16 @@ from relay.protocol.reasons import LATE
 __all__ = ["LATE", "SETTLE_NS", "SILENT", "ConnectionProof", "Transits"]
 
 SETTLE_NS = 300_000_000
-"""Frames must be prompt for this long to end a doubt, because a pong can overtake messages queued at the exchange."""
+"""How long frames must be on time before a connection is fresh again, since a pong can overtake queued data."""
 _UNWATCHED_NS = 2 * SECOND_NS
 _PINGS_MAX = 3
-"""Pings in a row without a frame. After a stall they arrive together, and Binance allows five messages a second."""
+"""The most pings in a row without a frame. After a stall they arrive together; Binance allows five a second."""
 _FIRST_PONG_NS = 5 * SECOND_NS
-"""After this, the server is taken for one that answers no pings."""
+"""The wait for the first pong, after which the server is assumed not to answer pings."""
 _DEAD_NS = 9 * SECOND_NS
 _DRAINED_NS = 2 * SECOND_NS
 _NEW_CLOCK_NS = 600 * SECOND_NS
-"""A delay that lasts so long although pings are answered at once is taken for a difference of the clocks."""
+"""A delay that lasts this long, although pings are answered at once, is treated as a clock offset."""
 _STEPPED_BACK_COUNT = 5
 _REPLAY_NS = 600 * SECOND_NS
 """Messages that are older on arrival come from a recording, which may be played at any pace."""
@@ -67,13 +67,14 @@ class Transits:
         return max(self._last_two, default=0) - min(transits, default=0)
 
     def take(self, time_ns: int, now_ns: int, *, is_fresh: bool) -> None:
-        """Take a timestamp. Unless ``is_fresh``, it may be that of a change long ago."""
+        """Measure a message's transit. Unless ``is_fresh``, its timestamp may be old, and does not update the delay."""
         transit_ns = now_ns - time_ns
         self._last_two.append(transit_ns)
         has_risen = time_ns > self._last_ns
         self._last_ns = time_ns
         if time_ns <= self._newest_ns:
-            # A backlog keeps its order. This is a slower channel, a wrong timestamp, or a clock that was set back.
+            # An older timestamp is not from a backlog, which keeps its order, but from a slower channel, an error, or a
+            # clock that was set back.
             self._older_count += has_risen and self._newest_ns - time_ns > DOUBT_NS
             if self._older_count < _STEPPED_BACK_COUNT:
                 return
@@ -92,7 +93,7 @@ class Transits:
         self.measured_ns = now_ns
 
     def inherit(self, other: Transits) -> None:
-        """Take the baseline of a late connection to the same exchange, because this one may be just as late."""
+        """Copy the baseline of a late connection to the same exchange, because this one may be just as late."""
         self._usual_ns = other.usual_ns
 
     def forget(self) -> None:
@@ -102,13 +103,13 @@ class Transits:
 
 
 class ConnectionProof:
-    """The evidence for one connection. The feeds of its tickers read it.
+    """Decides from pings and timestamps whether one connection is stale. Its tickers' feeds read the result.
 
     Attributes:
-        doubt: why its messages may not be the present state; empty while they are.
-        connection: its number.
+        doubt: why the connection is stale; empty while it is fresh.
+        connection: the connection's number.
         begun: the tickers whose subscription has sent its first state, which may be that of a change long ago.
-        is_read_promptly: the frames were read on time, so that a doubt is due to the ingestor's own backlog alone.
+        is_read_promptly: the frames were read on time, so only the ingestor's own backlog can make them stale.
     """
 
     def __init__(self, now_ns: int, connection: int = 0) -> None:
@@ -133,7 +134,7 @@ class ConnectionProof:
 
     @property
     def exchange_ns(self) -> int:
-        """The exchange's time up to which everything was delivered; 0 in doubt, and before its first timestamp."""
+        """The exchange time up to which everything has arrived; 0 while stale, and before the first timestamp."""
         transit_ns = self._transits.recent_ns
         if self.doubt or transit_ns is None:
             return 0
@@ -146,7 +147,7 @@ class ConnectionProof:
 
     @property
     def delay_ns(self) -> int:
-        """How late its last frame is known to have been."""
+        """The measured delay of the connection's last frame."""
         return self._delay_ns
 
     def lead_ns(self, now_ns: int, wall_ns: int) -> int | None:
@@ -155,27 +156,27 @@ class ConnectionProof:
         return None if transit_ns is None else now_ns - transit_ns - wall_ns
 
     def current_from_ns(self, now_ns: int) -> int:
-        """Return the earliest exchange time that would not count as late now; ``INT64_MAX`` while in doubt."""
+        """Return the earliest exchange time that is not late now; ``INT64_MAX`` while the connection is stale."""
         if self.doubt:
             return INT64_MAX
         usual_ns = self._transits.usual_ns
         return 0 if usual_ns is None else now_ns - usual_ns - DOUBT_NS + 1
 
     def inherit(self, other: ConnectionProof) -> None:
-        """Judge timestamps as a late connection did, which this one replaces."""
+        """Copy the transit baseline of the late connection that this one replaces."""
         self._transits.inherit(other._transits)
         self._late_since_ns = other._late_since_ns
 
     def on_read(self, read_ns: int) -> None:
-        """The next frames were read at this time. The exchange sent them after the last ping that it has answered."""
+        """Record whether a socket read was on time, given that its frames were sent after the last answered ping."""
         since_ns = min(self._read_ns, self._answered_ping_ns) if self._answered_ping_ns is not None else None
         is_prompt = since_ns is not None and read_ns - since_ns < DOUBT_NS
-        # After late frames a pong may overtake data, so the flag is set again only once the doubt has ended.
+        # After late frames a pong may overtake data, so the flag is set again only once the connection is fresh.
         self.is_read_promptly = is_prompt and (self.is_read_promptly or not self.doubt)
         self._read_ns = read_ns
 
     def on_frame(self, now_ns: int) -> None:
-        """A frame of any kind is being processed."""
+        """Update the delay and staleness when a frame of any kind is processed."""
         self._allow_for_pause(now_ns)
         self.check(now_ns)
         self._frame_ns = now_ns
@@ -183,14 +184,14 @@ class ConnectionProof:
         self._judge(now_ns)
 
     def on_data(self, time_ns: int, received_ns: int, now_ns: int, *, is_first: bool = False) -> None:
-        """The frame holds market data. ``time_ns`` is the exchange's or 0, and ``received_ns`` the wall clock."""
+        """Measure the delay of market data. ``time_ns`` is the exchange's time or 0; ``received_ns`` is wall time."""
         self._has_data = True
         if time_ns:
             self._transits.take(time_ns, now_ns, is_fresh=not is_first and received_ns - time_ns < _REPLAY_NS)
             self._judge(now_ns)
 
     def on_pong(self, number: int, now_ns: int) -> None:
-        """The ping of this number is answered, and with it the earlier ones. Call it before :meth:`on_frame`."""
+        """Record the answer to this ping and all earlier ones. Call this before :meth:`on_frame`."""
         while self._unanswered and self._unanswered[0][0] <= number <= self._ping_number:
             self._answered_ping_ns = self._unanswered.popleft()[1]
             self._round_trip_ns = now_ns - self._answered_ping_ns
@@ -205,7 +206,7 @@ class ConnectionProof:
         return self.doubt
 
     def lateness_ns(self, now_ns: int) -> int:
-        """Return how late its frames may be. Before the first pong, that is not known to be short."""
+        """Return how late the connection's frames may be. Before the first pong, a long delay is assumed."""
         is_measuring = self._round_trip_ns is None and now_ns - self._began_ns < _FIRST_PONG_NS
         return max(self._delay_ns, _FIRST_PONG_NS) if is_measuring else self._delay_ns
 
@@ -221,7 +222,7 @@ class ConnectionProof:
         return is_undated or is_slow or now_ns - self._frame_ns >= PING_AFTER_NS
 
     def on_ping(self, now_ns: int) -> int:
-        """A ping is sent; return its number."""
+        """Record a ping, and return its number."""
         self._allow_for_pause(now_ns)
         self._ping_number += 1
         self._unanswered.append((self._ping_number, now_ns))
@@ -237,7 +238,7 @@ class ConnectionProof:
         return now_ns - self._pinged_ns >= _DEAD_NS
 
     def _allow_for_pause(self, now_ns: int) -> None:
-        """A paused ingestor has sent no ping, so what it reads before the next pong may have waited all that time."""
+        """Treat a process pause as an unanswered ping, since frames before the next pong may have waited that long."""
         if now_ns - self._frame_ns > _UNWATCHED_NS and not self._unanswered:
             self._ping_number += 1
             self._unanswered.append((self._ping_number, self._frame_ns))

@@ -1,4 +1,4 @@
-"""How far a feed without trades may vouch for the exchange's time."""
+"""Tracks the exchange time up to which a feed is known to have had no further trade."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ __all__ = ["QuietTime"]
 
 _OFFSET_MIN_NS = 2 * 10**9
 _OFFSET_MAX_NS = 600 * 10**9
-"""A smaller offset is ordinary latency, and a larger one is a recording that is played."""
+"""The range of clock offsets to correct. Less is ordinary latency, and more indicates a replayed capture."""
 
 
 class QuietTime:
@@ -29,7 +29,10 @@ class QuietTime:
         return self._behind_ns if _OFFSET_MIN_NS < self._behind_ns <= _OFFSET_MAX_NS else 0
 
     def on_live(self, time_ns: int, received_ns: int = 0) -> None:
-        """Take the socket's newest trade. Without ``received_ns``, the time of the next :meth:`on_alive` is used."""
+        """Measure the clock offset by a live trade.
+
+        Without ``received_ns``, the next :meth:`on_alive` gives the time.
+        """
         self.until_ns = 0
         self._live_ns = 0 if received_ns else time_ns
         self._is_measured = True
@@ -38,25 +41,25 @@ class QuietTime:
             self._behind_ns = max(0, received_ns - time_ns)
 
     def limit_offset(self, lead_ns: int) -> None:
-        """The local clock is known to be ahead of the exchange's by at most this."""
+        """Cap the clock offset at ``lead_ns``, the most that the local clock is ahead of the exchange's."""
         self._behind_ns = min(self._behind_ns, max(0, lead_ns))
 
     def on_past(self) -> None:
-        """A newer trade is known from a snapshot, a fetch or a gap. It says nothing about the clocks."""
+        """Reset the quiet time for a newer trade from a snapshot, a fetch or a gap. Keep the clock offset."""
         self.until_ns = 0
 
     def on_interrupted(self) -> None:
-        """The next :meth:`on_alive` may come much later than the last trade."""
+        """Cancel the pending offset measurement, since the next :meth:`on_alive` may be long after the last trade."""
         self._live_ns = 0
         # After the machine has slept, the wall clock is right although it has jumped.
         self._is_measured = False
 
     def on_clocks(self, monotonic_ns: int, wall_ns: int) -> None:
-        """Take the present time, so that a step of the wall clock does not count as quiet time."""
+        """Compare the two clocks, so that a step of the wall clock is not mistaken for quiet time."""
         self._steps.take(monotonic_ns, wall_ns)
 
     def on_alive(self, wall_ns: int, *, margin_ns: int, newest_ns: int) -> None:
-        """The connection has delivered everything that was sent before this local time."""
+        """Advance :attr:`until_ns`, given that all messages sent before this local time have arrived."""
         if self._live_ns:
             self._behind_ns = max(0, wall_ns - self._live_ns)
             self._live_ns = 0

@@ -25,9 +25,9 @@ class FeedRecords:
     """Encodes the messages of one attempt at a feed.
 
     Attributes:
-        epoch: of the ingestor's publisher.
-        attempt: of the job; lower ones are ignored by readers of heartbeats.
-        unit: of amounts that are not in the base asset.
+        epoch: the epoch of the ingestor's publisher.
+        attempt: the job's attempt number. Readers ignore the heartbeats of lower attempts.
+        unit: the unit of amounts; None for the base asset.
     """
 
     ticker: str

@@ -1,4 +1,4 @@
-"""Where a new attempt at a feed of trades goes on, and when it may begin."""
+"""Where a new attempt at a trade feed resumes, and when it may begin."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ _IN_FLIGHT_NS = SECOND_NS
 
 
 class Resumption(NamedTuple):
-    """The last trade that earlier attempts have settled.
+    """The last trade that earlier attempts have logged or declared unfillable.
 
     Attributes:
         number: None for a ticker's first attempt.
-        time_ns: of that trade, or of one before it; 0 if it is not known.
+        time_ns: the time of that trade or of an earlier one; 0 if unknown.
         until_ns: no trade up to that number is later; 0 if it is not known.
     """
 
@@ -30,18 +30,18 @@ class Resumption(NamedTuple):
 
 
 def resumption_of(asked: RealtimeParams) -> Resumption:
-    """Return where the manager says to go on."""
+    """Return the resume position in the manager's request."""
     text = asked.resume_after_trade_id
     number = int(text) if text.isascii() and text.isdigit() else None
     return Resumption(number, asked.resume_after_time, asked.resume_until_time)
 
 
 def local_resumption(asked: RealtimeParams, published: TradeMark | None) -> tuple[Resumption, LocalNumbering]:
-    """Return where trades with local numbers go on, and their numbering.
+    """Return the resume position and the numbering for trades without consecutive ids.
 
     Args:
-        published: the last trade of this process's previous attempt. One that loses its lease cannot tell the manager
-            how far it came, and its trades are no gap.
+        published: the last trade of this process's previous attempt. An attempt that loses its lease cannot report its
+            position to the manager, but its trades must not become a gap.
     """
     start = resumption_of(asked)
     if published is not None and not asked.is_shadow and published[0] > (start.number or 0):
@@ -49,7 +49,7 @@ def local_resumption(asked: RealtimeParams, published: TradeMark | None) -> tupl
     cut = asked.cut
     if not cut.HasField("number") or cut.number < (start.number or 0):
         return start, LocalNumbering(start.number, start.time_ns)
-    # The cut's run goes on if the recent trades reach it.
+    # The numbers continue from the cut if REST's recent trades reach back to it.
     numbering = LocalNumbering()
     numbering.succeed(cut.number, cut.time, cut.until, last_ids_of(cut))
     return Resumption(cut.number, cut.time, cut.until), numbering

@@ -1,4 +1,4 @@
-"""The role of an attempt at a feed: whether it publishes, and for whom it ends (decision 0085).
+"""The role of an attempt at a feed: whether it publishes, and when it hands over (decision 0085).
 
 =======  =========================================================  =======
 role     event                                                      next
@@ -36,7 +36,7 @@ _DISMISSAL_NS = 30 * SECOND_NS
 
 @dataclass(frozen=True, slots=True)
 class Successor:
-    """A shadow that is ready: it has held everything since before ``wall_ns``, and its book since ``from_ns``."""
+    """A ready shadow. It has buffered all messages since ``wall_ns``, and has had a book since ``from_ns``."""
 
     attempt: int
     from_ns: int
@@ -44,10 +44,10 @@ class Successor:
 
 
 class AttemptRole:
-    """Ignores every event. Times named ``now_ns`` are monotonic.
+    """The base class of roles, which ignores every event. Times named ``now_ns`` are monotonic.
 
     Attributes:
-        standby: the one that the manager has named, if any.
+        standby: the standby that the manager has assigned, if any.
         holds_from: a ready shadow's :attr:`TransferableFeed.holds_from`, which is reported to the manager.
     """
 
@@ -60,7 +60,7 @@ class AttemptRole:
 
     @property
     def is_idle(self) -> bool:
-        """Whether only the manager can change it, so that :meth:`on_heartbeat` has nothing to do."""
+        """Whether no handover or standby is involved, so that :meth:`on_heartbeat` has nothing to do."""
         return False
 
     @property
@@ -69,41 +69,41 @@ class AttemptRole:
         return self.standby if self.standby is not None and self.standby.is_relied_on else None
 
     def on_take_over(self, cut: FeedCut) -> AttemptRole:  # noqa: ARG002
-        """The predecessor has ended at a cut."""
+        """Return the next role after the predecessor has ended at a cut."""
         return self
 
     def on_release(self, successor: Successor | None, now_ns: int) -> AttemptRole:  # noqa: ARG002
-        """A successor is ready to take the feed; None takes that back."""
+        """Return the next role once a successor is ready. None cancels the handover."""
         return self
 
     def on_standby(self, standby: Successor | None) -> AttemptRole:  # noqa: ARG002
-        """A standby is ready; None if there is none any more."""
+        """Return the next role once a standby is ready. None removes the standby."""
         return self
 
     def on_interruption(self) -> AttemptRole:
-        """The feed's connection or subscription has failed, and the feed has not been told yet."""
+        """Return the next role after a connection or subscription failure, before the feed handles it."""
         return self
 
     def on_change(self) -> AttemptRole:
-        """The feed may have fallen into doubt, or missed a message."""
+        """Return the next role after the feed may have become stale or missed a message."""
         return self
 
     def on_heartbeat(self, now_ns: int) -> AttemptRole:  # noqa: ARG002
-        """The feed has had its heartbeat."""
+        """Return the next role after the feed's heartbeat."""
         return self
 
     def on_overtaken(self, wall_ns: int) -> AttemptRole:  # noqa: ARG002
-        """Another attempt has got the feed while this process was paused."""
+        """Return the next role after another attempt got the feed while this process was paused."""
         return self.on_replaced()
 
     def on_replaced(self) -> AttemptRole:
-        """Another attempt has the feed, so nothing more is to be published, not even its end."""
+        """End without publishing anything more, because another attempt has the feed."""
         self._feed.silence()
         return Ended(self._feed, self._log, standby=self.relied_on)
 
 
 class Shadow(AttemptRole):
-    """Its feed holds the recent messages, and publishes nothing."""
+    """The role of an attempt that buffers recent messages and publishes nothing."""
 
     def __init__(self, feed: TransferableFeed, log: LogProgress) -> None:
         super().__init__(feed, log)
@@ -113,7 +113,7 @@ class Shadow(AttemptRole):
     def on_take_over(self, cut: FeedCut) -> AttemptRole:
         feed = self._feed
         if feed.interruptions != self._interruptions or (cut.is_mark and not feed.can_repeat(cut)):
-            # It begins a new run on its own subscription, which is sooner than any new attempt could.
+            # Take over with a gap, because the shadow's subscription delivers sooner than a new attempt could.
             cut.is_whole = False
         feed.take_over(cut)
         return Active(feed, self._log)
@@ -127,14 +127,14 @@ class Shadow(AttemptRole):
             self.holds_from = feed.holds_from
             self._interruptions = feed.interruptions
         elif feed.interruptions != self._interruptions or feed.is_in_doubt:
-            # The predecessor needs another shadow, unless it has ended already. So this one stays until that is known.
+            # Report the shadow as not ready, but keep it running, because the predecessor may have ended already.
             self._broken_ns = now_ns
             self.holds_from = None
         return self
 
 
 class Active(AttemptRole):
-    """Its feed publishes. With a standby, subscribers do not hear of an interruption, because it ends first."""
+    """The role of an attempt that publishes. With a standby, it hands over instead of reporting an interruption."""
 
     def __init__(self, feed: TransferableFeed, log: LogProgress, standby: Standby | None = None) -> None:
         super().__init__(feed, log)
@@ -185,7 +185,7 @@ class Active(AttemptRole):
 
 
 class Leaving(Active):
-    """Its feed publishes until it has passed its successor's start, or until ``until_ns``."""
+    """The role of an attempt that publishes until it has passed its successor's start, or until ``until_ns``."""
 
     def __init__(
         self, feed: TransferableFeed, log: LogProgress, standby: Standby | None, successor: Successor, *, until_ns: int
@@ -218,7 +218,7 @@ class Leaving(Active):
 
 
 class Behind(AttemptRole):
-    """Its feed stores what has waited in its connection up to a wall time, which its successor may lack."""
+    """The role of a replaced attempt that still stores messages up to ``until_ns``, which its successor may lack."""
 
     def __init__(self, feed: TransferableFeed, log: LogProgress, *, until_ns: int) -> None:
         super().__init__(feed, log)
@@ -237,11 +237,11 @@ class Behind(AttemptRole):
 
 
 class Ended(AttemptRole):
-    """Its feed gets no more events. Without a cut or a failure, the attempt only waits to be stopped.
+    """The role of an attempt that handles no more events. Without a cut or a failure, it waits to be stopped.
 
     Attributes:
-        cut: from where its successor goes on.
-        failure: why it is of no use any more.
+        cut: where the successor continues.
+        failure: why the attempt has failed.
     """
 
     def __init__(

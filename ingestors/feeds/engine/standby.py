@@ -1,4 +1,4 @@
-"""What an attempt does for its standby: it reports marks, and ends at its first interruption (decision 0085)."""
+"""An attempt with a standby reports its last logged position, and ends when first interrupted (decision 0085)."""
 
 from __future__ import annotations
 
@@ -14,71 +14,71 @@ class TransferableFeed(Protocol):
 
     @property
     def holds_from(self) -> int | None:
-        """The exchange time that its predecessor must reach, or 0 for any; None if it could not take over yet."""
+        """The exchange time that a shadow's predecessor must reach, or 0 for any; None if the shadow is not ready."""
 
     @property
     def interruptions(self) -> int:
-        """A count that changes whenever it may have missed a message. Trades count only while they are held."""
+        """A counter that changes whenever the feed may have missed a message; for trades, only in a shadow."""
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether its connection is known to be silent or late."""
+        """Whether the feed's connection is known to be silent or late."""
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether it is connecting, so that a handover gains nothing by waiting for it."""
+        """Whether the feed is connecting, so that a handover gains nothing by waiting."""
 
     def has_passed(self, wall_ns: int, subscribed_ns: int) -> bool:
-        """Return whether its connection has passed a time, and its channel was not mute when the shadow subscribed."""
+        """Return whether all messages up to ``wall_ns`` have arrived, and the channel worked at ``subscribed_ns``."""
 
     def has_reached(self, from_ns: int) -> bool:
-        """Return whether a successor with this :attr:`holds_from` could go on from here."""
+        """Return whether a successor with this :attr:`holds_from` could continue from the feed's position."""
 
     def can_repeat(self, mark: FeedCut) -> bool:
-        """Return whether it can go on from a mark without doubling what another attempt has stored after it."""
+        """Return whether the feed can resume at a predecessor's last logged position without storing duplicates."""
 
     def place(self) -> FeedCut | None:
-        """Flush to the log and return its position; None if no shadow could continue its run from there."""
+        """Flush to the log and return the feed's position; None if no shadow could continue from it without a gap."""
 
     def cut(self, *, is_proved: bool) -> FeedCut | None:
-        """Publish and log nothing more, and return where it has ended; None, and go on, if its lease has ended.
+        """Stop publishing and logging, and return the cut. If the lease has ended, return None and keep running.
 
         Args:
             is_proved: its connection has delivered everything up to a time when the successor was subscribed.
         """
 
     def silence(self) -> None:
-        """Publish and log nothing more, whatever its lease."""
+        """Stop publishing and logging, even if the lease has ended."""
 
     def take_over(self, cut: FeedCut) -> None:
-        """Publish and log what follows another attempt's cut, and go on as an ordinary feed."""
+        """Publish and log the messages after another attempt's cut, and continue as an ordinary feed."""
 
 
 class LogProgress(Protocol):
-    """How far the event log has the records of this process."""
+    """Which of this process's records the event log has acknowledged."""
 
     @property
     def appended(self) -> int:
-        """How many records were handed to it."""
+        """How many records were sent to the log."""
 
     @property
     def is_straight(self) -> bool:
-        """Whether none waits to be handed to it."""
+        """Whether records go directly to the log, with none queued."""
 
     def has_logged(self, appended: int) -> bool:
-        """Return whether it has the records up to an earlier value of :attr:`appended`."""
+        """Return whether the log has acknowledged all records up to an earlier value of :attr:`appended`."""
 
 
 class Standby:
     """An attempt's view of its standby, which has held every message since before ``wall_ns``.
 
     Args:
-        attempt: the standby's.
+        attempt: the standby's attempt number.
         from_ns: the time of the standby's first book; 0 for other kinds.
 
     Attributes:
         is_relied_on: the attempt has passed the standby's start, and begins no new run from now on.
-        mark: the newest place up to which the log has everything. The standby repeats what follows it.
+        mark: the last position up to which the log has everything. After a crash, the standby resumes there.
     """
 
     def __init__(self, attempt: int, *, from_ns: int, wall_ns: int) -> None:
@@ -97,7 +97,7 @@ class Standby:
         return feed.is_in_doubt or feed.interruptions != self._interruptions
 
     def advance(self, feed: TransferableFeed, log: LogProgress) -> None:
-        """Move the mark on, once the feed has passed the standby's start."""
+        """Advance the last logged position, once the feed has passed the standby's start."""
         if not feed.has_passed(self.wall_ns, self.wall_ns):
             return
         if self._unlogged is not None and log.has_logged(self._unlogged[1]):
@@ -114,7 +114,7 @@ class Standby:
             self._unlogged = place, log.appended
 
     def cut(self, feed: TransferableFeed) -> FeedCut | None:
-        """End the feed, and return from where the standby goes on; None if the lease has ended."""
+        """End the feed, and return where the standby continues; None if the lease has ended."""
         cut = feed.cut(is_proved=self.is_relied_on)
         if cut is None:
             return None

@@ -27,7 +27,7 @@ class TradeRecord(NamedTuple):
 
 
 class TickBatcher:
-    """A batch holds consecutive trade ids only, so that its acknowledgement settles one range."""
+    """Batches only consecutive trade ids, so that each acknowledgement covers one range of ids."""
 
     def __init__(self, epoch: int) -> None:
         self._header = HEADER.pack(BATCH_PREFIX, epoch)

@@ -1,4 +1,4 @@
-"""The time that recorded trades without consecutive ids prove: that of an unbroken subscription."""
+"""The time for which captured trades without consecutive ids are complete: an uninterrupted subscription."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ class TradeRun:
         return self._first_ns != 0
 
     def add(self, time_ns: int) -> None:
-        """Take a trade that the exchange sent as it happened, unlike those of a snapshot."""
+        """Extend the run by a live trade. Do not pass the trades of a snapshot."""
         self._first_ns = self._first_ns or time_ns
         self._last_ns = max(self._last_ns, time_ns)
 
     def end(self) -> Range:
-        """Return the proved time, which may be empty, and begin anew."""
-        # Other trades of the first and of the last time may be in messages that are not here.
+        """Return the time range known to be complete, which may be empty, and start a new run."""
+        # Exclude the first and the last timestamp, since messages outside the run may have more trades of those times.
         proved = Range(self._first_ns + 1, self._last_ns)
         self._first_ns = 0
         self._last_ns = 0

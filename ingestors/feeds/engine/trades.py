@@ -37,7 +37,7 @@ _PASSABLE_ID_MAX = 10_000_000
 
 @dataclass(frozen=True, slots=True)
 class _Interruption:
-    """A gap without an end, as it was opened."""
+    """A gap whose end is not known yet."""
 
     cause: LostCause
     first: int
@@ -45,12 +45,12 @@ class _Interruption:
 
 
 class TradeEngine:
-    """State of one feed; one call for each event or tick, with the monotonic time.
+    """Orders one feed's trades and tracks its gaps. Each call takes the monotonic time and returns commands.
 
     Args:
         resume_after: highest id that earlier attempts settled; None for a ticker's first attempt.
         resumed_ns: exchange time of that trade, or of one before it; 0 where it is not known.
-        until_ns: no trade up to that id is later; ``resumed_ns`` if that is the later of the two.
+        until_ns: an upper bound on the times of the trades up to ``resume_after``; at least ``resumed_ns`` is used.
         count: called with a counter's name and an amount.
 
     Trades come in with the exchange's ids. Commands carry trade numbers, which differ once the ids have started again.
@@ -115,12 +115,12 @@ class TradeEngine:
 
     @property
     def is_filling(self) -> bool:
-        """Whether trades below the newest one are still awaited."""
+        """Whether trades before the newest one are still missing."""
         return bool(self._gaps or self._buffered)
 
     @property
     def times_ns(self) -> tuple[int, int]:
-        """The ``resumed_ns`` and ``until_ns`` of an attempt that goes on after :attr:`last_number`."""
+        """The ``resumed_ns`` and ``until_ns`` for an attempt that resumes after :attr:`last_number`."""
         return self._newest_ns, max(self._newest_ns, self._until_ns)
 
     @property
@@ -130,7 +130,7 @@ class TradeEngine:
 
     @property
     def silence_ns(self) -> int:
-        """How far behind the wall clock the time of a silent ticker is reported, on a connection that has frames."""
+        """How far a silent ticker's watermark stays behind the wall clock while its connection works."""
         return self._quiet.offset_ns + self._rules.quiet_ns
 
     def exchange_id(self, number: int) -> int:
@@ -145,17 +145,17 @@ class TradeEngine:
         self._quiet.on_live(newest_ns, received_ns)
 
     def start(self) -> list[FeedCommand]:
-        """Begin; after another attempt the time between is a gap until shown otherwise."""
+        """Start the feed. After an earlier attempt, open a gap until it is known what was missed."""
         return self._interrupt(LostCause.DISCONNECT) if self._has_started else []
 
     def succeed(self, number: int, time_ns: int, until_ns: int, now_ns: int, *, is_whole: bool) -> list[FeedCommand]:
-        """Before the first trade: go on after another attempt. If that has missed nothing, there is no gap."""
+        """Continue after another attempt, with a gap unless ``is_whole``. Call this before the first trade."""
         self._has_started = True
         self._next = number + 1
         self._base = series_base(number)
         self._newest_ns = time_ns
         self._until_ns = until_ns
-        # What this connection has shown so far says nothing about the time after that attempt's last trade.
+        # Reset the quiet time, which does not apply to the time after the predecessor's last trade.
         self._quiet.on_past()
         self._reached_ns = 0
         if is_whole:
@@ -165,7 +165,7 @@ class TradeEngine:
         return self.start()
 
     def on_trades(self, trades: Sequence[LiveTrade], now_ns: int, *, is_snapshot: bool = False) -> list[FeedCommand]:
-        """Take trades of the socket, in any order, repeats included. A snapshot's trades are past ones: backfill."""
+        """Handle the socket's trades, in any order and with duplicates. A snapshot's trades are emitted as backfill."""
         if len(trades) == 1 and trades[0].number == self.expected and not is_snapshot:
             self.advance(trades[0].number, trades[0].time_ns, trades[0].received_ns)
             return [Emit(trades)]
@@ -190,7 +190,7 @@ class TradeEngine:
         return commands
 
     def on_latest(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
-        """The exchange reported which trade is its newest."""
+        """Compare the exchange's newest trade id with the feed's, to detect or close a gap."""
         if not self._has_started:
             return []
         if latest.last_number < SERIES_STEP:
@@ -205,11 +205,11 @@ class TradeEngine:
         return []
 
     def on_clocks(self, monotonic_ns: int, wall_ns: int) -> None:
-        """Take the present time, before :meth:`on_alive`."""
+        """Detect steps of the wall clock. Call this before :meth:`on_alive`."""
         self._quiet.on_clocks(monotonic_ns, wall_ns)
 
     def on_alive(self, wall_ns: int, now_ns: int) -> None:
-        """A frame came on the ticker's connection: whatever was traded well before it has come too.
+        """Advance the watermark for a frame on the connection, since all much earlier trades have arrived too.
 
         A clock jump is limited to twice the elapsed time, because a reported time cannot be taken back.
         """
@@ -224,15 +224,15 @@ class TradeEngine:
         self._reached_ns = max(self._reached_ns, wall_ns - self._quiet.offset_ns - self._rules.quiet_ns)
 
     def on_connected(self, now_ns: int) -> list[FeedCommand]:
-        """The ticker is subscribed; if it stays silent, the exchange is asked what was missed."""
+        """Mark the feed as up. After an interruption, schedule a poll for missed trades in case it stays silent."""
         self.state = FeedPhase.UP
         if self._interrupted is not None:
             self._poll_due_ns = now_ns + self._rules.poll_ns
         return []
 
     def on_interrupted(self, cause: LostCause, now_ns: int) -> list[FeedCommand]:
-        """The connection is gone (or silent although there are trades): from here on trades may be missing."""
-        # Holes are declared first: declaring one later would count as the end of this interruption.
+        """Open a gap without an end, because the connection is lost or the channel is mute."""
+        # Declare the pending gaps first, because declaring one later would end this interruption.
         commands = self._declare(now_ns, everything=True)
         self._quiet.on_interrupted()
         self.state = FeedPhase.MUTE if cause is LostCause.SILENCE else FeedPhase.CONNECTING
@@ -242,7 +242,7 @@ class TradeEngine:
         return commands
 
     def on_dropped(self, first: TradeMark, last: TradeMark) -> list[FeedCommand]:
-        """Emitted trades could not be kept for the log: they are missing there, and fetched again."""
+        """Open a gap to refetch published trades that neither the log nor the spill could take."""
         gap = TradeGap(first[0], last[0], first[1], last[1], LostCause.DROPPED)
         return self._open(gap)
 
@@ -253,7 +253,7 @@ class TradeEngine:
         return self.on_dropped(first, last) if is_emitted and not is_open and self.state is not FeedPhase.DOWN else []
 
     def on_filled(self, trades: Sequence[LiveTrade], fill: Fill | None = None) -> list[FeedCommand]:
-        """Take trades of a REST page, ascending."""
+        """Handle a REST page of trades, in ascending order."""
         if fill is not None and fill.is_check:
             return self._on_checked(trades)
         gap = None if fill is None else fill.gap
@@ -284,7 +284,7 @@ class TradeEngine:
         return [*commands, *self._emit_polled(ready)]
 
     def on_fill_done(self, fill: Fill) -> list[FeedCommand]:
-        """The exchange has sent all it has of a range; what did not come does not exist any more."""
+        """Finish a fetch. Trades that it did not return are declared unfillable."""
         if fill.is_check:
             self._check_until_ns = 0
             return []
@@ -298,7 +298,7 @@ class TradeEngine:
         return [] if fill.gap not in self._gaps else self._give_up(fill.gap)
 
     def on_fill_failed(self, fill: Fill, now_ns: int, *, is_final: bool) -> list[FeedCommand]:
-        """A fetch failed; it is tried again until fetches have brought nothing for the deadline's length."""
+        """Schedule the retry of a failed fetch, or give up after ``fill_deadline_ns`` without progress."""
         if fill.is_check:
             return self.on_fill_done(fill)
         if fill.gap is None:
@@ -335,7 +335,7 @@ class TradeEngine:
         return commands
 
     def stop(self, now_ns: int) -> list[FeedCommand]:
-        """End: what is buffered goes out behind its gap, gaps stay open for the next attempt, and a gap begins."""
+        """Emit the buffered trades and open a final gap. Unfilled gaps stay open for the next attempt."""
         commands = self._declare(now_ns, everything=True)
         self.state = FeedPhase.DOWN
         commands = [c for c in commands if not isinstance(c, Fill)]
@@ -344,7 +344,7 @@ class TradeEngine:
         return commands
 
     def _begin(self, first: LiveTrade) -> list[FeedCommand]:
-        """The ticker's first trade ever: what the day traded before it is missing, and reported as a gap."""
+        """Start at the ticker's first trade ever, and report the earlier part of that day as a gap."""
         self._has_started = True
         self._next = first.number
         day_ns = first.time_ns // DAY_NS * DAY_NS
@@ -352,7 +352,7 @@ class TradeEngine:
         return [EmitGap(GapPhase.OPEN, *before), EmitGap(GapPhase.UNFILLABLE, *before)]
 
     def _take(self, trade: LiveTrade, ready: list[LiveTrade], now_ns: int) -> list[FeedCommand]:
-        """Append a trade of the socket to those that are ready, or buffer it, or take it as a late one."""
+        """Append a socket trade to ``ready`` if it is next, buffer it if it is early, or handle it as late."""
         if trade.number < self._next:
             return self._late(trade)
         if trade.number == self._next:
@@ -370,7 +370,7 @@ class TradeEngine:
         if not self._base:
             return trade
         if trade.number >= SERIES_STEP:
-            # The exchange's own ids are this high, so the resumed id named no series.
+            # The exchange's own ids are this high, so the resumed number included no offset for restarted ids.
             self._base = 0
             return trade
         return msgspec.structs.replace(trade, number=self._base + trade.number)
@@ -388,7 +388,7 @@ class TradeEngine:
         return is_restart((trade.number, trade.time_ns), (self._next - 1, self._newest_ns))
 
     def _restart(self, first: LiveTrade, now_ns: int) -> list[FeedCommand]:
-        """Begin a new series. Nothing shows where the old one ended, so the time between them is missing for good."""
+        """Handle restarted ids. The last old id is unknown, so the time before the restart is an unfillable gap."""
         self._count("feed.restarts", 1)
         later = [one for one in self._buffered.values() if one[0].time_ns >= first.time_ns]
         for trade, _ in later:
@@ -397,7 +397,7 @@ class TradeEngine:
         declared = self._declare(now_ns, everything=True)
         commands: list[FeedCommand] = [command for command in declared if not isinstance(command, Fill)]
         for gap in tuple(self._gaps):
-            # These ids now mean other trades.
+            # Give up the gap, because its ids now belong to other trades.
             commands += self._give_up(gap)
         old_ns = self._newest_ns
         self._base += SERIES_STEP
@@ -420,7 +420,7 @@ class TradeEngine:
         return commands
 
     def _needs_check(self, trade: LiveTrade) -> bool:
-        """Return whether the trade after a gap may be of a new series whose ids have passed the old ones."""
+        """Return whether the ids may have restarted during an interruption and overtaken the old ones."""
         if not self._rules.check_ns or self._interrupted is None or self._checked == self._next:
             return False
         is_long = trade.time_ns - self._newest_ns >= _RELISTING_MIN_NS
@@ -502,7 +502,7 @@ class TradeEngine:
         return commands
 
     def _declare(self, now_ns: int, *, everything: bool = False) -> list[FeedCommand]:
-        """Declare the gaps that have been waited for, and emit what is buffered behind them."""
+        """Declare the gaps whose wait has expired, and emit the trades buffered after them."""
         commands: list[FeedCommand] = []
         while self._buffered:
             lowest = min(self._buffered)
@@ -548,7 +548,7 @@ class TradeEngine:
         return [opened, _fill_of(gap)]
 
     def _give_up(self, gap: TradeGap) -> list[FeedCommand]:
-        """Close a gap: parts that did not come are UNFILLABLE, and FILLED closes the whole when some did."""
+        """Close a gap: report the missing ranges as UNFILLABLE, then the whole as FILLED if any trade arrived."""
         self._gaps.remove(gap)
         self._count("feed.unfillable", gap.count)
         lost: list[FeedCommand] = [

@@ -93,9 +93,9 @@ class Messages:
     """Protobuf messages of a kind other than ticks, in the order they came. The feed sets ``number`` and ``stamp``.
 
     Attributes:
-        was_held: they have waited for a replaced connection, and repeats among them may have been dropped.
-        are_timely: they were held, and their own connection was current, so their times of receipt are right.
-        are_new: their connection overlaps no other, so they are no repeats.
+        was_held: the messages were buffered during a connection switch, and duplicates may have been dropped.
+        are_timely: the buffered messages' own connection was fresh, so their times of receipt are right.
+        are_new: the connection overlaps no other, so the messages cannot be duplicates.
     """
 
     ticker: str
@@ -110,10 +110,10 @@ class BookChange(msgspec.Struct, gc=False):
 
     Attributes:
         bids, asks: see ``PriceLevels.apply_json``.
-        time_ns: the exchange's. Only a snapshot may have 0.
+        time_ns: the exchange's time. Only a snapshot may have 0.
         sequence: the exchange's number of the book after it, if there is one.
         previous: the number of the book that a delta follows. It also applies to any book between the two numbers.
-        depth: of a feed that has only the best levels. Levels beyond it are cut, and are not known.
+        depth: the number of levels, if the feed has only the best ones. Levels beyond it are dropped as unknown.
         limit: the most levels that a snapshot has on a side. A side with this many is truncated.
         verify: is given the levels after the change and ``checksum``, and returns whether they agree.
         connection: set by the connection plan; a later connection has a higher number.
@@ -161,7 +161,7 @@ class Refused:
 
 @dataclass(frozen=True, slots=True)
 class BadMessage:
-    """A trade or another message that is invalid; never emitted. The ticker is empty if it cannot be told."""
+    """An invalid trade or other message, which is never emitted. The ticker is empty if it is unknown."""
 
     ticker: str
     text: str
@@ -172,10 +172,10 @@ class Leave:
     """The connection is to be replaced: lost messages, a planned stop, or maintenance.
 
     Attributes:
-        cause: what it means for the trades of its tickers.
-        text: for the log.
+        cause: the cause to report in the tickers' gaps.
+        text: the reason, for the process log.
         is_planned: the connection still works, so the next one is opened before this one is closed.
-        wait_ns: connect no earlier than that.
+        wait_ns: how long to wait before reconnecting.
     """
 
     cause: LostCause
@@ -204,7 +204,7 @@ class Connected:
 
 @dataclass(frozen=True, slots=True)
 class Carried:
-    """From now on a ticker's state is current only while this connection is proved.
+    """Names the connection whose freshness decides from now on whether a ticker's state is published.
 
     Attributes:
         is_continued: the last connection was late, and has been read up to where this one began.
@@ -248,16 +248,16 @@ class LiveLimits:
 
     Attributes:
         tickers_max: subscriptions on one connection.
-        messages_per_second_max: that we may send on one connection.
+        messages_per_second_max: the limit on messages sent on one connection.
         connects_max, connects_window_ns: new connections per address. A tenth is left to other programs.
         lifetime_ns: age at which the exchange closes a connection, which is replaced earlier. None if unknown.
         silence_ns: no frame of any kind for so long means that the connection is dead.
-        subscribe_within_ns: of its start, or the exchange closes a connection. None for no bound.
+        subscribe_within_ns: the exchange closes a connection that has not subscribed in this time. None for no limit.
         is_rate_shared: ``messages_per_second_max`` holds for an address, of all kinds and segments together.
         polls_per_minute: REST requests that checking on silent markets may take.
         connections_max, subscriptions_max: for an address, of all kinds and segments together. None for no bound.
-        books_max: on one connection, where a snapshot delays every book behind it.
-        messages_per_minute_max: a further bound of a rate that is shared.
+        books_max: the most books on one connection, where a snapshot delays every book behind it.
+        messages_per_minute_max: a further limit for the address, if ``is_rate_shared``.
     """
 
     tickers_max: int

@@ -1,12 +1,12 @@
-"""Tells a mute channel of quotes or books from a quiet market, by the best prices that others show (decision 0076).
+"""Distinguishes a mute quote or book channel from a quiet market, by witnesses' best prices (decision 0076).
 
 ::
 
     silent ──(a witness agrees)──► proved quiet
        └────(a witness differs)──► suspected ──(no message follows on the connection)──► mute
 
-REST may lag, so it must differ twice. Trades may be hidden, so a witness that agrees outweighs them. The time of a
-suspected channel is unproved meanwhile.
+REST may lag, so it must differ twice. Hidden orders trade without a quote change, so a witness that agrees outweighs
+trades. While a channel is suspected, its silence is not recorded as complete.
 
 Times are monotonic.
 """
@@ -27,23 +27,23 @@ _SETTLE_NS = SECOND_NS
 """Two channels may show a change this much apart."""
 _LAG_NS = SECOND_NS
 _LAG_MAX_NS = 10 * SECOND_NS
-"""How much further REST is presumed to be behind: at first, and at most once it was seen to be."""
+"""The assumed lag of REST behind the stream: the initial value, and the most that is learned."""
 _CONFIRM_NS = 3 * SECOND_NS
 _TRADING_SECONDS = 5
 _TRADING_PAUSE_NS = 5 * SECOND_NS // 2
-"""Hidden orders trade without changing the best levels, but seldom in so many seconds close together."""
+"""Trades in this many seconds, at most this far apart, make a silent channel suspect. Hidden orders are rarer."""
 _TRADING_SECONDS_MAX = 30
-"""After so many, a witness that shows no change is taken to be frozen."""
+"""After trades in this many seconds, a witness that shows no change is treated as frozen."""
 _UNWITNESSED_NS = 10 * SECOND_NS
-"""Once a request has failed, a silence of this length is unproved, and a single trade counts."""
+"""After a failed poll, a silence of this length is unconfirmed, and a single trade marks the channel as mute."""
 _FIRST_POLL_NS = SECOND_NS
-"""A subscription's first state is asked for after this."""
+"""How long to wait for a subscription's first state before polling REST for it."""
 _UNPROVED_NS = 30 * SECOND_NS
-"""Twice the usual time between two polls."""
+"""How long a silence may last without a witness: twice the usual time between polls."""
 _AGAIN_NS = 5 * SECOND_NS
 _AGAIN_MAX_NS = 300 * SECOND_NS
 _CURED_NS = 20 * SECOND_NS
-"""A new subscription that has worked for so long was worth it, and the next one does not wait."""
+"""How long a new subscription must work before the resubscription back-off is reset."""
 
 
 class Best(NamedTuple):
@@ -65,11 +65,11 @@ class Best(NamedTuple):
 
 
 class WatchRules(NamedTuple):
-    """The times of one kind.
+    """The timeouts for detecting a mute channel of one data kind.
 
     Attributes:
-        silence_ns: the exchange is asked after so long without a message.
-        poll_ns: and again after this.
+        silence_ns: the time without a message before the first REST poll.
+        poll_ns: the interval of further polls.
         patience_ns: how long the channel may take to send a change that a witness has shown.
     """
 
@@ -80,11 +80,11 @@ class WatchRules(NamedTuple):
 
 QUOTE_RULES = WatchRules(2 * SECOND_NS, 10 * SECOND_NS, 2 * SECOND_NS)
 BOOK_RULES = WatchRules(10 * SECOND_NS, 20 * SECOND_NS, 12 * SECOND_NS)
-"""Hyperliquid sends a book only every five seconds, and a false alarm costs a snapshot."""
+"""Books get longer timeouts: Hyperliquid sends one only every five seconds, and a false alarm costs a snapshot."""
 
 
 class Sighting(Enum):
-    """What follows from a witness."""
+    """Whether a witness's best levels may be used as the feed's first state."""
 
     NOTHING = "nothing"
     PRESENT_STATE = "present state"
@@ -103,11 +103,11 @@ class _Suspicion:
 
 @dataclass(slots=True)
 class _Answer:
-    """What REST has shown since a time.
+    """The best levels that REST has returned unchanged since ``since_ns``.
 
     Attributes:
-        is_newer: REST has changed to it from the channel's own state.
-        may_be_old: nothing shows that it is newer than the channel's last message, from which it differs.
+        is_newer: REST's previous answer equalled the channel's state, so this one is newer.
+        may_be_old: the answer differs from the channel's last message, but may predate it.
     """
 
     shown: Best
@@ -118,7 +118,7 @@ class _Answer:
 
 @dataclass(slots=True)
 class _Silence:
-    """What is known since the last message."""
+    """The evidence collected since the channel's last message."""
 
     since_ns: int
     suspicion: _Suspicion | None = None
@@ -129,19 +129,19 @@ class _Silence:
     resumed_ns: int = 0
 
     def is_quiet(self, now_ns: int) -> bool:
-        """Return whether no trades speak against a witness that shows no change, which may be frozen."""
+        """Return whether trades are rare enough to trust a witness that shows no change, and might be frozen."""
         return self.trading_seconds < _TRADING_SECONDS // 2 or now_ns - self.traded_ns >= _UNWITNESSED_NS
 
 
 class ChannelWatch:
-    """The evidence for one subscription.
+    """Decides from witnesses whether one silent subscription is quiet or mute.
 
     Args:
         has_amounts: the channel and its witnesses follow the amounts too. Otherwise only prices are compared.
 
     Attributes:
-        proved_ns: nothing was missed until then.
-        is_mute: it was found mute, and waits to be subscribed again. Its owner resets this if it recovers first.
+        proved_ns: the time up to which the channel is known to have missed nothing.
+        is_mute: the channel is mute and awaits resubscription. The caller resets this if it recovers first.
     """
 
     def __init__(self, rules: WatchRules, now_ns: int, *, has_amounts: bool = True) -> None:
@@ -163,22 +163,22 @@ class ChannelWatch:
         return self._silence.suspicion is not None
 
     def on_heard(self, since_ns: int, now_ns: int) -> None:
-        """A message has come between two times, or the subscription has not begun yet."""
+        """Reset the silence, because a message arrived after ``since_ns`` or the subscription has not begun."""
         self._silence = _Silence(now_ns)
         self.proved_ns = max(self.proved_ns, since_ns)
 
     def on_resumed(self, paused_ns: int, now_ns: int) -> None:
-        """The process was paused since a time. No witness could be asked, and messages may wait in the connection."""
+        """Extend the deadline after a process pause, when no witness could be asked and messages may have queued."""
         is_first = self._silence.resumed_ns <= self.proved_ns
         if is_first and not self.is_unproved(paused_ns):
             self._silence.resumed_ns = now_ns
 
     def is_settled(self, seen_ns: int) -> bool:
-        """Return whether a witness of this time must show what the channel has sent last."""
+        """Return whether a witness at ``seen_ns`` has had time to reflect the channel's last message."""
         return seen_ns - self._silence.since_ns >= _SETTLE_NS
 
     def is_unproved(self, now_ns: int) -> bool:
-        """Return whether the channel may have been mute, should a message come now."""
+        """Return whether witnesses have failed to confirm the silence, so that the channel may have been mute."""
         silence = self._silence
         if silence.suspicion is not None and silence.suspicion.is_overdue:
             return True
@@ -202,23 +202,23 @@ class ChannelWatch:
         return silence.since_ns + (_FIRST_POLL_NS if is_waiting else self._rules.silence_ns + self._lag_ns)
 
     def on_polled(self, now_ns: int) -> None:
-        """The exchange is being asked. A request too soon after a message does not put the next one off."""
+        """Record a poll. One that is too soon after a message does not postpone the next."""
         if self.is_settled(now_ns - self._lag_ns) or self._silence.first_seen is not None:
             self._polled_ns = now_ns
 
     def on_unanswered(self, now_ns: int) -> None:
-        """The request has failed, or its answer lacks the market."""
+        """Record a poll that failed, or whose answer lacks the market."""
         self._polled_ns = now_ns
         self._silence.is_unanswered = True
 
     def on_answer_late(self) -> None:
-        """A request is taking so long that it may as well have failed."""
+        """Treat a slow poll as failed."""
         self._silence.is_unanswered = True
 
     def on_answer(
         self, own: Best | None, shown: Best, asked_ns: int, now_ns: int, *, sibling: Best | None = None
     ) -> Sighting:
-        """Take the best levels by REST. ``own`` is None before any message; ``sibling`` is the other channel's."""
+        """Compare REST's best levels with the channel's (``own``, None at first) and the other channel's."""
         self._silence.is_unanswered = False
         if (answer := self._answer) is None or not self._agree(answer.shown, shown):
             is_newer = answer is not None and own is not None and self._agree(answer.shown, own)
@@ -229,20 +229,20 @@ class ChannelWatch:
             return Sighting.NOTHING if is_refuted else self._while_waiting(shown, asked_ns, now_ns)
         answer.may_be_old = not self._agree(own, shown) and answer.since_ns < self._silence.since_ns
         seen_ns = asked_ns - self._lag_ns
-        # It cannot outweigh what another channel has just proved.
+        # Ignore a REST answer that is not clearly newer than the channel's last confirmation.
         if seen_ns > self.proved_ns + _SETTLE_NS:
             self._compare(own, shown, seen_ns, now_ns, is_prompt=False)
         return Sighting.NOTHING
 
     def on_sibling(self, own: Best | None, shown: Best, seen_ns: int, now_ns: int) -> None:
-        """Take the best levels that the market's other channel has had at ``seen_ns`` or later."""
+        """Compare with the best levels that the market's other channel had at ``seen_ns`` or later."""
         if own is None:
             self._while_waiting(shown, seen_ns, now_ns)
         else:
             self._compare(own, shown, seen_ns, now_ns, is_prompt=True)
 
     def on_trade(self, now_ns: int, *, has_sibling: bool = False) -> None:
-        """The market has traded in the last second, which nearly always changes the best amounts.
+        """Record a second with trades, which suggests a mute channel: trades nearly always change the best amounts.
 
         Args:
             has_sibling: the market's other channel shows the same levels, which outweighs a single trade.
@@ -261,7 +261,7 @@ class ChannelWatch:
             self._suspect(None, now_ns, is_confirmed=waited_ns >= self._rules.patience_ns + _CONFIRM_NS)
 
     def falls_mute(self, passed_ns: int, now_ns: int) -> bool:
-        """Return, once, whether the channel has left out a change. Its connection has delivered all up to a time."""
+        """Return True once if the channel has omitted a change, though its connection is read up to ``passed_ns``."""
         if (suspicion := self._silence.suspicion) is None:
             return False
         suspicion.is_overdue = passed_ns - suspicion.since_ns >= _SETTLE_NS // 2
@@ -279,7 +279,7 @@ class ChannelWatch:
         return True
 
     def subscribes_again(self, now_ns: int) -> bool:
-        """Return, once, whether a mute channel is to be subscribed again. Remedies that do not last are spaced out."""
+        """Return True once when a mute channel is due to be resubscribed, with back-off if it keeps falling mute."""
         if not self.is_mute or (self._mutes and now_ns - self._resubscribed_ns < self._pause_ns()):
             return False
         self.is_mute = False
@@ -296,7 +296,8 @@ class ChannelWatch:
         if not self.is_settled(seen_ns) or (suspicion is not None and suspicion.is_confirmed):
             return
         if not self._agree(own, shown):
-            # If a new subscription has not ended the difference, the two only disagree, and the time stays unproved.
+            # If resubscribing has not removed the difference, the sources merely disagree, and the silence stays
+            # unconfirmed.
             if shown != self._accusing:
                 is_repeated = suspicion is not None and now_ns - suspicion.since_ns >= _CONFIRM_NS
                 may_be_old = self._answer is not None and self._answer.may_be_old

@@ -28,13 +28,13 @@ _AHEAD_NS_MAX = 600 * 10**9
 
 
 class BookDriver:
-    """One book.
+    """Performs the I/O for one book's engine.
 
     Args:
-        resubscribe: makes the exchange start the ticker again.
+        resubscribe: unsubscribes the ticker and subscribes it again.
         on_fetched: called when a fetch has ended, with or without success.
         is_shadow: returns whether another attempt has the book.
-        lane_closed: returns a context in which the engine has the book.
+        lane_closed: returns a context in which the lane is closed, so that the engine may be changed.
     """
 
     def __init__(
@@ -75,11 +75,11 @@ class BookDriver:
         return self.engine.has_deadline or self._may_deepen()
 
     def on_taken(self, count: int) -> None:
-        """A lane has applied so many deltas."""
+        """Add the deltas that a lane has applied to the book's measured traffic."""
         self._demand.size += count * self._usual_size
 
     def on_event(self, event: SocketEvent) -> None:
-        """Take what the ticker's socket delivered."""
+        """Pass a socket event to the engine."""
         engine = self.engine
         if type(event) is BookChange:
             size = len(event.bids) + len(event.asks or b"")
@@ -104,26 +104,26 @@ class BookDriver:
                 engine.fail(text, now_ns)
 
     def on_timer(self, status: ListingStatus) -> None:
-        """Do what is due."""
+        """Start the snapshot fetch or resubscription that is due."""
         if self.engine.has_deadline:
             self._meet_deadline(status)
         if not self.engine.has_deadline and self._may_deepen():
             self._begin_fetch(is_deepening=True)
 
     def stop(self) -> None:
-        """End the book."""
+        """Cancel any fetch, and invalidate the book."""
         if self._fetching is not None:
             self._fetching.cancel()
         self._sync.turns.remove(self._demand)
         self.engine.on_disconnected("the feed has ended", self._shared.wall_ns())
 
     def _may_deepen(self) -> bool:
-        """A second snapshot of a book that has no time yet would begin a new run."""
+        """Return whether to fetch a deeper snapshot. Before the book has an exchange time, that would break its run."""
         is_idle = self._fetching is None or self._fetching.done()
         return is_idle and self._is_shallow() and self.engine.journal.is_dated
 
     def _is_shallow(self) -> bool:
-        """Return whether it is valid, and a deeper snapshot would widen its range."""
+        """Return whether the book is valid, and a deeper snapshot would widen its price range."""
         shallow = self._sync.shallow
         journal = self.engine.journal
         is_cut = shallow is not None and self.engine.limit == shallow.levels and journal.bounds != UNBOUNDED
@@ -142,7 +142,7 @@ class BookDriver:
     def _begin_fetch(self, *, is_deepening: bool) -> None:
         earlier = self._fetching
         if earlier is not None:
-            # If it still waits, it was to deepen the book, which now has a greater need.
+            # A pending fetch was only for more depth, so replace it with this more urgent one.
             earlier.cancel()
         self._demand.is_deepening = is_deepening
         self._demand.has_depth = self.engine.journal.levels is not None and not self._is_shallow()

@@ -52,7 +52,7 @@ class BookTopics:
         return bool(self._depths or self._awaiting)
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
-        """A topic has gained its first subscriber, or lost its last."""
+        """Add or remove a depth or snapshot topic, at its first subscriber or after its last."""
         if not is_on:
             self._awaiting.pop(topic, None)
             self._depths.pop(topic, None)
@@ -63,7 +63,7 @@ class BookTopics:
             self._depths[topic] = _Depth(levels, interval_ms * 1_000_000)
 
     def on_timer(self, now_ns: int) -> None:
-        """Send what is due."""
+        """Send the depth updates and snapshots that are due."""
         self.send_depths(now_ns)
         if self._awaiting and now_ns >= self._snapshots_due_ns:
             self._snapshots_due_ns = now_ns + _SNAPSHOTS_EVERY_NS

@@ -114,7 +114,7 @@ class BookFeed(WitnessedFeed):
             self._follow_cut()
             output.batch.flush()
             if (not self._shared.forwarder.is_crowded and output.count_dropped()) or output.take_recovery():
-                # Without a whole book after the hole, no later row could be read.
+                # Store a full book after dropped rows, or no later row could be read.
                 journal.checkpoint()
         self._shared.counters.add("live.book.messages", output.emitted - self._counted)
         self._counted = output.emitted
@@ -135,7 +135,7 @@ class BookFeed(WitnessedFeed):
         self.heartbeat()
 
     def awaited_from_ns(self) -> int:
-        """After records were dropped, the heartbeat stores the whole book again."""
+        """Request a heartbeat at once after records were dropped, because it stores the full book again."""
         return 0 if self.output.batch.dropped else super().awaited_from_ns()
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
@@ -203,7 +203,8 @@ class BookFeed(WitnessedFeed):
     def _follow_cut(self) -> None:
         journal = self._journal
         if self._joiner.follow(journal) and journal.last_row[0] < journal.published:
-            # Subscribers compare their last number with that of heartbeats, until a snapshot.
+            # The row numbers have fallen, so publish a snapshot to reset the number that subscribers compare with
+            # heartbeats.
             journal.announce()
 
     def _position(self, *, is_proved: bool) -> FeedCut:  # noqa: ARG002 - its rows prove their own time

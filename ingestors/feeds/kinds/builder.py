@@ -32,7 +32,7 @@ __all__ = ["FeedBuilder"]
 
 _CHECK_NS = 2_000_000_000
 _CLOCK_BEHIND_MAX_NS = 600_000_000_000
-"""The sink refuses trades that are further ahead of the host's clock."""
+"""How far the host's clock may lag the exchange's. The sink refuses trades that are further ahead."""
 
 
 class FeedBuilder:
@@ -80,7 +80,7 @@ class FeedBuilder:
         return MessageFeed(listing, engine, records, shared, resubscribe, lane=lane, lease_end_ns=lease_end_ns)
 
     def ended(self, ticker: str, feed: Feed) -> None:
-        """Keep what the ticker's next feed in this process must know of one that has stopped."""
+        """Remember a stopped feed's last local trade number for the ticker's next feed in this process."""
         if isinstance(feed, NumberedTradeFeed) and (published := feed.published):
             self._numbered[ticker] = published
 

@@ -50,7 +50,7 @@ class Feed(ABC):
         lease_end_ns: returns when the attempt's lease ends by the monotonic clock, for a feed that must end with it.
 
     Attributes:
-        proof: tells whether the feed's connection is current. Only kinds with a state use it.
+        proof: tracks whether the feed's connection is stale. Only kinds with a state use it.
         rests_while: :meth:`on_timer` is skipped while ``proof.doubt`` equals this; None to always call it.
         on_activated: tells the scheduler that a timer, a heartbeat or a flush of this feed may be due.
         passed_ns: returns the wall time up to which the feed's connection has delivered everything.
@@ -95,14 +95,14 @@ class Feed(ABC):
 
     @abstractmethod
     def on_event(self, event: SocketEvent) -> None:
-        """Take what the ticker's socket delivered."""
+        """Handle an event from the ticker's socket."""
 
     @abstractmethod
     def on_timer(self, now_ns: int) -> None:
         """Handle the feed's deadlines that have passed."""
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
-        """Take how far the ticker's connection has been processed (0 without one), and how far behind it is."""
+        """Record the time up to which the ticker's connection is processed (0 without one), and its lag."""
         lag = self.lag
         if lag.take(lag_ns, self._shared.monotonic_ns(), is_connected=wall_ns > 0):
             self._shared.counters.add("live.lagging", int(lag.is_lagging))
@@ -131,7 +131,7 @@ class Feed(ABC):
         return REST_NS
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
-        """One of the feed's depth or snapshot topics has gained its first subscriber, or lost its last."""
+        """Handle the first subscriber of a depth or snapshot topic, or the loss of the last one."""
 
     def on_readers(self) -> None:
         """Reopen the lane after the topic's subscribers have changed, because it checks for them only when it opens."""

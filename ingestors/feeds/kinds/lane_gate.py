@@ -1,4 +1,4 @@
-"""The one place at which a feed's messages pass from its engine to its lane and back (decision 0070)."""
+"""Switches a feed's message handling between its engine and its lane (decision 0070)."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ class LaneGate:
 
     Args:
         lane: None where the accelerator does not read these messages.
-        open_lane: opens it where the engine stands, if its state allows that; returns whether it is open.
-        drain: accounts for what the lane has taken since the last call; returns whether there was any.
-        on_drained: called when closing it has brought messages.
+        open_lane: opens the lane at the engine's position, if possible; returns whether it is open.
+        drain: updates the engine with the lane's messages since the last call; returns whether there were any.
+        on_drained: called if the lane had handled messages when it was closed.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class LaneGate:
         return self
 
     def collect(self) -> bool:
-        """Bring the engine up to date, and leave the lane open. Return whether that has brought messages."""
+        """Update the engine without closing the lane. Return whether the lane had handled any messages."""
         return self._open is not None and self._drain(self._open)
 
     def __enter__(self) -> None:

@@ -12,17 +12,17 @@ __all__ = ["LogBatch"]
 
 _MESSAGES_MAX = 100
 _BYTES_MAX = 32 * 1024
-"""Jobs limit a micro-batch by its records, so these bound their memory."""
+"""The limits of one log record. They bound the memory of Spark jobs, whose micro-batches count records."""
 
 
 class LogBatch:
-    """Waits for :meth:`flush`, or until a record is full. These records yield to trades in a spill that fills up.
+    """Batches messages until :meth:`flush` or a full record. Drops them if the spill's room is needed for trades.
 
     Args:
         to_record: makes the log record of a record batch.
 
     Attributes:
-        dropped: messages that could be kept nowhere; its owner resets it.
+        dropped: how many messages neither the log nor the spill could take. The caller resets it.
     """
 
     def __init__(
@@ -39,11 +39,11 @@ class LogBatch:
         self.dropped = 0
 
     def add(self, body: bytes) -> None:
-        """Take a serialized message."""
+        """Add a serialized message."""
         self.add_framed(framed(body), 1)
 
     def add_framed(self, messages: bytes, count: int) -> None:
-        """Take messages that fit one record, each after its length."""
+        """Add length-prefixed messages that fit into one record."""
         if self._count + count > _MESSAGES_MAX:
             self.flush()
         self._parts.append(messages)
@@ -53,7 +53,7 @@ class LogBatch:
             self.flush()
 
     def flush(self) -> bool:
-        """Append what waits; return whether there was any."""
+        """Append the batch to the log; return whether it had any messages."""
         if not self._parts:
             return False
         entry = LogEntry(self._topic, self._key, self._to_record(b"".join([self._head, *self._parts])), 0, -1)

@@ -31,7 +31,7 @@ _LOG = structlog.get_logger(__name__)
 
 
 class MessageFeed(WitnessedFeed):
-    """Drives a :class:`MessageEngine`; ``resubscribe`` makes the exchange start the ticker again.
+    """Drives a :class:`MessageEngine`, and publishes and logs its messages.
 
     Nothing is published once the lease has ended, because the next attempt may publish the same messages.
     """
@@ -105,7 +105,7 @@ class MessageFeed(WitnessedFeed):
             quiet_until_ns=engine.quiet_until_ns,
             gap_count=engine.gap_count,
         )
-        # In the log, it would overtake the rows that wait.
+        # Do not log a heartbeat ahead of the rows that wait for a witness.
         if not self.awaits_witness:
             self.output.log_heartbeat(stamped)
 
@@ -114,7 +114,7 @@ class MessageFeed(WitnessedFeed):
         self.heartbeat()
 
     def awaited_from_ns(self) -> int:
-        """A trigger evaluates a state only once a heartbeat that says UP has passed its time."""
+        """Request every heartbeat of a state in use, since triggers evaluate it only after a later UP heartbeat."""
         if self.is_log_awaited and self._kind.has_state and self._engine.state is FeedPhase.UP:
             return 0
         return super().awaited_from_ns()
@@ -209,7 +209,8 @@ class MessageFeed(WitnessedFeed):
     def _join(self, cut: FeedCut) -> None:
         last = self._kind.message.FromString(cut.last) if cut.last else None
         ready = self._engine.succeed(last, cut.until, self._shared.wall_ns(), is_whole=cut.is_whole)
-        # Subscribers may have had newer states than those that follow a mark.
+        # After a failover, publish only the newest state: subscribers may have seen states beyond the last logged
+        # position.
         is_outdated = cut.is_mark and self._kind.has_state and not self._kind.is_repaired
         self._send(ready[-1:] if is_outdated else ready)
         if self._kind.has_state and not self._current and self._engine.numbering.is_whole:
@@ -236,7 +237,8 @@ class MessageFeed(WitnessedFeed):
         if (expected := self._engine.expected) is None:
             return False
         if self.proof.connection and str(self.market.listing.ticker) not in self.proof.begun:
-            # The connection must see the first state, or it would take a later one for it and excuse its delay.
+            # The freshness tracker must see the first state, or it would mistake a later one for it and ignore its
+            # delay.
             return False
         terms = self._terms(is_withheld=bool(self._engine.doubt.reason))
         stamp = self.output.next_stamp
@@ -267,12 +269,12 @@ class MessageFeed(WitnessedFeed):
         return self._engine.heard
 
     def _check(self, now_ns: int) -> None:
-        """Update the feed's doubt, and send a heartbeat at once if its phase has changed."""
+        """Update the feed's staleness, and send a heartbeat at once if its phase has changed."""
         engine = self._engine
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
             return
         if engine.doubt.reason and self._may_be_overtaken(now_ns):
-            # The end of the doubt could begin a run, which would displace that of the other attempt.
+            # Stay stale, because recovering could begin a run that displaces the other attempt's.
             return
         with self.gate.closed():
             wall_ns = self._shared.wall_ns()
@@ -281,21 +283,21 @@ class MessageFeed(WitnessedFeed):
             self.heartbeat()
 
     def _may_be_overtaken(self, now_ns: int) -> bool:
-        """After a pause that may have ended its lease, the manager needs a moment to say so."""
+        """Return whether another attempt may have the feed. After a long pause, the manager's notice takes a moment."""
         pause = self._shared.pauses.recent(now_ns, PAUSE_NS)
         was_long = pause is not None and pause.end_ns - pause.start_ns >= LEASE_NS - WORK_HEARTBEAT_NS
         return self.is_overtaken or was_long
 
     def _on_connected(self) -> None:
         if self._is_resubscribing and self._engine.present is not None:
-            # Messages of the ended subscription have begun a run, and those up to the new one are lost.
+            # End the run that the old subscription's messages began, since messages between the subscriptions are lost.
             self._interrupt()
         self._is_resubscribing = False
         self._engine.on_connected()
 
     def _on_messages(self, event: Messages, *, is_stored: bool = True) -> None:
         if event.was_held and all(map(self._engine.is_passed, event.messages)):
-            # A run from here on would lack the repeats that were dropped, and replace the one that has them.
+            # Skip these old states. A run from them would lack the dropped duplicates, yet replace the complete run.
             return
         ready, fault = self._engine.on_messages(
             event.messages, self._shared.wall_ns(), are_new=event.are_new, are_timely=event.are_timely

@@ -43,7 +43,7 @@ _HOLD_MAX_NS = 5 * SECOND_NS
 
 
 class NumberedTradeFeed(TradeFeed):
-    """Puts the numbering before the engine, which must be set to fill no gap. See :class:`TradeFeed` for the arguments.
+    """A :class:`TradeFeed` that numbers trades before its engine sees them. The engine must not fill gaps.
 
     The next attempt gives the same trades other numbers, so nothing is published once this one has ended.
     """
@@ -64,14 +64,14 @@ class NumberedTradeFeed(TradeFeed):
         return (number, self.output.newest_ns) if self.output.emitted and number is not None else None
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
-        # The frames that carried discarded or held trades prove nothing.
+        # Do not advance the watermark while trades are being discarded or buffered.
         is_published = self._is_leased() and not self._numbering.is_holding
         super().on_alive(wall_ns if is_published else 0, lag_ns=lag_ns)
 
     def on_timer(self, now_ns: int) -> None:
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
             self._restart()
-        # REST may lag by any time, so only a trade that the stream has delivered shows how far it must reach.
+        # Fetch only once a live trade is buffered. REST may lag, and that trade shows how far the page must reach.
         is_due = self._numbering.is_holding and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
         if is_due and self._fetch is None:
             self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
@@ -84,7 +84,7 @@ class NumberedTradeFeed(TradeFeed):
         super().stop()
 
     def reached_id(self) -> int | None:
-        """REST names the newest trade by its time in microseconds."""
+        """Return the last trade's time in microseconds, which polls use in place of an id."""
         time_ns, _ = self._engine.times_ns
         return time_ns // 1_000 if time_ns and self._engine.expected is not None else None
 
@@ -92,7 +92,7 @@ class NumberedTradeFeed(TradeFeed):
         return super().has_reached(from_ns) and not self._numbering.is_holding
 
     def can_repeat(self, mark: FeedCut) -> bool:
-        """The same trades get the same numbers only if none of them has been dropped."""
+        """Return whether all trades after the position are still buffered, so that they get the same numbers again."""
         return self._joiner.holds_all_after(mark.time, last_ids_of(mark))
 
     def _join(self, cut: FeedCut) -> None:
@@ -121,7 +121,7 @@ class NumberedTradeFeed(TradeFeed):
         if not super()._drain(lane):
             return False
         self._numbering.advance(ids, self.output.newest_ns)
-        # REST names the newest trade of a silent market by its time.
+        # Polls of a silent market use the trade's time in place of an id.
         lane.newest[self._records.ticker] = self.output.newest_ns // 1_000
         return True
 

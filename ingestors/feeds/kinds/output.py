@@ -20,7 +20,7 @@ class Output:
     """The topics and log records of one attempt.
 
     Attributes:
-        is_open: False while the attempt is a shadow, and after its cut. Its methods drop what they get then.
+        is_open: False while the attempt is a shadow, and after its cut. A closed output drops all messages.
         batch: the rows that wait for a log record.
         emitted, newest_ns: how many messages were published, and the newest one's exchange time.
     """
@@ -69,7 +69,7 @@ class Output:
             self._shared.sink.publish(topic, stamped)
 
     def log(self, stamped: bytes, first: int = 0, last: int = -1, *, is_kept: bool = False) -> bool:
-        """Append a record of one message; return False if it could be kept nowhere."""
+        """Append a record of one message; return False if neither the log nor the spill can take it."""
         entry = LogEntry(self._log_topic, self._key, VERSION_FRAME + stamped, first, last)
         return not self.is_open or self._shared.forwarder.append(entry, is_kept=is_kept)
 
@@ -84,7 +84,7 @@ class Output:
             self._late.add(state)
 
     def log_heartbeat(self, stamped: bytes) -> None:
-        """Append a heartbeat, copies of which carry the late states from now on."""
+        """Log a heartbeat, and keep it as the envelope for later batches of late states."""
         self._heartbeat = stamped
         self.log(stamped)
 
@@ -94,7 +94,7 @@ class Output:
         return self.batch.flush() or were_late
 
     def count_dropped(self) -> bool:
-        """Count the rows that could be kept nowhere since the last call; return whether there were any."""
+        """Add the rows dropped since the last call to their counter; return whether there were any."""
         dropped = self.batch.dropped + self._late.dropped
         if dropped:
             self._shared.counters.add(f"live.{self._records.kind}.dropped", dropped)
@@ -107,5 +107,5 @@ class Output:
         return self._shared.forwarder.take_recovery(self._log_topic, self._key)
 
     def _in_heartbeat(self, batch: bytes) -> bytes:
-        """A consumer of the log that does not know late states sees only a repeated heartbeat."""
+        """Wrap late states in the last heartbeat, so that older log consumers see only a repeated heartbeat."""
         return VERSION_FRAME + self._heartbeat + Heartbeat(late_batch=batch).SerializeToString()

@@ -66,7 +66,7 @@ class StateFeed(MessageFeed):
         super().on_timer(now_ns)
         self._wake()
         if self._engine.doubt.reason:
-            # The channel's silence says nothing while its connection is in doubt, or its market has ended.
+            # Silence does not indicate a mute channel while the connection is stale or the market has ended.
             self._heard_ns = now_ns
         is_waiting = self._engine.is_subscribed or self._is_silent
         if is_waiting and now_ns - self._heard_ns >= _SILENCE_NS and not self.lag.is_lagging:

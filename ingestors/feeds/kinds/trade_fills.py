@@ -49,7 +49,7 @@ class TradeFills:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def start(self, fill: Fill, listing: Listing) -> None:
-        """Begin a fetch. The engine gets its trades and its end."""
+        """Start a fetch, which reports its trades and its result to the engine."""
         task = asyncio.get_running_loop().create_task(self._run(fill, listing))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -90,7 +90,7 @@ class TradeFills:
             await self._check_newest(fill, listing, first)
 
     async def _page(self, fill: Fill, listing: Listing, first: int, last: int | None) -> bool:
-        """Hand the trades of the exchange's ids to the engine; return whether there were any."""
+        """Fetch a range of exchange ids and pass the trades to the engine; return whether there were any."""
         has_come = False
         async for page in self._filler.fill(listing, first=first, last=last, after_time_ns=fill.after_ns):
             has_come |= bool(page)
@@ -98,7 +98,7 @@ class TradeFills:
         return has_come
 
     async def _check_newest(self, poll: Fill, listing: Listing, ours: int) -> None:
-        """Check the exchange's newest trade after an empty poll. The poll proves no quiet if that id is below ours.
+        """Check the exchange's newest trade id after an empty poll. If it is below ours, trades may still be missing.
 
         Raises:
             ExchangeError: its newest trade has a lower id, and begins no new series.

@@ -24,12 +24,12 @@ _AWAITED_NS = 2_000_000_000
 
 
 class TradeOutput(Output):
-    """Its caller passes nothing on while it is closed.
+    """Publishes and logs trades and gaps. The caller must not use it while it is closed.
 
     Attributes:
         watermark: begins where the engine resumed; without a number for a first attempt.
-        dropped: the first and the last trade that could be kept nowhere for the log. Its owner resets it.
-        on_dropped: called when that has grown.
+        dropped: the first and last trade that neither the log nor the spill could take. The caller resets it.
+        on_dropped: called when trades are dropped.
         awaited_until_ns: bars and triggers wait for the heartbeats until this monotonic time, after a change.
     """
 
@@ -43,7 +43,7 @@ class TradeOutput(Output):
         self.awaited_until_ns = 0
 
     def note_change(self) -> None:
-        """The next heartbeats tell bars and triggers something new."""
+        """Send every heartbeat for a while, because bars and triggers need them after a change."""
         self.awaited_until_ns = self._shared.monotonic_ns() + _AWAITED_NS
 
     def emit(self, command: Emit, last_number: int | None) -> None:
@@ -62,7 +62,7 @@ class TradeOutput(Output):
             if not is_backfill or trade.number == last_number:
                 self.watermark.saw(*mark)
             if self._batcher is None or trade.exchange_id or trade.is_block:
-                # The rows of a batch have no room for these.
+                # Log the trade singly, because batch rows have no field for an exchange id or a block flag.
                 self.flush()
                 self._log_trades(TradeRecord(VERSION_FRAME + stamped, mark, mark, trade.time_ns))
             elif full := self._batcher.add(trade, shared.stamper.sequence(topic), now_ns, is_backfill=is_backfill):

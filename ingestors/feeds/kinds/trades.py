@@ -87,7 +87,7 @@ class TradeFeed(Feed):
             self.rests_while = ""
             return
         if (dropped := output.dropped) is not None and self._shared.forwarder.is_straight:
-            # The log takes records again, so it can be told which trades it lacks.
+            # The log accepts records again, so declare a gap for the dropped trades.
             output.dropped = None
             self._apply(partial(self._engine.on_dropped, *dropped))
         self._apply(partial(self._engine.on_timer, now_ns))
@@ -116,7 +116,7 @@ class TradeFeed(Feed):
             self.output.log(stamped)
 
     def stop(self) -> None:
-        """End: no more fetching, a gap from here on, and a last heartbeat that says DOWN."""
+        """Cancel the fetches, open a gap, and send a last heartbeat with the state DOWN."""
         if self._fills is not None:
             self._fills.cancel()
         self._apply(partial(self._engine.stop, self._shared.monotonic_ns()))
@@ -152,7 +152,7 @@ class TradeFeed(Feed):
 
     @property
     def logged(self) -> Logged:
-        """Up to where everything is in the log or given up."""
+        """The position up to which every trade is logged or declared unfillable."""
         return self.output.watermark.logged
 
     @property
@@ -193,7 +193,8 @@ class TradeFeed(Feed):
         engine = self._engine
         time_ns, until_ns = engine.times_ns
         if not self.has_reached(0) and (logged := self.logged).trade_id:
-            # The successor fetches what is open, and repeats the trades behind that under the same ids.
+            # Cut at the last logged trade. The successor fills the open gaps, and repeats later trades under the same
+            # ids.
             return FeedCut(number=int(logged.trade_id), time=logged.time_ns, until=until_ns)
         is_whole = is_proved and engine.state is FeedPhase.UP and not engine.open_gaps
         return FeedCut(is_whole=is_whole, number=engine.last_number, time=time_ns, until=until_ns)

@@ -38,7 +38,7 @@ class WitnessedFeed(Feed):
 
     @property
     def awaits_witness(self) -> bool:
-        """Whether messages have ended an unproved silence, and wait for :meth:`settle` to be stored."""
+        """Whether messages after an unconfirmed silence wait for :meth:`settle` before they are stored."""
         return False
 
     def settle(self, *, is_proved: bool) -> None:

@@ -1,1 +1,1 @@
-"""The stages of a book's feed: its ordering and resynchronization, and the joiners of connections and of attempts."""
+"""The stages of a book feed: ordering, resynchronization, and switching between connections or attempts."""

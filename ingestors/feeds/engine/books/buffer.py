@@ -13,14 +13,14 @@ _BUFFERED_BYTES_MAX = 16 * 2**20
 
 
 class DeltaBuffer:
-    """Beyond its limits the oldest deltas are dropped, so a newer snapshot is needed."""
+    """A bounded buffer of deltas. When full it drops the oldest, so a newer snapshot is needed."""
 
     def __init__(self) -> None:
         self._deltas: deque[BookChange] = deque()
         self._bytes = 0
 
     def add(self, change: BookChange) -> None:
-        """Keep a delta."""
+        """Buffer a delta."""
         self._deltas.append(change)
         self._bytes += _size(change)
         while len(self._deltas) > BUFFERED_MAX or self._bytes > _BUFFERED_BYTES_MAX:
@@ -37,7 +37,7 @@ class DeltaBuffer:
             self._drop_oldest()
 
     def clear(self) -> None:
-        """Drop all."""
+        """Drop all buffered deltas."""
         self._deltas.clear()
         self._bytes = 0
 

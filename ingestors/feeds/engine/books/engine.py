@@ -4,8 +4,8 @@
 
     syncing ──(a snapshot that the deltas join)──► valid ──(hole, checksum, unreadable, disconnect)──► syncing
 
-The snapshot comes on the stream after each subscription, or is fetched while the deltas are buffered. A valid book is
-withheld from subscribers while its connection is not proved.
+The snapshot arrives on the stream after each subscription, or is fetched while the deltas are buffered. A valid book is
+not published while its connection is stale (silent or late).
 """
 
 from __future__ import annotations
@@ -31,22 +31,22 @@ _STALE_NS = 2 * SECOND_NS
 """How much older than its request a snapshot may be."""
 _JOIN_NS = SECOND_NS
 _UNASKED_NS = 10 * SECOND_NS
-"""How much older than its arrival a snapshot may be that comes unasked."""
+"""The maximum age on arrival of a snapshot that the engine has not requested."""
 
 
 class BookEngine:
     """State of one book. Its results go to the journal; times named ``now_ns`` are the wall clock.
 
     Args:
-        decimals: of prices and amounts, at least.
+        decimals: the minimum decimals of prices and of amounts.
         is_fetched: snapshots come by REST.
-        is_recorded: they may come unasked, so the recent deltas are kept for them.
+        is_recorded: the input is a capture, whose snapshots arrive unrequested, so recent deltas are buffered.
         count: called with the name of a counter.
 
     Attributes:
         safe: the lowest best bid and the highest best ask that need no new snapshot.
         limit: the most levels that the last snapshot could have on a side.
-        breaks: rises with each doubt, and each message that does not prove that none was missed before it.
+        breaks: a counter that rises while the connection is stale, and with each message that may follow a loss.
     """
 
     def __init__(
@@ -84,17 +84,17 @@ class BookEngine:
 
     @property
     def is_fetching(self) -> bool:
-        """Whether it waits for the answer to :attr:`BookAction.FETCH`."""
+        """Whether a snapshot request (:attr:`BookAction.FETCH`) is pending."""
         return self._schedule.is_fetching
 
     @property
     def exchange_ns(self) -> int:
-        """The exchange's present time as far as the connection shows it; 0 if it does not."""
+        """The exchange's current time, estimated from the connection; 0 if unknown."""
         return 0 if self._proof is None else self._proof.exchange_ns
 
     @property
     def expected(self) -> RunState | None:
-        """The state from which a lane may apply the connection's deltas; None if the engine must take the next."""
+        """The state from which a lane may apply deltas; None if the engine must handle the next one."""
         if self.has_deadline or self._schedule.is_fetching or self._fetched is not None or self._first_sequence is None:
             return None
         if self._proof is None or self._proof.connection != self._connection or self._replacement:
@@ -102,20 +102,20 @@ class BookEngine:
         return self.journal.run_state
 
     def advance(self, state: RunState, received_ns: int) -> None:
-        """Account for deltas that were as :attr:`expected`. Only the last may have left :attr:`safe`, or crossed."""
+        """Record the deltas that a lane has applied. Only the last may have crossed the book or left :attr:`safe`."""
         self.journal.follow(state, received_ns)
         if self.journal.levels is not None:
             self._watch(self.journal.levels, was_crossed=False)
 
     def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> None:
-        """The book follows this connection from now on."""
+        """Judge the book's freshness by this connection from now on."""
         if self.journal.doubt and self.journal.levels is not None and proof is not self._proof and not is_continued:
             self.fail(self.journal.doubt, self.journal.received_ns)
         self._proof = proof
         self.journal.withhold(proof.doubt)
 
     def check(self, monotonic_ns: int, now_ns: int, ended: str = "") -> None:
-        """Withhold the book while its connection is in doubt, else release it. Call it often, and before publishing.
+        """Suppress or resume publishing, by whether the connection is stale. Call often, and before publishing.
 
         Args:
             ended: why the market no longer exists, if so.
@@ -131,18 +131,18 @@ class BookEngine:
             self.journal.on_lead(self._proof.lead_ns(monotonic_ns, now_ns))
 
     def prove_quiet(self, now_ns: int) -> None:
-        """Store how far the connection proves that the book has not changed. That needs the exchange's clock."""
+        """Store the time up to which the book is known to be unchanged, if the exchange's time is known."""
         if self._proof is None or not (exchange_ns := self._proof.exchange_ns):
             return
         age_ns = now_ns - self._steps.total_ns - self.journal.received_ns - QUIET_MARGIN_NS
         self.journal.quiet(exchange_ns - QUIET_MARGIN_NS, age_ns=age_ns - self._proof.uncertainty_ns)
 
     def on_connected(self, now_ns: int) -> None:
-        """The ticker is subscribed."""
+        """Schedule the first snapshot, now that the ticker is subscribed."""
         self._schedule.on_connected(now_ns)
 
     def on_disconnected(self, reason: str, now_ns: int) -> None:
-        """Messages are missed until :meth:`on_connected`."""
+        """Invalidate the book, because messages are missed until :meth:`on_connected`."""
         self._schedule.on_disconnected()
         self._forget_deltas()
         if self.journal.levels is not None:
@@ -155,7 +155,7 @@ class BookEngine:
         self._on_invalid(now_ns, was_valid=was_valid)
 
     def on_change(self, change: BookChange) -> None:
-        """Take a message of the stream."""
+        """Apply or buffer a snapshot or delta from the stream."""
         if self._ended:
             return
         if self._proof is not None and self._proof.doubt:
@@ -180,7 +180,7 @@ class BookEngine:
             self._buffer.drop_older(change.received_ns - _UNASKED_NS)
 
     def begin_refresh(self) -> bool:
-        """Fetch a snapshot for a book that needs none, as after :attr:`BookAction.FETCH`; return whether it may."""
+        """Start an optional snapshot fetch for a valid book; return False if that is not possible now."""
         if self.has_deadline or self._schedule.is_fetching or self._ended:
             return False
         self._schedule.wants_refresh = True
@@ -188,7 +188,7 @@ class BookEngine:
         return True
 
     def on_fetched(self, snapshot: BookChange) -> None:
-        """Take a snapshot from REST. It is used once the stream has reached it."""
+        """Accept a REST snapshot, which is applied once the stream has reached its sequence."""
         self._schedule.is_fetching = False
         if self._ended:
             return
@@ -199,14 +199,14 @@ class BookEngine:
     def restore(
         self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds, *, depth: int
     ) -> None:
-        """Go on from a stored book that the next deltas of the stream follow."""
+        """Continue from a stored book, to which the stream's next deltas apply."""
         self._forget_deltas()
         self._first_sequence = None
         self.journal.snapshot(levels, time_ns, received_ns, sequence, bounds, depth=depth)
         self._set_safe(levels)
 
     def on_fetch_failed(self, reason: str, now_ns: int) -> None:
-        """The snapshot could not be had. A valid book stays."""
+        """Schedule a retry after a failed snapshot request. A valid book stays valid."""
         self._schedule.is_fetching = False
         self._reject(reason, now_ns)
 
@@ -215,7 +215,7 @@ class BookEngine:
         self._buffer.drop_older(now_ns - _STALE_NS)
 
     def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
-        """Do what is due. The book of a market that is not trading may be crossed."""
+        """Check the deadlines, and return the snapshot request that is due. A halted market's book may be crossed."""
         if self._ended:
             return None
         self.journal.may_cross = not is_trading
@@ -235,7 +235,8 @@ class BookEngine:
             if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
                 self._fetched = None
                 if not self._schedule.is_fetch_interrupted:
-                    # Otherwise a hole before the first delta would be taken for a second connection that is ahead.
+                    # Set the connection, or missing updates before the first delta would look like a second connection
+                    # that is ahead.
                     fetched.connection = 0 if self._proof is None else self._proof.connection
                     self._start(fetched)
             return None
@@ -277,7 +278,7 @@ class BookEngine:
         self._watch(levels, was_crossed=was_crossed)
 
     def _trails(self, change: BookChange) -> bool:
-        """Hold a message of a newer connection that is late, lest the book go back. Return whether it is taken."""
+        """Buffer an update from a replacement connection that is behind the book. Return whether it was consumed."""
         journal = self.journal
         if journal.levels is None or change.connection <= self._connection or self._is_fetched:
             return False
@@ -287,14 +288,14 @@ class BookEngine:
         return is_taken
 
     def _catch_up(self, received_ns: int) -> None:
-        """Go over to a connection that is ahead. Otherwise its lead would be a hole when the other one is closed."""
+        """Apply the buffered deltas of a connection that is ahead, or they would be lost when the old one closes."""
         journal = self.journal
         while journal.levels is not None and (change := self._replacement.take_reached(journal.sequence or 0)):
             change.received_ns = received_ns
             self._on_delta(journal.levels, change)
 
     def _overlaps(self, change: BookChange) -> bool:
-        """Return whether a delta that does not follow the book applies anyway. A hole makes the book unavailable."""
+        """Return whether an out-of-sequence delta still applies. Missing updates invalidate the book."""
         journal = self.journal
         current = journal.sequence or 0
         previous = change.previous or 0
@@ -392,7 +393,7 @@ class BookEngine:
         self._watch(levels, was_crossed=was_crossed)
 
     def _set_safe(self, levels: PriceLevels) -> None:
-        """A new snapshot is due when a best price has used up half of its distance to the snapshot's edge."""
+        """Set the prices at which a new snapshot is due: halfway from the best levels to the snapshot's edges."""
         (bid, _, ask, _) = levels.best()
         (low, high) = self.journal.bounds
         self.safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
@@ -421,7 +422,7 @@ def _followed(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[BookCh
         if fault := _applied(levels, change):
             return fault
         sequence = change.sequence
-    # The range of a limited snapshot is in units of its prices.
+    # A truncated snapshot's bounds are scaled prices, so they are invalid once the decimals change.
     return "the prices' decimals have changed" if snapshot.limit and levels.decimals[0] != decimals else ""
 
 

@@ -1,15 +1,15 @@
-"""The joiner of a book: holds its rows until they can follow the predecessor's last row (decision 0085).
+"""Buffers a shadow's book rows until they can follow the predecessor's last row (decision 0085).
 
-The two books are never mixed: a whole book of the successor's, as it was at that row's time, stands between them.
+The rows of the two attempts are never mixed: a snapshot of the successor's book, as of the cut, separates them.
 
-For a whole cut at number 50 and time 10, the successor's rows are stored like this::
+For a gapless cut at number 50 and time 10, the successor's rows are stored like this::
 
     held, by time   stored
     8, 10           nothing yet, because another row of time 10 may follow
     8, 10, 12       51: the whole book as of time 10; 52: the row of time 12
 
-So a joiner holds until it has a cut, then joins until it has a later row, and from then on passes rows straight on. Its
-attempt publishes while it joins.
+So the joiner buffers until it has both a cut and a later row, and then passes rows straight through. The attempt
+already publishes while the joiner waits for that row.
 """
 
 from __future__ import annotations
@@ -27,24 +27,24 @@ __all__ = ["BookJoiner", "state_name"]
 
 _WHOLE = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
 _ROWS_AFTER_MARK_MAX = 1_000_000
-"""More than an attempt stores within its lease."""
+"""The row numbers to skip after a dead predecessor's last logged position: more than fit in one lease."""
 
 
 def state_name(sequence: int | None, levels: PriceLevels | None) -> bytes:
-    """Return what identifies a book's state in a cut. The best levels guard against sequences that are not shared."""
+    """Return a book state's identity: its sequence, plus the best levels in case connections number differently."""
     if sequence is None or levels is None:
         return b""
     return " ".join(map(str, (sequence, *levels.best()))).encode()
 
 
 class BookJoiner:
-    """Stands between a journal and the log.
+    """Passes a journal's rows to the log, and buffers them during a handover.
 
     Args:
-        store: takes the rows that are not held.
+        store: writes a row to the log.
 
     Attributes:
-        cut: the predecessor's, kept until the held rows after it are stored.
+        cut: the predecessor's cut, kept until the buffered rows after it are stored.
     """
 
     def __init__(self, store: Callable[[bytes], None]) -> None:
@@ -59,24 +59,25 @@ class BookJoiner:
 
     @property
     def holds_from(self) -> int | None:
-        """The time from which the held rows show the book; None if they do not."""
+        """The earliest time for which the buffered rows can rebuild the book; None if they cannot."""
         return None if self._held is None else self._held.from_ns
 
     def hold(self, *, attempt: int, amount_unit: str) -> None:
-        """Hold rows from now on. The arguments are named in snapshots."""
+        """Start buffering rows. The arguments are written into the snapshot at the cut."""
         self._held = _HeldBook(attempt=attempt, amount_unit=amount_unit)
 
     def add(self, body: bytes) -> None:
-        """Take a serialized row of the journal."""
+        """Store or buffer a serialized row of the journal."""
         if self._held is None:
             self._store(body)
         else:
             self._held.add(body)
 
     def take_over(self, cut: FeedCut, journal: BookJournal, wall_ns: int) -> None:
-        """Go on from a cut."""
+        """Continue from the predecessor's cut."""
         if cut.is_mark:
-            # The predecessor may have stored other rows after the mark, so skip the numbers that it may have used.
+            # The predecessor may have stored rows after its last reported position, so skip the numbers that it may
+            # have used.
             cut.number = max(cut.number + _ROWS_AFTER_MARK_MAX, wall_ns // 1000)
         self.cut = cut
         if self._held is not None and journal.is_settled:
@@ -99,13 +100,13 @@ class BookJoiner:
 
 
 class _HeldBook:
-    """Takes a journal's rows in place of the log, back to a whole book that is at least :data:`HOLD_NS` old.
+    """Buffers a journal's rows, back to a full book that is at least :data:`HOLD_NS` old.
 
     Args:
-        attempt, amount_unit: named in snapshots.
+        attempt, amount_unit: written into snapshot rows.
 
     Attributes:
-        from_ns: the time from which the present run shows the book; None while there is none.
+        from_ns: the time of the first full book since the last interruption; None if there is none.
     """
 
     def __init__(self, *, attempt: int, amount_unit: str) -> None:
@@ -116,7 +117,7 @@ class _HeldBook:
         self.from_ns: int | None = None
 
     def add(self, body: bytes) -> None:
-        """Take a serialized row."""
+        """Buffer a serialized row, and evict those that are no longer needed."""
         row = BookUpdate.FromString(body)
         if row.kind == BookUpdate.INVALID or not self._rows or row.number != self._rows[-1].number + 1:
             self.from_ns = None
@@ -133,7 +134,7 @@ class _HeldBook:
     def align(self, cut: FeedCut) -> int:
         """Renumber the rows so that the last one up to the cut has the cut's number. Return the offset.
 
-        Each attempt counts its own rows, and readers of the table take a jump in the numbers for a loss.
+        Each attempt numbers its own rows, and readers of the table treat a jump in the numbers as missing rows.
         """
         before = [row for row in self._rows if row.timestamp <= cut.time]
         offset = cut.number - before[-1].number if before and cut.is_whole else 0
@@ -144,8 +145,8 @@ class _HeldBook:
     def after(self, cut: FeedCut) -> tuple[list[bytes], int] | None:
         """Return the rows to store, and by how much their numbers have moved.
 
-        Only a later row shows that no more updates of the cut's time will come; until then the answer is None.
-        The numbers go on from the cut's if both books are whole at its time, and leave a hole otherwise.
+        The result is None until a later row shows that all updates of the cut's time have arrived. The numbers continue
+        from the cut if both books are valid at its time, and jump otherwise.
         """
         if not self._rows or self._rows[-1].timestamp <= cut.time:
             return None

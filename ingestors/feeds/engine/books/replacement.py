@@ -1,4 +1,4 @@
-"""Lets a book go over to the connection that replaces its own, whichever of the two is ahead."""
+"""Switches a book to a replacement connection, whether that is ahead of the old one or behind it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["ReplacementMessages", "Trailed"]
 
 
 class Trailed(NamedTuple):
-    """What follows from a message of a newer connection.
+    """The result of offering a replacement connection's message to the buffer.
 
     Attributes:
         is_taken: the message needs no more handling.
@@ -28,8 +28,8 @@ class Trailed(NamedTuple):
 class ReplacementMessages:
     """The messages of a second connection that cannot be applied yet.
 
-    With snapshots by REST, both connections share one sequence, and deltas that are ahead wait for the book. Otherwise
-    the new one begins with a snapshot, which waits while it is older than the book, lest that go back.
+    With REST snapshots, both connections share one sequence, and deltas that are ahead wait for the book. Otherwise the
+    new connection begins with a snapshot, which waits while it is older than the book, so that time never goes back.
     """
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class ReplacementMessages:
         return bool(self._waiting)
 
     def clear(self) -> None:
-        """Drop all."""
+        """Drop all buffered messages."""
         self._waiting.clear()
 
     def add_ahead(self, delta: BookChange) -> None:
@@ -55,7 +55,7 @@ class ReplacementMessages:
         return self._waiting.popleft()
 
     def trail(self, change: BookChange, journal: BookJournal) -> Trailed:
-        """Take a message of a connection that is newer than the book's, and begins with a snapshot."""
+        """Buffer a replacement connection's snapshot and deltas until they have caught up with the book."""
         waiting = self._waiting
         waited_ns = max(0, journal.received_ns - change.received_ns)
         is_older = 0 < journal.time_ns - change.time_ns <= REPLACED_NS + waited_ns

@@ -26,15 +26,15 @@ class BookAction(Enum):
 
 
 class SnapshotSchedule:
-    """Spaces the attempts out after failures.
+    """Schedules a book's snapshot requests, with back-off after failures.
 
     Args:
         is_fetched: snapshots come by REST, and not on the stream after each subscription.
 
     Attributes:
         wants_refresh: a valid book nears the edge of its snapshot.
-        is_fetching: the answer to :attr:`BookAction.FETCH` is awaited.
-        is_fetch_interrupted: the last answer may be older than the subscription.
+        is_fetching: a snapshot request is pending.
+        is_fetch_interrupted: the connection ended during the last fetch, so its snapshot may predate the subscription.
     """
 
     def __init__(self, *, is_fetched: bool) -> None:
@@ -48,22 +48,22 @@ class SnapshotSchedule:
         self.is_fetch_interrupted = False
 
     def on_connected(self, now_ns: int) -> None:
-        """The ticker is subscribed."""
+        """Set the snapshot's deadline, now that the ticker is subscribed."""
         self.is_connected = True
         self._due_ns = now_ns if self._is_fetched else now_ns + max(SNAPSHOT_NS, self._pause_ns())
 
     def on_disconnected(self) -> None:
-        """Messages are missed until :meth:`on_connected`."""
+        """Stop requesting snapshots until :meth:`on_connected`."""
         self.is_connected = False
         self.is_fetch_interrupted = self.is_fetching
 
     def on_valid(self, now_ns: int) -> None:
-        """A book that was unavailable has its snapshot."""
+        """Record when an unavailable book became valid."""
         self._valid_ns = now_ns
         self._due_ns = now_ns
 
     def on_invalid(self, now_ns: int, *, was_valid: bool) -> None:
-        """The book is unavailable."""
+        """Schedule the next snapshot of a book that is unavailable."""
         if was_valid and now_ns - self._valid_ns >= _SETTLED_NS:
             self._failures = 0
         self.wants_refresh = False
@@ -72,27 +72,27 @@ class SnapshotSchedule:
         self._failures += was_valid
 
     def on_failed(self) -> None:
-        """An unavailable book could not get or use a snapshot. :meth:`on_invalid` follows."""
+        """Count a failed snapshot of an unavailable book. Call :meth:`on_invalid` next."""
         self._failures += 1
 
     def on_refreshed(self, now_ns: int) -> None:
-        """A valid book has a new snapshot."""
+        """Reset the back-off after a valid book has received a new snapshot."""
         self.wants_refresh = False
         self._due_ns = now_ns + _REFRESH_NS
         self._failures = 0
 
     def on_refresh_failed(self, now_ns: int) -> None:
-        """A valid book could not get or use a snapshot."""
+        """Back off after a failed snapshot of a book that is still valid."""
         self._failures += 1
         self._due_ns = now_ns + max(_REFRESH_NS, self._pause_ns())
 
     def begin_fetch(self) -> None:
-        """A snapshot is being fetched."""
+        """Record that a snapshot request has started."""
         self.is_fetching = True
         self.is_fetch_interrupted = False
 
     def take_action(self, now_ns: int, *, is_valid: bool) -> BookAction | None:
-        """Return how a book that needs a snapshot asks for it now. After three failed fetches it subscribes again."""
+        """Return the snapshot request that is due, if any. After three failed fetches, that is a resubscription."""
         if now_ns < self._due_ns:
             return None
         if self._is_fetched and (is_valid or self._failures % 4 != 3):

@@ -1,4 +1,4 @@
-"""What an exchange counts for each address, over the connections of all kinds and segments."""
+"""Enforces an exchange's limits per IP address, across the connections of all kinds and segments."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from relay.model.periods import MINUTE_NS, SECOND_NS
 __all__ = ["AddressBudget", "AddressUse"]
 
 _REPORTS_UNTIL_KNOWN = 3
-"""After so many exchanges of reports, the other processes have seen that this one has begun to subscribe."""
+"""The rounds of usage reports after which the other processes know that this one is subscribing."""
 
 
 class AddressUse(NamedTuple):
-    """What one process holds, and what it has lately used.
+    """One process's current and recent use of the limits per address.
 
     Attributes:
-        connects_ns: the times of its attempts to connect.
-        paused_until_ns: the end of a pause or a ban that it was told of.
+        connects_ns: the times of the process's connection attempts.
+        paused_until_ns: the end of a pause or ban that the exchange has imposed.
         messages: for each second of the last minute, its end and how many were sent in it.
     """
 
@@ -33,7 +33,7 @@ class AddressUse(NamedTuple):
     messages: tuple[tuple[int, int], ...] = ()
 
     def ended(self, shift_ns: int = 0) -> AddressUse:
-        """Return what still counts after the process has ended, with its times moved."""
+        """Return the use that outlasts the process, with its times shifted by ``shift_ns``."""
         return AddressUse(
             connects_ns=tuple(time_ns + shift_ns for time_ns in self.connects_ns),
             paused_until_ns=self.paused_until_ns and self.paused_until_ns + shift_ns,
@@ -42,7 +42,7 @@ class AddressUse(NamedTuple):
 
 
 class AddressBudget:
-    """Connections, messages and subscriptions to one host. A key is unique in the process."""
+    """Limits the connections, messages and subscriptions to one host. Keys must be unique in the process."""
 
     def __init__(self, limits: LiveLimits) -> None:
         self._limits = limits
@@ -51,11 +51,11 @@ class AddressBudget:
         self._connections: set[Hashable] = set()
         self._subscriptions: set[Hashable] = set()
         self._overlaps: dict[Hashable, int] = {}
-        """The subscriptions that a successor holds beside those of the connection that it replaces."""
+        """By replacement connection, how many subscriptions it duplicates of the old one."""
         self._unsubscribed: list[Hashable] = []
-        """The open connections that have sent nothing yet, oldest first, where the exchange closes such."""
+        """Open connections that have not subscribed yet, oldest first, if the exchange has a deadline for that."""
         self._starting: set[Hashable] = set()
-        """Those, and the ones that are being opened."""
+        """The connections that are opening, or are open and have not subscribed yet."""
         self._texts: deque[int] = deque()
         self._pings: deque[int] = deque()
         self._by_second: dict[int, int] = {}
@@ -67,7 +67,7 @@ class AddressBudget:
 
     @property
     def use(self) -> AddressUse:
-        """What this process takes of the limits."""
+        """This process's use of the limits."""
         return AddressUse(
             len(self._connections),
             len(self._subscriptions) + sum(self._overlaps.values()),
@@ -81,7 +81,7 @@ class AddressBudget:
         others = [*running, *ended]
         self._sharers = 1 + sum(one.subscriptions > 0 for one in running)
         self._shares += 1
-        # One that starts at the same time shows only later.
+        # Assume other processes at first, because one that starts at the same time reports only later.
         self._has_neighbors = bool(running) or self._shares <= _REPORTS_UNTIL_KNOWN
         self._reports = self._reports + 1 if self._subscriptions else 0
         self._others = AddressUse(
@@ -123,7 +123,7 @@ class AddressBudget:
             return False
         room = self._connection_room()
         if self._limits.subscribe_within_ns is not None and self._limits.is_rate_shared:
-            # What is opened now can subscribe within half of the time.
+            # Open only as many connections as can subscribe within half of the exchange's deadline.
             in_time = _larger_part(self._rate()) * self._limits.subscribe_within_ns // (2 * SECOND_NS)
             room = min(room, max(1, in_time) - len(self._starting))
         if not self.gate.admits(key, rank, now_ns, room=room, endpoint=endpoint):
@@ -134,7 +134,7 @@ class AddressBudget:
         return True
 
     def obstacle(self, now_ns: int) -> str:
-        """Return why connections wait, unless they only take turns."""
+        """Return why no connection can be opened; empty if connections are merely queued."""
         limits = self._limits
         if self._connection_room() <= 0:
             return (
@@ -153,22 +153,22 @@ class AddressBudget:
         return ""
 
     def has_spare_attempts(self, now_ns: int) -> bool:
-        """Return whether connections that are not needed can be opened, and leave half of the attempts free."""
+        """Return whether optional connections may be opened: at least half of the allowed attempts are unused."""
         is_refused = bool(self.gate.failure) or now_ns < self.gate.paused_until_ns
         return not is_refused and self.gate.window_room(now_ns) >= self._limits.connects_max // 2 // self._sharers
 
     def opened(self, key: Hashable, now_ns: int) -> None:
-        """A connection is up."""
+        """Record that a connection has opened."""
         self.gate.succeeded(key, now_ns)
         if self._limits.subscribe_within_ns is not None:
             self._unsubscribed.append(key)
 
     def end_overlap(self, key: Hashable) -> None:
-        """The connection that this one replaces has ended."""
+        """Stop counting a connection's subscriptions twice, now that its predecessor has closed."""
         self._overlaps.pop(key, None)
 
     def disconnect(self, key: Hashable, now_ns: int) -> None:
-        """A connection has ended, did not come up, or is no longer wanted."""
+        """Release the budget of a connection that has closed, failed to open, or been cancelled."""
         self.gate.finished(key, now_ns)
         self._connections.discard(key)
         self._started(key)
@@ -187,7 +187,7 @@ class AddressBudget:
         return ""
 
     def unsubscribe(self, key: Hashable) -> None:
-        """A subscription has ended."""
+        """Release the budget of a subscription."""
         self._subscriptions.discard(key)
 
     def _started(self, key: Hashable) -> None:
@@ -227,7 +227,7 @@ class AddressBudget:
         self._by_second = {end_ns: count for end_ns, count in self._by_second.items() if end_ns > since_ns}
         own = sum(self._by_second.values())
         others = sum(count for end_ns, count in self._others.messages if end_ns > since_ns)
-        # An exchange of this kind allows few connections, whose pings fit into the rest.
+        # Reserve a quarter for pings. That is enough, because exchanges with this limit allow few connections.
         allowed = most if is_ping else _larger_part(most)
         return own + others < allowed and own < allowed // self._sharers
 

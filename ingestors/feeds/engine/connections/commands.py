@@ -31,7 +31,7 @@ class LiveProtocol(Protocol):
 
     @property
     def limits(self) -> LiveLimits:
-        """The exchange's bounds."""
+        """The exchange's WebSocket limits."""
 
     def endpoint(self, listings: Sequence[Listing]) -> str:
         """Return path and query below the base URL."""
@@ -51,24 +51,24 @@ class LiveProtocol(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class PlanRules:
-    """Bounds of the plan; times in nanoseconds.
+    """The limits and timeouts of the connection plan, in nanoseconds.
 
     Attributes:
         tickers_max: subscriptions on one connection, when the exchange allows more.
-        retry_first_ns: the first retry comes within this.
+        retry_first_ns: the longest wait before the first retry.
         retry_ns, retry_max_ns: wait before the second retry, doubled up to the bound.
-        settled_ns: a connection that lived so long had nothing to do with earlier failures.
+        settled_ns: the age of a connection at which its failure count is reset.
         refused_ns: pause of all connections when the exchange refused one and named no time, doubled up to
             ``retry_max_ns``.
-        open_ns: an attempt to connect is given up after this. The driver's own timeout is shorter, and says more.
+        open_ns: the timeout for connecting. The driver's own timeout is shorter, and gives a better error message.
         overlap_ns: how long both connections of a hand-over run after the new one has confirmed everything.
         confirm_ns: a subscription that is not confirmed within this is stalled.
         stall_ns: silence of a ticker after evidence of newer trades that makes it stalled.
         poll_ns, poll_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
         sweep_ns: how often tickers are checked.
-        needs_proof: the connections carry a state, such as books, which is valid only while they are proved.
-        has_local_numbers: they carry trades without consecutive ids, so no id shows a loss.
-        has_books: they carry the kind "book".
+        needs_proof: the connections carry states, such as books, which are published only while they are fresh.
+        has_local_numbers: the connections carry trades without consecutive ids, so no id reveals a loss.
+        has_books: the connections carry the kind "book".
     """
 
     tickers_max: int = 200
@@ -91,7 +91,7 @@ class PlanRules:
 
 @dataclass(frozen=True, slots=True)
 class OpenSocket:
-    """Connect; then ``on_opened`` or ``on_open_failed``."""
+    """Open a socket, and report the result to ``on_opened`` or ``on_open_failed``."""
 
     connection: int
     path: str
@@ -115,7 +115,7 @@ class SendText:
 
 @dataclass(frozen=True, slots=True)
 class SendPing:
-    """Send a ping frame; then ``on_pong`` with its number."""
+    """Send a ping frame, and report the answer to ``on_pong`` with the same number."""
 
     connection: int
     number: int = 0
@@ -123,12 +123,12 @@ class SendPing:
 
 @dataclass(frozen=True, slots=True)
 class PollLatest:
-    """Ask the exchange which trade is a silent market's newest; then ``on_poll``."""
+    """Fetch a silent market's newest trade id, and report it to ``on_poll``."""
 
     listing: Listing
     polls: int = 0
-    """How often it was polled since its last trade; a market that has just fallen silent goes first."""
+    """The market's polls since its last trade. The market with the fewest is polled first."""
 
 
 PlanCommand = OpenSocket | CloseSocket | SendText | SendPing | PollLatest | RequestRejected | SocketEvent
-"""An event stands for its delivery to the ticker's feed."""
+"""A command for the driver. An event in this list means: deliver it to the ticker's feed."""

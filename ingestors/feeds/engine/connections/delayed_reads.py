@@ -1,4 +1,4 @@
-"""Keeps a busy successor just behind the connection that it replaces (decision 0088).
+"""Delays a busy replacement connection's reads to just behind the old connection (decision 0088).
 
 Both deliver each message, and a successor's messages cannot enter the lanes. Once the old connection has delivered
 them too, the lanes know them as repeats, and Python need not parse them.
@@ -15,7 +15,7 @@ from relay.protocol.deadlines import TRAIL_NS
 __all__ = ["DelayedReads", "WaitingRead"]
 
 _PASSED_MESSAGES = 200
-"""So many cost little, so the successor of a calm connection never waits."""
+"""The number of first messages that are not delayed. They are cheap, so a quiet connection never waits."""
 
 
 class WaitingRead(NamedTuple):
@@ -27,7 +27,7 @@ class WaitingRead(NamedTuple):
 
 
 class DelayedReads:
-    """The waiting reads of one successor, in their order."""
+    """The queue of one replacement connection's delayed reads."""
 
     def __init__(self) -> None:
         self._reads: deque[WaitingRead] = deque()
@@ -41,6 +41,6 @@ class DelayedReads:
         return is_busy
 
     def due(self, processed_ns: int) -> Iterator[WaitingRead]:
-        """Give up the reads that have waited enough, when all others up to a monotonic time have been processed."""
+        """Pop the reads whose delay is over. Other connections are processed up to ``processed_ns`` (monotonic)."""
         while self._reads and self._reads[0].read_ns + TRAIL_NS <= processed_ns:
             yield self._reads.popleft()

@@ -1,7 +1,7 @@
 """Waits until a connection that is being replaced has delivered all that it was sent before its successor joined.
 
-Until then an event may be on its way on the old connection alone. The successor's events wait, or they would be
-numbered as if nothing lay between (decision 0081). A connection that is late is read on for as long as it delivers.
+Until then, an event may be in transit on the old connection only. The successor's events are buffered, or they would be
+numbered as if none were missing (decision 0081). A late connection is read for as long as it delivers.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ __all__ = ["Drain"]
 
 _HELD_MAX = 100_000
 _LEVEL_BYTES = 1_000
-"""So many bytes of a book's levels take the memory of one event."""
+"""The bytes of book levels that count as one event towards the buffer's limit."""
 _HELD = (Trades, BookChange, Messages, LatestTrade, BadMessage, Replaced, Carried)
 
 
 class Drain:
-    """State of the old connection; times are monotonic.
+    """Buffers a successor's events while the old connection is drained. Times are monotonic.
 
     Attributes:
         joined_ns: the tickers that wait, and when the successor confirmed each.
-        owed: the sequence of each one's first state on the successor, until the old connection has reached it.
+        owed: by ticker, the sequence of the successor's first state, until the old connection has reached it.
         late_ns: when the old connection has last delivered late frames; None if it never has.
     """
 
@@ -49,16 +49,16 @@ class Drain:
 
     @property
     def is_full(self) -> bool:
-        """Whether no more events may wait. An ingestor that is behind has no deadline that would bound them."""
+        """Whether the buffer is full. It needs a limit because timeouts are suspended while the ingestor is behind."""
         return self._sizes.total() >= _HELD_MAX
 
     def on_ping(self, now_ns: int) -> int:
-        """A ping is sent; return its number. That is its time, which no other ping has."""
+        """Record a ping and return its number, which is its time and therefore unique."""
         self._pinged_ns = now_ns
         return now_ns
 
     def on_pong(self, number: int) -> None:
-        """A ping is answered. No other frame is evidence, because it may have been sent long ago."""
+        """Record a pong. Other frames do not show that the connection is drained, since they may be old."""
         if number == self._pinged_ns:
             self._answered_ns = number
 
@@ -76,7 +76,10 @@ class Drain:
         return passed
 
     def compare(self, sequence_of: Callable[[str], int | None]) -> None:
-        """Take how far the old connection has come. Nothing else shows that it is mute, or later than its pongs."""
+        """Check the old connection's sequences against the successor's.
+
+        Pongs would not reveal a mute or late channel.
+        """
         for ticker, first in tuple(self.owed.items()):
             sequence = sequence_of(ticker)
             if sequence is None or sequence >= first:
@@ -92,7 +95,7 @@ class Drain:
         """
         until_ns = min(self._answered_ns, now_ns - lag_ns)
         if self.owed:
-            # The tickers of which the successor has had nothing yet may be just as late.
+            # Tickers without a message on the successor may be just as late, so they wait too.
             until_ns = min(until_ns, self._reached_ns)
         return [ticker for ticker, ns in self.joined_ns.items() if ns <= until_ns and ticker not in self.owed]
 
@@ -111,7 +114,7 @@ class Drain:
         events = self._held.pop(ticker, [])
         if self.late_ns is None:
             return events
-        # They have waited too long to be current, so the successor's proof counts only after them.
+        # The buffered events are stale by now, so switch to the successor's freshness only after them.
         carried = [replace(event, is_continued=True) for event in events if isinstance(event, Carried)]
         return [*(event for event in events if not isinstance(event, Carried)), *carried]
 

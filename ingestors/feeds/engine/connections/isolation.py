@@ -14,7 +14,7 @@ _HEAD_BYTES = 1_024
 
 
 class IsolatedBooks:
-    """Wraps a connection's protocol, which names the ticker of a message that is cut short if its head has one."""
+    """Wraps a protocol so that a bad message fails only its own ticker, if its first bytes name one."""
 
     def __init__(self, protocol: LiveProtocol, *, bytes_max: int) -> None:
         self._protocol = protocol

@@ -14,13 +14,13 @@ _CURED_NS = 60 * SECOND_NS
 
 
 class LastingDelay:
-    """Times are monotonic.
+    """Tracks how long a connection has been far behind. Times are monotonic.
 
     Args:
-        replacements: how many in a row have not helped, as when the exchange is slow. Each doubles the wait.
+        replacements: consecutive replacements that did not help, as with a slow exchange. Each doubles the wait.
 
     Attributes:
-        is_replaced: :meth:`is_due` has said so.
+        is_replaced: :meth:`is_due` has returned True.
     """
 
     def __init__(self, replacements: int = 0) -> None:
@@ -35,11 +35,11 @@ class LastingDelay:
         return LastingDelay(self._replacements + self.is_replaced)
 
     def on_own_backlog(self) -> None:
-        """The ingestor itself is behind, and another connection would only add to its work."""
+        """Restart the wait while the ingestor itself is behind, because another connection would add load."""
         self._since_ns = None
 
     def is_due(self, delay_ns: int, now_ns: int) -> bool:
-        """Take the present delay; return whether it has lasted, and would not end sooner than a replacement."""
+        """Return whether to replace the connection: its delay has lasted, and is not shrinking quickly."""
         if delay_ns >= FAR_BEHIND_NS or self._behind_ns is None:
             self._behind_ns = now_ns
         if delay_ns < FAR_BEHIND_NS:

@@ -9,14 +9,14 @@ __all__ = ["Lifetime"]
 _SHORTEST_NS = 15 * 60 * 10**9
 _CLOSES = 3
 _SPREAD_SHARE = 8
-"""Ages that differ by less than 1/N are alike."""
+"""Connection ages that differ by less than 1/N are treated as equal."""
 
 
 class Lifetime:
-    """Learns from three closes in a row at about the same age. A wrong guess only costs needless replacements.
+    """Learns the lifetime from three closes in a row at a similar age. A wrong guess only costs reconnects.
 
     Attributes:
-        ns: None while none is known.
+        ns: the lifetime; None while it is unknown.
     """
 
     def __init__(self, declared_ns: int | None) -> None:
@@ -25,7 +25,7 @@ class Lifetime:
         self._closed_ns: int | None = None
 
     def on_closed(self, age_ns: int, now_ns: int) -> None:
-        """The other side has ended a connection of this age."""
+        """Record the age of a connection that the exchange has closed."""
         # An outage ends many connections of one age at once, so closes count only if they are far apart.
         if age_ns < _SHORTEST_NS or (self._closed_ns is not None and now_ns - self._closed_ns < age_ns // 2):
             return
@@ -36,7 +36,7 @@ class Lifetime:
             self.ns = min(shortest_ns, self.ns or shortest_ns)
 
     def on_lived(self, age_ns: int) -> None:
-        """A connection has ended at this age, whoever ended it. Much younger closes had another cause, then."""
+        """Discard the recorded ages if a connection has lived much longer, since those closes had another cause."""
         longest_ns = max(self._ages_ns, default=0)
         if age_ns > longest_ns + longest_ns // _SPREAD_SHARE:
             self._ages_ns.clear()

@@ -66,7 +66,7 @@ class ConnectionOverlaps:
             if old.proof.doubt:
                 given_up = list(old.drain.joined_ns)
             else:
-                # If a dated state of that age were still in transit, the old connection would be in doubt by now.
+                # If a timestamped state of that age were still in transit, the old connection would be stale by now.
                 caught_up = [ticker for ticker in given_up if ticker not in old.drain.owed]
                 given_up = [ticker for ticker in given_up if ticker in old.drain.owed]
                 commands += [event for ticker in caught_up for event in old.drain.release(ticker)]

@@ -266,7 +266,10 @@ class ConnectionPlan:
         return 0 if connection.proof is None else connection.proof.current_from_ns(now_ns)
 
     def on_taken(self, number: int, time_ns: int, received_ns: int, now_ns: int) -> None:
-        """Lanes have taken messages after :meth:`on_alive`. ``time_ns`` is their newest exchange time, or 0."""
+        """Record messages that lanes handled after :meth:`on_alive`.
+
+        ``time_ns`` is their newest exchange time, or 0.
+        """
         connection = self._connections.get(number)
         if connection is None:
             return
@@ -286,7 +289,7 @@ class ConnectionPlan:
         self.on_alive(number, received_ns, now_ns)
 
     def on_delivered(self, ticker: str, last_number: int, now_ns: int) -> None:
-        """A lane has taken a ticker's trades up to this id."""
+        """Record that a lane has published a ticker's trades up to this id."""
         if (watch := self._watches.get(ticker)) is not None:
             watch.on_trades(last_number, now_ns)
 
@@ -324,13 +327,13 @@ class ConnectionPlan:
         return self._lost(connection, LostCause.DISCONNECT, text, now_ns)
 
     def on_poll(self, ticker: str, last_number: int | None, now_ns: int, reached: int | None = None) -> None:
-        """The exchange reported which trade is a silent market's newest; None if it has none."""
+        """Record a silent market's newest trade id from REST; None if it has no trades."""
         watch = self._watches.get(ticker)
         if watch is not None and last_number is not None:
             watch.on_poll(last_number, now_ns, reached)
 
     def on_poll_failed(self, ticker: str) -> None:
-        """The exchange could not be asked for a silent market's newest trade."""
+        """Record that the poll for a silent market's newest trade has failed."""
         if (watch := self._watches.get(ticker)) is not None:
             watch.on_poll_failed()
 
@@ -339,7 +342,7 @@ class ConnectionPlan:
 
         Args:
             is_behind: messages wait to be processed, so silence proves nothing.
-            waited_ns: how long the oldest of them has waited.
+            waited_ns: how long the oldest unprocessed message has waited.
         """
         self._now_ns = now_ns
         if is_behind:
@@ -382,7 +385,10 @@ class ConnectionPlan:
         return [] if watch is None else [self._connections[number] for number in watch.serving]
 
     def _proofs(self, ticker: str, now_ns: int) -> list[ConnectionProof]:
-        """Return the proofs of a ticker's connections. For events, the first call creates them and starts the pings."""
+        """Return the freshness of a ticker's connections.
+
+        For kinds without a state, the first call starts the pings.
+        """
         proofs = []
         for connection in self._serving(ticker):
             connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
@@ -390,7 +396,7 @@ class ConnectionPlan:
         return proofs
 
     def _connect(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
-        """Begin an attempt that is due, or give up one that has had no result by its deadline."""
+        """Open a connection that is due, or give up one that has timed out while opening."""
         if connection.phase is ConnectionPhase.OPENING:
             return self._leave(connection, Leave(LostCause.DISCONNECT, "the attempt to connect did not end"), now_ns)
         if connection.window.is_paused(now_ns) and self._limits.subscribe_within_ns is not None:
@@ -473,7 +479,7 @@ class ConnectionPlan:
         self, connection: ConnectionState, event: Trades, received_ns: int, now_ns: int
     ) -> list[PlanCommand]:
         if self._rules.has_local_numbers and event.ticker in connection.unsubscribed:
-            # No id would show what is lost between the two subscriptions.
+            # Drop the trades of the old subscription, because no id would reveal a loss before the new one.
             return []
         commands = [] if event.ticker in connection.confirmed else self._confirm(connection, event.ticker)
         if not event.is_snapshot:
@@ -509,7 +515,7 @@ class ConnectionPlan:
         return [event if connection.may_repeat(now_ns) else Messages(event.ticker, event.messages, are_new=True)]
 
     def _rejected(self, connection: ConnectionState, event: RequestRejected, now_ns: int) -> list[PlanCommand]:
-        """Keep a connection that serves tickers; replace one on which nothing succeeds."""
+        """Handle a rejected request. Replace the connection only if no subscription on it succeeds."""
         connection.on_rejected(now_ns)
         for ticker in connection.awaiting:
             self._watches[ticker].on_failed(event.text)

@@ -21,13 +21,13 @@ _REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED, Out
 _MARGIN_SHARE = 10
 """1/N of the attempts in a window is left to other programs at the address."""
 _PROBE_SHARE = 4
-"""Probes that reach the exchange take 1/N of its window at most."""
+"""Retries that reach the exchange use at most 1/N of its allowed connection attempts."""
 _PROBE_NS = 5 * SECOND_NS
-"""An attempt that has no result after this holds up no other."""
+"""How long a pending probe blocks other connection attempts."""
 _LOST_PROBE_NS = SECOND_NS
-"""The same while the exchange is out of reach, where it has most likely been lost on the way."""
+"""How long a pending probe blocks others while the exchange is unreachable, when it is probably lost."""
 _ASKING_NS = SECOND_NS // 2
-"""A connection that has not asked for so long has given up its place."""
+"""A waiting connection loses its place in the queue if it does not ask again within this time."""
 
 
 def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
@@ -38,12 +38,12 @@ def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
 
 
 class Rank(NamedTuple):
-    """A connection's place among those that wait; the highest goes first.
+    """A waiting connection's priority; the highest connects first.
 
     Attributes:
-        is_missed: it replaces no connection that still works.
-        has_no_books: books need the most connections, and a snapshot besides.
-        activity: messages a second on the connection that it follows.
+        is_missed: its tickers have no working connection.
+        has_no_books: books go last, because they need the most connections and also a snapshot.
+        activity: messages a second on the previous connection.
     """
 
     is_missed: bool = True
@@ -62,7 +62,7 @@ class _Failing:
     """An endpoint whose last attempt has failed.
 
     Attributes:
-        is_alone: it has failed both before and after another's success.
+        is_alone: only this endpoint fails: another one has connected between its failures.
         closed_until_ns: the end of the maintenance that it has announced.
         resting_until_ns: the end of our own wait, after a maintenance without an announced end.
     """
@@ -75,7 +75,7 @@ class _Failing:
 
 
 class ConnectGate:
-    """Admits the attempts of all kinds and segments to one host. After a failure one probes, until one succeeds.
+    """Admits connection attempts to one host. After a failure, it admits one probe at a time until one succeeds.
 
     One endpoint of a host can fail by itself, so the endpoints take turns to probe.
 
@@ -90,7 +90,7 @@ class ConnectGate:
         self._trying: dict[Hashable, int] = {}
         self._asking: dict[Hashable, _Asking] = {}
         self._endpoints: dict[Hashable, Hashable] = {}
-        """Those of the attempts under way."""
+        """The endpoint of each pending connection attempt."""
         self._failing: dict[Hashable, _Failing] = {}
         self._others_ns: Sequence[int] = ()
         self._sharers = 1
@@ -109,7 +109,7 @@ class ConnectGate:
         return (*self._reached, *self._trying.values())
 
     def share(self, others_ns: Sequence[int], *, sharers: int, paused_until_ns: int) -> None:
-        """Take the attempts and pauses of the other processes at this address, also of those that have ended."""
+        """Record the attempts and pauses of the other processes at this address, including ended ones."""
         self._others_ns = sorted(others_ns)
         self._sharers = sharers
         self.paused_until_ns = max(self.paused_until_ns, paused_until_ns)
@@ -150,18 +150,18 @@ class ConnectGate:
         own = len(self._reached) + sum(began_ns > since_ns for began_ns in self._trying.values())
         others = len(self._others_ns) - bisect_right(self._others_ns, since_ns)
         most = self._limits.connects_max - self._limits.connects_max // _MARGIN_SHARE
-        # The reports of the others lag, so each keeps to its part as well.
+        # The other processes' reports lag, so each process also stays within an equal share.
         return min(most - own - others, max(1, most // self._sharers) - own)
 
     def finished(self, key: Hashable, now_ns: int) -> None:
-        """An attempt is over, or no longer wanted. It counts from now: the exchange may only just have seen it."""
+        """Record a finished or cancelled attempt at the current time, since the exchange may only just have seen it."""
         self._asking.pop(key, None)
         self._endpoints.pop(key, None)
         if self._trying.pop(key, None) is not None:
             self._reached.append(now_ns)
 
     def succeeded(self, key: Hashable, now_ns: int) -> None:
-        """A connection is up, so the others may follow."""
+        """Record a successful attempt, and end the back-off of the other connections."""
         self._failing.pop(self._endpoints.get(key), None)
         for other in self._failing.values():
             if not other.is_alone:
@@ -173,12 +173,12 @@ class ConnectGate:
         self.failure = ""
 
     def failed(self, key: Hashable, outcome: CallOutcome, now_ns: int, *, rules: PlanRules, jitter: Jitter) -> None:
-        """An attempt has failed. One that has not reached the exchange costs nothing, and is soon repeated."""
+        """Back off after a failed attempt. One that never reached the exchange uses no quota and is retried soon."""
         began_ns = self._trying.pop(key, now_ns)
         if not outcome.is_unreachable:
             self._reached.append(now_ns)
         elif began_ns < self._succeeded_ns:
-            # The outage that it shows is over.
+            # Ignore the failure, because another attempt has succeeded since this one began.
             return
         self.failure = outcome.message
         failing = self._failing.setdefault(self._endpoints.get(key), _Failing(now_ns, now_ns))
@@ -208,7 +208,7 @@ class ConnectGate:
             self._probe_ns = now_ns + min(retry_ns, sustained_ns)
 
     def _place(self, asking: _Asking) -> tuple[int, Rank]:
-        """Return what orders the waiting connections; the highest goes first."""
+        """Return a waiting connection's sort key; the highest goes first."""
         failing = self._failing.get(asking.endpoint)
         if failing is not None and (failing.is_alone or self._failures):
             return -1 - failing.last_ns, asking.rank

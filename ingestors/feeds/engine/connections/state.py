@@ -27,7 +27,7 @@ _MEASURED_NS = 10 * SECOND_NS
 _DRAINED_NS = 2 * SECOND_NS
 """A connection without a trade for this long has no backlog on the way."""
 _LAG_KEPT_NS = 30 * SECOND_NS
-"""A connection whose last event was late is presumed to be so for this long."""
+"""How long a connection is presumed to lag after a late event."""
 _REPLAY_NS = 6 * 3_600 * SECOND_NS
 """Trades that are older on arrival come from a replayed recording, not from a backlog."""
 
@@ -36,7 +36,7 @@ class SendWindow:
     """Limits the messages a second of one connection, or of all that share it.
 
     Args:
-        address: also counts those of other kinds. A rejection does not pause them, because it may have another cause.
+        address: the limit shared with other kinds. A rejection does not pause those, as it may have another cause.
     """
 
     def __init__(self, per_second: int, address: AddressBudget) -> None:
@@ -45,7 +45,7 @@ class SendWindow:
         self._sent: deque[int] = deque()
         self._paused_until_ns = 0
         self.rejections = 0
-        """Since subscriptions were last all confirmed; each halves the rate and doubles the pause."""
+        """The rejections since all subscriptions were last confirmed. Each halves the rate and doubles the pause."""
 
     def take(self, key: Hashable, now_ns: int, *, is_ping: bool = False) -> bool:
         """Return whether a connection may send a message now, and count it if so."""
@@ -70,7 +70,7 @@ class SendWindow:
 
 
 class ConnectionPhase(Enum):
-    """Life of a connection; a lost one is replaced by another with a new number."""
+    """The phase of a connection. A lost connection is replaced by one with a new number."""
 
     WAITING = "waiting"
     OPENING = "opening"
@@ -82,15 +82,15 @@ class ConnectionState:
     """State of one connection; times monotonic, nanoseconds.
 
     Attributes:
-        number: never used again.
+        number: identifies the connection, and is never reused.
         protocol: its side of the exchange's protocol.
-        listings: subscribed or to be, by ticker.
-        key: names it to the address's budget.
-        failures: attempts in a row that did not live long.
-        due_ns: connect no earlier.
-        obstacle: why it waits, as its tickers were last told.
-        traffic: how busy it is.
-        usual_activity: messages a second of the connection that it follows.
+        listings: the markets assigned to the connection, by ticker.
+        key: identifies the connection in the address budget.
+        failures: consecutive connections before this one that failed or closed early.
+        due_ns: the earliest time to connect.
+        obstacle: why the connection cannot open, as last reported to its tickers.
+        traffic: the measured message rate.
+        usual_activity: messages a second on the previous connection.
         replaces: the connection that is closed when everything is confirmed here.
         successors: the connections that will replace this one, each with its own tickers.
         fresh: listings to subscribe at the next tick.
@@ -101,13 +101,13 @@ class ConnectionState:
         opened_ns, active_ns: when it opened, and when the newest frame came.
         alive_wall_ns: wall clock of the newest frame.
         trade_ns, transit_ns: when the newest trade was processed, and how old it was on arrival.
-        end_ns: replaced from then on.
-        retire_ns: closed from then on.
-        drain: what waits for it while it is being replaced.
-        proof: that its messages are current, if it carries a state.
-        has_states: it has delivered quotes or the like, whose time may be that of a change long ago.
-        delay: whether it is to be replaced for staying far behind.
-        repeats_until_ns: until when it may repeat a connection that has ended.
+        end_ns: when to start replacing the connection.
+        retire_ns: when to close the replaced connection.
+        drain: the successors' events that are buffered while this connection is replaced.
+        proof: tracks whether the connection is stale, if it carries states.
+        has_states: the connection has delivered states such as quotes, whose timestamps may be old.
+        delay: decides whether to replace the connection for staying far behind.
+        repeats_until_ns: until when messages may duplicate those of the closed predecessor.
     """
 
     number: int
@@ -152,28 +152,28 @@ class ConnectionState:
 
     @property
     def is_in_handover(self) -> bool:
-        """Whether it is being replaced, or is still taking over."""
+        """Whether the connection is being replaced, or is replacing another."""
         return bool(self.successors) or self.retire_ns is not None or self.replaces is not None
 
     @property
     def activity(self) -> int:
-        """Its messages a second, or those of its predecessor until it has lived long enough to tell."""
+        """Messages a second. A connection too young to measure reports its predecessor's rate."""
         lived_ns = self.active_ns - self.opened_ns
         return self.usual_activity if lived_ns < _MEASURED_NS else self.traffic.messages * SECOND_NS // lived_ns
 
     def is_replaced(self, processed_ns: int) -> bool:
-        """Return whether it may be closed, once all that was read until a time has been processed."""
+        """Return whether the replaced connection may close, given that reads up to ``processed_ns`` are processed."""
         return self.retire_ns is not None and self.retire_ns <= processed_ns and not self.drain.joined_ns
 
     def opened(self, now_ns: int, *, needs_proof: bool = False) -> None:
-        """It is connected: everything is to be subscribed."""
+        """Mark the connection as open, and queue all its subscriptions."""
         self.phase = ConnectionPhase.OPEN
         self.opened_ns = self.active_ns = now_ns
         self.fresh = list(self.listings.values())
         self.proof = ConnectionProof(now_ns, self.number) if needs_proof else None
 
     def on_frame(self, received_ns: int, now_ns: int) -> None:
-        """A frame came."""
+        """Record the arrival of a frame."""
         self.active_ns = now_ns
         self.alive_wall_ns = received_ns
         self._is_pinged = False
@@ -181,19 +181,19 @@ class ConnectionState:
             self.proof.on_frame(now_ns)
 
     def delay_ns(self, now_ns: int) -> int:
-        """Return how late messages arrive on it, judged by the newest trade."""
+        """Return how late the connection's messages arrive, judged by the newest trade."""
         is_recent = now_ns - self.trade_ns < _DRAINED_NS
         return self.transit_ns if is_recent and 0 < self.transit_ns < _REPLAY_NS else 0
 
     def lag_ns(self, now_ns: int) -> int:
-        """Return how much later than usual its events arrive. Unlike :meth:`delay_ns`, it needs no right clock."""
+        """Return how much later than usual events arrive. Unlike :meth:`delay_ns`, this ignores clock offsets."""
         if self.has_states and self.proof is not None:
             return self.proof.lateness_ns(now_ns)
         is_recent = now_ns - (self._transits.measured_ns or 0) < _LAG_KEPT_NS
         return self._transits.delay_ns if is_recent else 0
 
     def backlog_ns(self, now_ns: int) -> int:
-        """Return how late the frames are that it is delivering; 0 if it is silent."""
+        """Return the delay of the frames that are arriving now; 0 if the connection is silent."""
         if now_ns - self.active_ns >= DOUBT_NS:
             return 0
         of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < DOUBT_NS else 0
@@ -204,13 +204,13 @@ class ConnectionState:
         return self.is_in_handover or now_ns - self.backlog_ns(now_ns) < self.repeats_until_ns
 
     def on_trade(self, time_ns: int, received_ns: int, now_ns: int) -> None:
-        """A live trade came."""
+        """Measure the transit time of a live trade."""
         self.trade_ns = now_ns
         self.transit_ns = received_ns - time_ns
         self._transits.take(time_ns, now_ns, is_fresh=self.transit_ns < _REPLAY_NS)
 
     def on_book(self, change: BookChange, now_ns: int) -> BookChange:
-        """Return a book's message, marked as this connection's."""
+        """Measure a book message's transit time, and return the message with this connection's number."""
         change.connection = self.number
         if self.proof is not None:
             is_first = change.is_snapshot and change.ticker not in self.proof.begun
@@ -225,7 +225,10 @@ class ConnectionState:
         return change
 
     def on_messages(self, event: Messages, now_ns: int) -> None:
-        """Quotes, liquidations or the like came. One that the exchange has not dated has its time of receipt."""
+        """Measure the transit times of messages such as quotes.
+
+        One without an exchange time has its time of receipt.
+        """
         if self.proof is None:
             for message in event.messages:
                 is_live = message.received_at - message.timestamp < _REPLAY_NS
@@ -303,7 +306,7 @@ class ConnectionState:
         while self._outbox and self.window.take(self.key, now_ns):
             commands.append(SendText(self.number, self._outbox.popleft()))
         if self._outbox:
-            # Nothing that waits here can be confirmed yet.
+            # Restart the confirmation timeouts, because some requests have not been sent yet.
             self.awaiting = dict.fromkeys(self.awaiting, now_ns)
         return commands
 

@@ -23,20 +23,20 @@ class TickerWatch:
 
     Attributes:
         count: returns how many messages its feed has had.
-        serving: numbers of the connections on which it is confirmed.
+        serving: the numbers of the connections that have confirmed the ticker's subscription.
         is_connected: its feed last got a Connected event.
-        fault: why it cannot be subscribed; empty again once it is.
+        fault: why the ticker cannot be subscribed; empty once it is.
         newest: highest trade id that a socket delivered or the feed has, or the first that the exchange reported.
-        trade_ns: when it last rose.
+        trade_ns: when ``newest`` last rose.
         pause_ns: the usual time between its trades; None before two have come.
         active_ns: when the exchange last reported its trades.
         evidence: highest trade id that the exchange is known to have.
-        behind_ns: since when it has newer trades than the socket delivered.
+        behind_ns: since when the exchange has had newer trades than the socket has delivered.
         stalls: how often it was stalled since the last new trade.
         polls, polled_ns: REST polls since its last trade, and when the last one was.
         is_unanswered: the last poll has failed.
-        rests_ns: nothing is due before this.
-        is_assumed: ``newest`` began with a poll while the feed had no id to compare it with, as a standby has none.
+        rests_ns: the earliest time at which the ticker needs another check.
+        is_assumed: ``newest`` came from a poll while the feed had no trade id of its own, as in a standby.
     """
 
     listing: Listing
@@ -60,11 +60,11 @@ class TickerWatch:
 
     @property
     def is_busy(self) -> bool:
-        """Whether it trades so often that half a minute of silence is unusual."""
+        """Whether the market trades so often that half a minute of silence is unusual."""
         return self.pause_ns is not None and self.pause_ns < _BUSY_NS
 
     def on_trades(self, number: int, now_ns: int, *, is_snapshot: bool = False) -> None:
-        """The socket delivered trades up to this id."""
+        """Record that the socket has delivered trades up to this id."""
         self.active_ns = now_ns
         self.polls = 0
         self.rests_ns = 0
@@ -105,12 +105,12 @@ class TickerWatch:
         self.on_evidence(number, now_ns)
 
     def on_poll_failed(self) -> None:
-        """The exchange could not be asked."""
+        """Record a failed poll, so that the next one is sooner."""
         self.is_unanswered = True
         self.rests_ns = 0
 
     def on_evidence(self, number: int, now_ns: int) -> None:
-        """The exchange reported a trade of this number."""
+        """Record that the exchange has a trade with this number."""
         self.evidence = max(self.evidence, number)
         self.rests_ns = 0
         if self.newest is None:
@@ -119,13 +119,13 @@ class TickerWatch:
             self.behind_ns = now_ns
 
     def is_stalled(self, now_ns: int, rules: PlanRules) -> bool:
-        """Return whether newer trades exist that the socket has kept silent about for too long."""
+        """Return whether the socket has failed for too long to deliver trades that are known to exist."""
         if self.behind_ns is None:
             return False
         return now_ns - max(self.behind_ns, self.trade_ns) >= self.patience_ns(rules.stall_ns)
 
     def next_poll_ns(self, rules: PlanRules) -> int:
-        """Return when it will have been silent for long enough to poll the exchange."""
+        """Return when to poll the exchange if the ticker stays silent."""
         # Only an answer shows that the market is quiet, and so justifies a long wait.
         max_ns = min(rules.poll_max_ns, 2 * rules.poll_ns) if self.is_unanswered else rules.poll_max_ns
         wait_ns = backoff_ns(rules.poll_ns, self.polls, max_ns=max_ns)
@@ -134,13 +134,13 @@ class TickerWatch:
         return max(self.active_ns, self.polled_ns) + wait_ns
 
     def polled(self, now_ns: int) -> None:
-        """The exchange is being asked."""
+        """Record that a poll has started."""
         self.polls = self.polls + 1
         self.polled_ns = now_ns
         self.is_unanswered = False
 
     def stalled(self, now_ns: int) -> None:
-        """It was stalled, and is subscribed again."""
+        """Record that the ticker has stalled and is being resubscribed."""
         self.is_connected = False
         self.stalls += 1
         self.serving.clear()

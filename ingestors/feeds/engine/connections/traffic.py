@@ -1,4 +1,4 @@
-"""How busy a connection is, and how its markets are to be parted so that they do not delay each other."""
+"""Measures a connection's message rate, and splits its markets so that they do not delay each other."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from collections.abc import Mapping
 __all__ = ["BUSY_MESSAGES", "WINDOW_NS", "Traffic"]
 
 BUSY_MESSAGES = 2_000
-"""With so many messages a second, a connection gets no further market, and its busy markets are parted."""
+"""The messages a second at which a connection gets no further market, and becomes a candidate for a split."""
 WINDOW_NS = 10 * 10**9
 _MOVABLE_MESSAGES = 5_000
-"""A replacement is partly read without the lanes, so a busier connection waits for a calmer moment."""
+"""The most messages a second at which a connection is split, because Python parses part of the overlap."""
 _PART_SHARE = 8
-"""A part with less than 1/N of the messages is not worth a connection."""
+"""A group of markets needs at least 1/N of the messages to get its own connection."""
 
 
 class Traffic:
     """Measures one connection in windows of time.
 
     Attributes:
-        messages: how many have come.
+        messages: the total received.
     """
 
     def __init__(self) -> None:
@@ -33,12 +33,12 @@ class Traffic:
 
     @property
     def is_busy(self) -> bool:
-        """Whether it was busy in the last window."""
+        """Whether the connection was busy in the last window."""
         return self._rate >= BUSY_MESSAGES
 
     @property
     def may_be_parted(self) -> bool:
-        """Whether several markets have made it busy, and it is calm enough to be replaced."""
+        """Whether several markets have made the connection busy, and its rate is now low enough for a split."""
         return bool(self._busy_counts) and self._rate <= _MOVABLE_MESSAGES
 
     def is_due(self, now_ns: int) -> bool:

@@ -1,1 +1,1 @@
-"""The stages of a feed without consecutive ids: ordering, joiner, numbering, and the doubt that withholds a state."""
+"""The stages of a feed without consecutive ids: ordering, joining, numbering, and suppressing stale states."""

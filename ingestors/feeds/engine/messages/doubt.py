@@ -10,12 +10,12 @@ __all__ = ["StateDoubt"]
 
 
 class StateDoubt:
-    """Follows the proof of the connection that carries the states. Events have none, and are never in doubt.
+    """Suppresses a feed's states while its connection is stale. Events, such as liquidations, are never stale.
 
     Attributes:
         reason: why the last published message may not be the present state; empty while it is.
         ended: why the market no longer exists, if so.
-        withheld: the newest state that came during the doubt.
+        withheld: the newest state that arrived while the feed was stale.
     """
 
     def __init__(self) -> None:
@@ -26,21 +26,21 @@ class StateDoubt:
 
     @property
     def is_only_backlog(self) -> bool:
-        """Whether messages were read on time and have waited only here, so that their times of receipt are right."""
+        """Whether only the ingestor's own backlog delays the messages, so that their times of receipt are right."""
         return not self.ended and self.proof is not None and self.proof.is_read_promptly
 
     def notice(self) -> None:
-        """Take a doubt that has begun since the last check. Only :meth:`check` ends one."""
+        """Become stale if the connection has. Only :meth:`check` makes the feed fresh again."""
         if self.proof is not None:
             self.reason = self.reason or self.proof.doubt
 
     def follow(self, proof: ConnectionProof) -> None:
-        """Go by this connection from now on."""
+        """Judge staleness by this connection from now on."""
         self.proof = proof
         self.reason = self.ended or proof.doubt
 
     def check(self, monotonic_ns: int, ended: str) -> Any:
-        """Update :attr:`reason`. Once the doubt has ended, return the state that was withheld, or None."""
+        """Update :attr:`reason`. Once the feed is fresh again, return the suppressed state, if any."""
         self.ended = ended
         self.reason = ended or ("" if self.proof is None else self.proof.check(monotonic_ns))
         if self.reason:

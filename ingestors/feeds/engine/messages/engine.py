@@ -5,8 +5,9 @@
     message ─► MessageOrder ─► MessageJoiner ─► Numbering ─► rows to store
                                                     └─► StateDoubt ─► messages to publish
 
-A state, such as a quote, is published only while its connection is proved. A late one stays in its run if the exchange
-has dated it, or if it was read on time and has waited only here. Any other ends the run, and is stored as a late state.
+A state, such as a quote, is published only while its connection is fresh. A late state stays in its run of consecutive
+numbers if it has an exchange time, or if only the ingestor's backlog delayed it. Any other ends the run, and is stored
+as a late state.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class NextState(NamedTuple):
     """The conditions under which a lane may number and store the next message.
 
     Attributes:
-        number: of the last message; 0 if its run has ended.
+        number: the last message's number; 0 if its run has ended.
         after_sequence, after_ns: the message's sequence and time must exceed these, unless they are None.
         leads: see :attr:`~relay.model.books.validity.TimestampCheck.leads`.
     """
@@ -105,7 +106,7 @@ class MessageEngine:
 
     @property
     def gap_count(self) -> int:
-        """Runs that have ended."""
+        """How many runs of consecutive numbers have ended."""
         return self.numbering.gap_count
 
     @property
@@ -115,7 +116,7 @@ class MessageEngine:
 
     @property
     def exchange_ns(self) -> int:
-        """The exchange's present time as far as the connection shows it; 0 if it does not."""
+        """The exchange's current time, estimated from the connection; 0 if unknown."""
         return 0 if self.doubt.proof is None else self.doubt.proof.exchange_ns
 
     @property
@@ -132,11 +133,11 @@ class MessageEngine:
         return NextState(number, *after, numbering.newest_ns, timestamps.leads)
 
     def advance(self, last: Any, newest_ns: int, leads: tuple[int, int] | None, late: Iterable[Any] = ()) -> None:
-        """Account for messages that were as :attr:`expected`.
+        """Record the messages that a lane has handled under the conditions of :attr:`expected`.
 
         Args:
-            last: is without an amount unit.
-            late: those before it that have no number.
+            last: the lane's last message, without its amount unit.
+            late: earlier states that arrived late and have no number.
         """
         for state in late:
             self._withhold(state)
@@ -185,12 +186,13 @@ class MessageEngine:
             else:
                 ready += self._accepted(ordered, wall_ns, are_timely=are_timely)
         if silent_state is not None and self.present is silent_state:
-            # The exchange has repeated the state, as on a new connection, and no update of the book will follow.
+            # A repeat of the state, as on a new connection, confirms the silence. No book update would follow to
+            # confirm it.
             self.numbering.settle(is_proved=True)
         return self._accepted_events(frame, wall_ns) if frame else ready, ""
 
     def is_passed(self, message: Any) -> bool:
-        """Return whether a state would begin a run before the last numbered one."""
+        """Return whether a subscription's first state is older than the last numbered state."""
         order = self.order
         last = self.numbering.last
         if not self.joiner.is_waiting or last is None or not order.is_placed(message):
@@ -198,7 +200,7 @@ class MessageEngine:
         return order.after is not None and order.position(message) < order.position(last)
 
     def succeed(self, last: Any, until_ns: int, wall_ns: int, *, is_whole: bool) -> list[Any]:
-        """Go on after another attempt's last message, which may be None. Return the held messages that follow it.
+        """Continue after another attempt's last message, which may be None. Return the buffered messages after it.
 
         Args:
             until_ns: the highest timestamp of that attempt.
@@ -226,14 +228,14 @@ class MessageEngine:
         return self.numbering.take_rows()
 
     def on_connected(self) -> None:
-        """The ticker is subscribed."""
+        """Record that the ticker is subscribed."""
         self._phase = FeedPhase.UP
 
     def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> bool:
-        """Follow this connection from now on. Return whether that discards the last state, which was in doubt."""
+        """Judge freshness by this connection from now on. Return whether that discards a stale last state."""
         self.doubt.notice()
         if is_continued and self.doubt.reason:
-            # The next check ends the doubt, and publishes the state that was withheld.
+            # The next check finds the feed fresh, and publishes the suppressed state.
             self.doubt.proof = proof
             return False
         is_lost = bool(self.doubt.reason) and proof is not self.doubt.proof
@@ -243,11 +245,11 @@ class MessageEngine:
         return is_lost
 
     def on_stalled(self) -> None:
-        """Treat states as late until the next :meth:`check`. This is for recordings, which have no connection proof."""
+        """Treat states as late until the next :meth:`check`. This is for captures, which have no freshness tracker."""
         self.doubt.reason = SILENT
 
     def check(self, monotonic_ns: int, wall_ns: int, ended: str = "") -> list[Any]:
-        """Update the doubt. Once it has ended, return the newest state that was withheld.
+        """Update the feed's staleness. Once it is fresh again, return the newest suppressed state.
 
         Args:
             ended: why the market no longer exists, if so.
@@ -263,7 +265,7 @@ class MessageEngine:
         return [state]
 
     def on_interrupted(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:
-        """Messages may be missed from here on."""
+        """End the run and reset all stages, because messages may be missed from now on."""
         self._phase = state
         self.present = None
         self.order.restart(has_passed_on=self.joiner.held is None)
@@ -283,7 +285,7 @@ class MessageEngine:
         self.numbering.break_run()
 
     def on_alive(self, wall_ns: int) -> None:
-        """The connection has delivered everything that was sent before this local time."""
+        """Extend the quiet time, given that all messages sent before this local time have arrived."""
         if wall_ns > 0 and self.numbering.is_unbroken and not self.doubt.reason:
             wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _STALE_NS)
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.numbering.newest_ns)
@@ -291,21 +293,21 @@ class MessageEngine:
     def on_witnessed(
         self, wall_ns: int, *, is_recent: bool, lead_ns: int = INT64_MAX, may_be_proved: bool = False
     ) -> None:
-        """The channel was not mute until this local time. Unless that is recent, the next message begins a new run.
+        """Record that the channel worked until ``wall_ns``. Unless that is recent, the next message begins a new run.
 
         Args:
             lead_ns: the wall clock is ahead of the exchange's by at most this.
-            may_be_proved: a witness may follow the next message, so :meth:`Numbering.settle` decides on its run.
+            may_be_proved: a witness may still confirm the silence afterwards, so :meth:`Numbering.settle` decides.
         """
         if self._is_at_first_state:
-            # Its time may be that of a change long ago, which says nothing about the clocks.
+            # A first state's timestamp may be very old, so it cannot measure the clock offset.
             self._quiet.limit_offset(lead_ns)
         self._witnessed_ns = wall_ns
         self._is_unproved = not is_recent
         self._may_be_proved = may_be_proved
 
     def _end_unproved_silence(self) -> None:
-        """This is no interruption for a standby, which knows no more about that time."""
+        """End the run or wait for a witness. Count no interruption, since a standby knows no more about the silence."""
         numbering = self.numbering
         self._is_unproved = False
         numbering.settle(is_proved=False)
@@ -315,7 +317,7 @@ class MessageEngine:
             numbering.is_unbroken = False
 
     def _withhold(self, state: Any) -> None:
-        """Replace the withheld state. A late one is stored only now, because the newest begins the next run."""
+        """Replace the suppressed state. Store the old one as late only now, since the newest begins the next run."""
         replaced = self.doubt.withheld
         if replaced is not None and not replaced.number:
             self.numbering.keep_late(replaced)

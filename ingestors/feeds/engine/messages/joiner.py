@@ -23,7 +23,7 @@ class NewEvents(NamedTuple):
 
 
 class MessageJoiner:
-    """Holds ordered messages until the predecessor's cut is known, and then skips those that it has had.
+    """Buffers ordered messages until the cut is known, then skips those that the predecessor has delivered.
 
     Attributes:
         held: the buffered messages; None unless the feed waits for a cut.
@@ -72,7 +72,7 @@ class MessageJoiner:
         return held.take()
 
     def states_from(self, last: Any, held: Sequence[Any]) -> Sequence[Any]:
-        """Return the released states that may follow the predecessor's last. Comparing them all would take long."""
+        """Return the buffered states that may follow the predecessor's last one, without comparing each in full."""
         position = self._order.position
         if not self._order.has_positions:
             return [one for one in held if position(one) >= position(last)]

@@ -17,13 +17,13 @@ __all__ = ["Numbering"]
 
 
 class Numbering:
-    """The runs of one attempt.
+    """Numbers the messages of one attempt in runs of consecutive numbers.
 
     Attributes:
         last, last_number: the message that was numbered last.
         newest_ns: the highest time of a stored message.
         is_unbroken: the next message continues the run.
-        gap_count: runs that have ended.
+        gap_count: how many runs have ended.
         breaks: how often a run was interrupted, also where no other has begun yet.
     """
 
@@ -80,11 +80,12 @@ class Numbering:
             self.gap_count += 1
             self.newest_ns = message.timestamp
             if not is_dated(message):
-                # The local clock was set back, so it has no usable time.
+                # The local clock was set back, so the message has no usable time.
                 self._late.append(message)
         else:
             if is_continued and not is_dated(message) and message.timestamp < self.newest_ns:
-                # It came on a faster connection than the one before it, and readers sort by time.
+                # The message arrived on a faster connection than the previous one. Raise its time, because readers sort
+                # by time.
                 message.timestamp = self.newest_ns
                 message.received_at = self.newest_ns
             self._keep(message)
@@ -97,7 +98,7 @@ class Numbering:
         self._late.append(state)
 
     def decide(self, *, is_confirmed: bool) -> None:
-        """A message has confirmed the suspect time before it, or refuted it."""
+        """Store or drop the messages with suspect timestamps, now that the next one has confirmed or refuted them."""
         if is_confirmed:
             for suspect in self._suspects:
                 self._keep(suspect)
@@ -106,11 +107,11 @@ class Numbering:
         self._suspects.clear()
 
     def await_witness(self) -> None:
-        """Continue the run after an unproved silence, but store nothing before :meth:`settle`."""
+        """Continue the run after a silence that no witness has confirmed, but store nothing before :meth:`settle`."""
         self._unwitnessed = []
 
     def settle(self, *, is_proved: bool) -> None:
-        """Release the rows that wait for a witness. Unless their silence is proved, they become a new run."""
+        """Release the rows that wait for a witness; as a new run, unless the silence before them is confirmed."""
         messages = self._unwitnessed
         self._unwitnessed = None
         if not messages or is_proved:
@@ -121,7 +122,7 @@ class Numbering:
         self.gap_count += 1
 
     def follow(self, last: Any, newest_ns: int) -> None:
-        """Go on after messages that a lane or another attempt has numbered."""
+        """Continue after messages that a lane or another attempt has numbered."""
         self.last = last
         self.last_number = last.number
         self.newest_ns = newest_ns
@@ -133,7 +134,7 @@ class Numbering:
         self.breaks += 1
 
     def on_interrupted(self) -> None:
-        """Messages may be missed from here on, so none can confirm a suspect time."""
+        """End the run, and drop the messages with suspect timestamps, which can no longer be confirmed."""
         self.break_run()
         self._is_late_unbroken = False
         self._suspects.clear()
@@ -153,7 +154,7 @@ class Numbering:
         return late
 
     def _steps_back(self, state: Any, wall_ns: int) -> bool:
-        """An earlier time of receipt alone is no step: the state may have waited in a shadow."""
+        """Return whether the clock has stepped back. An old time of receipt alone may be from a shadow's buffer."""
         time_ns: int = state.timestamp if is_dated(state) else max(state.timestamp, wall_ns)
         return time_ns < self.newest_ns - STEP_NS
 

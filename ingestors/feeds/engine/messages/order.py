@@ -18,7 +18,7 @@ def is_dated(message: Any) -> bool:
 
 
 class MessageOrder:
-    """The order of one subscription at a time.
+    """Orders the messages of a feed's current subscription.
 
     Attributes:
         timestamps: checks the times of states, each of which replaces the one before; None for events.
@@ -48,13 +48,13 @@ class MessageOrder:
         return self._sequencer.after if isinstance(self._sequencer, Latest | Rising) else None
 
     def check_time(self, message: Any) -> bool | None:
-        """Take a message's time. Return whether it confirms that of the one before; None if it says nothing."""
+        """Return whether a message's timestamp confirms the previous one; None if it cannot be checked."""
         if self.timestamps is None or not is_dated(message):
             return None
         return self.timestamps.check_next(message.timestamp, message.received_at)
 
     def take(self, message: Any, newest_ns: int, *, is_new: bool = False) -> Sequence[Any]:
-        """Return what follows from a message, after :meth:`check_time`.
+        """Pass a message to the sequencer, and return the messages to publish. Call :meth:`check_time` first.
 
         Args:
             is_new: no other connection has delivered it, whatever its time.
@@ -84,7 +84,7 @@ class MessageOrder:
             self.timestamps.follow(leads)
 
     def restart(self, *, has_passed_on: bool) -> None:
-        """A new subscription begins. It may repeat events, which must be dropped if they were passed on."""
+        """Reset the sequencer for a new subscription, unless it must still drop repeats of published events."""
         if not (has_passed_on and isinstance(self._sequencer, DistinctEvents)):
             self._sequencer = self._make_sequencer()
 

@@ -10,7 +10,7 @@ from relay.model.periods import SECOND_NS
 __all__ = ["PolledFields"]
 
 _VALID_NS = 180 * SECOND_NS
-"""With many contracts, each poll waits long for its turn in the request budget."""
+"""How long polled values stay valid. With many contracts, each poll waits long for the request budget."""
 _VALID_AFTER_FAILURE_NS = 60 * SECOND_NS
 
 
