@@ -251,6 +251,8 @@ class OfflineMessages:
     def restart(self, make_sequencer: Callable[[], Sequencer]) -> None:
         """Begin with a new engine, for a connection that may repeat the time of earlier ones."""
         self._engine = MessageEngine(make_sequencer, quiet_ns=0)
+        if self._kind.has_state:
+            self._engine.follow_state()
         self._is_in_run = False
 
     def on_messages(self, messages: Sequence[Any], now_ns: int, silence: RecordedSilence = NO_SILENCE) -> None:
