@@ -123,7 +123,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     context = new_context(key=settings.own_key())
     raw = None
     if settings.kept_raw_days:
-        # Its codec is pyarrow's, which an ingestor otherwise loads only for an archive.
+        # Import this late, because it loads pyarrow, which an ingestor otherwise needs only for archives.
         from ingestors.captures.keeper import RawKeeper
 
         raw = RawKeeper(settings, exchanges.values(), clock=clock, counters=counters)
@@ -162,7 +162,8 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     )
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop)
-    # The supervisor sends these during relay restart. Only that of 0.4.0 sends the first, which would end the process.
+    # The supervisor sends these during relay restart. Only release 0.4.0 sends SIGUSR1, which by default would kill the
+    # process.
     loop.add_signal_handler(signal.SIGUSR1, lambda: None)
     loop.add_signal_handler(signal.SIGUSR2, partial(stop, may_stay=True))
     sharing = asyncio.create_task(share_address(settings.address_folder, ingestor_id, exchanges, clock=clock))
@@ -184,9 +185,9 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
 
 
 def _with_public_data(settings: IngestorSettings) -> IngestorSettings:
-    """Record the folder's public data before the spill makes it look used.
+    """Record which public data hosts the spill folder inherits, before opening the spill marks it as used.
 
-    Also report what an older folder still uses.
+    Also warn about the hosts that a folder from an earlier release still uses.
     """
     inherited = settings.inherited_public_data()
     keep_public_data(settings.spill_path, inherited)

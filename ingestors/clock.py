@@ -17,7 +17,7 @@ class Clock:
     Attributes:
         wall_ns: UTC since the epoch; for records and dates in headers.
         monotonic_ns: never jumps; for leases, budgets and intervals.
-        sleep_ns: lets others run for this long.
+        sleep_ns: sleeps without blocking the event loop.
     """
 
     wall_ns: Callable[[], int]

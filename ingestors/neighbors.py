@@ -27,7 +27,7 @@ _LOG = structlog.get_logger(__name__)
 _EVERY_NS = 250_000_000
 _GONE_NS = 10 * 10**9
 _KEPT_NS = 900 * 10**9
-"""Longer than any window in which an exchange counts."""
+"""How long an ended process's usage is kept: longer than any exchange's rate-limit window."""
 
 
 class _Note(msgspec.Struct):
@@ -46,7 +46,7 @@ class _Note(msgspec.Struct):
         return max([self.written_ns + _KEPT_NS, *pauses, *bans])
 
     def ended(self, now: _Note) -> _Note:
-        """Return what still counts. A reboot resets the one clock, and the other may have been set back."""
+        """Return the usage that outlasts the process. Age it by both clocks, since either may have been reset."""
         age_ns = max(0, now.wall_ns - self.wall_ns, now.written_ns - self.written_ns)
         shift_ns = now.written_ns - age_ns - self.written_ns
         exchanges = {
@@ -59,7 +59,7 @@ class _Note(msgspec.Struct):
 
 
 _Ended = dict[tuple[Path, int], _Note]
-"""Ended notes as they were first read, by file and time. While the wall clock is behind, they would not age."""
+"""Ended processes' usage as first read, by file and time. Reread, it would not age while the clock is behind."""
 
 
 async def share_address(
@@ -69,7 +69,7 @@ async def share_address(
     if folder is None:
         return
     path = folder / f"{hashlib.sha256(ingestor_id.encode()).hexdigest()[:16]}-{clock.wall_ns()}.json"
-    # Not on a thread: no request may go before the earlier ones are known.
+    # Read synchronously, because no request may be sent before the other processes' usage is known.
     own = _note_of(exchanges, clock)
     ended: _Ended = {}
     _apply(_read_others(path, own, ended), exchanges, own.written_ns)
@@ -89,7 +89,7 @@ async def share_address(
         last = _note_of(exchanges, clock)
         last.has_ended = True
         with suppress(OSError):
-            # A thread may still be writing the other draft.
+            # Use another temporary name, because a thread may still be writing the usual one.
             _write(path, last, ".last")
 
 
@@ -115,7 +115,7 @@ def _write(path: Path, note: _Note, draft_suffix: str) -> None:
 
 
 def _read_others(path: Path, own: _Note, ended: _Ended) -> list[_Note]:
-    """Return the notes that still matter, and remove the others."""
+    """Return the other processes' usage, and delete the files that have expired."""
     notes = []
     for other in path.parent.glob("*.json"):
         if other == path:

@@ -20,15 +20,15 @@ class SocketCapture:
         self.lines: list[bytes] = []
 
     def opened(self, wall_ns: int) -> None:
-        """The connection is up."""
+        """Record that the connection has opened."""
         self.lines.append(line_of(self._url, CONNECTED, wall_ns))
 
     def sent(self, data: bytes, wall_ns: int) -> None:
-        """A message goes out."""
+        """Record a sent message."""
         self.lines.append(line_of(self._url, SENT, wall_ns, one_line(data)))
 
     def received(self, data: bytes, wall_ns: int) -> None:
-        """A message came."""
+        """Record a received message."""
         self.lines.append(line_of("", b"", wall_ns, one_line(data)))
 
 
@@ -40,11 +40,11 @@ class Capture:
         self._answers: dict[str, list[bytes]] = {}
 
     def add(self, exchange: str, socket: SocketCapture) -> None:
-        """Keep a connection. The exchange's answers so far come before its messages, which may need the market list."""
+        """Add a connection. The REST answers so far precede its messages, since parsing may need the market list."""
         self._sockets.append((socket, self._answers.pop(exchange, [])))
 
     def answered(self, exchange: str, url: str, body: bytes, wall_ns: int) -> None:
-        """A REST answer came."""
+        """Record a REST answer."""
         line = line_of(without_credentials(url), ANSWER, wall_ns, one_line(body))
         self._answers.setdefault(exchange, []).append(line)
 

@@ -248,7 +248,7 @@ class Examination:
         server_ns = await self._exchange.adapter.server_time_ns()
         after_ns = self._clock.wall_ns()
         if answers == self._answers.count:
-            # The adapter has no endpoint for it, and has returned the local time.
+            # The adapter has no time endpoint and has returned the local time, so use the Date header.
             if self._route.date_ns is None:
                 return unknown("the exchange does not tell its time", "keep the clock synchronised by NTP")
             server_ns = self._route.date_ns

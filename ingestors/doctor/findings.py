@@ -26,7 +26,7 @@ __all__ = [
 State = Literal["ok", "warning", "unknown", "wrong"]
 REPORT = "run again with --record FILE and report it with that file"
 _PREPARATIONS = ("route", "clock", "markets", "names")
-"""The ends of the names of the checks that read no market data."""
+"""The name suffixes of the checks that read no market data."""
 _REMEDIES: dict[str, str] = {
     ErrorCode.BLOCKED: "use another host or a proxy, if the exchange's terms allow it",
     ErrorCode.BANNED: "stop other programs that ask the exchange from this address, and wait for the ban's end",
@@ -54,22 +54,22 @@ class Finding(NamedTuple):
 
 
 def ok(text: str) -> FindingStatus:
-    """It is as expected."""
+    """Return the result of a check that has passed."""
     return FindingStatus("ok", text)
 
 
 def warning(text: str, remedy: str) -> FindingStatus:
-    """It works, with a limit."""
+    """Return the result of a check that has passed with a limitation."""
     return FindingStatus("warning", text, remedy)
 
 
 def unknown(text: str, remedy: str = "run again") -> FindingStatus:
-    """There is no evidence either way."""
+    """Return the result of a check that found no evidence either way."""
     return FindingStatus("unknown", text, remedy)
 
 
 def wrong(text: str, remedy: str = REPORT) -> FindingStatus:
-    """The platform would fail, or store wrong data."""
+    """Return the result of a failed check: the platform would fail, or store wrong data."""
     return FindingStatus("wrong", text, remedy)
 
 
@@ -82,7 +82,7 @@ class Findings:
     """The findings of one exchange, in the order in which their checks were started.
 
     Args:
-        deadline: of all checks, by the loop's clock.
+        deadline: when all checks time out, by the event loop's clock.
     """
 
     def __init__(self, exchange: str, *, deadline: float) -> None:
@@ -91,11 +91,11 @@ class Findings:
         self._verdicts: dict[str, FindingStatus] = {}
 
     def add(self, name: str, verdict: FindingStatus) -> None:
-        """Record a verdict, replacing any earlier one of that name."""
+        """Record a check's result, replacing any earlier one of that name."""
         self._verdicts[name] = verdict
 
     async def check(self, name: str, check: Awaitable[FindingStatus]) -> FindingStatus:
-        """Run a check. Whatever it raises becomes its verdict, so that the others still run."""
+        """Run a check. An exception becomes its result, so that the other checks still run."""
         verdict = unknown("not finished in time", "run again, with only this exchange in ingestor.exchanges")
         self.add(name, verdict)
         try:
@@ -113,7 +113,7 @@ class Findings:
         return verdict
 
     def all(self) -> list[Finding]:
-        """Return the findings. An exchange's words are cut to one printable line."""
+        """Return the findings, each with its text reduced to one printable line."""
         return [
             Finding(self._exchange, name, state, _line(text), remedy)
             for name, (state, text, remedy) in self._verdicts.items()
@@ -121,7 +121,7 @@ class Findings:
 
 
 def with_lack_of_evidence(findings: Sequence[Finding], exchanges: Sequence[str]) -> list[Finding]:
-    """Add a failure for each exchange that has none, although most of its market data could not be checked."""
+    """Add a failure for each exchange that has not failed, but passed at most half of its market data checks."""
     found = list(findings)
     for exchange in exchanges:
         own = [one for one in findings if one.exchange == exchange]

@@ -66,7 +66,7 @@ class HistoryChecks:
         self._bars: dict[int, FetchedBar] = {}
 
     async def bars(self) -> FindingStatus:
-        """One page of the newest candles, and the age of the last."""
+        """Check one page of the newest candles, and the age of the last one."""
         if not self._periods:
             return ok("the exchange has no candles; bars are built from trades")
         placed = await self._page(self._period, self._now_ns + self._period * SECOND_NS)
@@ -84,7 +84,7 @@ class HistoryChecks:
         return ok(text)
 
     async def past(self, kind: Kind, perpetual: Listing) -> FindingStatus:
-        """The newest rows from each source of a kind's past."""
+        """Check that the sources of a kind's history return recent rows."""
         records: list[PastRows] = []
 
         async def keep(record: PastRows) -> None:
@@ -125,7 +125,7 @@ class HistoryChecks:
         return ok(f"it has the trades of {self._listing.ticker} up to number {number}")
 
     async def oldest(self) -> FindingStatus:
-        """The oldest bar, and the range before it."""
+        """Check that the oldest bar is found, and that none precedes it."""
         start_ns = await self._adapter.history_start_ns(
             self._listing, before_ns=_BEFORE_ALL_NS, period_seconds=self._period
         )
@@ -136,7 +136,7 @@ class HistoryChecks:
         return ok(f"bars of {self._period} s begin at {format_ns(start_ns)}; the range before has none")
 
     async def periods(self) -> FindingStatus:
-        """Every period once, for an adapter that takes them from a library's tables."""
+        """Check each period once, for an adapter that gets its periods from a library's tables."""
         unusable = []
         for period in self._periods:
             try:
@@ -153,7 +153,7 @@ class HistoryChecks:
         return ok(f"all {len(self._periods)} periods answer")
 
     async def statistics(self) -> FindingStatus:
-        """The 24 h statistics of all markets."""
+        """Check the 24 h statistics of all markets."""
         rows, bad_count = await fetch_statistics(self._exchange, _once, now_ns=self._clock.wall_ns)
         text = f"{len(rows)} markets, {bad_count} left out"
         if rows and not any(row.ticker == self._listing.ticker and row.last for row in rows):
@@ -171,7 +171,7 @@ class HistoryChecks:
         candle = self._bars[max(closed)]
         conventions = conventions_of(str(self._listing.ticker))
         wider = Range(span.start_ns - conventions.aggregate_ns, span.end_ns)
-        # Only the filler tells block trades apart.
+        # Only paging by id identifies block trades.
         is_by_time = self._adapter.capabilities.trades_by_time and not conventions.omits_blocks
         blocks = set[str]()
         if filler is None or is_by_time:
@@ -202,7 +202,7 @@ class HistoryChecks:
         return None
 
     async def _trades_by_id(self, span: Range, filler: LiveFiller, blocks: set[str]) -> list[Trade] | None:
-        """The ids of block trades are added to ``blocks``."""
+        """Fetch a range's trades by paging backwards through ids. Add the ids of block trades to ``blocks``."""
         trades: list[Trade] = []
         last = await filler.newest(self._listing) or 0
         for _ in range(_PAGES_MAX):
@@ -225,4 +225,4 @@ def _once(ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]:
 
 
 async def _discard(_record: PastRows) -> None:
-    """A check stores nothing."""
+    """Drop a record, because checks store nothing."""

@@ -37,7 +37,7 @@ _Event = TypeVar("_Event")
 
 
 class TrialSubscription:
-    """One subscription.
+    """Subscribes to one market for a check, and records what arrives.
 
     Attributes:
         frames: each message, the wall time of its receipt, and its events.
@@ -53,7 +53,7 @@ class TrialSubscription:
         self.fault = ""
 
     def tap(self, protocol: LiveProtocol) -> LiveProtocol:
-        """Return a protocol that behaves like the given one, and tells this listener."""
+        """Wrap a protocol so that its traffic is recorded here."""
         return _Tapped(protocol, self)
 
     def events(self, kind: type[_Event]) -> list[_Event]:

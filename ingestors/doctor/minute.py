@@ -21,7 +21,10 @@ _FIELDS = ("open", "high", "low", "close", "volume")
 def judge_minute(
     span: Range, candle: FetchedBar, trades: Sequence[Trade], blocks: Container[str], conventions: CandleConventions
 ) -> FindingStatus:
-    """Take trades in any order, from ``aggregate_ns`` before the minute. ``blocks`` has the ids of block trades."""
+    """Compare a candle with its trades, given in any order from ``aggregate_ns`` before the minute.
+
+    ``blocks`` has the ids of block trades.
+    """
     by_number = {int(one.trade_id): one for one in trades}
     ordered = [by_number[number] for number in sorted(by_number)]
     inside = [one for one in ordered if span.start_ns <= one.time_ns < span.end_ns]

@@ -24,7 +24,7 @@ _NETWORK = "correct the URL, or let this machine reach the host; docs/exchanges.
 
 
 class NetworkPath(NamedTuple):
-    """What was seen on the way; ``date_ns`` is the host's time by its Date header."""
+    """A description of the route to a host. ``date_ns`` is the host's time from its Date header."""
 
     text: str
     has_dead_address: bool = False
@@ -32,7 +32,7 @@ class NetworkPath(NamedTuple):
 
 
 class _Ignoring:
-    """The owner of a socket that is closed at once."""
+    """Ignores the events of a socket that is opened only to test the handshake."""
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None: ...
     def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None: ...
@@ -42,7 +42,7 @@ class _Ignoring:
 
 
 async def trace(url: str, proxy_url: str) -> NetworkPath:
-    """Try each address of a URL's host, or of its proxy, and read its certificate. The adapter's own call decides."""
+    """Try each address of a URL's host or proxy, and read the certificate. The result is only informative."""
     parts = urlsplit(url)
     proxy = proxy_for(url, proxy_url)
     origin = f"{parts.scheme.replace('ws', 'http')}://{parts.netloc.rpartition('@')[2]}"

@@ -37,7 +37,7 @@ def check_exchanges(config: Path | None, record: Path | None, up_exchanges: Sequ
     """
     settings = load_settings(IngestorSettings, config_file=config).with_inherited_public_data()
     own = settings.exchanges if "exchanges" in settings.model_fields_set or not up_exchanges else ()
-    # The findings say all that the adapters would log, and standard output may have to be JSON.
+    # Disable logging: the findings contain the same information, and standard output may have to be JSON.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     names = list(dict.fromkeys((*up_exchanges, *own)))
     findings = uvloop.run(examine(settings, names, record=record, with_segments=True))
@@ -65,7 +65,7 @@ async def examine(
     clock = clock or system_clock()
     mains: list[Examination] = []
     segments: list[Examination] = []
-    # Opened first, so that a wrong path costs no minute.
+    # Open the file first, so that a wrong path fails before the slow checks.
     with _create(record) if record else nullcontext() as file:
         for name in names:
             try:

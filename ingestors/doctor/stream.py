@@ -157,7 +157,7 @@ def compare_native(heard: TrialSubscription, side: LiveSide, listing: Listing) -
         lanes.close(symbol)
         for tick in native:
             tick.ClearField("stamp")
-        # It leaves a message that it is unsure of to Python.
+        # The accelerator returns nothing for a message that it leaves to Python.
         if native and native != [
             market_pb2.Tick.FromString(records.tick(one, is_backfill=False)[1:]) for one in trades
         ]:

@@ -19,7 +19,7 @@ _LEAD_SHARE = 4
 """1/N of a minute's weight may be used at its start. The rest becomes free evenly."""
 _OBSERVED_NS = 15 * SECOND_NS
 _CLOSE_NS = SECOND_NS // 2
-"""Between two answers that are further apart, other programs may have used much."""
+"""The longest time between two answers from which a weight is learned. Over more, other programs distort it."""
 
 Jitter = Callable[[int], int]
 """Returns a whole number of [0, n)."""
@@ -44,14 +44,14 @@ class _Report(NamedTuple):
 
 
 class BudgetUse(NamedTuple):
-    """What a process leaves to the next: when its bucket is full again, and the ends of a pause and of a ban."""
+    """The budget state that other processes inherit: when the bucket is full, and when a pause and a ban end."""
 
     full_ns: int = 0
     paused_until_ns: int = 0
     banned_until_ns: int = 0
 
     def shifted(self, shift_ns: int) -> BudgetUse:
-        """Return it with its times moved."""
+        """Return a copy with its times shifted."""
         return BudgetUse(*(time_ns and time_ns + shift_ns for time_ns in self))
 
 
@@ -62,11 +62,11 @@ class HostBudget:
     jitter; afterwards the bucket starts empty, so that waiting callers go one by one. A ban (418) is kept apart:
     callers ask :meth:`banned_ns` and give their jobs back instead of waiting.
 
-    Where the host reports what the address has used in its minute, that total may only rise along a line. So no
-    request waits for the next minute, and whatever another program uses is given up to it.
+    If the host reports the address's use in the current minute, requests are paced so that this total rises linearly.
+    So no request waits for the next minute, and other programs' use reduces ours.
 
     Args:
-        limits: until the host reports its own.
+        limits: the limits to use until the host reports its own.
 
     Attributes:
         sharers: the processes at this address. They split the rate, unless the host reports what all have used.
@@ -89,7 +89,7 @@ class HostBudget:
         self._reported_weight = 0
         self._own_weight = 0
         self._first_report: _Report | None = None
-        """The first of this minute, less all that this process had used."""
+        """The host's first usage report of this minute, minus this process's own use."""
         self._others_per_minute = 0
         self._minute_end_ns: int | None = None
         self._minute_weight = 0
@@ -117,13 +117,13 @@ class HostBudget:
 
     @property
     def use(self) -> BudgetUse:
-        """What outlasts this process."""
+        """The budget state to share with other processes, which outlasts this one."""
         lacking = max(0, self._burst() * MINUTE_NS - self._tokens)
         full_ns = 0 if self._refilled_ns is None else self._refilled_ns + lacking // self._rate()
         return BudgetUse(full_ns, self._paused_until_ns, self._banned_until_ns)
 
     def inherit(self, use: BudgetUse, now_ns: int, *, has_ended: bool) -> None:
-        """Obey what another process at this address was told. If it has ended, go on with its bucket."""
+        """Adopt the pause and ban of another process at this address, and its token count if it has ended."""
         self._paused_until_ns = max(self._paused_until_ns, use.paused_until_ns)
         self._banned_until_ns = max(self._banned_until_ns, use.banned_until_ns)
         if has_ended and use.full_ns > now_ns and self._used is None:
@@ -132,7 +132,7 @@ class HostBudget:
             self._tokens = min(self._tokens, max(0, left))
 
     def set_limits(self, limits: BudgetLimits) -> None:
-        """Take limits that the host or the settings give."""
+        """Replace the limits with those from the host or the settings."""
         self._limits = limits
         self._tokens = min(self._tokens, limits.burst_weight * MINUTE_NS)
 
@@ -152,7 +152,7 @@ class HostBudget:
         return max(pause_ns, -(-lacking // self._rate()))
 
     def spare_wait_ns(self, weight: int, now_ns: int) -> int:
-        """Return how long a request must wait to use only what no process at this address has a better use for."""
+        """Return how long a low-priority request must wait, so that it uses only budget that no process has needed."""
         self._refill(now_ns)
         return self._line_wait_ns(weight, now_ns, lead=0)
 
@@ -166,7 +166,7 @@ class HostBudget:
         self._in_flight += 1
 
     def answered(self, endpoint: str, *, used_weight: int | None, now_ns: int, host_ns: int | None = None) -> None:
-        """Take note of an answer and of the weight that the host says was used in this minute.
+        """Record an answer, and the weight that the host reports as used in this minute.
 
         ``host_ns`` is the answer's time by the host's clock, whose calendar minutes it counts in.
         """
@@ -176,7 +176,8 @@ class HostBudget:
         if used_weight is None:
             return
         if host_ns is not None and host_ns % MINUTE_NS < SECOND_NS and self._minute_end_ns is not None:
-            # The host may have counted it in the minute before, whose total would stop all requests of this one.
+            # Ignore a report in a minute's first second. It may be the previous minute's total, which would block all
+            # requests.
             return
         minute = (now_ns if host_ns is None else host_ns) // MINUTE_NS
         if host_ns is not None:
@@ -220,7 +221,7 @@ class HostBudget:
         return max(0, self._banned_until_ns - now_ns)
 
     def _learn(self, endpoint: str, difference: int, *, is_close: bool) -> None:
-        """Take the rise of the address's count. It includes what others have used, so it is only an upper bound."""
+        """Learn an endpoint's weight from the rise in reported use, an upper bound that includes other programs."""
         is_repeated = is_close and self._differences.get(endpoint) == difference
         if is_repeated or difference < self._weights.get(endpoint, 0):
             self._weights[endpoint] = difference
@@ -238,7 +239,7 @@ class HostBudget:
         return self._limits.weight_per_minute - self._limits.weight_per_minute // _MARGIN_SHARE
 
     def _line_wait_ns(self, weight: int, now_ns: int, *, lead: int) -> int:
-        """Return when a line from ``lead`` at the minute's start to all that is allowed at its end has room."""
+        """Return the wait until a request fits an allowance that rises linearly over the minute from ``lead``."""
         if self._minute_end_ns is None:
             return 0
         allowed = self._allowed()

@@ -1,4 +1,4 @@
-"""What an HTTP answer means: by its status first, the body is optional (it may be HTML)."""
+"""Classifies HTTP answers, by status first, because the body may be missing or HTML."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ __all__ = [
 ]
 
 BAN_DEFAULT_NS = 120 * SECOND_NS
-"""A ban that does not say its length; the shortest that exchanges impose."""
+"""The assumed length of a ban that states none: the shortest that exchanges impose."""
 UNEXPLAINED_403_MAX = 5
-"""Pauses after such answers in a row, about two minutes in all, before the next one counts as a block."""
+"""The unexplained 403 answers in a row (about two minutes of pauses) after which the host counts as blocking."""
 ERROR_TEXT_MAX = 16_384
 """How much of an error body is read; a firewall's page gives its reason far from the top."""
 _BAN_STATUS = 418
 _TOO_FREQUENT = "access too frequent"
 _TOO_FREQUENT_NS = 600 * SECOND_NS
-"""A 403 with these words is a ban, and only the exchange's documents give its length."""
+"""The documented length of the ban that a 403 with "access too frequent" announces."""
 _MARKUP = re.compile(r"<(script|style)\b.*?(?:</\1>|$)|<[^<>]*>|[\x00-\x1f\x7f]", re.DOTALL | re.IGNORECASE)
 _LOCATION = re.compile(
     r"\b(countr(y|ies)|jurisdictions?|territor(y|ies)|geo.?(block|restrict|fenc|graphic)\w*|error (code:? )?1009"
@@ -97,7 +97,7 @@ class CallOutcome:
 
     @property
     def is_unexplained_403(self) -> bool:
-        """Whether it is a 403 that names neither a location nor a time: only repetition shows it to be a block."""
+        """Whether this is a 403 without a location or a retry time, which is treated as a block only if it repeats."""
         return self.status == 403 and self.kind is OutcomeKind.THROTTLED and self.wait_ns is None
 
 
@@ -115,11 +115,11 @@ _CODES = {
 }
 
 BodyKind = Callable[[HttpAnswer], OutcomeKind | None]
-"""What an exchange's own error body says, or None when it says nothing about itself."""
+"""Classifies an answer by the exchange's own error body; returns None if the body has no known error."""
 
 
 class ExchangeError(RetryableError):
-    """An exchange did not answer what was asked; ``outcome`` says how to go on."""
+    """A call to an exchange has failed. ``outcome`` determines whether and when to retry."""
 
     default_code = ErrorCode.EXCHANGE_ERROR
 
@@ -169,7 +169,7 @@ def classify(
 
 
 def blocked(outcome: CallOutcome, *, host: str, setting: str, advice: str = "") -> CallOutcome:
-    """Return a refusal as BLOCKED, with the settings that help; ``setting`` names the host's URL, if one does."""
+    """Return a refusal as BLOCKED, with advice. ``setting`` is the setting that holds the host's URL, if any."""
     elsewhere = f"ingestor.{setting} to a host that serves it, or " if setting else ""
     remedy = f"set {elsewhere}ingestor.proxy_url (or HTTPS_PROXY) to a proxy that may reach the exchange"
     text = "; ".join(filter(None, (f"{host} has blocked this country or network", advice, remedy, outcome.message)))
@@ -186,7 +186,7 @@ def parse_retry_after(text: str | None, *, date: str | None, wall_ns: int) -> in
     until_ns = http_date_ns(text)
     if until_ns is None:
         return None
-    # Against the server's own date, so that a wrong local clock does not matter.
+    # Measure from the server's own date, so that a wrong local clock does not matter.
     now_ns = http_date_ns(date) if date else None
     return max(0, until_ns - (wall_ns if now_ns is None else now_ns))
 

@@ -9,11 +9,11 @@ from relay.protocol.deadlines import CATCH_UP_NS
 __all__ = ["PAUSE_NS", "PauseWatch"]
 
 PAUSE_NS = 2 * SECOND_NS
-"""Its owner's timer fires at least once a second, so a longer interval means that the process was paused."""
+"""A longer interval between timer calls means that the process was paused. Timers fire at least once a second."""
 
 
 class PauseWatch:
-    """After a pause, timers and the messages that wait in sockets come in any order. Times are monotonic."""
+    """Detects process pauses, after which timers and queued messages run in any order. Times are monotonic."""
 
     def __init__(self) -> None:
         self._running_ns: int | None = None
@@ -29,7 +29,7 @@ class PauseWatch:
         return pause.end_ns - pause.start_ns
 
     def recent(self, now_ns: int, within_ns: int = CATCH_UP_NS) -> Range | None:
-        """Return the pause that has ended within a time, also before the timer has fired again."""
+        """Return the pause that ended within the last ``within_ns``, even if :meth:`on_running` has not seen it yet."""
         pause = self._unnoted(now_ns) or self._pause
         return pause if pause is not None and now_ns - pause.end_ns < within_ns else None
 

@@ -1,4 +1,4 @@
-"""Whose request goes next to a host: by what its delay loses for good, and so that no class starves (decision 0088).
+"""Prioritizes a host's requests by how much data a delay loses, without starving any class (decision 0088).
 
 The classes that wait divide the budget by their shares (self-clocked fair queuing). Within a class the oldest is next.
 """
@@ -21,20 +21,20 @@ class Need(Enum):
     FEED = "feed"
     """A feed loses data while it waits: a book's snapshot, or recent trades that will soon be out of reach."""
     WITNESS = "witness"
-    """It proves the silence of a channel."""
+    """A poll of best prices that confirms that a silent channel is only quiet."""
     POLL = "poll"
-    """One of many, such as each contract's open interest."""
+    """A recurring poll of many markets, such as each contract's open interest."""
     FETCH = "fetch"
     """The answer will still be there later: history, gap fills, market lists."""
     SPARE = "spare"
-    """Nobody misses it yet: a standby's snapshot, or a deeper one of a quiet book."""
+    """An optional request: a standby's snapshot, or a deeper snapshot of a quiet book."""
 
 
 _SHARES = {Need.FEED: 10, Need.WITNESS: 4, Need.POLL: 6, Need.FETCH: 2, Need.SPARE: 1}
 _TAG_UNIT = 60
 """A multiple of every share."""
 _ENDLESS = (Need.WITNESS, Need.POLL)
-"""These may never be done, so each takes at most two thirds, and leaves the rest to the user's other programs."""
+"""The recurring classes. Each uses at most two thirds of the budget, to leave room for the user's programs."""
 _ENDLESS_BURST_NS = SECOND_NS
 _SPARE_SHARE = 6
 """A spare request gives way to other processes only until it would get less than 1/N of the budget."""
@@ -50,14 +50,14 @@ class Ticket:
 
 @dataclass(slots=True)
 class _Queue:
-    """One class. ``tag`` is the virtual time at which its first request is due, and ``since_ns`` when that was set."""
+    """One class's requests. ``tag`` is the virtual time at which the first is due; ``since_ns`` is when it was set."""
 
     tickets: deque[Ticket] = field(default_factory=deque)
     tag: int = 0
     since_ns: int = 0
     paced_until_ns: int = 0
     is_ready: bool = False
-    """Its first request stands back no longer. That lasts, since others now wait for it."""
+    """Whether the first request's pacing delay is over. This stays set, because other classes now wait for it."""
 
 
 class RequestPlan:
@@ -74,8 +74,8 @@ class RequestPlan:
         return [queue.tickets[0] for queue in self._queues.values() if queue.tickets]
 
     def per_minute(self, need: Need) -> int:
-        """Return the weight that a class gets in a minute, while the same others wait."""
-        # The others take little, or give way.
+        """Return the weight per minute that a class gets, given the classes that are waiting now."""
+        # Witness and spare requests are left out, because they use little or yield.
         rivals = {need, *(one.need for one in self.firsts if one.need in (Need.FEED, Need.POLL, Need.FETCH))}
         return max(1, self._budget.free_per_minute * _SHARES[need] // sum(_SHARES[one] for one in rivals))
 
@@ -111,7 +111,7 @@ class RequestPlan:
             queue.paced_until_ns = max(queue.paced_until_ns, now_ns - _ENDLESS_BURST_NS) + pause_ns
 
     def remove(self, ticket: Ticket, now_ns: int) -> None:
-        """A request has gone, or was given up."""
+        """Remove a request that was sent or cancelled."""
         queue = self._queues[ticket.need]
         was_first = queue.tickets[0] is ticket
         queue.tickets.remove(ticket)
@@ -125,7 +125,7 @@ class RequestPlan:
         queue.is_ready = not self._held_ns(first, now_ns)
 
     def _held_ns(self, first: Ticket, now_ns: int) -> int:
-        """Return how long a class still stands back, whoever else waits."""
+        """Return a class's remaining pacing delay, which applies even if no other class waits."""
         queue = self._queues[first.need]
         if first.need is not Need.SPARE:
             return max(0, queue.paced_until_ns - now_ns)

@@ -40,7 +40,7 @@ class Park:
 
 
 class RetryPolicy:
-    """Judges the failures of one call; a refusal for being too fast never ends a job, its wait is the host's.
+    """Decides how to handle the failures of one call. Throttling never ends a job; the host's budget sets the wait.
 
     Args:
         jitter: returns a whole number of [0, n).
@@ -51,7 +51,7 @@ class RetryPolicy:
         self._failures = 0
 
     def judge(self, outcome: CallOutcome) -> TryAgain | GiveUp | Park:
-        """Return how to go on."""
+        """Return whether to retry, give up, or return the job to the manager."""
         if outcome.kind is OutcomeKind.THROTTLED:
             return TryAgain(0)
         if outcome.kind is OutcomeKind.BANNED:

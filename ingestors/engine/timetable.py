@@ -1,4 +1,4 @@
-"""Keeps the second at which each of many things is due, so that a turn visits only those."""
+"""Keeps the second at which each of many items is due, so that a loop iteration visits only the due ones."""
 
 from __future__ import annotations
 

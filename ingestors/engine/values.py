@@ -29,7 +29,7 @@ __all__ = [
 EXACT = Context(prec=130, traps=[Inexact, InvalidOperation])
 """Arithmetic that raises instead of rounding."""
 BARS = "ohlc"
-"""Stands for candles among the kinds of a market."""
+"""The name for candles in a market's list of data kinds."""
 
 
 class BarOrigin(IntEnum):
@@ -89,7 +89,7 @@ class FetchedBar:
 
     @property
     def is_traded(self) -> bool:
-        """Whether its prices are of trades; else they repeat the close before, as some exchanges fill empty buckets."""
+        """Whether the bar has trades. Some exchanges fill empty buckets with the previous close."""
         return bool(self.trades) or self.volume > 0
 
 
@@ -145,10 +145,10 @@ class Capabilities:
         native_periods: seconds, ascending; only those whose grid is ours.
         page_rows_max: most rows of one candle answer.
         window_rows_max: most buckets one request may span; None when the endpoint finds the next rows itself.
-        bounds_end: the endpoint takes an end; otherwise later rows are natural.
+        bounds_end: the endpoint accepts an end time. Otherwise rows after the range are expected.
         sends_rows_before_start: the endpoint may send rows older than asked.
         start_inclusive, end_inclusive: of the endpoint's own bounds; the adapter turns [start, end) into them.
-        order: of the endpoint's rows.
+        order: the order in which the endpoint sends rows.
         history_rows: candles reach back this many rows only; None when they reach back to the listing.
         trades_by_time: trades can be paged from any time on.
         sends_empty_buckets: a bucket without trades has a row too, so that a gap is an outage.
@@ -179,14 +179,14 @@ class Listing:
         socket_symbol: its name on the socket, where that follows from neither the ticker nor ``native_symbol``.
         asset_class: what requests must state for it, such as Kraken's ``tokenized_asset``.
         unit: what one unit of amount is, in trades, books and bars.
-        expires_ns: of a dated contract.
+        expires_ns: the expiry of a dated contract.
         segment: the part of the exchange that lists it; empty for spot.
         listed_as: the exchange's own name for it, where ``native_symbol`` is ccxt's.
         released_as: the ticker that an earlier release gave it, if that is another.
         index_symbol: the exchange's name of a contract's index.
         has_dated_funding: it pays funding although it expires.
         unserved: kinds that the exchange does not serve for this market, or ``BARS``, each with the reason.
-        listed_ns, delisted_ns: the beginning of its present life, and an end other than its expiry, if they are stated.
+        listed_ns, delisted_ns: when the market was last listed, and delisted other than by expiry, if stated.
     """
 
     ticker: Ticker
@@ -213,7 +213,7 @@ class Listing:
 
     @property
     def exchange_id(self) -> str:
-        """The exchange's own name for it."""
+        """The exchange's own name for the market."""
         return self.listed_as or self.native_symbol
 
 

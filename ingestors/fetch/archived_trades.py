@@ -32,10 +32,10 @@ def open_archives(config: Path | None) -> ArchivedTrades:
 
 
 class ArchivedTrades:
-    """An exchange's API is asked only for its markets and its time, and not again after it has failed."""
+    """Reads trades from archives. It uses an exchange's API only for markets and time, and not after a failure."""
 
     def __init__(self, settings: IngestorSettings) -> None:
-        # In the ingestor's folder, the download of each killed run would stay for a day.
+        # Use a temporary folder. In the ingestor's folder, each killed run's download would stay for a day.
         self._downloads = tempfile.TemporaryDirectory(prefix="relay-archives-", ignore_cleanup_errors=True)
         self._settings = settings.model_copy(update={"spill_path": Path(self._downloads.name)})
         self._runner = asyncio.Runner()
@@ -80,7 +80,7 @@ class ArchivedTrades:
 
         if exchange in self._failures:
             raise self._failures[exchange]
-        # The neighbors' files would prove only the moments around midnight.
+        # Skip the adjacent days' files, which would only add the moments around midnight.
         source = replace(_sources_of(exchange)[0], api_ns=0, reach_ns=(0, 0), is_newest_first=False, is_noted=False)
         try:
             task = PastTask(exchange, await exchange.markets.find(ticker), lambda ask: ask(), emit)
@@ -92,7 +92,7 @@ class ArchivedTrades:
         try:
             lack = await plan.run()
         except PeerError as error:
-            # A timeout for each market would use up the night.
+            # Skip this exchange from now on, because a timeout for each market would take all night.
             if error.code == ErrorCode.UNAVAILABLE:
                 self._failures[exchange] = error
             raise

@@ -18,7 +18,7 @@ class FetchAttempt:
     """One attempt at a job.
 
     Attributes:
-        ask: makes a call to the exchange, and repeats it after a passing failure.
+        ask: calls the exchange, and retries after a transient failure.
     """
 
     exchange: Exchange

@@ -60,7 +60,7 @@ _Type = work_pb2.DataRequest
 _RUNNING_SHARED_NS = 1_000_000_000
 _PAGES_AHEAD_MAX = 8
 _BURST_WEIGHT_A_PAGE = 100
-"""Prefetched pages take only a small part of a budget, so that gap fills never queue behind them."""
+"""The burst weight per prefetched page. It keeps prefetching small, so that gap fills never queue behind it."""
 _TOPICS = {
     _Type.SYMBOLS: SYMBOL_TOPIC,
     _Type.STATISTICS: TICKER_STATS_TOPIC,
@@ -134,7 +134,8 @@ class JobRunner:
         except BannedError as error:
             if exchange.adapter is whole.adapter:
                 raise
-            # A job that is given back pauses the whole exchange, and this ban is of one segment's host.
+            # Fail the job, because only one segment's host has banned us, and returning the job would pause the whole
+            # exchange.
             return JobResult(False, 0, error.code, f"{request.ticker}: {error}; ask again afterwards")
         finally:
             await attempt.abandon()
@@ -275,7 +276,7 @@ class JobRunner:
             elif isinstance(command, FetchBars) and files and (page := await files.page(command.wanted)):
                 archived = list(union([*archived, command.wanted.window]))
                 commands.extend(engine.on_bars(page, command.wanted, self._clock.wall_ns()))
-                # No request is awaited between these pages, and this loop carries the live ticks.
+                # Yield to the event loop, which also runs the live feeds, because these pages await no request.
                 await asyncio.sleep(0)
             else:
                 commands.extend(await self._answer(exchange, listing, engine, command, attempt, pages))
@@ -315,7 +316,7 @@ class JobRunner:
             )
             return engine.on_listing(listed_ns, self._clock.wall_ns())
         except BannedError:
-            # What is fetched is kept: the next attempt starts after it.
+            # Log the bars fetched so far, so that the next attempt starts after them.
             for item in engine.flush(self._clock.wall_ns()):
                 await attempt.emit(item.batch)
             await attempt.settle()
@@ -331,7 +332,7 @@ class JobRunner:
         return engine.on_failure(error.code, str(error), self._clock.wall_ns())
 
     async def _call(self, ask: Callable[[], Awaitable[T]], *, attempt: AttemptLog | None = None) -> T:
-        """Ask until there is an answer or the policy gives up. Those who wait for ``attempt`` hear of each failure.
+        """Retry a call until it succeeds or the policy gives up. Report each failure to the clients of ``attempt``.
 
         Raises:
             BannedError: the exchange has banned this address.
@@ -425,7 +426,7 @@ def _pages_ahead(
 
 
 def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> str:
-    """Return what to tell a long fetch of candles about an archive that is switched off."""
+    """Return the advice to enable an archive, if this fetch of candles needs many requests without it."""
     if exchange.past is None or not exchange.past.advice or params.refresh or params.HasField("limit"):
         return ""
     page_ns = max(1, params.period_seconds) * SECOND_NS * exchange.adapter.capabilities.page_rows_max

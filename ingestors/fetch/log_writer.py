@@ -34,7 +34,7 @@ class AttemptLog:
 
     Args:
         progress: called after each acknowledgement.
-        notify: takes a text for those who wait for the job.
+        notify: sends a progress notice to the job's clients.
     """
 
     def __init__(
@@ -60,16 +60,16 @@ class AttemptLog:
         self._newest_ns = 0
 
     def notify(self, text: str) -> None:
-        """Tell those who wait for the job what it is doing."""
+        """Send a progress notice to the job's clients."""
         self._notice = text
         self._notify(text)
 
     def notify_retry(self, code: str, text: str) -> None:
-        """Tell them why a call to the exchange is repeated. Clients read the code."""
+        """Notify the job's clients why a call to the exchange is retried. Clients parse the code."""
         self._notify(f"{code}: {text}; the relay keeps trying")
 
     def notify_recovery(self) -> None:
-        """Withdraw that, because the exchange has answered."""
+        """Restore the progress notice after a retry has succeeded."""
         self._notify(self._notice)
 
     async def emit(self, batch: market_pb2.OHLCBatch) -> None:
@@ -167,7 +167,7 @@ class AttemptLog:
         refusals = 0
         while True:
             try:
-                # On a thread: finding a topic that is new to the client may wait for the log.
+                # Append on a thread, because looking up a new topic may block.
                 acknowledged = await asyncio.to_thread(self._log.append, self._topic, key=key.encode(), value=value)
                 await asyncio.wrap_future(acknowledged)
             except RetryableError as error:

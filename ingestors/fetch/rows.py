@@ -108,7 +108,7 @@ class PastFetch(FetchAttempt):
                 lack = await plan.run()
             except PeerError as error:
                 lack = Lack(error.code, str(error))
-                # An API that does not reach so far back has not failed, if an archive had its turn.
+                # An API whose history is too short has not failed, if an archive was tried before it.
                 if error.code not in OUT_OF_REACH or not (lacks or self._rows):
                     failure = error
             if lack is None:

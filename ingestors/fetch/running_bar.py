@@ -30,7 +30,7 @@ _STEPS_SECONDS = (86_400, 3_600, 60)
 
 
 class RunningBar:
-    """The bar of one bucket. Nothing of it is stored."""
+    """Fetches the unfinished bar of one bucket, without storing it."""
 
     def __init__(self, exchange: Exchange, listing: Listing, bucket: Range, *, ask: Retrying) -> None:
         self._exchange = exchange

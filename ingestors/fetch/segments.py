@@ -42,7 +42,7 @@ async def ask_segments(
     for name, segment in exchange.separate_segments.items():
         if not segment.is_listed:
             continue
-        # A slow link would never finish within the same short time.
+        # Double the timeout after each one that expires, or a slow link would never finish.
         seconds = backoff_ns(_SEGMENT_NS, segment.timeouts, max_ns=_SEGMENT_MAX_NS) // 10**9
         try:
             found.append((segment, await asyncio.wait_for(fetch(segment, _once), seconds)))

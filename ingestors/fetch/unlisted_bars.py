@@ -27,7 +27,7 @@ from relay.protocol.v1.market_pb2 import OHLCBatch, PastRows
 __all__ = ["UnlistedBars"]
 
 _STEP_BARS = 50_000
-"""So many bars or candles are held in memory."""
+"""The most bars or candles held in memory at once."""
 _STEP_SECONDS_MAX = 366 * 86_400
 _CANDLE_SECONDS_MIN = 60
 """A month of shorter candles would not fit into memory."""
@@ -48,7 +48,8 @@ class UnlistedBars(FetchAttempt):
         """Write the job's batches, and return its result.
 
         Raises:
-            PeerError: no archive has the market, which ``unknown`` says of the market list. Nothing was written.
+            PeerError: neither the market list (the error ``unknown``) nor an archive has the market. Nothing was
+                written.
             BannedError: give the job back.
         """
         kind = BARS if self._candle_seconds else TICK.name
@@ -96,7 +97,7 @@ class UnlistedBars(FetchAttempt):
 
         async def take(record: PastRows) -> None:
             self._source_name = record.source
-            # This loop carries the live ticks.
+            # Use a thread, because this event loop also runs the live feeds.
             await asyncio.to_thread(bars.add, record)
 
         plan = await source.plan(replace(task, emit=take), [span])
@@ -134,4 +135,4 @@ def _candle_seconds(exchange: Exchange, period_seconds: int) -> int:
 
 
 async def _ignore(_record: PastRows) -> None:
-    """Looking for a market emits nothing."""
+    """Drop a record, because the search for a market stores nothing."""

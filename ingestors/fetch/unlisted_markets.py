@@ -37,7 +37,7 @@ async def find_unlisted(
     task_of: Callable[[Listing], PastTask],
     unknown: PeerError,
 ) -> tuple[PastTask, list[PastSource]]:
-    """Return the task for such a market, and the archives that have it.
+    """Return the fetch task for an unlisted market, and the archives that have it.
 
     Args:
         unknown: the market list's refusal.
@@ -90,7 +90,7 @@ def _listings(ticker: Ticker, listed: Collection[Listing]) -> Iterator[Listing]:
 
 
 def _unit_of(ticker: Ticker, listed: Collection[Listing]) -> AmountUnit | None:
-    """Return the unit of a market's amounts. A contract with a size of its own has that of its listed relatives."""
+    """Return the unit of a market's amounts. An unusual contract size is copied from contracts on the same assets."""
     if not ticker.settle:
         return BASE_UNIT
     assets = ticker.base, ticker.quote, ticker.settle_asset

@@ -53,13 +53,13 @@ _TICK_SECONDS = 0.25
 _OFFERS_UNSENT_MAX = 200
 """Offers are dropped above this many unsent ones: the broker is unreachable, and they are repeated anyway."""
 _ROUNDS_UNSENT_MAX = 2
-"""The same for heartbeats, for each job. A returning broker should not have to read hours of them first."""
+"""The most unsent heartbeats per job, so that a returning broker need not read hours of them first."""
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
 _ORDERS_AT_ONCE = 64
-"""After this many of the broker's orders, such as takeovers, the exchanges' connections are read.
+"""How many broker commands, such as takeovers, are handled before yielding to the exchanges' connections.
 
-Without a break they would fall into doubt. With one after each order, the lease renewals behind them come too late.
+Without yielding, the connections would become stale. Yielding after each command would delay the lease renewals.
 """
 _FAREWELL_MS = 1_000
 _FIRST_CHECK_SECONDS = 2
@@ -110,13 +110,13 @@ class Worker:
         self._leader = LeaderTracker(_SILENCE_NS)
 
     def stop(self, *, within_ns: int, handover_ns: int = 0, may_stay: bool = False) -> None:
-        """Take no more jobs, end, then return from :meth:`run`; call from the loop's thread.
+        """Start a shutdown, after which :meth:`run` returns. Call this from the loop's thread.
 
         Args:
             within_ns: how long jobs other than feeds may take to finish.
             handover_ns: how long feeds wait for another ingestor, beyond the time for the snapshots of their books.
                 A second call ends that wait.
-            may_stay: if feeds are left after that time, go on as if it had never been called.
+            may_stay: cancel the shutdown if feeds are left after that time.
         """
         now_ns = self._clock.monotonic_ns()
         if self._engine.is_draining:
@@ -134,7 +134,7 @@ class Worker:
         """Serve until stopped, told to shut down, or orphaned. ``endpoint`` may list the managers of a cluster."""
         endpoints = split_endpoints(endpoint)
         limits = SocketLimits(frame_bytes_max=message_bytes_max)
-        # No identity: a new connection is a new routing id, and the broker goes by what is in the messages.
+        # Set no socket identity: each connection gets a new routing id, and the messages identify the ingestor.
         sockets = [
             open_async_socket(context, SocketKind.DEALER, connect=[one], limits=limits, server="manager")
             for one in endpoints
@@ -252,7 +252,7 @@ class Worker:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
                 if (attempt := self._live.attempt_of(key)) is not None:
                     self._report_role(key, attempt.role)
-                    # The broker may have said it before the feed had started.
+                    # Repeat the flag, because the broker may have sent it before the feed started.
                     attempt.set_awaited(is_awaited=self._engine.is_awaited(key))
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
@@ -325,7 +325,7 @@ class Worker:
         self._outbox.put_nowait(message)
 
     def _watch_broker(self, sockets: list[AsyncSocket], endpoints: list[str]) -> None:
-        """Offers and heartbeats are always answered: after a long silence the connection is made again."""
+        """Reconnect after a long silence, because a working broker answers every offer and heartbeat."""
         if self._reconnect.failed(self._clock.monotonic_ns()):
             self._counters.add("broker.reconnects")
             self._silent.set()
@@ -333,7 +333,7 @@ class Worker:
                 reconnect(socket, endpoint)
 
     async def _explain_silence(self, context: Context, endpoints: list[str]) -> None:
-        """A refused socket only looks silent, so a separate handshake asks for the reason."""
+        """Find out with a separate handshake whether a silent broker has refused this ingestor, and why."""
         await asyncio.sleep(_FIRST_CHECK_SECONDS)
         if self._engine.broker_epoch is None:
             self._silent.set()
@@ -347,7 +347,8 @@ class Worker:
     async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
         orders = 0
         while True:
-            # Thousands of feeds may start at once, and a plain call costs a fraction of an awaited one.
+            # Try a non-blocking receive first. It is far cheaper than awaiting, and thousands of feeds may start at
+            # once.
             frames = receive(sockets[manager]) or await sockets[manager].recv_multipart()
             self._reconnect.worked()
             self._refusal = ""
@@ -364,7 +365,7 @@ class Worker:
                 if isinstance(message, work_pb2.IngestorControl) and message.action == message.REFETCH and self._live:
                     self._live.refetch(message.lost)
                 self._execute(self._engine.on_message(message, now_ns))
-                # Pings do not wake the loop, so that the heartbeats of a turn share a message.
+                # Pings do not wake the loop, so that the heartbeats of one iteration share a message.
                 if not isinstance(message, work_pb2.BrokerPing):
                     self._changed.set()
                     orders += 1
@@ -378,7 +379,8 @@ class Worker:
             frames = encode(message)
             # Send to every manager, without waiting for one that is down.
             if len(sockets) == 1:
-                # A plain send may swallow the wake-up of the waiting receive, which the last, awaited one restores.
+                # Await the last send, because a non-blocking one may consume the socket event that the pending receive
+                # needs.
                 if self._outbox.empty() or send(sockets[0], frames) is not SendOutcome.SENT:
                     await sockets[0].send_multipart(frames)
             else:

@@ -18,7 +18,7 @@ _ROUNDING = Context(prec=130, rounding=ROUND_HALF_EVEN)
 _PERCENT_STEP = Decimal("0.001")
 _WHOLE_DIGITS_MAX = 20
 _PART_NUMBERS_BYTES = 16
-"""Room for the numbers of the part, which are known only when all parts are."""
+"""The bytes reserved for a record's part index and count, which are set last."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,9 +28,9 @@ class DayStatistics:
     Attributes:
         time_ns: end of the 24 hours; when the exchange answered, where it names no time.
         last: price of the last trade.
-        change_percent: of the price, in percent; None where it is to be made of open and last.
-        volume: of the base asset.
-        quote_volume: of the quote asset.
+        change_percent: the price change in percent; None to derive it from open and last.
+        volume: the volume in the base asset.
+        quote_volume: the volume in the quote asset.
         is_estimate: the exchange calls its quote volume approximate.
     """
 
@@ -64,7 +64,7 @@ def statistics_records(
 
     Args:
         exchange: upper-case name.
-        rows: one a market; of a ticker that comes twice the later row counts.
+        rows: one for each market. If a ticker is repeated, the later row wins.
         generated_at_ns: when the exchange answered; the same in all records, which belong together by it.
         limits: a record holds no more rows and no more bytes.
 

@@ -1,4 +1,4 @@
-"""Market records out of listings."""
+"""Converts listings to Market records."""
 
 from __future__ import annotations
 

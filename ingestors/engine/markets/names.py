@@ -22,7 +22,7 @@ from relay.model.tickers import Ticker, parse_ticker
 __all__ = ["MarketNames", "NamedMarkets", "StoredName"]
 
 _Key = tuple[str, bool]
-"""The exchange's id, and whether it is that of a contract: a spot market may have the same."""
+"""A market's id on the exchange, and whether it is a contract, since a spot market may have the same id."""
 
 
 class StoredName(NamedTuple):
@@ -56,7 +56,7 @@ class MarketNames:
         self._stored: set[str] = set()
 
     def learn(self, names: Iterable[StoredName]) -> bool:
-        """Take stored names, which outrank those given here. Return whether anything is new."""
+        """Add stored names, which override those assigned here. Return whether anything has changed."""
         is_new = False
         for name in names:
             is_new = is_new or self._known.get(name.ticker) != name
@@ -89,7 +89,7 @@ class MarketNames:
         return named
 
     def _forget_outdated(self, markets: dict[_Key, Listing]) -> None:
-        """Free the names whose id says nothing, or is the old spelling of a listed market's."""
+        """Free the names whose stored id identifies no market, or is the old spelling of a listed market's id."""
         for market in markets.values():
             name = self._known.get(str(market.ticker))
             if name is None or _key_of_name(name) in markets:

@@ -7,10 +7,9 @@
     two hops    else the most liquid market against a currency of one hop           path: both markets
     else        no rate: nothing is guessed
 
-A market counts when it has traded in these 24 hours and all its numbers are finite. Its liquidity is what the better
-known side turned over, in USD.
-Rates have 20 significant digits and USD volumes 8 decimals, both rounded half to even, once.
-Specification: ``proto/spec/0011-statistics.md``.
+A market is used if it has traded in these 24 hours and all its numbers are finite. Its liquidity is the USD turnover of
+the asset whose rate is already known. Rates have 20 significant digits and USD volumes 8 decimals, both rounded half to
+even, once. Specification: ``proto/spec/0011-statistics.md``.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from relay.model.tickers import Ticker
 __all__ = ["RATE_DIGITS", "USD_COINS", "USD_DECIMALS", "DerivedRate", "TradedMarket", "usd_rates", "usd_volume"]
 
 USD_COINS = frozenset({"USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI", "USDP", "PYUSD", "GUSD", "RLUSD", "USD1"})
-"""Stable coins that count 1 USD, everywhere and always: what is compared across exchanges must not move with them."""
+"""Stablecoins that are always valued at 1 USD, so that comparisons across exchanges do not move with them."""
 RATE_DIGITS = 20
 USD_DECIMALS = 8
 
@@ -56,7 +55,7 @@ class DerivedRate:
 
     Attributes:
         path: tickers of the markets that led to USD; empty where the rate is 1 by definition.
-        time_ns: of the oldest price on the path.
+        time_ns: the time of the oldest price on the path.
     """
 
     currency: str
@@ -121,7 +120,7 @@ def _oldest(edge: _Edge, rest: _Path) -> int:
 
 
 def _edges(rows: Iterable[TradedMarket]) -> dict[str, list[_Edge]]:
-    """Return of each asset its markets that have traded, derivatives left out."""
+    """Return each asset's spot markets that have traded."""
     edges: dict[str, list[_Edge]] = {}
     for row in rows:
         ticker = row.ticker

@@ -12,8 +12,8 @@ Each is asked with another window, so that one fault of the endpoint cannot hide
     fine               |.....rrrrrrrrrr|   it lies at its beginning
     coarse    |R  R  R  R  .  R  R  R|     a longer period with rows far around: for gaps longer than a window
 
-Where the exchange sends a row for buckets without trades too, a gap is an outage, and one answer more must agree.
-A denied range in which another answer has a row counts for nothing: that is how a page shows that it was cut short.
+If the exchange also sends rows for buckets without trades, a gap is an outage, and one more answer must agree. An
+answer's empty range is disregarded if another answer has a row in it, because the page was then truncated.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ _ANSWERS = 2
 _DENSE_ANSWERS = 3
 _COARSE_FACTOR_MIN = 8
 _FINE_SHAPES = {1: (2, 0), 4: (0, 2), 7: (1, 1)}
-"""Fine rounds, and how many halves of a window's free room lie before the gap; the other way round behind it.
+"""For each round that queries the same period, how many halves of the window's spare rows precede the gap.
 
-The first of the two stands for endpoints that take an end, the second for those whose answers go on up to now."""
+The first number is for endpoints that accept an end time, the second for those that answer up to the present."""
 _WIDE_SHAPES = {1: (2, 0), 4: (1, 1), 7: (2, 0)}
-"""Likewise for gaps that fill the stretch: of the first and of the second half of it."""
+"""Like ``_FINE_SHAPES``, for gaps that fill the range: one number for each half of the range."""
 
 _GAPS_ONE_BY_ONE_MAX = 8
-"""More gaps are asked for as one."""
+"""The most gaps that are queried separately. More are queried as one range."""
 _PAUSES_NS = (0, 0, 0, SECOND_NS, 0, 5 * SECOND_NS, 15 * SECOND_NS)
 """The pause before each round, long enough that a transient fault is over by the last round."""
 
@@ -59,7 +59,7 @@ class RowBounds:
         self._hulls: dict[int, Range] = {}
 
     def note(self, period_seconds: int, starts_ns: Sequence[int]) -> None:
-        """Take the bucket starts of rows."""
+        """Widen a period's bounds to include rows with these start times."""
         if starts_ns:
             first_ns = min(starts_ns)
             end_ns = max(starts_ns) + period_seconds * SECOND_NS
@@ -90,14 +90,15 @@ class AbsenceCounter:
         return self._levels[-1]
 
     def proven(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
-        """Return what is denied, and lies between rows of its period or of a longer one that denied it."""
+        """Return the confirmed empty ranges that lie between rows of this period, or of a longer one also empty there.
+        """
         longer = (part for period, empties in self._longer.items() for part in intersect(bounds.of(period), empties))
         return [
             part for between in union([bounds.of(period_seconds), *longer]) for part in intersect(between, self.denied)
         ]
 
     def note_longer(self, period_seconds: int, empties: Sequence[Range]) -> None:
-        """Remember what an answer of a longer period denied."""
+        """Record the ranges in which an answer for a longer period had no rows."""
         kept = (empty for empty in empties if not self._has_row(empty))
         self._longer[period_seconds] = union([*self._longer.get(period_seconds, ()), *kept])
 
@@ -112,7 +113,7 @@ class AbsenceCounter:
         self._levels[0] = union([*self._levels[0], *empties])
 
     def note_rows(self, starts_ns: Sequence[int]) -> None:
-        """Take the buckets for which an answer had rows, and withdraw the denials that they refute."""
+        """Record an answer's rows, and discard the earlier empty ranges that contain one."""
         self._rows_ns = sorted({*self._rows_ns, *starts_ns})
         if any(self._has_row(empty) for empty in self._levels[0]):
             denials = self._denials
@@ -122,7 +123,7 @@ class AbsenceCounter:
                 self.deny(empties)
 
     def forget_before(self, time_ns: int) -> None:
-        """Drop what is not asked about any more. The last row stays: it refutes a denial that reaches over it."""
+        """Drop the state before a time, except the last row, which can still refute an empty range that spans it."""
         rest = Range(time_ns, 2**63)
         self._levels = [intersect(rest, level) for level in self._levels]
         self._denials = [kept for empties in self._denials if (kept := intersect(rest, empties))]
@@ -134,10 +135,10 @@ class AbsenceCounter:
 
 
 class SearchPlan:
-    """Which windows of which period are asked for in which round; a longer period when a shorter one says nothing.
+    """Chooses the windows to query in each round, moving to a longer period when a shorter one returns no rows.
 
     Args:
-        period_seconds: of the buckets in question.
+        period_seconds: the period of the missing buckets.
     """
 
     def __init__(self, period_seconds: int, capabilities: Capabilities) -> None:
@@ -157,7 +158,7 @@ class SearchPlan:
     def note(self, period_seconds: int, *, has_rows: bool) -> None:
         """Record an answer's outcome.
 
-        After an empty one, try a longer period; otherwise the same in the other shape.
+        After an empty answer, try a longer period. Otherwise query the same period with a shifted window.
         """
         if period_seconds == self._period_seconds:
             return
@@ -167,11 +168,11 @@ class SearchPlan:
     def questions(self, round_number: int, gaps: Sequence[Range], *, is_silent: bool) -> list[CandleQuery]:
         """Return what to ask about gaps in a round, counted from 1; nothing when the round does not fit them.
 
-        ``is_silent`` says that an answer of the own period has held no row.
+        ``is_silent`` means that an answer for the buckets' own period had no rows.
         """
         if round_number in _FINE_SHAPES:
             return _fine_questions(gaps, self._period_seconds, self._capabilities, round_number)
-        # Longer periods only help where shorter windows are in the gap; each is asked in two shapes.
+        # Longer periods help only if a whole window lies inside the gap. Each is queried with two different windows.
         if not (is_silent or self._is_again):
             return []
         for period_seconds in self._coarser[self._index :]:
@@ -183,7 +184,7 @@ class SearchPlan:
 
 
 def pause_ns(round_number: int, *, is_dense: bool) -> int:
-    """Return how long to wait before a round, counted from 1; an outage is looked at over some time."""
+    """Return the wait before a round, counted from 1. The checks of a suspected outage are spread over time."""
     return max(_PAUSES_NS[min(round_number, len(_PAUSES_NS)) - 1], SECOND_NS if is_dense else 0)
 
 
@@ -197,7 +198,7 @@ def probe_question(start_ns: int, period_seconds: int, capabilities: Capabilitie
 def _fine_questions(
     gaps: Sequence[Range], period_seconds: int, capabilities: Capabilities, round_number: int
 ) -> list[CandleQuery]:
-    """Return windows around gaps, so long that rows beside the gap come along, and smaller than the first one.
+    """Return windows around the gaps that include neighboring rows, but are smaller than the main window.
 
     Only where gaps are everywhere (a sparse market) or fill the stretch, they are asked for in two wide windows.
     """

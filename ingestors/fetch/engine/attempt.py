@@ -42,7 +42,7 @@ from relay.protocol.v1 import market_pb2
 __all__ = ["CLOSING_WAIT_NS", "FLUSH_INTERVAL_NS", "HistoryEngine"]
 
 FLUSH_INTERVAL_NS = 5 * SECOND_NS
-"""Rows wait no longer for a fuller batch, so that progress is durable."""
+"""The longest that rows wait for a fuller batch, so that progress is durable."""
 CLOSING_WAIT_NS = 5 * SECOND_NS
 """A bar that closes this soon is waited for, once: the exchange's clock may lag the one that clipped the request."""
 
@@ -56,7 +56,7 @@ class HistoryEngine:
     Args:
         job: identity and range of the attempt.
         delivered: ranges of earlier attempts, skipped.
-        limit: the first so many bars, then stop.
+        limit: the number of bars after which to stop.
         limits: bounds of one log record.
         settling: bars that are younger by the exchange's clock are provisional.
     """
@@ -111,12 +111,12 @@ class HistoryEngine:
         return "" if self._cost is None else self._cost.notice(self._settled_ns, now_ns)
 
     def start(self, now_ns: int) -> list[Command]:
-        """Begin: ask for the clock by which bars are closed."""
+        """Start by requesting the exchange's time, which determines which bars are closed."""
         self._flushed_ns = now_ns
         return [self._fetch_clock()]
 
     def on_clock(self, server_ns: int, now_ns: int) -> list[Command]:
-        """Take the exchange's time, plan the segments and ask for the first page."""
+        """Plan the segments by the exchange's time, and request the first page."""
         missing_ns = self._whole.end_ns - server_ns
         if 0 < missing_ns <= CLOSING_WAIT_NS and not self._waited:
             self._waited = True
@@ -133,12 +133,12 @@ class HistoryEngine:
         self._apply_settling(server_ns)
         if self._limit is None:
             self._asked = spans
-            # A page of candles holds days of bars, a page of trades minutes: the cheap part must not wait.
+            # Read candles first, because a page of them covers days and a page of trades only minutes.
             self._segments.sort(key=lambda segment: segment.kind is SegmentKind.TRADES)
         return self._next(now_ns)
 
     def on_bars(self, page: BarsPage, wanted: BarsWanted, now_ns: int) -> list[Command]:
-        """Take an answer to :class:`FetchBars`."""
+        """Handle the answer to :class:`FetchBars`."""
         assert isinstance(self._reader, BarsReader)  # noqa: S101 - only asked while such a segment is read
         if offset_ns := zone_offset_ns(page, wanted.period_seconds):
             text = (
@@ -157,7 +157,7 @@ class HistoryEngine:
         return self._on_settled(settled, now_ns)
 
     def on_bars_failure(self, wanted: BarsWanted, code: str, message: str, now_ns: int) -> list[Command]:
-        """Take the failure of :class:`FetchBars`. A failed probe proves nothing, and a refused period is dropped."""
+        """Handle a failed :class:`FetchBars`. A failed probe is treated as empty, and a refused period is dropped."""
         assert isinstance(self._reader, BarsReader)  # noqa: S101 - only asked while such a segment is read
         if self._reader.is_probing and code != ErrorCode.BLOCKED:
             return self.on_bars(BarsPage(()), wanted, now_ns)
@@ -166,7 +166,7 @@ class HistoryEngine:
         return self.on_failure(code, message, now_ns)
 
     def on_trades(self, page: TradesPage, now_ns: int) -> list[Command]:
-        """Take an answer to :class:`FetchTrades`."""
+        """Handle the answer to :class:`FetchTrades`."""
         assert isinstance(self._reader, TradesReader)  # noqa: S101 - only asked while such a segment is read
         self._cost = self._cost or TradesCost(self._capabilities, self._segment.span, now_ns)
         self._cost.pages += 1
@@ -179,7 +179,7 @@ class HistoryEngine:
         return self._on_settled(settled, now_ns)
 
     def on_listing(self, listed_ns: int | None, now_ns: int) -> list[Command]:
-        """Take an answer to :class:`FindListing`; None when the exchange does not know."""
+        """Handle the answer to :class:`FindListing`, which is None if the exchange does not know."""
         self._asked_listing = True
         self._listed_ns = listed_ns
         pending = self._pending
@@ -219,7 +219,8 @@ class HistoryEngine:
             if not self._segments or self._is_full():
                 return self._end(now_ns)
             if self._segments[0].span.start_ns < self._settled_ns:
-                # The bars of a batch ascend, and the listing matters again for older time.
+                # The next segment is older. Flush, because a batch's bars must ascend, and check the listing time
+                # again.
                 self._settled_ns = 0
                 self._asked_listing = self._listed_ns is not None
                 return [*self.flush(now_ns), *self._next(now_ns)]
@@ -287,7 +288,7 @@ class HistoryEngine:
         return self._next(now_ns)
 
     def _reroute(self, unserved: Range) -> None:
-        """Read by trades what the candle endpoint turned out not to reach, then plan the rest again."""
+        """Plan to build bars from trades for a range older than the candle history, and use candles for the rest."""
         edge_ns = min(align_up_ns(unserved.end_ns, self._job.period_seconds), self._segment.span.end_ns)
         rest = Range(edge_ns, self._segment.span.end_ns)
         segments = [PlanSegment(SegmentKind.TRADES, self._job.period_seconds, Range(self._settled_ns, edge_ns))]

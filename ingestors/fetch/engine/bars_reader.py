@@ -36,12 +36,12 @@ __all__ = ["BarsReader", "BarsWanted", "ReadCounts", "Settled"]
 _ROUNDS_MAX = 7
 _MAIN_ANSWERS_MAX = 2
 _GAP_BUCKETS_MIN = 60
-"""A proven gap of so many buckets is worth counting where buckets without trades have no row."""
+"""The fewest empty buckets that the gap metric counts, on exchanges that omit buckets without trades."""
 
 
 @dataclass(slots=True)
 class _Stretch:
-    """What is known of the stretch in progress."""
+    """The rows and query state of the page-sized range that is being read."""
 
     span: Range
     bars: dict[int, FetchedBar] = field(default_factory=dict)
@@ -54,10 +54,10 @@ class _Stretch:
 
 
 class BarsReader:
-    """State of one candle segment: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer.
+    """Reads one candle segment: :meth:`wanted` returns the next request, and :meth:`on_page` handles its answer.
 
     Args:
-        bounds: added to; shared by the segments of an attempt.
+        bounds: the oldest and newest rows so far, which all segments of an attempt update.
         server_ns: the exchange's time.
         unsettled_ns: buckets that end after this time are within the settling time.
         is_trading: if not, empty answers are expected, and no pause is made for the exchange to recover.
@@ -95,11 +95,11 @@ class BarsReader:
         self._later: tuple[Search[int | None], CandleQuery] | None = None
         self._is_past_newest = False
         self.unknown_from_ns: int | None = None
-        """From when on settled time stays unknown, because the exchange has no later row."""
+        """The start of the time that cannot be confirmed as empty, because the exchange has no later row."""
         self.begins_empty = False
         """Whether the first answer lacked the segment's first bucket: the market may not have been listed yet."""
         self.unserved: Range | None = None
-        """What the endpoint turned out not to reach back to; the caller reads it another way, then the rest again."""
+        """A range older than the endpoint's history. The caller reads it from trades, and then resumes with candles."""
 
     @property
     def is_done(self) -> bool:
@@ -113,11 +113,11 @@ class BarsReader:
         return is_longer or self._probe is not None or self._later is not None
 
     def note_listing(self, listed_ns: int) -> None:
-        """Take a time at which the exchange has data of this period."""
+        """Record a time at which the exchange has data of this period."""
         self._bounds.note(self._period_seconds, [align_down_ns(listed_ns, self._period_seconds)])
 
     def skip_to(self, time_ns: int) -> None:
-        """Go on at a bucket start; a stretch in progress is begun again from there."""
+        """Skip ahead to a bucket start, and discard the range in progress."""
         if time_ns <= self._cursor_ns:
             return
         self._cursor_ns = min(time_ns, self._end_ns)
@@ -147,7 +147,7 @@ class BarsReader:
         return BarsWanted(self._period_seconds, self._stretch.span, rows_max)
 
     def on_page(self, page: BarsPage, wanted: BarsWanted) -> Settled | None:
-        """Take an answer; return a settled stretch, or None when more must be asked first.
+        """Handle an answer. Return a finished range, or None if it needs more requests.
 
         Raises:
             PeerError: NO_PROGRESS, the endpoint does not serve what it is asked for.
@@ -186,7 +186,7 @@ class BarsReader:
         return Range(self._cursor_ns, min(self._end_ns, self._cursor_ns + rows * self._period_ns))
 
     def _check_served(self, stretch: _Stretch, placed: PlacedRows) -> bool:
-        """Return False when the answer is asked for once more; raise when it is not what was asked."""
+        """Return False to repeat a request whose answer is outside the window; raise if that happens twice."""
         if placed.buckets or not placed.before + placed.after:
             return True
         is_natural = (not placed.after or not self._capabilities.bounds_end) and (
@@ -204,7 +204,7 @@ class BarsReader:
         )
 
     def _is_cut_off(self, stretch: _Stretch, placed: PlacedRows) -> bool:
-        """Return whether the endpoint's short history begins inside the window: what lies before was not looked at."""
+        """Return whether the endpoint's limited history begins inside the window, and set :attr:`unserved` if so."""
         rows_max = self._capabilities.history_rows
         if rows_max is None or placed.raw < rows_max or placed.before:
             return False
@@ -220,7 +220,7 @@ class BarsReader:
         stretch.span = Range(stretch.span.start_ns, self._reach_ns(placed, wanted))
 
     def _reach_ns(self, placed: PlacedRows, wanted: BarsWanted) -> int:
-        """Return up to where an answer is evidence."""
+        """Return the end of the time that an answer covers."""
         buckets = placed.buckets
         is_full = self._capabilities.window_rows_max is None and placed.raw >= wanted.rows_max
         if not buckets or not is_full or placed.after:
@@ -228,7 +228,7 @@ class BarsReader:
         return min(buckets[-1] + wanted.period_seconds * SECOND_NS, wanted.window.end_ns)
 
     def _from_ns(self, placed: PlacedRows, wanted: BarsWanted) -> int:
-        """Return from where on an answer is evidence: a short history says nothing about what lies before it."""
+        """Return the start of the time that an answer covers, which a limited history may put inside the window."""
         rows_max = self._capabilities.history_rows
         is_short = rows_max is not None and placed.raw >= rows_max and not placed.before
         return placed.buckets[0] if is_short else wanted.window.start_ns
@@ -237,7 +237,7 @@ class BarsReader:
         span = stretch.span
         inside = {b: bar for b, bar in placed.bars.items() if span.start_ns <= b < span.end_ns}
         if stretch.rounds and inside.keys() - stretch.bars.keys():
-            # Short pages yield a gap piece by piece, so a round that finds rows is not used up.
+            # Truncated pages fill a gap piece by piece, so restart the rounds whenever one finds rows.
             stretch.rounds = 0
         self._absence.note_rows(placed.buckets)
         stretch.bars.update(inside)
@@ -339,7 +339,7 @@ class BarsReader:
         return Settled(span, bars, bad, tuple(covered), reasons)
 
     def _reasons(self, gaps: list[Range]) -> tuple[str, ...]:
-        """Return why gaps stay unknown. Time after the exchange's newest row is no fault of an answer."""
+        """Return why gaps stay unknown. Time after the exchange's newest row is not reported as a problem."""
         newest_ns = self._bounds.of(self._period_seconds).end_ns
         if self._is_past_newest and (late := intersect(Range(newest_ns, 2**63), gaps)):
             self.unknown_from_ns = late[0].start_ns if self.unknown_from_ns is None else self.unknown_from_ns

@@ -75,7 +75,7 @@ class BatchWriter:
         self._provisional_ns = 2**63
         self._settling_seconds = 0
         self.rows = 0
-        """Bars taken so far, pending ones included."""
+        """The bars added so far, including pending ones."""
         self.problems = 0
         """Rows left out so far."""
         self.first_problem = ""
@@ -96,7 +96,7 @@ class BatchWriter:
         self._settling_seconds = seconds
 
     def add(self, settled: Settled) -> None:
-        """Take a settled stretch of the wanted period."""
+        """Add a finished range of bars of the requested period."""
         self._pending.bars.extend(settled.bars)
         self._pending.covered = union([*self._pending.covered, *settled.covered])
         self._proven.extend(settled.covered)
@@ -107,7 +107,7 @@ class BatchWriter:
         self.first_problem = self.first_problem or next(iter(reasons), "")
 
     def flush(self, now_ns: int) -> list[market_pb2.OHLCBatch]:
-        """Return what waits as batches, none of them the last."""
+        """Return the pending bars as batches, none of them marked as the last."""
         batches: list[market_pb2.OHLCBatch] = []
         for pending, is_provisional in self._take():
             for batch in (half for part in self._cut(pending) for half in self._split(self._batch(part, now_ns))):
@@ -126,7 +126,7 @@ class BatchWriter:
         message: str = "",
         asked: Sequence[Range] = (),
     ) -> list[market_pb2.OHLCBatch]:
-        """Return what waits as batches, the last one marked with the total and the attempt's status.
+        """Return the pending bars as batches, the last one marked with the total and the attempt's status.
 
         An ERROR is a batch of its own without rows, after the rows that were fetched before it. What the attempt
         has read of ``asked`` without proving it is named as unknown.
@@ -288,7 +288,7 @@ def _row(
 
 
 def first_bars(settled: Settled, count: int, *, period_seconds: int) -> Settled:
-    """Return the stretch up to the end of its ``count``-th bar: what a row limit leaves of it."""
+    """Truncate a finished range after its ``count``-th bar, for a row limit."""
     kept = settled.bars[:count]
     end_ns = kept[-1].start_ns + period_seconds * SECOND_NS if kept else settled.span.start_ns
     span = Range(settled.span.start_ns, end_ns)

@@ -1,4 +1,4 @@
-"""The numbers of many bars at once. The loops run in C: bar by bar, a year of minutes takes a minute."""
+"""Column operations on many bars. They loop in C, since Python takes a minute for a year of 1m bars."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def column(bars: Sequence[FetchedBar], name: str) -> list[Decimal]:
 
 
 def written_decimals(numbers: Iterable[Decimal]) -> int:
-    """Return the most decimals of any number, trailing zeros included. An exact sum has as many."""
+    """Return the most decimals of any number, including trailing zeros, by reading them off the exact sum."""
     with localcontext(_UNROUNDED):
         return -int(sum(numbers, Decimal(0)).as_tuple().exponent)
 

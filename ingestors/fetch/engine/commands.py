@@ -13,7 +13,7 @@ __all__ = ["Command", "EmitBatch", "FetchBars", "FetchClock", "FetchTrades", "Fi
 
 @dataclass(frozen=True, slots=True)
 class FetchClock:
-    """Ask the exchange's time; a known time at or after ``enough_ns`` is as good."""
+    """Fetch the exchange's time, unless a cached time is at or after ``enough_ns``."""
 
     enough_ns: int
 
@@ -34,7 +34,7 @@ class FetchTrades:
 
 @dataclass(frozen=True, slots=True)
 class FindListing:
-    """Ask since when there is data (or any time before ``before_ns`` at which there was)."""
+    """Find when the market's history begins, or any time before ``before_ns`` that has data."""
 
     before_ns: int
     period_seconds: int = 60
@@ -42,7 +42,7 @@ class FindListing:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Let time pass, then do what follows."""
+    """Sleep before executing the next command."""
 
     duration_ns: int
 

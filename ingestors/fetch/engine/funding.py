@@ -82,7 +82,7 @@ def _intervals(times: Sequence[int], stated_ns: Mapping[int, int]) -> dict[int, 
         if stated_ns.get(time_ns):
             longest_ns = stated_ns[time_ns] + MINUTE_NS
         elif 0 < at < len(lengths) - 1:
-            # A changed interval lasts, while a lost row doubles a single one.
+            # A single interval twice as long as its neighbors means a missing row, since a real change would persist.
             longest_ns = min(longest_ns, 2 * max(lengths[at - 1], lengths[at + 1]) - MINUTE_NS)
         if lengths[at] <= longest_ns:
             found[time_ns] = lengths[at]

@@ -38,7 +38,7 @@ class PastBars:
         self._proved: list[Range] = []
 
     def add(self, record: PastRows) -> None:
-        """Take a record."""
+        """Add a record's candles or trades."""
         self._proved += covered_by(record)
         self._candles += (_bar_of(OHLC.FromString(body)) for body in record.messages)
         self._has_ids &= not record.is_unnumbered
@@ -46,7 +46,7 @@ class PastBars:
             self._trades.add(trade)
 
     def settled(self) -> Settled:
-        """Return the bars of the periods that the records prove whole."""
+        """Return the bars of the periods that the records cover completely."""
         if self._candle_seconds:
             bars = tuple(sorted(self._candles, key=lambda bar: bar.start_ns))
             candles = Settled(self._span, bars, {}, tuple(union(self._proved)))
@@ -76,7 +76,7 @@ def _bar_of(message: OHLC) -> FetchedBar:
 
 
 def _trades_of(record: PastRows) -> Iterator[Trade]:
-    """Yield a record's trades. Without ids they are counted, which orders those of one moment: they share a record."""
+    """Yield a record's trades. Those without ids are numbered in order; trades of one time share a record."""
     columns = (array("q", column) for column in (record.times, record.prices, record.amounts))
     for number, row in enumerate(zip(*columns, record.taker_buys, strict=True), record.first_number):
         time_ns, price_units, amount_units, is_buy = row

@@ -11,12 +11,12 @@ from relay.protocol.v1.market_pb2 import PastRows
 __all__ = ["BookRecords"]
 
 _RECORD_BYTES = 400_000
-"""The journal repeats the book after ten times its size, so one more section still fits the log's limit."""
+"""The size at which a record is closed. One more section, about ten times the book, still fits the log's limit."""
 _KIND_TAG = BookUpdate(kind=BookUpdate.SNAPSHOT).SerializeToString()[0]
 
 
 class BookRecords:
-    """Keeps the sections, a whole book and its deltas, that touch the wanted time. The job cuts them exactly."""
+    """Keeps each section (a full book and its deltas) that overlaps the requested time. The Spark job trims them."""
 
     def __init__(self, ticker: str, wanted: Sequence[Range]) -> None:
         self._wanted = wanted
@@ -32,7 +32,7 @@ class BookRecords:
         self._ready: list[PastRows] = []
 
     def add(self, body: bytes) -> None:
-        """Take the journal's next row."""
+        """Add the journal's next row."""
         # A delta's kind is the default and so not written. That spares parsing nearly all rows.
         if body[self._kind_at] != _KIND_TAG:
             self._section.append(body)
@@ -70,7 +70,7 @@ class BookRecords:
         is_wanted = any(one.start_ns <= proved.end_ns and proved.start_ns < one.end_ns for one in self._wanted)
         is_full = self._bytes >= _RECORD_BYTES
         if self._is_open and (is_full or not is_wanted):
-            # The section before is proved up to this whole book.
+            # Include this full book, which shows that the previous section is complete up to here.
             self._bodies += section[: self._parts]
         if is_full:
             self._flush(self._known_until_ns(section))

@@ -16,9 +16,9 @@ from relay.protocol.v1 import common_pb2, market_pb2
 __all__ = ["RECORD_TRADES_MAX", "TradeColumns", "TradeWalk", "columns_of", "unnumbered_records"]
 
 RECORD_TRADES_MAX = 32_000
-"""At 25 bytes each, they fit the log's limit for a record."""
+"""The most trades in one record. At 25 bytes each, they fit the log's limit."""
 _UNNUMBERED_TRADES_MAX = 10_000
-"""Each may bring a UUID."""
+"""The most trades without consecutive ids in one record: fewer, because each may carry a UUID."""
 
 
 class TradeColumns(NamedTuple):
@@ -68,8 +68,8 @@ class TradeWalk:
 
     Args:
         within: trades outside it are dropped, and nothing outside it is claimed.
-        first: no earlier trade lies in that range, if ``is_start_proved``.
-        last: no later trade lies in it before ``quiet_until_ns``.
+        first: the first id. If ``is_start_proved``, the range has no earlier trade.
+        last: the last id. The range has no later trade before ``quiet_until_ns``.
 
     Attributes:
         next: the lowest id that is still wanted.
@@ -96,7 +96,7 @@ class TradeWalk:
         return self.next > self.last
 
     def take(self, trades: TradeColumns) -> Iterator[market_pb2.PastRows]:
-        """Yield the records for some trades. Ids below them that have not come are given up."""
+        """Yield the log records for some trades. Lower ids that are still missing are skipped."""
         trades = trades.part(max(0, self.next - trades.first), max(0, self.last + 1 - trades.first))
         if not len(trades.times):
             return
@@ -126,7 +126,7 @@ class TradeWalk:
             self._is_unbroken = False
 
     def finish(self) -> market_pb2.PastRows:
-        """Return the record that vouches for the time after the last trade, if no id is missing there."""
+        """Return the record that marks the time after the last trade as complete, if no id is missing there."""
         self.skip_to(self.last + 1)
         record = market_pb2.PastRows()
         end_ns = min(self.within.end_ns, self._quiet_until_ns)
@@ -143,7 +143,7 @@ class TradeWalk:
         record.block_numbers.extend(number for number in trades.blocks if trades.first <= number <= trades.last)
         if self._newest is None and self._is_unbroken:
             record.spans.add(start=self.within.start_ns, end=first_ns + 1, first_number=trades.first)
-        # A missing neighbor may share the time of the first trade, and the next record that of the last.
+        # Exclude both edge times: a missing trade may share the first, and the next record's trades the last.
         start_ns = first_ns + 1 if self._proved_ns is None else self._proved_ns
         if start_ns < last_ns:
             record.covered.CopyFrom(common_pb2.TimeRange(start=start_ns, end=last_ns))
@@ -153,10 +153,10 @@ class TradeWalk:
 
 
 def unnumbered_records(trades: TradeColumns, ids: Sequence[str], within: Range) -> Iterator[market_pb2.PastRows]:
-    """Yield the records of all trades of a range, which ascend in time. Each vouches for the time of its own.
+    """Yield the records of all trades of a range, in time order. Each marks its own time as complete.
 
     Args:
-        ids: the exchange's, or none at all.
+        ids: the exchange's id of each trade, or empty.
     """
     times = trades.times
     start = 0

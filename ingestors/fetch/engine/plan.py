@@ -14,7 +14,7 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["PlanSegment", "SegmentKind", "divisor_period", "plan_segments"]
 
 _HISTORY_ROWS_SLACK = 4
-"""Rows kept away from the edge of a short history, which moves on while we ask."""
+"""A margin of rows at the start of a limited history, which advances during the fetch."""
 
 
 class SegmentKind(Enum):
@@ -38,7 +38,7 @@ class PlanSegment:
     span: Range
 
     def source(self, period_seconds: int) -> BarOrigin:
-        """Return what bars of the wanted period made by this segment must say about themselves."""
+        """Return the origin to record in this segment's bars of the requested period."""
         if self.kind is SegmentKind.TRADES:
             return BarOrigin.TICKS
         return BarOrigin.EXCHANGE if self.fetch_period_seconds == period_seconds else BarOrigin.ROLLUP

@@ -31,7 +31,7 @@ class Roller:
         self._unplaced: list[str] = []
 
     def add(self, part: Settled) -> Settled | None:
-        """Take a stretch; return the whole buckets that it completes, or None when there are none."""
+        """Add a range of shorter bars; return the buckets that it completes, or None."""
         if part.span.start_ns > self._start_ns and not self._bars and not self._covered and not self._bad:
             self._start_ns = align_down_ns(part.span.start_ns, self._period_seconds)
         self._bars.extend(part.bars)

@@ -81,7 +81,7 @@ class RowSearch:
             middle_ns = align_up_ns((low_ns + high_ns) // 2, self._period)
             found = next(iter((yield self._from(self._period, middle_ns))), None)
             if found is None and (traded := (yield self._from(self._longest, align_up_ns(middle_ns, self._longest)))):
-                # Silence alone may be a quiet market. It means dropped bars only where there were trades.
+                # An empty answer may be a quiet market. It means expired bars only if a longer period shows trades.
                 found = yield from self._descend(traded[0], pick=0)
                 if found is None:
                     low_ns = middle_ns
@@ -97,7 +97,7 @@ class RowSearch:
             if starts := (yield self._from(self._period, start_ns)):
                 known_ns = starts[0]
                 break
-        # Some exchanges refuse a whole window that begins before their edge.
+        # Bisect the last window, because some exchanges refuse a window that begins before their retention.
         low_ns = max(from_ns, known_ns - length_ns)
         high_ns = known_ns
         while (middle_ns := align_down_ns((low_ns + high_ns) // 2, self._period)) > low_ns:

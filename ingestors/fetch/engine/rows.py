@@ -93,7 +93,7 @@ def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows
         if bucket_ns is not None:
             placed.bad[bucket_ns] = bad.reason
     for bucket_ns in placed.bad.keys() & placed.bars.keys():
-        # A second, sound row for the same bucket: the exchange repeated itself; the sound one stands.
+        # The exchange also sent a valid row for this bucket, so keep that one.
         del placed.bad[bucket_ns]
     return placed
 

@@ -38,7 +38,7 @@ class TradeBarBuilder:
 
     Args:
         span: what is wanted; trades outside are counted and dropped.
-        unit: of the trades' amounts.
+        unit: the unit of the trades' amounts.
     """
 
     def __init__(self, span: Range, *, period_seconds: int, counts: ReadCounts, unit: AmountUnit = BASE_UNIT) -> None:
@@ -55,11 +55,11 @@ class TradeBarBuilder:
         """The time before which all bars have been returned."""
 
     def skip_to(self, time_ns: int) -> None:
-        """Take everything before a bucket start as known."""
+        """Skip the time before a bucket start."""
         self.settled_ns = max(self.settled_ns, min(time_ns, self._span.end_ns))
 
     def add(self, trade: Trade) -> None:
-        """Take a trade that was not taken before."""
+        """Add a trade to its bucket. The caller must drop duplicates."""
         if not is_sane_time(trade.time_ns):
             self.note_bad(None, f"trade {trade.trade_id}: time out of range")
             return
@@ -79,7 +79,7 @@ class TradeBarBuilder:
         bucket.quote = EXACT.add(bucket.quote, self._unit.quote_amount(trade.amount, trade.price))
 
     def note_bad(self, time_ns: int | None, reason: str) -> None:
-        """Take note of a trade that cannot be used: its bucket, or all when its time is unknown, is not proven."""
+        """Record an invalid trade. Its bucket stays missing, or all buckets do if its time is unknown."""
         self._counts.quarantined += 1
         if time_ns is None or not is_sane_time(time_ns):
             self._unplaced.append(reason)
@@ -87,7 +87,7 @@ class TradeBarBuilder:
             self._bad[align_down_ns(time_ns, self._period_seconds)] = reason
 
     def note_gap(self, first_ns: int, last_ns: int, reason: str) -> None:
-        """Take note of lost trades between two known ones: every bucket that they may belong to is not proven."""
+        """Record missing trades between two times. Every bucket that they may belong to stays missing."""
         start_ns = align_down_ns(first_ns, self._period_seconds)
         gap = Range(max(start_ns, self.settled_ns), align_down_ns(last_ns, self._period_seconds) + self._period_ns)
         for part in intersect(self._span, [gap]):

@@ -1,4 +1,4 @@
-"""Reads one segment of trades page by page. An answer counts only when it joins what is known.
+"""Reads one segment of trades page by page, accepting a page only if it connects to the trades so far.
 
 Trade ids of a market have no gaps, so a page proves itself::
 
@@ -48,7 +48,7 @@ class TradesWanted:
 
 
 class TradesReader:
-    """State of one trade segment: :meth:`wanted` says what to ask, :meth:`on_page` takes the answer."""
+    """Reads one trade segment: :meth:`wanted` returns the next request, and :meth:`on_page` handles its answer."""
 
     def __init__(
         self, segment: PlanSegment, *, counts: ReadCounts, unsettled_ns: int = 2**63, unit: AmountUnit = BASE_UNIT
@@ -70,7 +70,7 @@ class TradesReader:
         self._by_time = False
         self._pause_ns = 0
         self.unknown_from_ns: int | None = None
-        """From when on settled time stays unknown, because the exchange has no later trade."""
+        """The start of the time that cannot be confirmed as empty, because the exchange has no later trade."""
         self.wants_listing = False
         """Whether the answers begin later than asked: the market may not have been listed yet."""
 
@@ -80,11 +80,11 @@ class TradesReader:
         return self._bars.settled_ns >= self._span.end_ns
 
     def skip_to(self, time_ns: int) -> None:
-        """Take everything before a bucket start as known."""
+        """Skip the time before a bucket start."""
         self._bars.skip_to(time_ns)
 
     def note_listing(self, first_trade_ns: int) -> None:
-        """Take the time of the market's first trade, which has none before it."""
+        """Record the time of the market's first trade."""
         self._listed_ns = first_trade_ns
 
     def take_pause_ns(self) -> int:
@@ -102,7 +102,7 @@ class TradesReader:
         return TradesWanted(self._bars.settled_ns, self._cursor)
 
     def on_page(self, page: TradesPage) -> Settled | None:
-        """Take an answer; return what it settles, or None when it settles nothing yet.
+        """Handle an answer. Return the range of bars that it finishes, or None.
 
         Raises:
             PeerError: NO_PROGRESS or BAD_ANSWER, no answer joins what is known; NO_DATA, there are no trades at all.
@@ -173,7 +173,7 @@ class TradesReader:
         return [(left, right) for left, right, _ in gaps] if sum(lost for _, _, lost in gaps) > bad else []
 
     def _ask_again(self, page: TradesPage, has_fresh: bool) -> None:
-        """Ask in another way; give up when no answer joins.
+        """Prepare a different request after an answer that does not connect to the known trades.
 
         Raises:
             PeerError: there is nothing left to try.

@@ -40,8 +40,8 @@ class Settled:
     Attributes:
         bars: ascending, one a bucket.
         bad: reason by bucket start; those buckets are not proven.
-        covered: what of the span is proven.
-        unplaced: reasons that no single bucket stands for: rows of unknown time, emptiness that is not proven.
+        covered: the parts of ``span`` that are known to be complete.
+        unplaced: problems that belong to no single bucket, such as rows without a time or unconfirmed gaps.
     """
 
     span: Range

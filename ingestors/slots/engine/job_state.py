@@ -79,7 +79,7 @@ class WorkerSlot:
     is_retired: bool = False
 
     def renew(self) -> None:
-        """Become free under a new offer."""
+        """Free the slot, and start a new offer."""
         self.job = None
         self.offer_sequence += 1
         self.offered_ns = None
@@ -91,22 +91,22 @@ class RunningJob:
     """One attempt in progress.
 
     Attributes:
-        lease_until_ns: until when the broker is known to count on it.
-        request: of a realtime job, with which it was started.
+        lease_until_ns: the time until which the broker is known to hold the lease.
+        request: the request that started a realtime job.
         heartbeat_ns, previous_heartbeat_ns: the newest heartbeat, and the one before it.
         rows, covered: what the log has acknowledged.
-        logged: of a realtime job, up to where everything is logged or given up.
+        logged: a realtime job's position up to which all trades are logged or declared unfillable.
         notice: why a job is slow, or why a feed receives nothing.
         faults_told: how many notices were sent early since the feed last worked.
         log_error: why the event log refuses a feed's records.
         has_changed: its next heartbeat differs from the last one in more than its progress.
         has_advanced: its progress differs.
         is_confirmed: the broker has answered a heartbeat of it. The request alone may have been late.
-        feed: of a realtime job, its feed's name.
-        is_awaited: False while the broker says that no subscriber and no trigger waits for it.
-        is_leaving: it goes on until another ingestor has the feed.
+        feed: a realtime job's feed name.
+        is_awaited: False while the broker reports that no subscriber or trigger uses the feed.
+        is_leaving: the attempt runs only until another ingestor has the feed.
         is_shadow, holds_from: it waits to take the feed over; ``holds_from`` is set once it receives messages.
-        standby, mark: the attempt number of its standby, and the place from which the standby can continue.
+        standby, mark: the standby's attempt number, and the last logged position, from which it can continue.
     """
 
     key: JobKey
@@ -138,7 +138,7 @@ class RunningJob:
 
     @property
     def is_steady(self) -> bool:
-        """Whether it is a feed without a handover or news, and the broker is known to have its last heartbeat."""
+        """Whether a batched lease renewal suffices: the feed has no handover, change or unanswered heartbeat."""
         if self.has_changed or self.is_leaving or self.is_shadow or self.standby:
             return False
         return self.is_realtime and self.lease_until_ns >= self.heartbeat_ns + self.lease_ns
@@ -187,7 +187,7 @@ class SetStandby:
 
 @dataclass(frozen=True, slots=True)
 class SetAwaited:
-    """Tell a feed whether a subscriber or a trigger waits for it."""
+    """Set whether a subscriber or a trigger uses a feed."""
 
     key: JobKey
     is_awaited: bool
@@ -195,7 +195,7 @@ class SetAwaited:
 
 @dataclass(frozen=True, slots=True)
 class Abandon:
-    """Let a feed publish nothing more, not even its end. With ``reads_on``, it first reads what has arrived."""
+    """Stop a feed without publishing its end. With ``reads_on``, it first processes the messages that have arrived."""
 
     key: JobKey
     reads_on: bool = False
@@ -203,7 +203,7 @@ class Abandon:
 
 @dataclass(frozen=True, slots=True)
 class TakeOver:
-    """Let a shadow go on from its predecessor's cut."""
+    """Make a shadow continue from its predecessor's cut."""
 
     key: JobKey
     feed: str
@@ -220,7 +220,7 @@ class SetRateLimit:
 
 @dataclass(frozen=True, slots=True)
 class Exit:
-    """Nothing is left to do."""
+    """End the worker, because all jobs have finished."""
 
 
 SlotCommand = (

@@ -54,11 +54,11 @@ LIVE_TYPES = (work_pb2.DataRequest.REALTIME_TICKS, work_pb2.DataRequest.REALTIME
 OFFER_INTERVAL_NS = 5 * SECOND_NS
 _ENDED_JOBS_MAX = 1_000
 _URGENT_FAULTS = 2
-"""A feed first knows only that its connection has ended. The next handshake tells why."""
+"""How many fault notices are sent at once: the disconnect, and the reason from the next handshake."""
 _ANSWER_NS = 5 * SECOND_NS
-"""Without a manager that answers within this time, a handover cannot begin."""
+"""How long a shutdown waits for the manager's answer before it skips the handover."""
 _AWAY_NS = SECOND_NS
-"""A feed does not wait for a standby's takeover, which needs the manager, once that has not answered for so long."""
+"""The manager's silence after which feeds stop relying on standbys, since a takeover needs the manager."""
 _Control = work_pb2.IngestorControl
 
 
@@ -87,7 +87,7 @@ class _Leaving:
     """The first stage of a shutdown, in which feeds wait for their successors.
 
     Attributes:
-        within_ns: what the drain gets afterwards.
+        within_ns: how long the remaining jobs may run after this stage.
         may_stay: at the deadline the shutdown is given up instead.
         unanswered_ns: when this stage began; None once the manager has answered.
     """
@@ -104,7 +104,7 @@ class SlotEngine:
     Args:
         ingestor_id: stable name of this ingestor.
         ingestor_epoch: random for each start.
-        slots: how many of which exchange.
+        slots: the slot counts of each exchange.
     """
 
     def __init__(self, *, ingestor_id: str, ingestor_epoch: int, slots: Iterable[ExchangeSlots]) -> None:
@@ -113,7 +113,7 @@ class SlotEngine:
         self._slots = SlotTable(slots)
         self._jobs: dict[JobKey, RunningJob] = {}
         self._newest: dict[str, JobKey] = {}
-        """Of each live job, the running attempt that was started last."""
+        """The newest running attempt of each live job."""
         self._reports = ReportSchedule()
         self._expiring: dict[JobKey, RunningJob] = {}
         """The jobs that end with their lease. The others are feeds that the broker has confirmed."""
@@ -126,7 +126,7 @@ class SlotEngine:
         self._hands_over = False
         self._renews_many = False
         self._awaited_ns: int | None = None
-        """Since when a heartbeat waits for an answer."""
+        """When the oldest unanswered heartbeat was sent."""
         self._at_cuts: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
         """The feeds that have ended for their standbys since the broker's last answer."""
         self._drain: _Drain | None = None
@@ -152,7 +152,7 @@ class SlotEngine:
 
     @property
     def is_draining(self) -> bool:
-        """Whether no new job is taken."""
+        """Whether the ingestor is shutting down, and accepts no new jobs."""
         return self._drain is not None
 
     def is_broker_away(self, now_ns: int) -> bool:
@@ -167,11 +167,11 @@ class SlotEngine:
         return sum(job.is_leaving for job in self._jobs.copy().values()), max(0, leaving.until_ns - now_ns)
 
     def lease_end_ns(self, key: JobKey) -> int:
-        """Return when an attempt ends unless the broker extends that. Once it has ended, none does."""
+        """Return when an attempt ends unless the broker renews its lease; 0 if it has ended."""
         return 0 if (job := self._jobs.get(key)) is None else self._end_ns(job)
 
     def is_confirmed(self, key: JobKey) -> bool:
-        """Return whether the broker is known to count an attempt's lease at least as long as this process does."""
+        """Return whether the broker has confirmed an attempt's lease, so that it ends no sooner there than here."""
         return (job := self._jobs.get(key)) is not None and job.is_confirmed
 
     def is_awaited(self, key: JobKey) -> bool:
@@ -179,7 +179,7 @@ class SlotEngine:
         return (job := self._jobs.get(key)) is None or job.is_awaited
 
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
-        """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
+        """Expire leases, send the heartbeats and offers that are due, and advance a shutdown."""
         self._pauses.on_running(now_ns)
         commands = self._lose_leases(now_ns)
         if self._awaited_ns is not None and now_ns - self._awaited_ns >= _AWAY_NS:
@@ -191,7 +191,7 @@ class SlotEngine:
         return commands + self._drained(now_ns)
 
     def on_message(self, message: Message, now_ns: int) -> list[SlotCommand]:
-        """Take a message of the broker."""
+        """Handle a message from the broker."""
         if isinstance(message, work_pb2.DataRequest):
             return self._on_request(message, now_ns)
         if isinstance(message, work_pb2.BrokerPing):
@@ -206,7 +206,8 @@ class SlotEngine:
         """Set the notice and the log error that a job's next heartbeat reports."""
         if (job := self._jobs.get(key)) is None:
             return
-        # The manager counts a feed as starting until it hears that it works, and names a brief fault as a loss's cause.
+        # Report at once: the manager shows a feed as starting until then, and needs even a brief fault to explain
+        # missing data.
         if job.is_realtime and job.notice != text and _is_urgent(job, text):
             job.faults_told = job.faults_told + 1 if text else 0
             self._reports.hurry(job)
@@ -222,7 +223,7 @@ class SlotEngine:
             self._watch(job)
 
     def on_standby(self, key: JobKey, attempt: int, mark: work_pb2.FeedCut | None) -> None:
-        """Record a feed's standby and mark for the next heartbeat."""
+        """Record a feed's standby and last logged position for the next heartbeat."""
         if (job := self._jobs.get(key)) is None:
             return
         if job.standby != attempt or (job.mark is None and mark is not None):
@@ -234,7 +235,7 @@ class SlotEngine:
     def on_progress(
         self, key: JobKey, *, rows: int, covered: Iterable[Range] = (), last_event_ns: int, logged: Logged = NOT_LOGGED
     ) -> None:
-        """Take what the log has acknowledged of a job; ``last_event_ns`` is the newest bar's or trade's time."""
+        """Record a job's progress as acknowledged by the log. ``last_event_ns`` is the newest bar's or trade's time."""
         job = self._jobs.get(key)
         if job is not None:
             job.rows = rows
@@ -247,10 +248,10 @@ class SlotEngine:
             job.logged = logged
 
     def on_finished(self, key: JobKey, result: JobResult, now_ns: int) -> list[SlotCommand]:
-        """Take the end of a job: all its records are acknowledged, or it stopped without writing on."""
+        """Report a job that has ended, with all its records acknowledged or its writing stopped."""
         job = self._jobs.get(key)
         if (self._drain is not None or result.cut is not None) and job is not None and job.is_realtime:
-            # It continues elsewhere, from where the last heartbeat says that everything is logged.
+            # Return the feed to the broker. It resumes elsewhere from the logged position in this last heartbeat.
             heartbeat = self._heartbeats([job], now_ns)
             reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
             if result.cut is not None:
@@ -279,7 +280,7 @@ class SlotEngine:
         return self._end(key, message, now_ns)
 
     def leave(self, now_ns: int, *, handover_ns: int, within_ns: int, may_stay: bool = False) -> list[SlotCommand]:
-        """Drain, but keep each feed until another ingestor has it, for ``handover_ns`` at most."""
+        """Shut down, but keep each feed until another ingestor has it, for ``handover_ns`` at most."""
         kept = [job for job in self._jobs.values() if job.is_realtime and not job.is_shadow]
         if not (kept and handover_ns and self._hands_over):
             return self.drain(now_ns, within_ns=within_ns)
@@ -312,7 +313,7 @@ class SlotEngine:
         return [Release(key) for key in self._end_leaving()]
 
     def _pulse(self, now_ns: int) -> None:
-        """Where a standby is involved, send one heartbeat early, which shows that the whole process runs."""
+        """While a standby is involved, send one job's heartbeat early as a keepalive for the whole process."""
         if 0 <= now_ns - self._pulse_ns < PULSE_NS:
             return
         self._pulse_ns = now_ns
@@ -371,7 +372,8 @@ class SlotEngine:
     def _on_stop(self, stop: work_pb2.WorkStop, now_ns: int) -> list[SlotCommand]:
         key = JobKey(stop.job_id, stop.attempt)
         if stop.is_replaced and key in self._jobs and self._may_be_behind(now_ns):
-            # Its sockets may hold the time before its successor began. The broker repeats this with each heartbeat.
+            # The sockets may still hold messages from before the successor began. The broker repeats the stop at each
+            # heartbeat.
             return [Abandon(key, reads_on=True)]
         silenced = [Abandon(key)] if stop.is_replaced else []
         return [*silenced, *self._cancel(stop.job_id, attempt_max=stop.attempt)]
@@ -479,7 +481,8 @@ class SlotEngine:
             commands += self._on_renewal(ping, now_ns)
         while self._unanswered:
             _, job = self._unanswered.popitem()
-            # A manager before 0.4.0 does not say what it answers. It may be an offer before the newest heartbeat.
+            # A manager before 0.4.0 does not name the message that it answers, so renew only from the previous
+            # heartbeat.
             self._renew(job, job.previous_heartbeat_ns, now_ns)
         if not is_restart:
             return commands
@@ -658,7 +661,7 @@ def _set_awaited(job: RunningJob, *, is_awaited: bool) -> list[SlotCommand]:
 
 
 def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCut) -> work_pb2.DataRequest:
-    """Return the request with which an attempt goes on from its own cut."""
+    """Return the request with which an attempt restarts from its own cut."""
     again = copy(request)
     again.realtime.CopyFrom(work_pb2.RealtimeParams(kind=request.realtime.kind, cut=cut))
     if logged.trade_id:

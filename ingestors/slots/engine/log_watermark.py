@@ -30,10 +30,10 @@ NOT_LOGGED = Logged()
 
 
 class LogWatermark:
-    """The highest id below which nothing is open; the next attempt resumes after it.
+    """Tracks the id up to which all trades are logged or given up. The next attempt resumes after it.
 
     Args:
-        base: everything up to here is settled already; None until the first trade says where it begins.
+        base: the initial watermark; None to set it at the first trade.
         time_ns: exchange time of that trade; 0 where it is not known.
         until_ns: as in :class:`Logged`.
     """
@@ -74,13 +74,13 @@ class LogWatermark:
         self._times.append((number, time_ns))
 
     def begin(self, base: int) -> None:
-        """Say where the ids begin; only the first call counts."""
+        """Set the initial watermark, unless there is one already."""
         if self._base is None:
             self._base = base
             self._absorb()
 
     def settle(self, first: int, last: int) -> None:
-        """Ids first to last, inclusive, are acknowledged or given up; any order, also repeatedly."""
+        """Record that the ids ``first`` to ``last`` are acknowledged or given up. Calls may repeat, in any order."""
         if self._base is not None:
             if first == self._base + 1 and not self._spans:
                 self._base = max(self._base, last)

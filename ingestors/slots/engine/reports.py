@@ -1,4 +1,4 @@
-"""When each job of an ingestor reports to the broker, and in which message. A turn visits only those that are due."""
+"""Schedules and builds the jobs' reports to the broker. Each loop iteration visits only the jobs that are due."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from relay.protocol.v1 import work_pb2
 __all__ = ["ReportSchedule", "heartbeat_of", "renewals_of"]
 
 _RENEWED_MAX = 2_000
-"""Feeds in one message, which then stays below 150 kB."""
+"""The most feeds in one lease renewal, which keeps it below 150 kB."""
 
 
 class ReportSchedule:
@@ -23,7 +23,7 @@ class ReportSchedule:
         self._with_news: dict[JobKey, RunningJob] = {}
 
     def add(self, job: RunningJob) -> None:
-        """Take a job that has started."""
+        """Add a job that has started."""
         self._by_age[job.key] = job
 
     def remove(self, job: RunningJob) -> None:
@@ -37,12 +37,12 @@ class ReportSchedule:
         self._with_news[job.key] = job
 
     def due(self, until_ns: int) -> list[RunningJob]:
-        """Return the jobs that have news, or whose last heartbeat is not later than a time."""
+        """Return the jobs with an urgent change, or whose last heartbeat was at or before ``until_ns``."""
         old = takewhile(lambda job: job.heartbeat_ns <= until_ns, self._by_age.values())
         return [*self._with_news.values(), *(job for job in old if job.key not in self._with_news)]
 
     def sent(self, jobs: Iterable[RunningJob], now_ns: int) -> None:
-        """The heartbeats of these jobs have gone out."""
+        """Record that these jobs' heartbeats were sent."""
         for job in jobs:
             job.has_changed = False
             job.has_advanced = False

@@ -30,7 +30,7 @@ class SlotTable:
     Live slots are made as they are needed, so that thousands of free ones cost nothing.
 
     Args:
-        slots: how many of which exchange.
+        slots: the slot counts of each exchange.
     """
 
     def __init__(self, slots: Iterable[ExchangeSlots]) -> None:
@@ -97,7 +97,7 @@ class SlotTable:
             slot.offered_ns = None
 
     def due_offers(self, now_ns: int, *, every_ns: int) -> list[WorkerSlot]:
-        """Return free slots whose offer is to go out, and note that it goes.
+        """Return the free slots whose offer is due, and record them as offered.
 
         At most ``OFFERS_MAX`` at once, historical slots before live ones; the rest is due at the next call. A released
         slot is always offered once, which tells the broker that its job has ended.
