@@ -75,7 +75,7 @@ def with_quotes(chance, source):
 
 
 def answer_replays(group, log, now_ns):
-    for feed, asked in list(group.questions(now_ns)):
+    for feed, asked in list(group.due_repairs(now_ns)):
         own = [tick for tick in log if asked.topic == f"{tick.ticker}|tick"]
         if asked.by == "sequence":
             numbered = {t.stamp.topic_sequence: t for t in own if t.stamp.publisher_epoch == asked.epoch}
@@ -100,7 +100,7 @@ def play(seed, *, is_native, is_repairing=False, items_max=10**6, policy=BufferP
             live.remove(second, topics[:1])
         transmitter.offer_batch([next(source) for _ in range(chance.randint(1, 30))])
         batch = receiver.poll_batch()
-        live.take_records(batch if is_native else batch.payloads(), step * 10**8)
+        live.dispatch_broadcast(batch if is_native else batch.payloads(), step * 10**8)
         first.group.on_timer(step * 10**8)
         if step % 10 == 0:
             answer_replays(first.group, log, step * 10**8)
@@ -164,7 +164,7 @@ def test_batches_of_quotes_are_the_same():
 def test_a_backlog_on_the_socket_uses_the_lanes_and_is_not_doubled_by_the_broadcast(
     monkeypatch, first_broadcast, doubles_max
 ):
-    monkeypatch.setattr("relay_client.connection.dispatcher._DOUBLES_MAX", doubles_max)
+    monkeypatch.setattr("relay_client.connection.dispatcher._DUPLICATES_MAX", doubles_max)
     live, (transmitter, receiver) = LiveFeeds(lambda _: Future(), lambda _: None), accelerator.Broadcast.heap(1 << 20)
     feed = DispatchTarget(FeedGroup(FeedRules()), ItemBuffer(10**6, BufferPolicy.DROP_OLDEST))
     live.add(feed, parse_market_topic(f"{TICKERS[0]}|tick"), None, 0)
@@ -177,12 +177,12 @@ def test_a_backlog_on_the_socket_uses_the_lanes_and_is_not_doubled_by_the_broadc
                 transmitter.offer_batch([record_of(f"{TICKERS[0]}|tick".encode(), encode(tick)[1])])
             yield receiver.poll_batch()
 
-    live.expect_doubles(on=True)
+    live.expect_duplicates(on=True)
     for batch in bursts(1, 301):
-        for record in live.declined(batch, is_on_socket=lambda: True):
+        for record in live.deliver_by_lanes(batch, is_on_socket=lambda: True):
             assert live.take(split_record(record), 0)
     assert feed.group.lane_ticks > 250
     for batch in bursts(first_broadcast, 401):
-        live.take_records(batch, 0)
+        live.dispatch_broadcast(batch, 0)
     live.flush()
     assert [tick.trade_id for tick in feed.buffer.take(items_max=10**6)] == [str(n) for n in range(1, 401)]

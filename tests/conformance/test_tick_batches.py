@@ -178,7 +178,7 @@ def test_a_repair_by_batches_delivers_what_one_by_ticks_does(seed):
             return answer
 
         requests = RepairRequests(ask, lambda _: None, lambda _: None)
-        while question := feed.next_question(10**9):
+        while question := feed.next_request(10**9):
             requests.ask([(feed, question)], room=100_000, now_ns=0)
         return [one for one in out if isinstance(one, Tick | RepairedRun)], counters
 
@@ -214,7 +214,7 @@ def test_a_repair_from_record_batches_gives_each_tick_once_however_it_is_paged()
         return answer
 
     requests = RepairRequests(ask, lambda _: None, lambda _: None)
-    while question := feed.next_question(10**9):
+    while question := feed.next_request(10**9):
         requests.ask([(feed, question)], room=100_000, now_ns=0)
     assert sorted(int(one.trade_id) for one in out if isinstance(one, Tick)) == list(range(1, 1_001))
 

@@ -17,7 +17,7 @@ from relay_client.calls.books import AsyncBookCalls
 from relay_client.calls.contracts import AsyncContractCalls
 from relay_client.calls.fetching import AsyncFetchCalls
 from relay_client.calls.stored import AsyncStoredCalls
-from relay_client.checks.api import AsyncBarChecks
+from relay_client.checks.api import AsyncBarChecks, AsyncDataChecks  # noqa: F401 - the first is a released alias
 from relay_client.client import SYMBOLS_MAX
 from relay_client.common.flow import run, run_async
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
@@ -89,9 +89,9 @@ class AsyncClient(
         return AsyncTriggers(self, self._context)
 
     @property
-    def checks(self) -> AsyncBarChecks:
+    def checks(self) -> AsyncDataChecks:
         """Read-only checks of stored data; see :attr:`relay_client.Client.checks`."""
-        return AsyncBarChecks(self, self._context)
+        return AsyncDataChecks(self, self._context)
 
     @property
     def recordings(self) -> AsyncRecordings:

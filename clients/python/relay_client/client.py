@@ -16,7 +16,7 @@ from relay_client.calls.books import BookCalls
 from relay_client.calls.contracts import ContractCalls
 from relay_client.calls.fetching import FetchCalls
 from relay_client.calls.stored import StoredCalls
-from relay_client.checks.api import BarChecks
+from relay_client.checks.api import BarChecks, DataChecks  # noqa: F401 - the first is a released alias
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
@@ -101,9 +101,9 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         return Triggers(self, self._context)
 
     @property
-    def checks(self) -> BarChecks:
+    def checks(self) -> DataChecks:
         """Read-only checks of stored data: ``verify``, ``disagreements``, ``premature`` and ``unproven``."""
-        return BarChecks(self, self._context)
+        return DataChecks(self, self._context)
 
     @property
     def recordings(self) -> Recordings:

@@ -16,8 +16,8 @@ from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.common.arguments import checked_ticker, flag, seconds, upper_case, whole
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, result_of, wait
-from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected
-from relay_client.engine.control.answers import IF_STARTING, error_for
+from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected_reply_error
+from relay_client.engine.control.answers import STARTUP_ADVICE, error_for
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol, SymbolList, SymbolState, states_of
@@ -29,10 +29,10 @@ __all__ = [
     "check_readable",
     "check_tickers",
     "checked_symbol_query",
+    "collect_unknown_ticker",
     "find_symbols",
     "has_simulated_rows",
     "is_stored",
-    "noting_unknown",
     "read_statistics",
     "read_symbol_history",
     "unknown_symbol",
@@ -43,7 +43,7 @@ _UNKNOWN_CODES = (ErrorCode.UNKNOWN_SYMBOL, ErrorCode.UNKNOWN_EXCHANGE)
 _LOG = logging.getLogger(__name__)
 
 _RESTARTS_MAX = 5
-"""New statistics may be fetched while the parts of the last ones are read, but not again and again."""
+"""How often the read of statistics starts over because newer ones were published between its parts."""
 
 
 def read_statistics(
@@ -142,19 +142,19 @@ def find_symbols(
         ticker=ticker, exchange=exchange, text=text, refresh=refresh, limit=limit, contracts=contracts
     )
     while True:
-        # Awaited before the question: the update may come between the answer and the wait.
+        # Register for the update before querying, so that one right after the answer is not missed.
         update = context.session.next_update(timeout_s=deadline.left_s())
         try:
             answer = yield from answer_of(context.session.ask(query, timeout_s=deadline.left_s()), context.session)
             if not isinstance(answer, request_pb2.SymbolReply):
-                raise unexpected(answer)
+                raise unexpected_reply_error(answer)
             if answer.status != request_pb2.SymbolReply.PENDING:
                 return _symbols(answer)
             yield from wait(update.future, timeout_s=min(_SYMBOLS_REPEAT_S, deadline.left_s()))
         finally:
             context.session.forget(update)
         if not deadline.left_s():
-            text = f"the deadline passed before the market list arrived ({answer.error_message}); {IF_STARTING}"
+            text = f"the deadline passed before the market list arrived ({answer.error_message}); {STARTUP_ADVICE}"
             raise RetryableError(text, code=ErrorCode.TIMEOUT)
         query.refresh = False
 
@@ -167,7 +167,7 @@ def check_tickers(
     kinds: Mapping[str, Collection[str]] | None = None,
     timeout_s: float | None,
 ) -> Flow[dict[str, PeerError]]:
-    """Return the tickers that no exchange lists or serves, each with its error. A subscription of one would be silent.
+    """Return an error for each ticker that no exchange lists or serves, whose subscription would get no data.
 
     Args:
         kinds: by ticker, what is wanted from the exchange.
@@ -180,18 +180,18 @@ def check_tickers(
         yield from lookup(ticker="", exchange=exchange)
     unknown: dict[str, PeerError] = {}
     for ticker in tickers:
-        with noting_unknown(ticker, unknown):
+        with collect_unknown_ticker(ticker, unknown):
             if not (found := (yield from lookup(ticker=ticker, exchange=""))):
                 raise unknown_symbol(ticker, *found.notices)
-            if refusal := _unserved(found[0], kinds.get(ticker, ()) if kinds else ()):
+            if refusal := _unserved_error(found[0], kinds.get(ticker, ()) if kinds else ()):
                 unknown[ticker] = refusal
     if unknown and len(unknown) == len(tickers) and not exchanges:
         raise unknown[tickers[0]]
     return unknown
 
 
-def _unserved(market: Symbol, wanted: Collection[str]) -> PeerError | None:
-    """Return the error of a market of which nothing wanted is served, and raise that of one which is served in part."""
+def _unserved_error(market: Symbol, wanted: Collection[str]) -> PeerError | None:
+    """Return an error if the exchange serves none of the wanted kinds; raise it if it serves only some."""
     refused = [(kind, reason) for kind, reason in market.unserved if kind in wanted]
     if not refused:
         return None
@@ -233,8 +233,8 @@ def unknown_symbol(ticker: str, *notices: str) -> PeerError:
 
 
 @contextmanager
-def noting_unknown(ticker: str, unknown: dict[str, PeerError]) -> Iterator[None]:
-    """Note the error of a ticker that is neither listed nor stored, so that the others of its list still arrive."""
+def collect_unknown_ticker(ticker: str, unknown: dict[str, PeerError]) -> Iterator[None]:
+    """Collect an unknown ticker's error instead of raising it, so that the rest of a list is still served."""
     try:
         yield
     except PeerError as error:

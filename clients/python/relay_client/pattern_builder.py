@@ -135,11 +135,11 @@ class PatternBuilder:
         Args:
             within: the longest time after the previous event, exclusive.
         """
-        return self._joined("then", condition, _Step.FOLLOWED_BY, within)
+        return self._with_step("then", condition, _Step.FOLLOWED_BY, within)
 
     def then_next(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
         """Add an event that follows directly, among the pattern's events (NEXT); see ``then``."""
-        return self._joined("then_next", condition, _Step.NEXT, within)
+        return self._with_step("then_next", condition, _Step.NEXT, within)
 
     def then_not(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
         """Add a condition that must not occur before the next step, or within a window (NOT_FOLLOWED_BY).
@@ -147,7 +147,7 @@ class PatternBuilder:
         Args:
             within: for the last step, its window from the previous event; by default the pattern's window.
         """
-        return self._joined("then_not", condition, _Step.NOT_FOLLOWED_BY, within)
+        return self._with_step("then_not", condition, _Step.NOT_FOLLOWED_BY, within)
 
     def then_not_next(self, condition: PatternBuilder, *, within: Duration | None = None) -> PatternBuilder:
         """Add a condition that the very next event must not satisfy (NOT_NEXT).
@@ -155,7 +155,7 @@ class PatternBuilder:
         Args:
             within: for the last step, the next event must come less than this after the previous one.
         """
-        return self._joined("then_not_next", condition, _Step.NOT_NEXT, within)
+        return self._with_step("then_not_next", condition, _Step.NOT_NEXT, within)
 
     def times(self, n: int, *, of_last: int | None = None, in_last: Duration | None = None) -> PatternBuilder:
         """Return a condition that holds when this one has matched n times.
@@ -193,10 +193,10 @@ class PatternBuilder:
         compile_pattern(pattern)
         return pattern
 
-    def _joined(
+    def _with_step(
         self, method: str, condition: PatternBuilder, how: trigger_pb2.PatternStep.Contiguity, within: Duration | None
     ) -> PatternBuilder:
-        step = _single(method, condition)
+        step = _single_step(method, condition)
         step.contiguity = how
         step.within_ms = 0 if within is None else milliseconds("within", within)
         return replace(self, steps=(*self.steps, step.SerializeToString(deterministic=True)))
@@ -385,7 +385,7 @@ def _condition(step: trigger_pb2.PatternStep) -> PatternBuilder:
     return PatternBuilder((step.SerializeToString(deterministic=True),))
 
 
-def _single(method: str, condition: Any) -> trigger_pb2.PatternStep:
+def _single_step(method: str, condition: Any) -> trigger_pb2.PatternStep:
     is_builder = isinstance(condition, PatternBuilder)
     if not is_builder or len(condition.steps) != 1 or condition.within_ms or condition.skips_past_last:
         got = "a sequence or window; add its steps one by one" if is_builder else shown(condition)
@@ -394,7 +394,7 @@ def _single(method: str, condition: Any) -> trigger_pb2.PatternStep:
 
 
 def _leaf(method: str, condition: Any) -> trigger_pb2.PatternCondition:
-    step = _single(method, condition)
+    step = _single_step(method, condition)
     kind = step.WhichOneof("condition")
     if kind in ("n_of_m", "repeat"):
         raise PatternError(method, "expected a condition on one ticker: n_of and times do not nest")

@@ -12,12 +12,12 @@ from relay.errors import PeerError, SettingsError
 from relay.model.kinds.registry import kind_word
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
-from relay_client.common.arguments import checked_pattern, items, typed_kind
+from relay_client.common.arguments import canonical_kind_name, checked_pattern, items
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular
 from relay_client.common.preview import Preview
 from relay_client.common.times import parse_range
-from relay_client.market_flows import find_symbols, noting_unknown, warn_unknown
+from relay_client.market_flows import collect_unknown_ticker, find_symbols, warn_unknown
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -87,7 +87,7 @@ def expand_tickers(
     period_seconds: int | None = None,
     timeout_s: float | None,
 ) -> Flow[list[str]]:
-    """Return each ticker once. A pattern stands for the markets that trade, or with ``kind``, for the stored ones.
+    """Return the distinct tickers. A pattern matches the markets that trade or, with ``kind``, the stored ones.
 
     Raises:
         PeerError: UNKNOWN_SYMBOL; a pattern matches nothing.
@@ -100,9 +100,11 @@ def expand_tickers(
         if "*" not in pattern:
             matches = [pattern]
         elif kind is None:
-            matches = yield from _listed(context, pattern, timeout_s)
+            matches = yield from _listed_tickers(context, pattern, timeout_s)
         else:
-            matches = yield from _stored(context, pattern, typed_kind(kind), since_ns, period_seconds, timeout_s)
+            matches = yield from _stored_tickers(
+                context, pattern, canonical_kind_name(kind), since_ns, period_seconds, timeout_s
+            )
         if not matches:
             where = "trading market (see `relay symbols`)"
             if kind is not None:
@@ -150,7 +152,7 @@ def takes_lists(read: F) -> F:
         found = ByTicker[Any]()
         unknown = dict[str, PeerError]()
         for name in names:
-            with noting_unknown(name, unknown):
+            with collect_unknown_ticker(name, unknown):
                 found[name] = yield from read(context, name, *rest, **options)
         if not found:
             raise unknown[names[0]]
@@ -161,7 +163,7 @@ def takes_lists(read: F) -> F:
     return cast("F", flow)
 
 
-def _listed(context: ClientContext, pattern: str, timeout_s: float | None) -> Flow[list[str]]:
+def _listed_tickers(context: ClientContext, pattern: str, timeout_s: float | None) -> Flow[list[str]]:
     _, dot, exchange = pattern.rpartition(".")
     markets = yield from find_symbols(
         context,
@@ -178,7 +180,7 @@ def _listed(context: ClientContext, pattern: str, timeout_s: float | None) -> Fl
     return [one.ticker for one in markets if one.status == "ACTIVE" and _matches(one.ticker, pattern)]
 
 
-def _stored(
+def _stored_tickers(
     context: ClientContext, pattern: str, kind: str, since_ns: int, period_seconds: int | None, timeout_s: float | None
 ) -> Flow[list[str]]:
     wide = pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"
@@ -189,5 +191,5 @@ def _stored(
 
 
 def _matches(ticker: str, pattern: str) -> bool:
-    """``*/USDT`` leaves the exchange open."""
+    """Return whether a ticker matches a pattern. One without an exchange, such as ``*/USDT``, matches any."""
     return fnmatchcase(ticker, pattern) or ("." not in pattern and fnmatchcase(ticker, f"{pattern}.*"))

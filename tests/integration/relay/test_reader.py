@@ -63,7 +63,7 @@ def test_a_page_of_a_sparse_range_ends_after_its_last_bar(where, rows):
 
 def test_a_read_resumes_after_the_reader_restarts(where, monkeypatch):
     with ExitStack() as running:
-        at, decode, parts = running.enter_context(running_reader(where, page_rows=300)), reader_link._rows, []
+        at, decode, parts = running.enter_context(running_reader(where, page_rows=300)), reader_link._decode_rows, []
 
         def restart_at_the_second(data):
             parts.append(data)
@@ -72,7 +72,7 @@ def test_a_read_resumes_after_the_reader_restarts(where, monkeypatch):
                 running.enter_context(running_reader(where, at, page_rows=200))
             return decode(data)
 
-        monkeypatch.setattr(reader_link, "_rows", restart_at_the_second)
+        monkeypatch.setattr(reader_link, "_decode_rows", restart_at_the_second)
         with remote_tables(at) as remote:
             assert remote.read_bars(BTC, 60, within=DAY)["start"] == bars(range(1_000))["start"]
     with remote_tables(at, request_timeout_seconds=1) as remote, pytest.raises(RetryableError, match=at):

@@ -81,7 +81,7 @@ class _Subscriber:
         self.topic = parse_market_topic(topic)
         self.group = FeedGroup(FeedRules(), shape=BookShape(0, is_conflating=True))
         self.group.add(self.topic, start_ns=None, now_ns=START_NS)
-        self.group.on_in_force(START_NS, was_cut=False)
+        self.group.on_subscribed(START_NS, was_interrupted=False)
         self.events = []
         self._value = None
 
@@ -229,7 +229,7 @@ class TrueWorld(NullSink, NullForwarder):
     async def _turn_ingestor(self):
         """Requests and timers come before the sockets, which is the worst order after a pause."""
         for subscriber in self.subscribers.values():
-            for topic in subscriber.group.join_requests(self.now_ns)[0]:
+            for topic in subscriber.group.snapshot_requests(self.now_ns)[0]:
                 self.feeds[subscriber.topic.feed].on_subscription(topic, is_on=True)
         for name, feed in self.feeds.items():
             ticker, kind = name.split("|")
@@ -248,5 +248,5 @@ class TrueWorld(NullSink, NullForwarder):
             self.feeds[feed_name(event.ticker, kind)].on_event(event)
 
         protocol = _PROTOCOLS[kind, self._is_contract]
-        plan = ConnectionPlan(protocol, rules=PlanRules(needs_proof=True), jitter=lambda _: 0)
+        plan = ConnectionPlan(protocol, rules=PlanRules(tracks_freshness=True), jitter=lambda _: 0)
         return MemorySockets(plan, self, partial(_Link, self.exchange), deliver)

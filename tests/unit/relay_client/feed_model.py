@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client import Loss, Tick
 from relay_client.engine.feeds.loss_tracker import FeedCounters
-from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairRequest
 from relay_client.engine.feeds.tick_feed import TickFeed
 from tests.support.feeds.live_world import BTC_TICK, ReplayLog, tick
 
@@ -42,7 +42,7 @@ class FeedModel:
         self.epoch, self.sequence = 1, 0
         self.sent: list[int] = []
         self.held: list[market_pb2.Tick] = []
-        self.questions: list[RepairQuestion] = []
+        self.questions: list[RepairRequest] = []
 
     @property
     def ticks(self) -> list[Tick]:
@@ -108,11 +108,11 @@ class FeedModel:
             # Fine at first, when there is something to do; then coarse.
             self.now_ns += STEP_NS if self.now_ns - begun_ns < 2_000_000_000 else 40 * STEP_NS
             self.feed.on_timer(self.now_ns)
-            while (question := self.feed.next_question(self.now_ns)) is not None:
+            while (question := self.feed.next_request(self.now_ns)) is not None:
                 self.questions.append(question)
                 self._answer(question)
 
-    def _answer(self, question: RepairQuestion) -> None:
+    def _answer(self, question: RepairRequest) -> None:
         if self.is_log_away:
             self.feed.on_failed(question, "the log is away", self.now_ns, is_final=False)
             return

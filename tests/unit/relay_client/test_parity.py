@@ -6,7 +6,7 @@ import typing
 import pytest
 
 from relay_client import AsyncClient, AsyncTriggers, Client, Triggers
-from relay_client.checks.api import AsyncBarChecks, BarChecks
+from relay_client.checks.api import AsyncDataChecks, DataChecks
 
 
 def parameters(function):
@@ -21,7 +21,7 @@ def calls(kind):
 
 
 @pytest.mark.parametrize(
-    ("blocking", "awaited"), [(Client, AsyncClient), (Triggers, AsyncTriggers), (BarChecks, AsyncBarChecks)]
+    ("blocking", "awaited"), [(Client, AsyncClient), (Triggers, AsyncTriggers), (DataChecks, AsyncDataChecks)]
 )
 def test_both_have_the_same_calls_and_none_takes_arbitrary_keywords(blocking, awaited):
     assert calls(blocking) == calls(awaited)

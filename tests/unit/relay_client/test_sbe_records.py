@@ -55,7 +55,7 @@ class World:
         self.counts[name] += 1
 
     def take(self, *records: bytes) -> list[Any]:
-        self.feeds.take_records(list(records), 0)
+        self.feeds.dispatch_broadcast(list(records), 0)
         heard = list(self.group.heard)
         self.group.heard.clear()
         return heard
@@ -109,7 +109,7 @@ def test_what_is_no_message_is_counted_by_name() -> None:
 @pytest.mark.parametrize("is_sbe", [True, False])
 def test_what_came_by_the_socket_already_is_not_taken_again(is_sbe: bool) -> None:
     world = World(is_sbe=is_sbe)
-    world.feeds.expect_doubles(on=True)
+    world.feeds.expect_duplicates(on=True)
     unknown_field = b"\xf8\x3f\x01"
     for number in range(3):
         assert world.feeds.take((T, b"\1", b"\4" + tick(number).SerializeToString() + unknown_field), 0)

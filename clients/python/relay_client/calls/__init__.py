@@ -1,1 +1,1 @@
-"""The calls of the two clients, by subject. Each runs a flow, blocking or in an event loop."""
+"""The methods of ``Client`` and ``AsyncClient``, as mixins by subject. The logic is in shared generators (flows)."""

@@ -173,7 +173,7 @@ class BarCalls:
 
 
 class AsyncBarCalls:
-    """The same calls of :class:`~relay_client.AsyncClient`."""
+    """The methods of :class:`~relay_client.AsyncClient` that request bars."""
 
     _context: ClientContext
 

@@ -35,7 +35,7 @@ from relay_client.stored.books.samples import (
     read_book_samples,
     sample_times,
 )
-from relay_client.stored.lives import with_life
+from relay_client.stored.lives import with_lifetime_warnings
 from relay_client.stored.quotes.clocks import QuoteClock, clocked_records
 from relay_client.stored.quotes.samples import read_quote_samples
 from relay_client.stored.requests import OnProgress
@@ -48,7 +48,7 @@ from relay_client.values.feed_events import BookUnavailable
 
 __all__ = ["AsyncBookCalls", "BookCalls"]
 
-_SILENT = "no ingestor has answered"
+_NO_ANSWER_REASON = "no ingestor has answered"
 
 
 class BookCalls:
@@ -64,8 +64,8 @@ class BookCalls:
     ) -> Subscription[Book]:
         """Subscribe to live order books.
 
-        Iterating yields each :class:`Book` after it has changed. A book equals the exchange's; while that is in doubt
-        none comes, and a :class:`BookUnavailable` event says why.
+        Iterating yields each :class:`Book` after it has changed. No book is yielded while it may differ from the
+        exchange's; a :class:`BookUnavailable` event gives the reason.
 
         Args:
             depth: levels of each side; all by default, which costs more.
@@ -109,12 +109,12 @@ class BookCalls:
                 fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout), timeout
             )
         _check_not_fetched(fetch=fetch)
-        timeout_s = _seconds(self._context, timeout)
+        timeout_s = _timeout_seconds(self._context, timeout)
         with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
             if (book := books.next(timeout=timeout_s)) is not None:
                 return book
             reasons = [event.reason for event in books.events() if isinstance(event, BookUnavailable)]
-        raise _none_live(ticker, timeout_s, reasons[-1] if reasons else _SILENT)
+        raise _no_live_book_error(ticker, timeout_s, reasons[-1] if reasons else _NO_ANSWER_REASON)
 
     @overload
     def book_samples(
@@ -185,7 +185,7 @@ class BookCalls:
             start, end, last, unit: as in :meth:`history`.
             every: such as ``100ms``, ``1s`` or ``1m``. The times are its multiples.
             at: exchange times instead of a range, in any order, which the result keeps.
-            amounts: ``base`` converts the frame's amounts, and takes ``cost_amount``, in the base asset.
+            amounts: with ``base``, the frame's amounts and ``cost_amount`` are in the base asset.
             cost_amount, cost_value: add to the frame ``buy_price`` and ``sell_price``, the mean prices of a market
                 order as in :meth:`Book.cost`. It takes every known level, whatever ``depth`` is.
             fetch, on_progress: first fetch what is missing, as :meth:`fetch_records` does. With ``at``, that is the
@@ -290,12 +290,12 @@ class BookCalls:
 
         Args:
             start, end, last, unit, limit, timeout: as in :meth:`ticks`.
-            clock: for quotes without an exchange time. With ``exchange``, their ``time``, the range and ``missing``
-                go by its estimate. ``stored`` keeps the time of receipt, as the default does with a
-                :class:`ClockWarning`.
+            clock: how quotes without an exchange time are dated. With ``exchange``, their ``time``, the range and
+                ``missing`` use an estimated exchange time. ``stored`` keeps the time of receipt; so does the default,
+                but with a :class:`ClockWarning`.
         """
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        reading = with_life(self._context, read(self._context, ticker, QUOTE.name))
+        reading = with_lifetime_warnings(self._context, read(self._context, ticker, QUOTE.name))
         return run(clocked_records(self._context, reading, clock, limit), timeout)
 
     @overload
@@ -348,7 +348,7 @@ class BookCalls:
         return run(read(self._context, cast("str", ticker), QUOTE.name, *times), timeout)
 
     def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
-        """Return what an amount of 1 is in a market's trades, books and bars, such as 0.01 BTC.
+        """Return the unit of the amounts in a market's trades, books and bars, such as 0.01 BTC.
 
         It is None for an imported contract whose size no market list states.
         """
@@ -393,8 +393,8 @@ class AsyncBookCalls:
             flow = fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout)
             return await run_async(flow, timeout)
         _check_not_fetched(fetch=fetch)
-        timeout_s = _seconds(self._context, timeout)
-        reason = _SILENT
+        timeout_s = _timeout_seconds(self._context, timeout)
+        reason = _NO_ANSWER_REASON
         async with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
@@ -402,7 +402,7 @@ class AsyncBookCalls:
                         if isinstance(item, Book):
                             return item
                         reason = item.reason if isinstance(item, BookUnavailable) else reason
-        raise _none_live(ticker, timeout_s, reason)
+        raise _no_live_book_error(ticker, timeout_s, reason)
 
     @overload
     async def book_samples(
@@ -553,7 +553,7 @@ class AsyncBookCalls:
     ) -> StoredRecords[Quote]:
         """Return stored best bids and asks; see :meth:`relay_client.Client.quotes`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        reading = with_life(self._context, read(self._context, ticker, QUOTE.name))
+        reading = with_lifetime_warnings(self._context, read(self._context, ticker, QUOTE.name))
         return await run_async(clocked_records(self._context, reading, clock, limit), timeout)
 
     @overload
@@ -603,7 +603,7 @@ class AsyncBookCalls:
         return await run_async(read(self._context, cast("str", ticker), QUOTE.name, *times), timeout)
 
     async def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
-        """Return what an amount of 1 is in a market; see :meth:`relay_client.Client.amount_unit`."""
+        """Return the unit of a market's amounts; see :meth:`relay_client.Client.amount_unit`."""
         return await run_async(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout), timeout)
 
 
@@ -616,9 +616,9 @@ def _check_not_fetched(*, fetch: bool) -> None:
         raise SettingsError("expected at with fetch, got none; a live book is not fetched")
 
 
-def _seconds(context: ClientContext, timeout: float | None) -> float:
+def _timeout_seconds(context: ClientContext, timeout: float | None) -> float:
     return seconds("timeout", timeout, context.settings.request_timeout_seconds)
 
 
-def _none_live(ticker: str, timeout_s: float, reason: str) -> BookUnavailableError:
+def _no_live_book_error(ticker: str, timeout_s: float, reason: str) -> BookUnavailableError:
     return BookUnavailableError(f"the book of {ticker} is unavailable after {timeout_s:g} s: {reason}")

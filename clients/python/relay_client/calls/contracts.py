@@ -15,7 +15,7 @@ from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.stored.fetching import span_of
-from relay_client.stored.lives import records_in_life, with_life
+from relay_client.stored.lives import records_in_life, with_lifetime_warnings
 from relay_client.stored.price_candles import read_price_candles
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.tick_flows import read_records
@@ -111,7 +111,7 @@ class ContractCalls:
     ) -> StoredRecords[DerivativeTicker]:
         """Return stored mark prices, funding and open interest; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(with_life(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout)
+        return run(with_lifetime_warnings(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout)
 
     def liquidations(
         self,
@@ -126,7 +126,7 @@ class ContractCalls:
     ) -> StoredRecords[Liquidation]:
         """Return stored liquidations; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(with_life(self._context, read(self._context, ticker, LIQUIDATION.name)), timeout)
+        return run(with_lifetime_warnings(self._context, read(self._context, ticker, LIQUIDATION.name)), timeout)
 
 
 class AsyncContractCalls:
@@ -219,7 +219,9 @@ class AsyncContractCalls:
     ) -> StoredRecords[DerivativeTicker]:
         """Return stored mark prices, funding and open interest; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(with_life(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout)
+        return await run_async(
+            with_lifetime_warnings(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout
+        )
 
     async def liquidations(
         self,
@@ -234,4 +236,6 @@ class AsyncContractCalls:
     ) -> StoredRecords[Liquidation]:
         """Return stored liquidations; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(with_life(self._context, read(self._context, ticker, LIQUIDATION.name)), timeout)
+        return await run_async(
+            with_lifetime_warnings(self._context, read(self._context, ticker, LIQUIDATION.name)), timeout
+        )

@@ -72,7 +72,7 @@ class FetchCalls:
 
 
 class AsyncFetchCalls:
-    """The same calls of :class:`~relay_client.AsyncClient`."""
+    """The methods of :class:`~relay_client.AsyncClient` that fetch past rows."""
 
     _context: ClientContext
 

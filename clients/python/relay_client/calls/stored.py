@@ -16,7 +16,7 @@ from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
 from relay_client.live.tick_player import TickPlayer, open_player, stored_topic, stored_topics
 from relay_client.stored.fetching import fetched_ticks, span_of
-from relay_client.stored.lives import batches_in_life, completeness_in_life, records_in_life, with_life
+from relay_client.stored.lives import batches_in_life, completeness_in_life, records_in_life, with_lifetime_warnings
 from relay_client.stored.quotes.clocks import QuoteClock, clocked_batches, clocked_records
 from relay_client.stored.quotes.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
 from relay_client.stored.replay.reads import ReplayClock, ReplayReads
@@ -99,11 +99,14 @@ class StoredCalls:
             with_quote: add to the frame the quote strictly before each trade, or else the book's best levels; null
                 where neither is proved: ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount``, ``quote_clock``.
             markouts: spans such as ``["1s", "1m"]``; add the mid price so long after each trade, as ``mid_1s``.
-            mid_of: another ticker, whose mid price the markouts take. The quote stays that of the trade's market.
+            mid_of: another ticker, whose mid price is used for the markouts. The quote is still from the trade's
+                market.
         """
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
-        reading = with_life(self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit)))
+        reading = with_lifetime_warnings(
+            self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+        )
         return run(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     def records(
@@ -176,7 +179,7 @@ class StoredCalls:
 
         Args:
             by: ``count`` of trades, their ``amount``, or their ``value`` in the quote asset.
-            size: at which a bar closes.
+            size: the count, amount or value at which a bar closes.
             start, end, last, unit, timeout: as in :meth:`ticks`.
         """
         span = span_of(start, end, last, unit)
@@ -276,7 +279,7 @@ class StoredCalls:
 
 
 class AsyncStoredCalls:
-    """The same calls of :class:`~relay_client.AsyncClient`."""
+    """The methods of :class:`~relay_client.AsyncClient` that read and replay recorded data."""
 
     _context: ClientContext
 
@@ -333,7 +336,9 @@ class AsyncStoredCalls:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
-        reading = with_life(self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit)))
+        reading = with_lifetime_warnings(
+            self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+        )
         return await run_async(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def records(

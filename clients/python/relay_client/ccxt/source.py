@@ -18,7 +18,7 @@ from relay.protocol.codes import ErrorCode
 from relay_client.ccxt.feeds import KEPT_ROWS, Feeds, WatchedTopic
 from relay_client.ccxt.rows import candle_row, market_row, price_candle_row, statistics_row, trade_row
 from relay_client.client import Client
-from relay_client.common.patience import impatient
+from relay_client.common.fail_fast import failing_fast
 
 __all__ = ["RelaySource"]
 
@@ -87,7 +87,7 @@ class RelaySource:
                 "derivative": self._derivative,
                 "watch": self._watch,
             }
-            with impatient():
+            with failing_fast():
                 return {"result": calls[call](now_ns, **asked)}
         except RelayError as error:
             return {"error": _error_name(error), "text": str(error)}

@@ -26,7 +26,7 @@ from relay_client.values.verification import Verification
 if TYPE_CHECKING:
     from relay.tables.port import PrematureRange
 
-__all__ = ["AsyncBarChecks", "BarChecks", "Disagreement", "verified_span"]
+__all__ = ["AsyncBarChecks", "AsyncDataChecks", "BarChecks", "DataChecks", "Disagreement", "verified_span"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class Disagreement:
     values: dict[str, tuple[Decimal, Decimal]]
 
 
-class BarChecks:
+class DataChecks:
     """Read-only checks of stored data, available as ``client.checks``."""
 
     def __init__(self, owner: object, context: ClientContext) -> None:
@@ -123,7 +123,7 @@ class BarChecks:
         return run(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout), timeout)
 
 
-class AsyncBarChecks:
+class AsyncDataChecks:
     """The same checks of :class:`~relay_client.AsyncClient`."""
 
     def __init__(self, owner: object, context: ClientContext) -> None:
@@ -141,7 +141,7 @@ class AsyncBarChecks:
         fetch: bool = False,
         timeout: float | None = None,
     ) -> Verification:
-        """See :meth:`BarChecks.verify`."""
+        """See :meth:`DataChecks.verify`."""
         span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
         return await run_async(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout), timeout)
 
@@ -155,7 +155,7 @@ class AsyncBarChecks:
         unit: TimeUnit | None = None,
         timeout: float | None = None,
     ) -> Verification:
-        """See :meth:`BarChecks.verdicts`."""
+        """See :meth:`DataChecks.verdicts`."""
         span = _stored_span(start=start, end=end, last=last, unit=unit)
         return await run_async(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout), timeout)
 
@@ -169,18 +169,18 @@ class AsyncBarChecks:
         unit: TimeUnit | None = None,
         timeout: float | None = None,
     ) -> list[Disagreement]:
-        """See :meth:`BarChecks.disagreements`."""
+        """See :meth:`DataChecks.disagreements`."""
         flow = _disagreements(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         return await run_async(flow, timeout)
 
     async def premature(
         self, *, settling: str | int | None = None, timeout: float | None = None
     ) -> Sequence[PrematureRange]:
-        """See :meth:`BarChecks.premature`."""
+        """See :meth:`DataChecks.premature`."""
         return await run_async(_premature(self._context, settling, timeout), timeout)
 
     async def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
-        """See :meth:`BarChecks.unproven`."""
+        """See :meth:`DataChecks.unproven`."""
         return await run_async(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout), timeout)
 
 
@@ -249,3 +249,8 @@ def _disagreement(row: dict[str, Any]) -> Disagreement:
         if None not in (made, fetched) and made != fetched
     }
     return Disagreement(row["period_seconds"], row["start"], values)
+
+
+# Released names of the two classes.
+BarChecks = DataChecks
+AsyncBarChecks = AsyncDataChecks

@@ -17,7 +17,7 @@ from relay.model.ranges import Range
 from relay.model.times import format_ns, parse_iso_ns
 from relay_client.checks.api import Disagreement
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.market_flows import noting_unknown
+from relay_client.market_flows import collect_unknown_ticker
 from relay_client.values.completeness import Completeness
 
 __all__ = ["command"]
@@ -64,7 +64,7 @@ def command(
         found = []
         unknown = dict[str, PeerError]()
         for name in client.tickers(tickers, kind="tick", timeout=timeout):
-            with noting_unknown(name, unknown):
+            with collect_unknown_ticker(name, unknown):
                 found.append((client.completeness(name, **asked), client.checks.disagreements(name, **asked)))
     if found:
         _show(found, span, html_file, as_json=as_json)

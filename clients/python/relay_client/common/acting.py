@@ -5,5 +5,5 @@ from contextvars import ContextVar
 __all__ = ["ACTING_MARK", "ACTING_USER"]
 
 ACTING_MARK: ContextVar[str] = ContextVar("acting_mark", default="")
-"""The mark of new ids in this task; empty for that of the client's own key."""
+"""Identifies the web user who owns new request and trigger ids. If empty, they belong to the client's own key."""
 ACTING_USER: ContextVar[str] = ContextVar("acting_user", default="")

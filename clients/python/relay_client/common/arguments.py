@@ -24,6 +24,7 @@ __all__ = [
     "TIMEOUT_SECONDS_MAX",
     "batch_kind",
     "callback",
+    "canonical_kind_name",
     "check_choice",
     "checked_kind",
     "checked_pattern",
@@ -34,7 +35,6 @@ __all__ = [
     "seconds",
     "stored_kind",
     "text",
-    "typed_kind",
     "upper_case",
     "whole",
 ]
@@ -45,7 +45,7 @@ _ITEMS_MAX = 1_000_000
 
 
 def text(name: str, value: Any, *, code: str = ErrorCode.INVALID_SETTINGS) -> str:
-    """Return the value if it is text that can be sent.
+    """Return the argument if it is a string that can be encoded as UTF-8.
 
     Raises:
         SettingsError: with ``code``.
@@ -54,13 +54,15 @@ def text(name: str, value: Any, *, code: str = ErrorCode.INVALID_SETTINGS) -> st
         try:
             value.encode()
         except UnicodeEncodeError as error:
-            raise SettingsError(f"expected {name} as text in Unicode, got {_shown(value)}", code=code) from error
+            raise SettingsError(
+                f"expected {name} as text in Unicode, got {_describe_value(value)}", code=code
+            ) from error
         return str(value)
-    raise SettingsError(f"expected {name} as text, got {_shown(value)}", code=code)
+    raise SettingsError(f"expected {name} as text, got {_describe_value(value)}", code=code)
 
 
 def whole(name: str, value: Any, *, low: int, high: int, code: str = ErrorCode.INVALID_SETTINGS) -> int:
-    """Return an integer within its bounds; numpy's integers count, booleans and floats do not.
+    """Return the argument if it is an integer within the bounds. Accepts numpy integers, but no booleans or floats.
 
     Raises:
         SettingsError: with ``code``.
@@ -72,11 +74,13 @@ def whole(name: str, value: Any, *, low: int, high: int, code: str = ErrorCode.I
             number = low - 1
         if low <= number <= high:
             return number
-    raise SettingsError(f"expected {name} as a whole number of {low} to {high}, got {_shown(value)}", code=code)
+    raise SettingsError(
+        f"expected {name} as a whole number of {low} to {high}, got {_describe_value(value)}", code=code
+    )
 
 
 def seconds(name: str, value: Any, default: float) -> float:
-    """Return a time to wait, the default for None.
+    """Return a timeout argument in seconds, or the default if it is None.
 
     Raises:
         SettingsError: it is not a finite number from 0 to TIMEOUT_SECONDS_MAX.
@@ -90,18 +94,18 @@ def seconds(name: str, value: Any, default: float) -> float:
             number = math.inf
         if 0 <= number <= TIMEOUT_SECONDS_MAX:
             return number
-    raise SettingsError(f"expected {name} as seconds of 0 to {TIMEOUT_SECONDS_MAX}, got {_shown(value)}")
+    raise SettingsError(f"expected {name} as seconds of 0 to {TIMEOUT_SECONDS_MAX}, got {_describe_value(value)}")
 
 
 def flag(name: str, value: Any) -> bool:
-    """Return True or False; numpy's booleans count.
+    """Return the argument as a bool. Accepts only Python's and numpy's booleans.
 
     Raises:
         SettingsError: it is something else.
     """
     if isinstance(value, bool) or type(value).__name__ in ("bool_", "bool"):
         return bool(value)
-    raise SettingsError(f"expected {name} to be True or False, got {_shown(value)}")
+    raise SettingsError(f"expected {name} to be True or False, got {_describe_value(value)}")
 
 
 def callback(name: str, value: Any) -> None:
@@ -111,15 +115,15 @@ def callback(name: str, value: Any) -> None:
         SettingsError: it cannot be called, or a call would not run it.
     """
     if value is not None and not callable(value):
-        raise SettingsError(f"expected {name} as a function, got {_shown(value)}")
-    if any(map(_is_lazy, (value, getattr(value, "__call__", None)))):  # noqa: B004
+        raise SettingsError(f"expected {name} as a function, got {_describe_value(value)}")
+    if any(map(_is_async_or_generator, (value, getattr(value, "__call__", None)))):  # noqa: B004
         raise SettingsError(
             f"expected {name} as a plain function, got an async or generator function, whose body would never run; "
             "in a coroutine, iterate with `async for` and AsyncClient instead"
         )
 
 
-def _is_lazy(function: Any) -> bool:
+def _is_async_or_generator(function: Any) -> bool:
     checks = inspect.iscoroutinefunction, inspect.isasyncgenfunction, inspect.isgeneratorfunction
     return any(check(function) for check in checks)
 
@@ -132,14 +136,14 @@ def items(name: str, value: Any, *, code: str = ErrorCode.INVALID_SETTINGS) -> l
     """
     found: Iterator[Any] | None = None
     if isinstance(value, Iterable) and not isinstance(value, str | bytes):
-        with suppress(TypeError):  # an array without dimensions says it can be gone through
+        with suppress(TypeError):  # a 0-dimensional numpy array is an Iterable, but iter() fails
             found = iter(value)
     if found is None:
-        raise SettingsError(f"expected {name} as a list, got {_shown(value)}", code=code)
+        raise SettingsError(f"expected {name} as a list, got {_describe_value(value)}", code=code)
     return list(islice(found, _ITEMS_MAX))
 
 
-def _shown(value: Any) -> str:
+def _describe_value(value: Any) -> str:
     try:
         shown = ascii(value)
     except Exception:  # noqa: BLE001 - the text of an error must not be another error
@@ -156,15 +160,15 @@ def batch_kind(kind: object, topics: Iterable[str]) -> Kind:
     if len(kinds) == 1:
         return kinds[0]
     if names and not names & {TICK.name, ""}:
-        # No error, because a topic of ticks may be added later.
+        # Only warn, because a topic of ticks may be added later.
         choices = " or ".join(f"kind={one.name!r}" for one in kinds)
         advice = f"pass {choices}" if kinds else "iterate over the subscription instead"
         warnings.warn(f"batches() yields ticks, but no topic has any; {advice}", stacklevel=3)
     return TICK
 
 
-def typed_kind(kind: Any) -> Any:
-    """Return a kind's name for a word such as "trades". Anything else is left for the check that follows."""
+def canonical_kind_name(kind: Any) -> Any:
+    """Return the kind's name for a synonym such as "trades". Other values are returned unchanged."""
     return kind_name(kind) if isinstance(kind, str) else kind
 
 
@@ -175,14 +179,14 @@ def checked_kind(kind: object) -> Kind:
         SettingsError: INVALID_TOPIC, listing the known kinds.
     """
     try:
-        return series_kind(typed_kind(kind))
+        return series_kind(canonical_kind_name(kind))
     except PeerError as error:
         raise SettingsError(str(error), code=error.code) from error
 
 
 def stored_kind(kind: object) -> Kind:
-    """Like :func:`checked_kind`, for a read of stored rows, which may also name late states."""
-    return LATE_KINDS.get(str(typed_kind(kind))) or checked_kind(kind)
+    """Like :func:`checked_kind`, but also accept the kinds in ``LATE_KINDS``, which exist only as stored rows."""
+    return LATE_KINDS.get(str(canonical_kind_name(kind))) or checked_kind(kind)
 
 
 def checked_ticker(ticker: object) -> str:
@@ -226,7 +230,7 @@ def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
     """Raise if an argument is not one of its choices.
 
     Raises:
-        SettingsError: names them.
+        SettingsError: lists the choices.
     """
     if not isinstance(value, str) or value not in choices:
         raise SettingsError(f"expected {name} to be {' or '.join(map(repr, map(str, choices)))}, got {value!r}")

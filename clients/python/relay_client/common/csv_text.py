@@ -15,7 +15,7 @@ __all__ = ["as_text", "csv_header", "csv_lines"]
 
 
 def csv_header(names: Sequence[str]) -> bytes:
-    """Return the first line."""
+    """Return the CSV header line."""
     return csv_lines([pa.array([name]) for name in names])
 
 

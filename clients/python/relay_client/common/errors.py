@@ -5,7 +5,7 @@ from relay.protocol.codes import ErrorCode
 
 __all__ = ["error_for"]
 
-_PASSING = frozenset(
+_RETRYABLE_CODES = frozenset(
     {
         ErrorCode.UNAVAILABLE,
         ErrorCode.TIMEOUT,
@@ -26,7 +26,7 @@ _PASSING = frozenset(
 
 def error_for(code: str, text: str) -> RelayError:
     """Return the exception for a code. Its class tells the caller what to do."""
-    if code in _PASSING:
+    if code in _RETRYABLE_CODES:
         return RetryableError(text or "try again", code=code)
     if code == ErrorCode.STORAGE:
         return StorageError(text or "the tables or the job store failed", code=code)

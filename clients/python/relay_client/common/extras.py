@@ -1,4 +1,4 @@
-"""Packages that only some results need."""
+"""Imports of optional packages, such as pandas."""
 
 from __future__ import annotations
 

@@ -21,9 +21,9 @@ from relay_client.common.csv_text import csv_header, csv_lines
 __all__ = ["STANDARD_OUTPUT", "batch_writer", "encoded", "whole_file", "write_batches", "write_table"]
 
 STANDARD_OUTPUT = Path("-")
-_TEXT_ROWS = 8_192
-_TEXT_BYTES = 2 << 20
-"""What becomes text at once."""
+_CSV_CHUNK_ROWS = 8_192
+_CSV_CHUNK_BYTES = 2 << 20
+"""The most bytes of rows that are converted to CSV in one step."""
 Rows: TypeAlias = pa.Table | pa.RecordBatch
 
 
@@ -36,7 +36,7 @@ def batch_writer(file: Any, schema: pa.Schema, container: str) -> Iterator[Calla
     elif container == "csv":
 
         def write(rows: Rows) -> None:
-            for part in bounded_parts([pa.table(rows)], rows_max=_TEXT_ROWS, bytes_max=_TEXT_BYTES):
+            for part in bounded_parts([pa.table(rows)], rows_max=_CSV_CHUNK_ROWS, bytes_max=_CSV_CHUNK_BYTES):
                 for batch in part.to_batches():
                     file.write(csv_lines(batch.columns))
 
@@ -62,18 +62,20 @@ def write_batches(batches: Iterable[Rows], path: Path, container: str) -> int:
 
 
 def write_table(rows: pa.Table, path: Path) -> None:
-    """Write a file in the container that its suffix names, also without rows."""
+    """Write a table, even an empty one, in the file format that the path's suffix names."""
     with whole_file(path) as file, batch_writer(file, rows.schema, path.suffix.removeprefix(".")) as write:
         write(rows)
 
 
 def encoded(pages: Iterator[pa.Table], container: str) -> Iterator[bytes]:
-    """Yield the bytes of a file of one or more pages in parts, for a response."""
+    """Encode one or more tables as a single file, and yield its bytes in chunks for an HTTP response."""
     file = _Pipe()
     factor = 1 if container == "csv" else 16
     first = next(pages)
     with batch_writer(file, first.schema, container) as write:
-        for part in bounded_parts(chain([first], pages), rows_max=factor * _TEXT_ROWS, bytes_max=factor * _TEXT_BYTES):
+        for part in bounded_parts(
+            chain([first], pages), rows_max=factor * _CSV_CHUNK_ROWS, bytes_max=factor * _CSV_CHUNK_BYTES
+        ):
             write(part)
             yield file.take()
     yield file.take()
@@ -81,7 +83,7 @@ def encoded(pages: Iterator[pa.Table], container: str) -> Iterator[bytes]:
 
 @contextmanager
 def whole_file(path: Path, *, makes_folders: bool = False) -> Iterator[Any]:
-    """Open a file that appears whole or not at all. A name in ``.gz`` is compressed.
+    """Open a file for an atomic write. A name that ends in ``.gz`` is compressed.
 
     Raises:
         StorageError: it cannot be written.
@@ -108,7 +110,7 @@ def whole_file(path: Path, *, makes_folders: bool = False) -> Iterator[Any]:
 
 
 class _Pipe(io.RawIOBase):
-    """Holds what is written until it is taken."""
+    """An in-memory file that buffers writes until :meth:`take` removes them."""
 
     def __init__(self) -> None:
         self._parts: list[bytes] = []

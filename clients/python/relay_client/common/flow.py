@@ -14,14 +14,14 @@ from typing import Any, TypeVar
 from relay.tables.time_limits import time_limit
 from relay_client.common.arguments import seconds
 
-__all__ = ["Call", "Flow", "Until", "call", "result_of", "run", "run_async", "wait", "wait_for_one"]
+__all__ = ["BlockingStep", "Flow", "WaitStep", "call", "result_of", "run", "run_async", "wait", "wait_for_one"]
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Until:
-    """Wait until all futures are done, or one of them; at most ``timeout_s``. Their errors stay in them."""
+class WaitStep:
+    """A step that waits up to ``timeout_s`` for all futures, or for one. It does not raise their errors."""
 
     futures: Sequence[Future[Any]]
     timeout_s: float | None = None
@@ -29,54 +29,54 @@ class Until:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
-    """Run something that blocks (reads of the tables)."""
+class BlockingStep:
+    """A step that runs a blocking function, such as a read of the tables."""
 
     function: Callable[[], Any]
 
 
-Flow = Generator[Until | Call, Any, T]
+Flow = Generator[WaitStep | BlockingStep, Any, T]
 
 
 def wait(*futures: Future[Any], timeout_s: float | None = None) -> Flow[None]:
-    """Step: wait until all are done, or the timeout expires."""
-    yield Until(futures, timeout_s)
+    """Wait until all futures are done, or the timeout expires."""
+    yield WaitStep(futures, timeout_s)
 
 
 def wait_for_one(futures: Sequence[Future[Any]], *, timeout_s: float | None = None) -> Flow[None]:
-    """Step: wait until one is done, or the timeout expires."""
-    yield Until(futures, timeout_s, is_one_enough=True)
+    """Wait until one of the futures is done, or the timeout expires."""
+    yield WaitStep(futures, timeout_s, is_one_enough=True)
 
 
 def result_of(future: Future[T]) -> Flow[T]:
-    """Step: wait for one result; its error is raised."""
-    yield Until([future])
+    """Wait for a future, and return its result or raise its error."""
+    yield WaitStep([future])
     return future.result()
 
 
 def call(function: Callable[[], T]) -> Flow[T]:
-    """Step: run something that blocks."""
-    result: T = yield Call(function)
+    """Run a blocking function as a step of a flow, and return its result."""
+    result: T = yield BlockingStep(function)
     return result
 
 
 def run(flow: Flow[T], timeout_s: float | None = None) -> T:
-    """Run a flow in the calling thread; Ctrl-C ends it at its step.
+    """Run a flow in the calling thread. Ctrl-C is raised inside the flow, at its current step.
 
     Args:
         timeout_s: as the user gave it, for all steps together. Without one, reads take as long as they need.
     """
     with time_limit(seconds("timeout", timeout_s, inf)):
-        return _steps(flow)
+        return _run_steps(flow)
 
 
 async def run_async(flow: Flow[T], timeout_s: float | None = None) -> T:
     """Run a flow in the running loop, with blocking steps in a thread. Cancelling ends it at its current step."""
     with time_limit(seconds("timeout", timeout_s, inf)):
-        return await _steps_async(flow)
+        return await _run_steps_async(flow)
 
 
-def _steps(flow: Flow[T]) -> T:
+def _run_steps(flow: Flow[T]) -> T:
     answer: Any = None
     error: BaseException | None = None
     while True:
@@ -86,7 +86,7 @@ def _steps(flow: Flow[T]) -> T:
             return ended.value  # type: ignore[no-any-return]
         answer = error = None
         try:
-            if isinstance(step, Call):
+            if isinstance(step, BlockingStep):
                 answer = step.function()
             else:
                 mode = concurrent.futures.FIRST_COMPLETED if step.is_one_enough else concurrent.futures.ALL_COMPLETED
@@ -95,7 +95,7 @@ def _steps(flow: Flow[T]) -> T:
             error = raised
 
 
-async def _steps_async(flow: Flow[T]) -> T:
+async def _run_steps_async(flow: Flow[T]) -> T:
     answer: Any = None
     error: BaseException | None = None
     while True:
@@ -105,16 +105,16 @@ async def _steps_async(flow: Flow[T]) -> T:
             return ended.value  # type: ignore[no-any-return]
         answer = error = None
         try:
-            if isinstance(step, Call):
+            if isinstance(step, BlockingStep):
                 answer = await asyncio.to_thread(step.function)
             else:
-                await _done(step)
+                await _wait_for_futures(step)
         except BaseException as raised:  # noqa: BLE001 - the flow cleans up and raises it again
             error = raised
 
 
-async def _done(step: Until) -> None:
-    """Wait without wrapping: a wrapper that is dropped would complain of an error that nobody has read."""
+async def _wait_for_futures(step: WaitStep) -> None:
+    """Wait for a step's futures. Avoids ``asyncio.wrap_future``, whose wrappers log errors that nobody retrieves."""
     loop = asyncio.get_running_loop()
     changed = asyncio.Event()
 

@@ -61,7 +61,7 @@ class Tabular:
     def to_df(self) -> pd.DataFrame:
         """Return a plain DataFrame of 64-bit floats, prices first. :meth:`to_pandas` keeps exact decimals."""
         rows = self.to_arrow()
-        floats = _with_decimals(rows.select(frame_order(rows.schema)), _as_float)
+        floats = _map_decimal_columns(rows.select(frame_order(rows.schema)), _as_float)
         return _plain_frame(floats).set_index(self._index())
 
     def to_parquet(self, path: str | PathLike[str]) -> None:
@@ -84,7 +84,7 @@ class Tabular:
         Decimals keep only the scale that they need, because DuckDB adds the scales of a product.
         """
         module = extra("duckdb")
-        return (connection or module).from_arrow(_with_decimals(self._numbered(numbers), _narrowed))
+        return (connection or module).from_arrow(_map_decimal_columns(self._numbered(numbers), _with_reduced_scale))
 
     def _repr_html_(self) -> str:
         return self._preview().html()
@@ -107,11 +107,11 @@ class Tabular:
     def _numbered(self, numbers: Numbers) -> pa.Table:
         if numbers not in get_args(Numbers):
             raise SettingsError(f"expected numbers 'exact', 'decimal' or 'float', got {numbers!r}")
-        return _with_decimals(self.to_arrow(), _as_float) if numbers == "float" else self.to_arrow()
+        return _map_decimal_columns(self.to_arrow(), _as_float) if numbers == "float" else self.to_arrow()
 
 
 def _plain_frame(table: pa.Table) -> pd.DataFrame:
-    """Times with nulls become nullable integers, because pandas' default of floats rounds them to 256 ns."""
+    """Convert to pandas. Times with nulls become nullable integers, since floats would round them to 256 ns."""
     pandas = extra("pandas")
     frame = table.to_pandas()
     for name in ("received_ns", "exchange_time_ns"):
@@ -120,7 +120,7 @@ def _plain_frame(table: pa.Table) -> pd.DataFrame:
     return frame
 
 
-def _with_decimals(table: pa.Table, convert: Callable[[pa.ChunkedArray], pa.ChunkedArray]) -> pa.Table:
+def _map_decimal_columns(table: pa.Table, convert: Callable[[pa.ChunkedArray], pa.ChunkedArray]) -> pa.Table:
     import pyarrow as pa
 
     columns = [convert(column) if pa.types.is_decimal(column.type) else column for column in table.columns]
@@ -133,7 +133,7 @@ def _as_float(column: pa.ChunkedArray) -> pa.ChunkedArray:
     return as_floats(column)
 
 
-def _narrowed(column: pa.ChunkedArray) -> pa.ChunkedArray:
+def _with_reduced_scale(column: pa.ChunkedArray) -> pa.ChunkedArray:
     import pyarrow as pa
 
     for scale in (8, 12):

@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
     Tables = LocalTableReader | RemoteTables
 
-__all__ = ["Lake", "load_readers", "reader_endpoints", "table_settings"]
+__all__ = ["Lake", "import_table_reader", "reader_endpoints", "table_settings"]
 
-_IDLE_MAX = 4
+_IDLE_READERS_MAX = 4
 _Location = TableSettings | tuple[str, ...]
 
 
@@ -62,8 +62,8 @@ def reader_endpoints(reply: request_pb2.ProbeReply, settings: ClientSettings) ->
     return tuple(endpoint.replace("//*:", f"//{settings.gateway_host}:") for endpoint in reply.readers)
 
 
-def load_readers(reply: request_pb2.ProbeReply, settings: ClientSettings) -> None:
-    """Import what reads the tables, so that no deadline pays for it later."""
+def import_table_reader(reply: request_pb2.ProbeReply, settings: ClientSettings) -> None:
+    """Import the table reader's modules now, so that the import time is not charged to a call's timeout."""
     with pause_time_limit(), suppress(ImportError):
         import_module(
             "relay_client.common.remote_tables" if reader_endpoints(reply, settings) else "relay.tables.reader"
@@ -88,13 +88,15 @@ class Lake:
             SettingsError: the tables' location is unknown, or its scheme is not supported.
             RetryableError: the catalog or the object store is unavailable.
         """
-        with self._lent(reader_endpoints(reply, self._settings) or table_settings(reply, self._settings)) as tables:
+        with self._borrow_reader(
+            reader_endpoints(reply, self._settings) or table_settings(reply, self._settings)
+        ) as tables:
             yield tables
 
     def local_snapshot(self, reply: request_pb2.ProbeReply, kind: Kind) -> SeriesSnapshot | None:
-        """Return a kind's table if this client may open it itself, also where it otherwise uses a reader.
+        """Return a kind's table opened directly, bypassing the reader process; None if the client may not do that.
 
-        That is so on the machine of a platform without keys, unless the settings name a reader.
+        That is allowed on the machine of a platform without keys, unless the settings name a reader.
         """
         settings = self._settings
         with self.reader(reply) as tables:
@@ -104,25 +106,25 @@ class Lake:
             if not (is_open and reply.catalog_uri.startswith("sqlite:///")):
                 return None
             served = tables.markets(limit=1)[1]
-        # Behind a tunnel, the same path can be that of other tables.
-        with suppress(ImportError, RelayError), self._lent(table_settings(reply, settings)) as own:
+        # Check that the local tables are those that the reader serves: through a tunnel, a remote gateway looks local.
+        with suppress(ImportError, RelayError), self._borrow_reader(table_settings(reply, settings)) as own:
             if served and own.markets(limit=1)[1] == served:
                 return own.snapshot(kind)
         return None
 
     @contextmanager
-    def _lent(self, where: _Location) -> Iterator[Tables]:
+    def _borrow_reader(self, where: _Location) -> Iterator[Tables]:
         check_time()
-        tables = self._take(where)
+        tables = self._acquire_reader(where)
         try:
             yield tables
         except BaseException:
             tables.close()
             raise
-        self._give_back(where, tables)
+        self._release_reader(where, tables)
 
     def close(self) -> None:
-        """Close what is idle. A replay can outlive its client, and then opens a reader for each page."""
+        """Close the idle readers. A replay can outlive its client, and then opens a reader for each page."""
         with self._lock:
             self._is_closed = True
             idle = self._idle
@@ -130,7 +132,7 @@ class Lake:
         for _, tables in idle:
             tables.close()
 
-    def _take(self, where: _Location) -> Tables:
+    def _acquire_reader(self, where: _Location) -> Tables:
         with self._lock:
             for index, (known, tables) in enumerate(self._idle if self._pid == os.getpid() else ()):
                 if known == where:
@@ -150,9 +152,9 @@ class Lake:
             ) from error
         return open_tables(where)
 
-    def _give_back(self, where: _Location, tables: Tables) -> None:
+    def _release_reader(self, where: _Location, tables: Tables) -> None:
         with self._lock:
-            if len(self._idle) < _IDLE_MAX and not self._is_closed and self._pid == os.getpid():
+            if len(self._idle) < _IDLE_READERS_MAX and not self._is_closed and self._pid == os.getpid():
                 self._idle.append((where, tables))
                 return
         tables.close()

@@ -35,7 +35,7 @@ def number_text(method: str, value: Any) -> str:
 
 
 def checked_text(name: str, value: Any) -> str:
-    """Return text that can be sent."""
+    """Return the argument if it is a string that can be encoded as UTF-8."""
     if isinstance(value, str):
         try:
             value.encode()

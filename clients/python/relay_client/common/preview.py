@@ -21,8 +21,8 @@ __all__ = ["Preview", "frame_order", "prices_first"]
 _EDGE_ROWS = 5
 _COLUMNS_MAX = 12
 _CELL_MAX = 40
-_GAP = "  "
-_LEFT_OUT_LAST = frozenset({"close", "bid_price", "ask_price", "asks[0].price", "bids[0].price"})
+_COLUMN_SEPARATOR = "  "
+_MAIN_PRICE_COLUMNS = frozenset({"close", "bid_price", "ask_price", "asks[0].price", "bids[0].price"})
 _BOOKKEEPING = frozenset(
     {"ticker", "period_seconds", "number", "trade_number", "sequence", "log_partition", "log_offset", "revision"}
     | {"imported_from", "fetched_from", "exchange_trade_id", "first_trade_id", "last_trade_id", "backfill", "is_block"}
@@ -30,7 +30,7 @@ _BOOKKEEPING = frozenset(
 
 
 def prices_first(columns: pa.Schema) -> list[str]:
-    """Return all names: prices and amounts, then what else describes a row, then how it was stored."""
+    """Return the column names in display order: prices and amounts, other market data, then storage details."""
     import pyarrow as pa
 
     def rank(field: pa.Field) -> int:
@@ -42,7 +42,7 @@ def prices_first(columns: pa.Schema) -> list[str]:
 
 
 def frame_order(columns: pa.Schema) -> list[str]:
-    """Return all names, prices first. Of a wide frame pandas prints both ends, so the main columns are there."""
+    """Return the column names with the main ones first and last, since pandas prints only the ends of a wide frame."""
     names = prices_first(columns)
     places = {}
     if "close" in names:
@@ -56,32 +56,32 @@ def frame_order(columns: pa.Schema) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """Cells as text. The first row has the names of the columns."""
+    """The first and last rows of a table as text cells. ``rows[0]`` holds the column names."""
 
     caption: str
     rows: Sequence[Sequence[str]]
 
     @classmethod
     def of(cls, caption: str, table: pa.Table, index: Sequence[str]) -> Preview:
-        """Show the index, and the first other columns that say something about the market."""
+        """Preview the index and the first columns of market data, without storage details or empty columns."""
         import pyarrow as pa
 
         is_cut = len(table) > 2 * _EDGE_ROWS
         edges = pa.concat_tables([table[:_EDGE_ROWS], table[-_EDGE_ROWS:]]) if is_cut else table
         others = [name for name in prices_first(table.schema) if name not in index and not _is_bookkeeping(name)]
         names = [*index, *(name for name in others if table[name].null_count < len(table))][:_COLUMNS_MAX]
-        rows = [list(row) for row in zip(*(_cells(edges[name]) for name in names), strict=True)]
+        rows = [list(row) for row in zip(*(_format_cells(edges[name]) for name in names), strict=True)]
         if is_cut:
             rows.insert(_EDGE_ROWS, ["…"] * len(names))
         return cls(caption, [names, *rows] if rows else [])
 
     def text(self, width: int) -> str:
-        """Return lines of at most about this width; the last columns, but for the main prices, are left out to fit."""
+        """Return the table as text of about this width. To fit, drop columns from the right, except the main prices."""
         widths = {at: max(map(len, column)) for at, column in enumerate(zip(*self.rows, strict=True))}
-        spare = [at for at in widths if at > 1 and self.rows[0][at] not in _LEFT_OUT_LAST]
-        while spare and sum(widths.values()) + len(_GAP) * (len(widths) - 1) > width:
+        spare = [at for at in widths if at > 1 and self.rows[0][at] not in _MAIN_PRICE_COLUMNS]
+        while spare and sum(widths.values()) + len(_COLUMN_SEPARATOR) * (len(widths) - 1) > width:
             del widths[spare.pop()]
-        lines = [_GAP.join(row[at].rjust(own) for at, own in widths.items()) for row in self.rows]
+        lines = [_COLUMN_SEPARATOR.join(row[at].rjust(own) for at, own in widths.items()) for row in self.rows]
         if hidden := [name for names in self.rows[:1] for at, name in enumerate(names) if at not in widths]:
             lines.append(shorten(f"too wide to show: {', '.join(hidden)}", max(width, _CELL_MAX), placeholder=" …"))
         return "\n".join([self.caption, *lines])
@@ -99,8 +99,8 @@ def _is_bookkeeping(name: str) -> bool:
     return name in _BOOKKEEPING or name.endswith("_ns")
 
 
-def _cells(column: pa.ChunkedArray) -> list[str]:
-    """Numbers and times of one column get the same decimals, so that they line up."""
+def _format_cells(column: pa.ChunkedArray) -> list[str]:
+    """Format a column's values, all with the same number of decimals, so that they line up."""
     values = column.to_pylist()
     present = [value for value in values if value is not None]
     if present and isinstance(present[0], Decimal):
@@ -109,9 +109,9 @@ def _cells(column: pa.ChunkedArray) -> list[str]:
     if present and isinstance(present[0], datetime):
         precision = "milliseconds" if any(value.microsecond for value in present) else "seconds"
         return ["" if value is None else value.isoformat(" ", precision).replace("+00:00", "Z") for value in values]
-    return ["" if value is None else _short(value) for value in values]
+    return ["" if value is None else _truncated_text(value) for value in values]
 
 
-def _short(value: object) -> str:
+def _truncated_text(value: object) -> str:
     text = f"{value:.10g}" if isinstance(value, float) else " ".join(printable(str(value)).split())
     return text if len(text) <= _CELL_MAX else f"{text[: _CELL_MAX - 1]}…"

@@ -63,7 +63,7 @@ class ReaderLink:
     def read(self, request: ReadRequest, *, is_one_page: bool = False) -> tuple[pa.Table, ReadPart]:
         """Return all rows and the first page's header. After a failure it resumes at the unfinished page."""
         pages: list[_Page] = []
-        patience_s = self._settings.request_timeout_seconds
+        timeout_s = self._settings.request_timeout_seconds
         progress_s = time.monotonic()
         while True:
             try:
@@ -76,7 +76,7 @@ class ReaderLink:
                 if is_one_page or not request.start:
                     return pa.concat_tables(part for page in pages for part in page.parts), pages[0].header
             except RetryableError:
-                if time.monotonic() - progress_s >= patience_s or time_left_s() <= 2 * _RETRY_S:
+                if time.monotonic() - progress_s >= timeout_s or time_left_s() <= 2 * _RETRY_S:
                     raise
                 self.close()
                 threading.Event().wait(_RETRY_S)
@@ -103,20 +103,20 @@ class ReaderLink:
 
     def _pages(self, request: ReadRequest, *, is_one_page: bool) -> Iterator[_Page]:
         """Yield complete pages in order. Without a limit, the next page is scanned while this one is sent."""
-        pages = {self._ask(request, request.start): _Page()}
+        pages = {self._request_page(request, request.start): _Page()}
         for header, data in self._receive(pages):
             page = pages[header.read_id]
             if header.index != len(page.parts):
                 raise RetryableError(f"expected part {len(page.parts)} from the reader, got {header.index}")
             if not page.parts and header.next_start and not request.HasField("limit") and not is_one_page:
-                pages[self._ask(request, header.next_start)] = _Page()
+                pages[self._request_page(request, header.next_start)] = _Page()
             page.header = header
-            page.parts.append(_rows(data))
+            page.parts.append(_decode_rows(data))
             send(self._socket, encode(ReadMore(read_id=header.read_id, received=len(page.parts))))
             while pages and pages[min(pages)].is_complete:
                 yield pages.pop(min(pages))
 
-    def _ask(self, request: ReadRequest, start_ns: int) -> int:
+    def _request_page(self, request: ReadRequest, start_ns: int) -> int:
         page = copy.copy(request)
         page.read_id = next(self._ids)
         page.start = start_ns
@@ -139,7 +139,7 @@ class ReaderLink:
             elif refusal := self._refusal.on_unsent():
                 raise refusal
             elif time.monotonic() - heard_s > min(self._silence_s, self._settings.request_timeout_seconds):
-                # The link may just be too slow to deliver a part in that time.
+                # Wait longer next time, since the network may just be too slow to deliver a part within the timeout.
                 self._silence_s *= 2
                 raise RetryableError(
                     f"the reader at {self._endpoints[0]} does not answer; check that it runs (relay status) and that "
@@ -152,7 +152,7 @@ class ReaderLink:
                         send(self._socket, encode(ReadMore(read_id=read_id, received=len(page.parts))))
 
 
-def _rows(data: memoryview) -> pa.Table:
+def _decode_rows(data: memoryview) -> pa.Table:
     buffer = pa.py_buffer(data)
     # libzmq leaves small frames unaligned in its receive buffer, and decimals need 16-byte alignment.
     options = pa.ipc.IpcReadOptions(ensure_alignment=pa.ipc.Alignment.DataTypeSpecific, use_threads=False)

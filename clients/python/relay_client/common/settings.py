@@ -74,7 +74,7 @@ class ClientSettings(ApplicationSettings):
     published_bytes_max: int = Field(1024 * 1024, ge=1024, le=64 * 1024 * 1024)
     """Largest published frame that is accepted."""
     repair_timeout_ms: int = Field(15_000, ge=0, le=600_000)
-    """How long a loss is repaired before it is reported, and 20 times that while the manager is away; 0 for at once."""
+    """How long a repair is tried before the loss is reported (20 times as long without a manager); 0 for no wait."""
     order_wait_ms: int = Field(60_000, ge=0, le=3_600_000, description="how long strict order waits for a trade")
     feed_silence_ms: int = Field(
         3_000, ge=500, le=600_000, description="time without a heartbeat until the feed is NO_BEATS"

@@ -37,10 +37,10 @@ class BufferPolicy(StrEnum):
 
 
 class ItemBuffer:
-    """Items in order, at most ``items_max`` of them; a :class:`PackedRows` counts as its messages.
+    """A queue of at most ``items_max`` items. Each message of a :class:`PackedRows` counts as one item.
 
     Args:
-        policy: what happens beyond it.
+        policy: what happens when the buffer is full.
         is_conflating: keep only the newest tick, bar, quote or book of each topic.
     """
 
@@ -51,13 +51,13 @@ class ItemBuffer:
         self._items: deque[Any] = deque()
         self._newest: dict[tuple[object, ...], Any] = {}
         self._dropped = self._size = 0
-        self._wanted = 1
+        self._items_min = 1
         self._error: RelayError | None = None
         self._is_closed = False
         self._changed = threading.Condition()
         self._pid = os.getpid()
         self._on_change: Callable[[], None] | None = None
-        self._direct: Callable[[Sequence[Any]], None] | None = None
+        self._direct_callback: Callable[[Sequence[Any]], None] | None = None
         self.dropped_total = 0
         self.conflated_total = 0
 
@@ -79,18 +79,18 @@ class ItemBuffer:
         with self._changed:
             if self._is_closed:
                 return False
-            if self._direct is not None:
-                self._direct(_expanded(items))
+            if self._direct_callback is not None:
+                self._direct_callback(_unpack_rows(items))
                 return False
             if self._is_conflating:
-                self._conflate(_expanded(items))
+                self._conflate(_unpack_rows(items))
                 self._size = len(self._items)
             else:
                 self._items.extend(items)
                 self._size += sum(map(_size, items))
             over = self._size - self._items_max
             has_dropped_updates = over > 0 and self._drop(over)
-            self._emit()
+            self._notify_reader()
             return has_dropped_updates
 
     def take(
@@ -101,22 +101,22 @@ class ItemBuffer:
         With ``items_min``, the reader sleeps until that many have arrived, or the buffer is half full.
 
         Raises:
-            RelayError: what ended the subscription, once everything before it has been taken; or this process was
-                forked from the one that subscribed: nothing would ever come.
+            RelayError: the error that ended the subscription, after all earlier items; or the subscription was made
+                before a fork, so that no item would arrive.
         """
-        # Before the lock: the thread that held it at the fork is not in this process.
+        # Check for a fork before locking, because a thread that held the lock at the fork would never release it.
         if self._pid != os.getpid():
             raise RelayError(
                 f"this subscription was made in process {self._pid} and is used in {os.getpid()}: its data "
                 "arrives only in the first; create a new client in each process"
             )
         with self._changed:
-            self._wanted = min(items_min, self._items_max // 2 or 1)
+            self._items_min = min(items_min, self._items_max // 2 or 1)
             if not self._is_ready():
                 self._changed.wait(timeout_s)
-            self._wanted = 1
+            self._items_min = 1
             taken = self._take(items_max)
-        return taken if keeps_runs or not taken else _expanded(taken)
+        return taken if keeps_runs or not taken else _unpack_rows(taken)
 
     def on_change(self, call: Callable[[], None] | None) -> None:
         """Set a callback that runs in the client's thread when items arrive or the buffer closes."""
@@ -129,8 +129,8 @@ class ItemBuffer:
         """
         with self._changed:
             while taken := self._take(_CHUNK):
-                call(_expanded(taken))
-            self._direct = call
+                call(_unpack_rows(taken))
+            self._direct_callback = call
 
     def close(self, error: RelayError | None = None) -> None:
         """Close; buffered items can still be taken. Safe to repeat, and in a forked process."""
@@ -140,9 +140,9 @@ class ItemBuffer:
             if not self._is_closed:
                 self._is_closed = True
                 self._error = error
-                if self._direct is not None and error is not None:
-                    self._direct([CallbackFailed(str(error))])
-            self._emit()
+                if self._direct_callback is not None and error is not None:
+                    self._direct_callback([CallbackFailed(str(error))])
+            self._notify_reader()
 
     def clear(self) -> None:
         """Drop what is buffered."""
@@ -205,7 +205,7 @@ class ItemBuffer:
         dropped = self._pop(count, is_newest=self._policy is not BufferPolicy.DROP_OLDEST)
         has_updates = any(type(item) is BookUpdate for item in dropped)
         if has_updates and self._policy is BufferPolicy.DROP_OLDEST:
-            # The later ones would be applied to a book that has missed something.
+            # Drop the later book updates too, since they are invalid without the dropped ones.
             kept = [item for item in self._items if type(item) is not BookUpdate]
             count = count + len(self._items) - len(kept)
             self._size = self._size - len(self._items) + len(kept)
@@ -237,9 +237,9 @@ class ItemBuffer:
                 self._items.append(item)
 
     def _is_ready(self) -> bool:
-        return self._size >= self._wanted or bool(self._newest or self._dropped) or self._is_closed
+        return self._size >= self._items_min or bool(self._newest or self._dropped) or self._is_closed
 
-    def _emit(self) -> None:
+    def _notify_reader(self) -> None:
         if self._is_ready():
             self._changed.notify_all()
         if self._on_change is not None:
@@ -250,7 +250,7 @@ def _size(item: object) -> int:
     return len(item) if isinstance(item, PackedRows) else 1
 
 
-def _expanded(items: Iterable[Any]) -> list[Any]:
+def _unpack_rows(items: Iterable[Any]) -> list[Any]:
     expanded: list[Any] = []
     for item in items:
         expanded += item.values() if isinstance(item, PackedRows) else (item,)

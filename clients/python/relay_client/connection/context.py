@@ -18,7 +18,7 @@ from relay.protocol.v1 import request_pb2
 from relay.tables.time_limits import time_left_s
 from relay_client.common.arguments import check_choice, seconds, text, whole
 from relay_client.common.flow import Flow, call, result_of
-from relay_client.common.lake import Lake, load_readers
+from relay_client.common.lake import Lake, import_table_reader
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.connection.session import GatewaySession, Pending
 from relay_client.values.relay_info import RelayInfo
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from relay.protocol.v1.market_pb2 import Market
     from relay_client.common.lake import Tables
 
-__all__ = ["ClientContext", "Deadline", "answer_of", "open_context", "unexpected"]
+__all__ = ["ClientContext", "Deadline", "answer_of", "open_context", "unexpected_reply_error"]
 
 T = TypeVar("T")
 
 
 class ClientContext:
-    """Shared by the sync and the async client."""
+    """The settings, gateway session, table readers and caches of one client, blocking or asyncio."""
 
     def __init__(self, settings: ClientSettings) -> None:
         self.settings = settings
@@ -42,9 +42,9 @@ class ClientContext:
         self.lake = Lake(settings)
         self.event_sessions: weakref.WeakSet[Any] = weakref.WeakSet()
         self.differing: dict[str, tuple[float, dict[str, list[Range]], str]] = {}
-        """By ticker, until when it need not be read again, and the time of each kind that a verdict disputes."""
+        """A cache by ticker: its expiry time, and for each data kind the ranges whose verdict is ``differs``."""
         self.listings: dict[str, tuple[float, Sequence[Market]]] = {}
-        """By ticker, until when they need not be read again, and the states of its listing."""
+        """A cache by ticker: its expiry time, and the history of the market's listing."""
         self.trigger_streams: dict[str, Any] = {}
         """By trigger id, the stream that buffers events from its registration until the user asks for them."""
 
@@ -69,14 +69,14 @@ class ClientContext:
         """Ask the relay about itself."""
         answer = yield from answer_of(self.ask(request_pb2.Probe(nonce=str(uuid.uuid4())), timeout_s), self.session)
         if not isinstance(answer, request_pb2.ProbeReply):
-            raise unexpected(answer)
+            raise unexpected_reply_error(answer)
         return RelayInfo.of(answer)
 
     def located(self, *, timeout_s: float | None) -> Flow[request_pb2.ProbeReply]:
-        """Await the relay's probe reply: where the tables are."""
+        """Return the gateway's probe reply, which has the location of the tables."""
         wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
         reply: request_pb2.ProbeReply = yield from answer_of(self.session.locate(timeout_s=wait_s), self.session)
-        yield from call(lambda: load_readers(reply, self.settings))
+        yield from call(lambda: import_table_reader(reply, self.settings))
         return reply
 
     def ask(self, message: Message, timeout_s: float | None) -> Pending[Message]:
@@ -117,7 +117,7 @@ def answer_of(pending: Pending[Any], session: GatewaySession) -> Flow[Any]:
         session.forget(pending)
 
 
-def unexpected(answer: Message) -> RelayError:
+def unexpected_reply_error(answer: Message) -> RelayError:
     return PeerError(f"the relay answered with a {type(answer).__name__}; is it of another version? Upgrade the older")
 
 

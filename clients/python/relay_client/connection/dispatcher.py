@@ -12,9 +12,9 @@ from relay.protocol.envelope import SBE_VERSION_FRAME, VERSION_FRAME
 from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is_broadcast_topic, is_whole_in_sbe
 from relay_client.connection.lanes import open_lanes
 from relay_client.connection.repair_requests import Ask, RepairRequester, RepairRequests
-from relay_client.connection.topic_types import NONSENSE, PARSERS, type_of
+from relay_client.connection.topic_types import DECODE_ERRORS, PARSERS, type_of
 from relay_client.engine.feeds.feed_group import FeedGroup
-from relay_client.engine.feeds.rules import RepairQuestion
+from relay_client.engine.feeds.rules import RepairRequest
 
 if TYPE_CHECKING:
     from relay_accel import Batch
@@ -22,53 +22,56 @@ if TYPE_CHECKING:
 
 __all__ = ["DispatchTarget", "LiveFeeds", "Topic"]
 
-_TICK_NS = 20_000_000
-_IDLE_TICK_NS = 500_000_000
-_BOOK_TICK_NS = 100_000_000
-"""A book needs the timer only to ask for a snapshot, and those are answered at this pace."""
-_TICK_SHARE = 20
+_TIMER_NS = 20_000_000
+_IDLE_TIMER_NS = 500_000_000
+_BOOK_TIMER_NS = 100_000_000
+"""The timer interval for books. They need the timer only to request snapshots, which are answered at this pace."""
+_TIMER_SHARE = 20
 """Timer calls take at most this fraction (1/n) of the thread's time, however many topics there are."""
-_DOUBLES_MAX = 100_000
-"""Duplicates beyond this many reach the feeds, which drop and count them."""
+_DUPLICATES_MAX = 100_000
+"""The most messages remembered for deduplication when the transport changes. The feeds drop further duplicates."""
 _NEVER_NS = 2**62
 Topic = MarketTopic | StatisticsTopic | TriggerTopic
 
 
 class Group(Protocol):
-    """The engine of one subscription: a :class:`~relay_client.engine.feeds.feed_group.FeedGroup` or its like."""
+    """The state machine of one subscription, such as a :class:`~relay_client.engine.feeds.feed_group.FeedGroup`."""
 
     out: list[Any]
     is_busy: bool
     handlers: dict[bytes, Callable[[Any, int], None]]
 
     def add(self, topic: Any, *, start_ns: int | None, now_ns: int) -> list[bytes]:
-        """Begin a topic; return the wire topics to subscribe."""
+        """Add a topic; return the wire topics to subscribe."""
 
     def remove(self, topic: Any) -> list[bytes]:
-        """End a topic; return the wire topics to unsubscribe."""
+        """Remove a topic; return the wire topics to unsubscribe."""
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscriptions are in force."""
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
+        """Handle the gateway's confirmation of the subscriptions.
+
+        ``was_interrupted`` means that messages may have been lost.
+        """
 
     def on_relay_away(self) -> None:
-        """The relay is silent."""
+        """Handle the loss of the connection to the gateway."""
 
     def on_timer(self, now_ns: int) -> None:
-        """Do what is due."""
+        """Check the feeds' timeouts."""
 
-    def questions(self, now_ns: int) -> Iterable[tuple[RepairRequester, RepairQuestion]]:
-        """Return the replays to ask for now."""
+    def due_repairs(self, now_ns: int) -> Iterable[tuple[RepairRequester, RepairRequest]]:
+        """Return the repair requests to send now, each with its feed."""
 
 
 class Sink(Protocol):
-    """Takes a subscription's items: its buffer, or something before it."""
+    """The receiver of a subscription's items: its buffer, or a stage in front of the buffer."""
 
     @property
     def room(self) -> int:
         """How many more items fit."""
 
     def push(self, items: Sequence[Any]) -> bool:
-        """Return whether updates of books were dropped."""
+        """Append items. Return whether book updates were dropped for lack of room."""
 
     def close(self, error: RelayError | None = None) -> None: ...
 
@@ -78,7 +81,7 @@ class DispatchTarget:
     """One subscription as the client's thread sees it.
 
     Attributes:
-        laps: how often the relay's broadcast has overtaken its client since it began.
+        laps: how often the gateway's broadcast has overwritten unread records during this subscription.
     """
 
     group: Group
@@ -86,7 +89,7 @@ class DispatchTarget:
     laps: int = 0
 
     def flush(self) -> None:
-        """Hand over what has come."""
+        """Move the feeds' new items into the subscription's buffer."""
         group = self.group
         if type(group) is FeedGroup:
             group.deliver_books()
@@ -97,7 +100,7 @@ class DispatchTarget:
                 group.on_overrun()
 
     def end(self, error: RelayError | None) -> None:
-        """The client has closed or failed."""
+        """Deliver the remaining items and close the buffer, with the error if there is one."""
         self.flush()
         self.buffer.close(error)
 
@@ -110,11 +113,11 @@ class _Route:
     parse: Callable[[bytes], Any]
     handlers: list[tuple[DispatchTarget, Callable[[Any, int], None]]]
     head: bytes
-    """Version and type id, as they are in a record."""
+    """The version and type id bytes that precede the body in this topic's records."""
     is_sbe: bool
-    """Whether its records are those of version 0x02; others of the topic are for other clients."""
+    """Whether this client reads the topic in SBE (version 0x02). Records in the other encoding are skipped."""
     pause_ns: int
-    """After a message, the timer may wait this long."""
+    """How long after a message of this topic the next timer call may be delayed."""
     refusal: RelayError | None = None
 
 
@@ -132,64 +135,68 @@ class LiveFeeds:
         self._sbe: SbeReader | None = None
         self._feeds: list[DispatchTarget] = []
         self._routes: dict[bytes, _Route] = {}
-        self._tick_due_ns = _NEVER_NS
-        self._doubles: set[bytes] | None = None
+        self._timer_due_ns = _NEVER_NS
+        self._socket_keys: set[bytes] | None = None
         self._lanes = open_lanes()
         self._has_broadcast = False
-        self._pause_ns = _TICK_NS
+        self._pause_ns = _TIMER_NS
 
     @property
-    def replay_timeout_ns(self) -> int:
-        """How long the answer to a repair request is awaited."""
+    def repair_timeout_ns(self) -> int:
+        """The timeout of a repair request."""
         return self._repairs.timeout_ns
 
     def due_ns(self) -> int:
         """Return when the next timer call is due."""
-        return self._tick_due_ns
+        return self._timer_due_ns
 
     def add(self, feed: DispatchTarget, topic: Topic, start_ns: int | None, now_ns: int) -> list[bytes]:
-        """Begin a topic of a subscription; return the wire topics that the client must subscribe now."""
+        """Add a topic to a subscription; return the wire topics that the client must subscribe now."""
         if feed not in self._feeds:
             self._feeds.append(feed)
-        self._tick_due_ns = min(self._tick_due_ns, now_ns + _TICK_NS)
+        self._timer_due_ns = min(self._timer_due_ns, now_ns + _TIMER_NS)
         return [name for name in feed.group.add(topic, start_ns=start_ns, now_ns=now_ns) if self._route(name, feed)]
 
     def remove(self, feed: DispatchTarget, topics: Sequence[Topic]) -> list[bytes]:
-        """End topics of a subscription; return the wire topics that nobody of this client needs any more."""
+        """Remove topics from a subscription; return the wire topics that no subscription needs any more."""
         gone = [name for topic in topics for name in feed.group.remove(topic) if self._unroute(name, feed)]
         if not feed.group.handlers and feed in self._feeds:
             self._feeds.remove(feed)
         return gone
 
-    def declined(
+    def deliver_by_lanes(
         self,
         records: list[bytes] | Batch,
         *,
         is_broadcast: bool = False,
         is_on_socket: Callable[[], bool] = lambda: False,
     ) -> Iterator[bytes]:
-        """Yield the records that no lane delivers. Each has to be handled before the next is asked for."""
+        """Deliver records through the lanes, and yield the rest.
+
+        The caller must handle each before it gets the next.
+        """
         index = 0
         while index < len(records):
             # While the transport changes, Python has to see every record to drop those that come twice.
-            is_steady = self._doubles is None and self._sbe is None if is_broadcast else not self._has_broadcast
-            # After a stall the socket has a backlog, and the broadcast is read only once that is worked off.
-            doubles = self._doubles if self._sbe is None and is_on_socket() else None
-            if (is_steady or doubles is not None) and self._lanes is not None and not isinstance(records, list):
+            is_steady = self._socket_keys is None and self._sbe is None if is_broadcast else not self._has_broadcast
+            # Use lanes for the socket during a switch too: after a stall, its backlog must be read before the
+            # broadcast.
+            socket_keys = self._socket_keys if self._sbe is None and is_on_socket() else None
+            if (is_steady or socket_keys is not None) and self._lanes is not None and not isinstance(records, list):
                 start = index
                 index = self._lanes.deliver(records, index, skips_foreign=is_broadcast)
-                if doubles is not None and len(doubles) < _DOUBLES_MAX:
-                    doubles.update(record[2:] for record in records.part(start, index).payloads())
+                if socket_keys is not None and len(socket_keys) < _DUPLICATES_MAX:
+                    socket_keys.update(record[2:] for record in records.part(start, index).payloads())
             if index < len(records):
                 yield records[index]
             index += 1
 
     def take(self, frames: Sequence[bytes], now_ns: int) -> bool:
-        """Take a published message; return whether it was of a live topic (which is matched exactly)."""
+        """Dispatch a published message to its feeds. Return whether it exactly matched a subscribed live topic."""
         route = self._routes.get(frames[0])
         if route is None:
             return False
-        self._tick_due_ns = min(self._tick_due_ns, now_ns + max(self._pause_ns, route.pause_ns))
+        self._timer_due_ns = min(self._timer_due_ns, now_ns + max(self._pause_ns, route.pause_ns))
         if len(frames) != 3 or frames[1] != VERSION_FRAME or frames[2][:1] != bytes((route.type_id,)):
             self._count("rejected.wrong_type")
             return True
@@ -197,12 +204,12 @@ class LiveFeeds:
             message = route.parse(frames[2][1:])
             for _, handle in route.handlers:
                 handle(message, now_ns)
-        except NONSENSE:
+        except DECODE_ERRORS:
             self._count("rejected.undecodable")
             message = None
-        if self._doubles is not None and len(self._doubles) < _DOUBLES_MAX:
+        if self._socket_keys is not None and len(self._socket_keys) < _DUPLICATES_MAX:
             reader = self._sbe if route.is_sbe and message is not None else None
-            self._doubles.add(b"".join(frames) if reader is None else reader.key(frames[0], message))
+            self._socket_keys.add(b"".join(frames) if reader is None else reader.key(frames[0], message))
         return True
 
     def refuse(self, name: bytes, error: RelayError) -> None:
@@ -218,36 +225,36 @@ class LiveFeeds:
         for name, route in self._routes.items():
             route.is_sbe = reader is not None and is_whole_in_sbe(name)
 
-    def expect_doubles(self, *, on: bool) -> None:
+    def expect_duplicates(self, *, on: bool) -> None:
         """Set whether the socket's messages will arrive again in the broadcast."""
-        self._doubles = set() if on else None
+        self._socket_keys = set() if on else None
         self._has_broadcast = on
 
-    def take_records(self, records: list[bytes] | Batch, now_ns: int) -> None:
-        """Take records of the relay's broadcast (proto/spec/0013), which also holds other clients' topics."""
+    def dispatch_broadcast(self, records: list[bytes] | Batch, now_ns: int) -> None:
+        """Dispatch records of the gateway's broadcast (proto/spec/0013), skipping other clients' topics."""
         routes = self._routes
-        if self._doubles is not None:
-            records = self._without_doubles(records if isinstance(records, list) else records.payloads())
-        for record in self.declined(records, is_broadcast=True):
+        if self._socket_keys is not None:
+            records = self._without_duplicates(records if isinstance(records, list) else records.payloads())
+        for record in self.deliver_by_lanes(records, is_broadcast=True):
             body_at = 2 + int.from_bytes(record[:2], "little")
             route = routes.get(record[2:body_at])
             if route is None:
                 continue
-            self._tick_due_ns = min(self._tick_due_ns, now_ns + max(self._pause_ns, route.pause_ns))
+            self._timer_due_ns = min(self._timer_due_ns, now_ns + max(self._pause_ns, route.pause_ns))
             try:
                 if route.is_sbe or record[body_at : body_at + 2] != route.head:
-                    message = self._converted(route, record, body_at)
+                    message = self._decode_sbe(route, record, body_at)
                     if message is None:
                         continue
                 else:
                     message = route.parse(record[body_at + 2 :])
                 for _, handle in route.handlers:
                     handle(message, now_ns)
-            except NONSENSE:
+            except DECODE_ERRORS:
                 self._count("rejected.undecodable")
 
     def on_lapped(self) -> None:
-        """Records of the broadcast were overwritten before they were read."""
+        """Count for each subscription that the broadcast has overwritten unread records."""
         for feed in self._feeds:
             feed.laps += 1
 
@@ -258,52 +265,52 @@ class LiveFeeds:
                 feed.end(error)
 
     def flush(self) -> None:
-        """Hand over to the subscriptions' users what has come."""
+        """Move each subscription's new items into its buffer."""
         for feed in self._feeds:
             feed.flush()
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscriptions are in force at the relay; after a disconnect, frames may have been lost."""
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
+        """Notify the feeds that the gateway has confirmed the subscriptions, and whether messages may be lost."""
         for feed in self._feeds:
-            feed.group.on_in_force(now_ns, was_cut=was_cut)
-        self._tick_due_ns = now_ns if self._feeds else _NEVER_NS
+            feed.group.on_subscribed(now_ns, was_interrupted=was_interrupted)
+        self._timer_due_ns = now_ns if self._feeds else _NEVER_NS
 
     def on_relay_away(self) -> None:
-        """The relay is silent."""
+        """Notify the feeds that the connection to the gateway is lost."""
         for feed in self._feeds:
             feed.group.on_relay_away()
 
     def on_timer(self, now_ns: int) -> None:
-        """Do what is due, and ask for replays."""
-        if now_ns < self._tick_due_ns:
+        """Run the feeds' timers if they are due, and send their repair requests."""
+        if now_ns < self._timer_due_ns:
             return
         for feed in self._feeds:
             feed.group.on_timer(now_ns)
             if feed.group.is_busy:
                 feed.flush()
-                self._repairs.ask(feed.group.questions(now_ns), room=feed.buffer.room, now_ns=now_ns)
+                self._repairs.ask(feed.group.due_repairs(now_ns), room=feed.buffer.room, now_ns=now_ns)
         self.flush()
-        self._pause_ns = max(_TICK_NS, _TICK_SHARE * (time.monotonic_ns() - now_ns))
-        idle_ns = 0 if any(feed.group.is_busy for feed in self._feeds) else _IDLE_TICK_NS
-        self._tick_due_ns = now_ns + max(self._pause_ns, idle_ns) if self._feeds else _NEVER_NS
+        self._pause_ns = max(_TIMER_NS, _TIMER_SHARE * (time.monotonic_ns() - now_ns))
+        idle_ns = 0 if any(feed.group.is_busy for feed in self._feeds) else _IDLE_TIMER_NS
+        self._timer_due_ns = now_ns + max(self._pause_ns, idle_ns) if self._feeds else _NEVER_NS
 
-    def join_requests(self, now_ns: int) -> tuple[list[bytes], list[bytes]]:
+    def snapshot_requests(self, now_ns: int) -> tuple[list[bytes], list[bytes]]:
         """Return the snapshot topics that the client must subscribe now, and those that it needs no more."""
         begun: list[bytes] = []
         ended: list[bytes] = []
-        if now_ns >= self._tick_due_ns:
+        if now_ns >= self._timer_due_ns:
             for feed in self._feeds:
                 if type(feed.group) is FeedGroup:
-                    new, old = feed.group.join_requests(now_ns)
+                    new, old = feed.group.snapshot_requests(now_ns)
                     begun += [name for name in new if self._route(name, feed)]
                     ended += [name for name in old if self._unroute(name, feed)]
         return begun, ended
 
     def _on_answered(self, now_ns: int) -> None:
-        self._tick_due_ns = now_ns
+        self._timer_due_ns = now_ns
 
-    def _converted(self, route: _Route, record: bytes, body_at: int) -> Any:
-        """Read a record of version 0x02; return None if it is not a message, or is meant for other clients."""
+    def _decode_sbe(self, route: _Route, record: bytes, body_at: int) -> Any:
+        """Decode an SBE record (version 0x02); return None if it is not a message, or is meant for other clients."""
         version = record[body_at : body_at + 1]
         if route.is_sbe and self._sbe is not None and version == SBE_VERSION_FRAME:
             return self._sbe.read(record[body_at:], route.type_id)
@@ -311,7 +318,7 @@ class LiveFeeds:
             self._count("rejected.wrong_type")
         return None
 
-    def _key(self, record: bytes) -> bytes | None:
+    def _duplicate_key(self, record: bytes) -> bytes | None:
         """Return the key that identifies a duplicate record; None if it is not a message for this client."""
         body_at = 2 + int.from_bytes(record[:2], "little")
         topic = record[2:body_at]
@@ -324,17 +331,20 @@ class LiveFeeds:
         message = self._sbe.read(record[body_at:], route.type_id)
         return None if message is None else self._sbe.key(topic, message)
 
-    def _without_doubles(self, records: Iterable[bytes]) -> list[bytes]:
-        """Socket and broadcast have the same order, so the first new message ends the duplicates."""
+    def _without_duplicates(self, records: Iterable[bytes]) -> list[bytes]:
+        """Drop the broadcast records that the socket has already delivered.
+
+        Both have the same order, so no duplicate follows the first new message.
+        """
         kept = []
-        doubles = self._doubles
+        socket_keys = self._socket_keys
         for record in records:
-            if doubles is not None and (key := self._key(record)) is not None:
-                if key in doubles:
+            if socket_keys is not None and (key := self._duplicate_key(record)) is not None:
+                if key in socket_keys:
                     continue
-                doubles = None
+                socket_keys = None
             kept.append(record)
-        self._doubles = doubles
+        self._socket_keys = socket_keys
         return kept
 
     def _route(self, name: bytes, feed: DispatchTarget) -> bool:
@@ -342,7 +352,7 @@ class LiveFeeds:
         if is_new:
             type_id = type_of(name)
             is_sbe = self._sbe is not None and is_whole_in_sbe(name)
-            pause_ns = _BOOK_TICK_NS if name.endswith((b"|book", b"|state:book")) else 0
+            pause_ns = _BOOK_TIMER_NS if name.endswith((b"|book", b"|state:book")) else 0
             head = VERSION_FRAME + bytes((type_id,))
             self._routes[name] = _Route(type_id, PARSERS[type_id], [], head, is_sbe, pause_ns)
         self._routes[name].handlers.append((feed, feed.group.handlers[name]))

@@ -28,14 +28,17 @@ class _Lane(NamedTuple):
 
 
 class ClientLanes:
-    """The lanes of one client's topics. An owner is a subscription's address, plus one for its quotes."""
+    """The lanes of one client's topics.
+
+    A lane's ``owner`` is the ``id()`` of its ``FeedGroup``, with the lowest bit set for quotes.
+    """
 
     def __init__(self, native: ReceiveLanes) -> None:
         self._native = native
         self._owners: WeakValueDictionary[int, FeedGroup] = WeakValueDictionary()
 
     def route(self, topic: bytes, groups: Sequence[object]) -> None:
-        """Set who subscribes to a topic. Two subscriptions may expect different messages, so they get no lane."""
+        """Set a topic's subscriptions. Only a sole one gets a lane, since two may expect different messages."""
         (self._native.subscribe if groups else self._native.unsubscribe)(topic)
         for group in groups:
             if topic.endswith((b"|tick", b"|quote")) and isinstance(group, FeedGroup):

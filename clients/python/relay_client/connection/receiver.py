@@ -25,11 +25,11 @@ __all__ = ["BroadcastRead", "Receiver"]
 _LOG = logging.getLogger(__name__)
 
 _OPENING_POLL_MS = 5
-_SOCKETS_NS = 1_000_000
+_SOCKET_POLL_NS = 1_000_000
 """How often a spinning thread checks its sockets."""
 _POLL_NS = 1_000_000_000
-_LEFT_MAX = 1_000
-"""The most turns spent draining the broadcast, so that a busy relay cannot delay closing."""
+_DRAIN_READS_MAX = 1_000
+"""The most reads that drain the broadcast before it is closed, so that a busy gateway cannot delay closing."""
 
 
 class BroadcastRead(Enum):
@@ -47,7 +47,7 @@ class Receiver:
     """The poller of the client's thread, and the reader of the relay's broadcast.
 
     Args:
-        settings: folder, and how to wait.
+        settings: supply the shared memory folder and the idle strategy.
         count: called with a counter's name.
 
     Attributes:
@@ -61,13 +61,13 @@ class Receiver:
         self.poller = Poller()
         self._reader: RecordSource | None = None
         self._opening_until_ns: int | None = None
-        self._is_reading = self._is_reported = False
+        self._is_reading = self._has_warned_of_encoding = False
         self._sockets_due_ns = self._poll_due_ns = 0
         self._received_count = 0
 
     @property
     def is_opening(self) -> bool:
-        """Whether a UDP stream is awaited; :meth:`receive` tells how that ends."""
+        """Whether a UDP socket is waiting for its stream to start. :meth:`receive` returns the outcome."""
         return self._opening_until_ns is not None
 
     def open(self, offered: OpenBroadcast) -> int:
@@ -92,7 +92,7 @@ class Receiver:
         )
         self._opening_until_ns = time.monotonic_ns() + JOIN_SECONDS * 1000 * MILLISECOND_NS
         self._live.use_sbe(None)
-        self._live.expect_doubles(on=True)
+        self._live.expect_duplicates(on=True)
         return reader.port
 
     def _open_shared(self, offered: OpenBroadcast) -> None:
@@ -107,17 +107,17 @@ class Receiver:
             is_spinning=settings.idle == "spin",
         )
         self._live.use_sbe(self._sbe_reader() if offered.is_sbe else None)
-        if settings.encoding == "sbe" and not offered.is_sbe and not self._is_reported:
-            self._is_reported = True
+        if settings.encoding == "sbe" and not offered.is_sbe and not self._has_warned_of_encoding:
+            self._has_warned_of_encoding = True
             _LOG.warning(
                 "expected a relay that writes market data in SBE, as asked for, but the relay %x does not announce it; "
                 "market data arrives as protobuf: update the relay, or ask for encoding protobuf",
                 offered.relay_epoch,
             )
-        self._live.expect_doubles(on=True)
+        self._live.expect_duplicates(on=True)
 
     def _sbe_reader(self) -> SbeReader:
-        # Not above: it needs the accelerator, which is there since the broadcast could be opened.
+        # Imported here because it needs the optional accelerator, which is installed if a broadcast is open.
         from relay_client.connection.sbe_decoder import SbeReader
 
         return SbeReader(self._count)
@@ -137,10 +137,10 @@ class Receiver:
         if self._is_reading and reader.descriptor is not None:
             self.poller.remove(reader.descriptor)
         if self._is_reading and is_draining:
-            for _ in range(_LEFT_MAX):
+            for _ in range(_DRAIN_READS_MAX):
                 if self.receive() is not BroadcastRead.FINE or not self._received_count:
                     break
-        self._live.expect_doubles(on=False)
+        self._live.expect_duplicates(on=False)
         reader.close()
         self._reader = None
         self._is_reading = False
@@ -155,25 +155,25 @@ class Receiver:
             return self.poller.wait(min(wait_ms, _OPENING_POLL_MS) if self.is_opening else wait_ms, used)
         if reader.descriptor is not None:
             return self.poller.wait(reader.arm(wait_ms), used) - {reader.descriptor}
-        reader.spin(max(0, min(wait_ns, _SOCKETS_NS)) / 1e9)
+        reader.spin(max(0, min(wait_ns, _SOCKET_POLL_NS)) / 1e9)
         now_ns = time.monotonic_ns()
         if now_ns < self._sockets_due_ns:
             return set()
-        self._sockets_due_ns = now_ns + _SOCKETS_NS
+        self._sockets_due_ns = now_ns + _SOCKET_POLL_NS
         return self.poller.wait(0)
 
     def receive(self) -> BroadcastRead:
-        """Pass on what the broadcast holds, up to a bound."""
+        """Read one batch of records from the broadcast, and dispatch it to the feeds."""
         reader = self._reader
         now_ns = time.monotonic_ns()
         if reader is not None and self._opening_until_ns is not None:
-            return self._await_stream(reader, is_overdue=now_ns >= self._opening_until_ns)
+            return self._check_stream_start(reader, is_overdue=now_ns >= self._opening_until_ns)
         if reader is None or not self._is_reading:
             return BroadcastRead.FINE
         records = reader.take_batch()
         self._received_count = len(records)
         if records:
-            self._live.take_records(records, now_ns)
+            self._live.dispatch_broadcast(records, now_ns)
             self._live.flush()
         if reader.is_corrupt:
             return BroadcastRead.CORRUPT
@@ -183,9 +183,9 @@ class Receiver:
                 return BroadcastRead.GONE
         return BroadcastRead.LAPPED if reader.is_lapped else BroadcastRead.FINE
 
-    def _await_stream(self, reader: RecordSource, *, is_overdue: bool) -> BroadcastRead:
+    def _check_stream_start(self, reader: RecordSource, *, is_overdue: bool) -> BroadcastRead:
         if reader.state() is SourceState.LIVE:
-            reader.take_batch()  # TCP has delivered these
+            reader.take_batch()  # discard the records that TCP has already delivered
             self._opening_until_ns = None
             return BroadcastRead.OPENED
         if is_overdue:

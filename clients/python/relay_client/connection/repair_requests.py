@@ -14,67 +14,70 @@ from relay.errors import PeerError, RelayError, SettingsError
 from relay.protocol.envelope import VERSION
 from relay.protocol.tick_batch import BATCH_PREFIX, batch_rows
 from relay.protocol.v1 import request_pb2
-from relay_client.connection.topic_types import NONSENSE, PARSERS, type_of
-from relay_client.engine.feeds.rules import RepairQuestion
+from relay_client.connection.topic_types import DECODE_ERRORS, PARSERS, type_of
+from relay_client.engine.feeds.rules import RepairRequest
 
 __all__ = ["Ask", "RepairRequester", "RepairRequests"]
 
 _IN_FLIGHT_MAX = 16
 _FULL_BUFFER_PAUSE_NS = 50_000_000
 _TIMEOUT_NS = 5_000_000_000
-_EACH_NS = 250_000_000
+_TIMEOUT_PER_REQUEST_NS = 250_000_000
 _TIMEOUT_MAX_NS = 60_000_000_000
 Ask = Callable[[Message], Future[Message]]
 
 
 class RepairRequester(Protocol):
-    """What asks for replays."""
+    """A feed that requests repairs and receives their results."""
 
-    def on_records(self, question: RepairQuestion, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
-        """Take the answer to a replay."""
+    def on_records(self, request: RepairRequest, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
+        """Handle the messages that a repair request has returned."""
 
-    def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
-        """A replay was refused for good, or not answered in time."""
+    def on_failed(self, request: RepairRequest, text: str, now_ns: int, *, is_final: bool) -> None:
+        """Handle a repair request that timed out, or that was refused permanently (``is_final``)."""
 
 
 class RepairRequests:
-    """The requests in flight; ``on_answered`` is called with the time of each answer."""
+    """The repair requests in flight. ``on_answered`` is called with the time of each answer."""
 
     def __init__(self, ask: Ask, count: Callable[[str], None], on_answered: Callable[[int], None]) -> None:
         self._ask = ask
         self._count = count
         self._on_answered = on_answered
-        self._in_flight = self._awaited = self._asked_ns = 0
+        self._in_flight = self._expected_messages = self._asked_ns = 0
 
     @property
     def timeout_ns(self) -> int:
-        """Grows with the requests in flight: they queue at the manager, and giving one up wastes its scan."""
-        return min(_TIMEOUT_MAX_NS, _TIMEOUT_NS + (self._in_flight - 1) * _EACH_NS)
+        """The timeout of a repair request, which grows with the number in flight.
 
-    def ask(self, questions: Iterable[tuple[RepairRequester, RepairQuestion]], *, room: int, now_ns: int) -> None:
+        Requests queue at the manager, and abandoning one wastes its scan of the log.
+        """
+        return min(_TIMEOUT_MAX_NS, _TIMEOUT_NS + (self._in_flight - 1) * _TIMEOUT_PER_REQUEST_NS)
+
+    def ask(self, requests: Iterable[tuple[RepairRequester, RepairRequest]], *, room: int, now_ns: int) -> None:
         """Send requests while their answers fit into half of the room in the subscription's buffer.
 
         The log answers faster than a reader takes ticks, so a large repair would push live ticks out of the buffer.
         A buffer that stays full still gets an answer now and then, and its policy decides.
         """
         is_overdue = not self._in_flight and now_ns - self._asked_ns >= _FULL_BUFFER_PAUSE_NS
-        if self._in_flight >= _IN_FLIGHT_MAX or not (is_overdue or self._awaited < room // 2):
+        if self._in_flight >= _IN_FLIGHT_MAX or not (is_overdue or self._expected_messages < room // 2):
             return
         chosen = []
-        for feed, question in questions:
-            chosen.append((feed, question))
-            self._awaited += question.size
-            if question.size and self._awaited >= room // 2:
+        for feed, request in requests:
+            chosen.append((feed, request))
+            self._expected_messages += request.size
+            if request.size and self._expected_messages >= room // 2:
                 break
         self._in_flight += len(chosen)
-        for feed, question in chosen:
+        for feed, request in chosen:
             self._asked_ns = now_ns
             self._count("replays.asked")
-            self._ask(question.to_wire()).add_done_callback(partial(self._take, feed, question))
+            self._ask(request.to_wire()).add_done_callback(partial(self._on_reply, feed, request))
 
-    def _take(self, feed: RepairRequester, question: RepairQuestion, answer: Future[Message]) -> None:
+    def _on_reply(self, feed: RepairRequester, request: RepairRequest, answer: Future[Message]) -> None:
         self._in_flight -= 1
-        self._awaited -= question.size
+        self._expected_messages -= request.size
         now_ns = time.monotonic_ns()
         self._on_answered(now_ns)
         try:
@@ -84,20 +87,20 @@ class RepairRequests:
             if response.status == request_pb2.ReplayResponse.INVALID:
                 raise PeerError(response.error_message, code=response.error_code)
             is_more = response.status == request_pb2.ReplayResponse.PARTIAL
-            if is_more and question.by == "time" and 0 < response.next_from <= question.cursor:
+            if is_more and request.by == "time" and 0 < response.next_from <= request.cursor:
                 raise PeerError(
-                    f"expected the next page of a replay to begin after {question.cursor}, got {response.next_from}"
+                    f"expected the next page of a replay to begin after {request.cursor}, got {response.next_from}"
                 )
         except RelayError as error:
-            feed.on_failed(question, str(error), now_ns, is_final=isinstance(error, PeerError | SettingsError))
+            feed.on_failed(request, str(error), now_ns, is_final=isinstance(error, PeerError | SettingsError))
             return
         self._count("replays.answered")
-        feed.on_records(question, self._records(question, response), response.next_from if is_more else 0, now_ns)
+        feed.on_records(request, self._decode_records(request, response), response.next_from if is_more else 0, now_ns)
 
-    def _records(self, question: RepairQuestion, response: request_pb2.ReplayResponse) -> list[Any]:
-        type_id = type_of(question.topic.encode())
+    def _decode_records(self, request: RepairRequest, response: request_pb2.ReplayResponse) -> list[Any]:
+        type_id = type_of(request.topic.encode())
         found = list[Any]()
-        takes_batches = question.to_wire().takes_batches
+        takes_batches = request.to_wire().takes_batches
         for record in response.records:
             if takes_batches and record.startswith(BATCH_PREFIX):
                 try:
@@ -111,6 +114,6 @@ class RepairRequests:
                 continue
             try:
                 found.append(PARSERS[type_id](record[2:]))
-            except NONSENSE:
+            except DECODE_ERRORS:
                 self._count("rejected.undecodable")
         return found

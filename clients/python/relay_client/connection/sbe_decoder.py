@@ -14,7 +14,7 @@ from relay.protocol.registry import type_id_of
 
 __all__ = ["SbeReader"]
 
-_COUNTED = {
+_COUNTER_NAMES = {
     SbeOutcome.UNDEFINED_SYMBOL: "sbe.undefined_symbol",
     SbeOutcome.REFUSED_DEFINITION: "sbe.refused_definition",
     SbeOutcome.UNDECODABLE: "rejected.undecodable",
@@ -36,8 +36,8 @@ class SbeReader:
         """Decode a record from its version byte on. Return None for a definition or a dropped record."""
         found = self._decoder.decode(body)
         if isinstance(found, SbeOutcome):
-            if found in _COUNTED:
-                self._count(_COUNTED[found])
+            if found in _COUNTER_NAMES:
+                self._count(_COUNTER_NAMES[found])
             return None
         if type_id_of(found) != type_id:
             self._count("rejected.wrong_type")

@@ -37,7 +37,7 @@ from relay.transport import (
     unsubscribe,
 )
 from relay.transport.handshake import RefusalCheck
-from relay_client.common.patience import IS_IMPATIENT
+from relay_client.common.fail_fast import FAILS_FAST
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.dispatcher import DispatchTarget, LiveFeeds, Topic
 from relay_client.connection.receiver import BroadcastRead, Receiver
@@ -47,7 +47,6 @@ from relay_client.engine.control.commands import (
     Command,
     EndFeeds,
     Fail,
-    InForce,
     OpenBroadcast,
     ReadBroadcast,
     Reconnect,
@@ -56,6 +55,7 @@ from relay_client.engine.control.commands import (
     Send,
     SessionTimes,
     Subscribe,
+    SubscriptionsConfirmed,
     Unsubscribe,
 )
 from relay_client.engine.control.session import CORRELATION_BYTES, SessionEngine
@@ -65,7 +65,7 @@ __all__ = ["GatewaySession", "Pending"]
 T = TypeVar("T")
 _BURST = 256
 _IDLE_NS = 1_000_000_000
-_JOIN_S = 10.0
+_THREAD_JOIN_S = 10.0
 SessionTask = Callable[[int], Iterable[Command]]
 
 
@@ -103,11 +103,11 @@ class GatewaySession:
             is_sbe=settings.encoding == "sbe",
             address=settings.requests_at,
         )
-        self._live = LiveFeeds(self._ask_live, self.counters.add)
+        self._live = LiveFeeds(self._send_feed_request, self.counters.add)
         self._receiver = Receiver(settings, self._live, self.counters.add)
         self._keys = itertools.count(1)
         self._futures: dict[int, Future[Any]] = {}
-        self._followed: set[DispatchTarget] = set()
+        self._subscriptions: set[DispatchTarget] = set()
         self._tasks: deque[SessionTask] = deque()
         self._lock = threading.Lock()
         self._closed = False
@@ -141,21 +141,21 @@ class GatewaySession:
     def watch(
         self, request_id: str, *, submitted: request_pb2.SubmitHistoricalRequest | None = None, timeout_s: float
     ) -> Pending[request_pb2.HistoryReadyNotification]:
-        """Await the end of a request; call it before the submission of ``submitted``."""
-        is_impatient = IS_IMPATIENT.get()
+        """Return the pending outcome of a history request. Call this before ``submitted`` is sent."""
+        fails_fast = FAILS_FAST.get()
         return self._post(
             lambda key, now, end: self._engine.watch(
-                key, request_id, submitted=submitted, deadline_ns=end, now_ns=now, is_impatient=is_impatient
+                key, request_id, submitted=submitted, deadline_ns=end, now_ns=now, fails_fast=fails_fast
             ),
             timeout_s,
         )
 
     def locate(self, *, timeout_s: float) -> Pending[request_pb2.ProbeReply]:
-        """Await the relay's probe reply."""
+        """Return the gateway's pending probe reply, which has the location of the tables."""
         return self._post(lambda key, now, end: self._engine.locate(key, deadline_ns=end, now_ns=now), timeout_s)
 
     def next_update(self, *, timeout_s: float) -> Pending[market_pb2.SymbolMetadataUpdated]:
-        """Await the next update of the symbols."""
+        """Return a pending result that completes at the next update of the symbol metadata."""
         return self._post(lambda key, now, end: self._engine.next_update(key, deadline_ns=end, now_ns=now), timeout_s)
 
     def follow(self, feed: DispatchTarget, topics: Iterable[Topic], *, start_ns: int | None = None) -> None:
@@ -168,7 +168,7 @@ class GatewaySession:
         self.check_usable()
         with self._lock:
             self.check_usable()
-            self._followed.add(feed)
+            self._subscriptions.add(feed)
             self._tasks.append(task)
         self._waker.wake()
 
@@ -184,7 +184,7 @@ class GatewaySession:
         if self._pid != os.getpid():
             return
         with self._lock:
-            self._followed.discard(feed)
+            self._subscriptions.discard(feed)
 
     def forget(self, *waited: Pending[Any]) -> None:
         """Stop waiting. Safe if the result has already arrived."""
@@ -215,7 +215,7 @@ class GatewaySession:
             self._closed = True
         self._waker.wake()
         if threading.current_thread() is not self._thread:
-            self._thread.join(_JOIN_S)
+            self._thread.join(_THREAD_JOIN_S)
         if self._shared is not None:
             self._shared.close()
 
@@ -230,13 +230,13 @@ class GatewaySession:
         self._waker.wake()
         return pending
 
-    def _ask_live(self, message: Message) -> Future[Message]:
+    def _send_feed_request(self, message: Message) -> Future[Message]:
         """Send a live feed's request, in the client's thread."""
         key = next(self._keys)
         future = Future[Message]()
         now_ns = time.monotonic_ns()
         self._futures[key] = future
-        self._execute(self._engine.ask(key, message, deadline_ns=now_ns + self._live.replay_timeout_ns, now_ns=now_ns))
+        self._execute(self._engine.ask(key, message, deadline_ns=now_ns + self._live.repair_timeout_ns, now_ns=now_ns))
         return future
 
     def _run(self) -> None:
@@ -255,8 +255,8 @@ class GatewaySession:
             self._context.term()
             self._waker.close()
             for key in list(self._futures):
-                self._settle(key, ended)
-            for feed in self._followed:
+                self._complete_future(key, ended)
+            for feed in self._subscriptions:
                 feed.end(None if ended.code == ErrorCode.CANCELLED else ended)
 
     def _loop(self) -> None:
@@ -279,13 +279,13 @@ class GatewaySession:
                 self._execute(self._engine.on_reply(frames, time.monotonic_ns()))
             self._execute(self._engine.on_timer(time.monotonic_ns()))
             now_ns = time.monotonic_ns()
-            begun, ended = self._live.join_requests(now_ns)
+            begun, ended = self._live.snapshot_requests(now_ns)
             self._live.on_timer(now_ns)
             if begun or ended:
                 self._execute([*self._engine.release(ended), *(self._engine.hold(begun, now_ns) if begun else ())])
 
     def _receive_until(self, due_ns: int) -> None:
-        """Serve market data alone, until something else needs the thread."""
+        """Receive only market data, until a timer, reply or task needs the thread."""
         receiver = self._receiver
         sub = self._sub.descriptor
         used: tuple[Socket, ...] | None = None
@@ -325,7 +325,7 @@ class GatewaySession:
         route = self._engine.route
         records = self._sub.take_batch()
         live_count = len(records)
-        for frames in map(split_record, live.declined(records, is_on_socket=lambda: route.transport == "tcp")):
+        for frames in map(split_record, live.deliver_by_lanes(records, is_on_socket=lambda: route.transport == "tcp")):
             if not (route.is_muted(frames[0]) or live.take(frames, now_ns)):
                 live_count -= 1
                 self._execute(self._engine.on_published(frames, time.monotonic_ns()))
@@ -344,9 +344,9 @@ class GatewaySession:
                 case Unsubscribe(topic):
                     unsubscribe(self._sub.descriptor, topic)
                 case Resolve(key, message):
-                    self._settle(key, message)
+                    self._complete_future(key, message)
                 case Fail(key, error):
-                    self._settle(key, error)
+                    self._complete_future(key, error)
                 case Reconnect():
                     self._reopen()
                 case _:
@@ -361,13 +361,13 @@ class GatewaySession:
         if error := self._refusal.on_unsent():
             for key in list(self._futures):
                 self._execute([*self._engine.forget(key, 0), Fail(key, error)])
-            for feed in list(self._followed):
+            for feed in list(self._subscriptions):
                 feed.end(error)
 
     def _execute_live(self, command: Command) -> None:
         match command:
-            case InForce(was_cut):
-                self._live.on_in_force(time.monotonic_ns(), was_cut=was_cut)
+            case SubscriptionsConfirmed(was_interrupted):
+                self._live.on_subscribed(time.monotonic_ns(), was_interrupted=was_interrupted)
             case RelayAway():
                 self._live.on_relay_away()
             case OpenBroadcast():
@@ -392,7 +392,7 @@ class GatewaySession:
         else:
             self._execute(self._engine.on_broadcast_opened(time.monotonic_ns()))
 
-    def _settle(self, key: int, result: Message | RelayError) -> None:
+    def _complete_future(self, key: int, result: Message | RelayError) -> None:
         future = self._futures.pop(key, None)
         if future is None:
             return

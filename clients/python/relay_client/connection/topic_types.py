@@ -11,7 +11,7 @@ from relay.model.kinds.registry import KINDS
 from relay.protocol.registry import Channel, MessageType, channel_types
 from relay.protocol.topics import feed_type_id
 
-__all__ = ["NONSENSE", "PARSERS", "type_of"]
+__all__ = ["DECODE_ERRORS", "PARSERS", "type_of"]
 
 PARSERS: dict[int, Callable[[bytes], Any]] = {
     type_id: message.FromString for type_id, message in channel_types(Channel.MARKET_DATA).items()
@@ -25,7 +25,7 @@ _TYPE_OF: dict[bytes, int] = {
     b"CEP": MessageType.CEP_TRIGGER_EVENT,
     b"ticker24h": MessageType.TICKER_24H,
 }
-NONSENSE = (DecodeError, ValueError, ArithmeticError, LookupError)
+DECODE_ERRORS = (DecodeError, ValueError, ArithmeticError, LookupError)
 """The exceptions raised by undecodable bytes or invalid values, such as an unknown state."""
 
 

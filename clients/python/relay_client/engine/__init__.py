@@ -1,1 +1,1 @@
-"""The client's engine: messages and ticks in, commands out; no socket, clock or thread."""
+"""The client's state machines: messages and timer calls in, commands out; no socket, clock or thread."""

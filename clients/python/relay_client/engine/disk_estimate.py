@@ -1,4 +1,4 @@
-"""How many bytes a day a recording adds to the tables, as far as there is evidence. No I/O."""
+"""Estimates how many bytes a day a recording adds to the tables. No I/O."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 __all__ = ["Basis", "Estimate", "EstimatedSeries", "estimates"]
 
 _MEASURED_NS_MIN = 600 * 10**9
-"""A shorter time says more about the files' overhead than about the market."""
+"""The least stored time to extrapolate from. For less, file overhead dominates the size."""
 _TRADE_BYTES = 17
 _BAR_BYTES = 24
-"""Of real data in the tables; docs/sizing.md has the figures."""
+"""Stored bytes per row, measured on real data; docs/sizing.md has the figures."""
 
 
 class EstimatedSeries(NamedTuple):
@@ -32,7 +32,7 @@ class EstimatedSeries(NamedTuple):
 
 
 class Basis(StrEnum):
-    """What an estimate rests on."""
+    """The source of an estimate."""
 
     STORED = "measured on what is stored"
     TRADE_COUNT = "from the exchange's count of trades in 24 hours"
@@ -50,7 +50,9 @@ class Estimate:
 def estimates(
     wanted: Iterable[EstimatedSeries], stored: Iterable[StoredSeries], within: Range, trades_per_day: Mapping[str, int]
 ) -> dict[EstimatedSeries, Estimate]:
-    """Return the estimate of each series that has one. Markets differ a thousandfold, so none stands in for another.
+    """Return an estimate for each series that has data to base it on.
+
+    One market is never estimated from another, since they differ a thousandfold.
 
     Args:
         stored: the inventory of the time ``within``.
@@ -61,15 +63,15 @@ def estimates(
     for series in wanted:
         if series.period_seconds:
             found[series] = Estimate(_BAR_BYTES * DAY_SECONDS // series.period_seconds, Basis.PERIOD)
-        elif series in known and (measured := _measured(known[series], within)) is not None:
+        elif series in known and (measured := _measured_bytes_per_day(known[series], within)) is not None:
             found[series] = Estimate(measured, Basis.STORED)
         elif series.kind == TICK.name and series.ticker in trades_per_day:
             found[series] = Estimate(_TRADE_BYTES * trades_per_day[series.ticker], Basis.TRADE_COUNT)
     return found
 
 
-def _measured(stored: StoredSeries, within: Range) -> int | None:
-    """Only proved time counts, or a hole would pass for a quiet market."""
+def _measured_bytes_per_day(stored: StoredSeries, within: Range) -> int | None:
+    """Return the stored bytes per day of complete time. Holes are excluded, since they would lower the rate."""
     covered_ns = length_ns(intersect(within, stored.covered))
     if covered_ns < _MEASURED_NS_MIN:
         return None

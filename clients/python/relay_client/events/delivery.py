@@ -1,4 +1,4 @@
-"""The producer's thread: delivers directly and empties the outbox."""
+"""The thread of a user event producer. It publishes events directly, or sends them from the outbox to be stored."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ _PORT = 5570
 _HELLO_S = 1.0
 _THROTTLE_S = 0.25
 _BYTES_PER_S = 2_000_000
-"""Half of what a gateway allows a connection."""
-_FAST_BURST = 100
-"""No hop of direct delivery pushes back, so a burst must fit into the smallest of its queues."""
+"""The rate limit for sending the outbox: half of what a gateway allows a connection."""
+_DIRECT_BURST = 100
+"""The largest burst of directly delivered events. That path has no backpressure, so it must fit the smallest queue."""
 
 
 class Delivery:
@@ -43,8 +43,8 @@ class Delivery:
         self.counters = Counter[str]()
         self._changed = threading.Condition()
         self._is_closing = False
-        self._fast: deque[UserEvent] = deque()
-        self._allowance = TokenBucket(FAST_PER_SECOND, _FAST_BURST)
+        self._direct_events: deque[UserEvent] = deque()
+        self._allowance = TokenBucket(FAST_PER_SECOND, _DIRECT_BURST)
         self._resume_s = 0.0
         self._in_flight: dict[str, UserEvent] = {}
         self._hello_s = 0.0
@@ -67,22 +67,22 @@ class Delivery:
             priority = event.delivery.priority
             # A NORMAL event must not overtake the ones in the outbox.
             is_open = self.has_session and (priority == DeliverySpec.INFORMATIONAL or not self._outbox)
-            is_open = is_open and priority != DeliverySpec.CRITICAL and self._take_allowance()
+            is_open = is_open and priority != DeliverySpec.CRITICAL and self._acquire_direct_token()
             if not is_delivered_directly(priority, has_session=is_open):
                 self._outbox.add(event)
             elif is_open:
-                self._fast.append(event)
+                self._direct_events.append(event)
             else:
                 self.counters["dropped"] += 1
         self._link.waker.wake()
 
     def flush(self, timeout_s: float) -> None:
         with self._changed:
-            self._changed.wait_for(lambda: not self._outbox or self._refusal(), timeout_s)
+            self._changed.wait_for(lambda: not self._outbox or self._permanent_error(), timeout_s)
             if self._outbox:
                 cause = self._link.error or "allow more time"
                 text = f"{len(self._outbox)} events are still in the outbox after {timeout_s:g} s: {cause}"
-                raise self._refusal() or RetryableError(text, code=ErrorCode.TIMEOUT)
+                raise self._permanent_error() or RetryableError(text, code=ErrorCode.TIMEOUT)
 
     def close(self) -> None:
         with self._changed:
@@ -92,12 +92,12 @@ class Delivery:
         self._publish()
         self._opened.close()
 
-    def _refusal(self) -> RelayError | None:
+    def _permanent_error(self) -> RelayError | None:
         error = self._link.error
         return None if isinstance(error, RetryableError) else error
 
-    def _take_allowance(self) -> bool:
-        return len(self._fast) < _FAST_BURST and not self._allowance.take(time.monotonic_ns())
+    def _acquire_direct_token(self) -> bool:
+        return len(self._direct_events) < _DIRECT_BURST and not self._allowance.take(time.monotonic_ns())
 
     def _bind(self, gateways: Sequence[ClientContext], *, trusted_network: bool) -> Socket:
         # Imported here, because only a producer is a server and these are slow to import.
@@ -143,8 +143,8 @@ class Delivery:
         while frames := receive(self._xpub):
             if frames[0][1:] == topic:
                 self.has_session = frames[0][0] == 1
-        while self._fast:
-            send(self._xpub, [topic, *encode(self._fast.popleft())])
+        while self._direct_events:
+            send(self._xpub, [topic, *encode(self._direct_events.popleft())])
             self.counters["published"] += 1
 
     def _on_acks(self, acks: Sequence[EventAck]) -> None:

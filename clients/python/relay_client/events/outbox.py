@@ -18,7 +18,7 @@ _VERSION = 1
 
 
 class Outbox:
-    """SQLite, synced at each change; in memory without a path. The caller serializes access."""
+    """Unacknowledged events in SQLite, synced at each change, or in memory without a path. Not thread-safe."""
 
     def __init__(self, path: str | Path | None, *, events_max: int = 100_000, bytes_max: int = 256_000_000) -> None:
         self._path = Path(path).expanduser() if path else ":memory:"

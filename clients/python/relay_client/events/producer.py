@@ -111,7 +111,7 @@ class UserEvents:
         try:
             if not isinstance(payload, bytes):
                 payload = json.dumps(
-                    payload if isinstance(payload, float) else _plain(payload), ensure_ascii=False, allow_nan=False
+                    payload if isinstance(payload, float) else _json_value(payload), ensure_ascii=False, allow_nan=False
                 ).encode()
             is_custom = isinstance(event_type, str) and event_type not in EventType.__members__
             event = UserEvent(
@@ -178,20 +178,20 @@ def _type_name(event_type: EventType | str) -> str:
     return EventType.__members__.get(event_type, EventType.CUSTOM).name
 
 
-def _plain(value: Any) -> object:
+def _json_value(value: Any) -> object:
     """Return a value made of JSON's types."""
     if isinstance(value, float):
         return None if math.isnan(value) else value
     if value is None or isinstance(value, str | int):
         return value
     if isinstance(value, Mapping):
-        return {_plain(key): _plain(item) for key, item in value.items()}
+        return {_json_value(key): _json_value(item) for key, item in value.items()}
     if isinstance(value, list | tuple) or (type(value).__name__ == "ndarray" and value.ndim):
-        return [_plain(item) for item in value]
-    return _scalar(value)
+        return [_json_value(item) for item in value]
+    return _json_scalar(value)
 
 
-def _scalar(value: Any) -> object:
+def _json_scalar(value: Any) -> object:
     if isinstance(value, Decimal):
         return format(value, "f")
     if isinstance(value, date):
@@ -200,5 +200,5 @@ def _scalar(value: Any) -> object:
         raise TypeError(f"expected JSON values, decimals or times in the payload, got {type(value).__name__}")
     if value.dtype.kind in "Mm":
         return str(value)
-    # As text, so that a float32 of 0.1 does not become 0.10000000149.
-    return _plain(float(str(value)) if value.dtype.kind == "f" else value.item())
+    # Convert floats through text, so that a float32 of 0.1 does not become 0.10000000149.
+    return _json_value(float(str(value)) if value.dtype.kind == "f" else value.item())

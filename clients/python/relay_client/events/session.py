@@ -24,11 +24,11 @@ __all__ = ["EventSession"]
 
 _RENEW_S = 1.0
 _CLOSE_S = 5.0
-_FAST_MAX = 1_000
+_DIRECT_EVENTS_MAX = 1_000
 
 
 class EventSession:
-    """Keeps one query in flight, whose cursor advances with each page, so a reconnect repeats nothing."""
+    """Reads a user's inbox with one query in flight. Its cursor advances by page, so a reconnect repeats nothing."""
 
     def __init__(self, context: ClientContext, query: InboxQuery) -> None:
         self._context = context
@@ -37,7 +37,7 @@ class EventSession:
         self._link = EventLink([context])
         self._lock = threading.RLock()
         self._entries: deque[InboxEntry] = deque()
-        self._handled: dict[str, None] = {}
+        self._pending_acks: dict[str, None] = {}
         self._changed: Future[None] = Future()
         self._error: RelayError | None = None
         self._has_more = True
@@ -82,7 +82,7 @@ class EventSession:
         with self._lock:
             if self._close_by_s is not None:
                 raise RelayError("the event stream is closed; acknowledge inside its `with` block")
-            self._handled[event_id] = None
+            self._pending_acks[event_id] = None
         self._link.waker.wake()
 
     def _run(self) -> None:
@@ -92,7 +92,7 @@ class EventSession:
                 with self._lock:
                     for message in messages:
                         self._on_message(message)
-                    self._ask(time.monotonic())
+                    self._send_query_if_due(time.monotonic())
                     self._notify()
         except Exception as error:  # noqa: BLE001 - every error must reach the reader
             self._error = error if isinstance(error, RelayError) else RelayError(f"the event thread failed: {error!r}")
@@ -106,7 +106,7 @@ class EventSession:
         if self._close_by_s is None:
             return False
         is_leaving = self._link.is_open and (self._query.listen or self._is_asking)
-        return time.monotonic() > self._close_by_s or not (self._handled or is_leaving)
+        return time.monotonic() > self._close_by_s or not (self._pending_acks or is_leaving)
 
     def _notify(self) -> None:
         if (self._entries or self._has_ended) and not self._changed.done():
@@ -120,7 +120,7 @@ class EventSession:
                 self._has_more = True
             case InboxPage() if self._is_asking and message.query_id == self._query.query_id:
                 self._on_page(message)
-            case user_event_pb2.UserEvent() if len(self._entries) < _FAST_MAX and not self._has_ended:
+            case user_event_pb2.UserEvent() if len(self._entries) < _DIRECT_EVENTS_MAX and not self._has_ended:
                 self._entries.append(InboxEntry(event=message))
             case user_event_pb2.UserEvent():
                 self._context.session.counters.add("events.dropped")
@@ -133,7 +133,7 @@ class EventSession:
         self._was_answered = True
         self._answered_s = time.monotonic()
         for event_id in query.acknowledge:
-            self._handled.pop(event_id, None)
+            self._pending_acks.pop(event_id, None)
         if not query.HasField("acknowledged_after"):
             # From here on, an event is shown even if another session acknowledges it first.
             query.acknowledged_after = page.head
@@ -145,7 +145,7 @@ class EventSession:
             self._has_ended = True
         query.newest_first = False
 
-    def _ask(self, now_s: float) -> None:
+    def _send_query_if_due(self, now_s: float) -> None:
         link = self._link
         query = self._query
         if self._is_asking and link.is_open and now_s - self._asked_s > link.reply_s:
@@ -154,20 +154,20 @@ class EventSession:
             self._is_asking = False
             self._has_more = True
             is_late = now_s - self._answered_s > self._context.settings.request_timeout_seconds
-            is_patient = not is_late or (self._follows and self._was_answered)
-            if link.error is not None and not (is_patient and isinstance(link.error, RetryableError)):
+            may_retry = not is_late or (self._follows and self._was_answered)
+            if link.error is not None and not (may_retry and isinstance(link.error, RetryableError)):
                 raise link.error
             return
         has_room = len(self._entries) < BATCH_MAX and not self._has_ended
         # A reader that falls behind stops listening, so that producers store NORMAL events instead.
-        listen = self._follows and not self._has_ended and len(self._entries) < _FAST_MAX // 4
-        is_due = self._handled or listen != query.listen or now_s - self._asked_s >= _RENEW_S
+        listen = self._follows and not self._has_ended and len(self._entries) < _DIRECT_EVENTS_MAX // 4
+        is_due = self._pending_acks or listen != query.listen or now_s - self._asked_s >= _RENEW_S
         if not self._is_asking and (is_due or (self._has_more and has_room)):
             if not query.newest_first:
                 query.limit = BATCH_MAX if has_room else 0
             query.query_id += 1
             query.listen = listen
-            query.acknowledge[:] = list(islice(self._handled, BATCH_MAX))
+            query.acknowledge[:] = list(islice(self._pending_acks, BATCH_MAX))
             self._is_asking = True
             self._asked_s = now_s
             self._has_more = not has_room

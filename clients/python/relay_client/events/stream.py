@@ -68,7 +68,7 @@ class EventStream(_Stream):
 
 
 class AsyncEventStream(_Stream):
-    """The same for ``async for``. Cancelling a wait loses no event."""
+    """A user's events, for ``async for``. Cancelling a wait loses no event."""
 
     async def close(self) -> None:
         """Send the remaining acknowledgements and end the session."""

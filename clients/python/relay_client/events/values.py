@@ -67,7 +67,7 @@ class UserEvent:
         type: the name of a custom type; a plain number if this version does not know it.
         time: by the producer's clock.
         is_stored: False if it came by direct delivery.
-        was_acknowledged: before it was fetched.
+        was_acknowledged: whether it had been acknowledged before this stream fetched it.
     """
 
     user: str

@@ -1,4 +1,4 @@
-"""The same subscription for asyncio."""
+"""Subscriptions to live data for asyncio."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class AsyncSubscription(Generic[Item]):
         self._check = check
         self._timeout = timeout
         self._chunk: Iterator[Any] = iter(())
-        self._unsorted: Iterator[Any] = iter(())
+        self._data_and_events: Iterator[Any] = iter(())
         self._has_started = False
         self._startup = Startup()
         self._finalizer = weakref.finalize(self, self._core.close)
@@ -93,14 +93,14 @@ class AsyncSubscription(Generic[Item]):
         while True:
             for item in self._chunk:
                 return item  # type: ignore[no-any-return]
-            taken = await self._take()
+            taken = await self._next_items()
             if taken is None:
                 raise StopAsyncIteration
             self._chunk = iter(self._core.sort(taken))
 
     def items(self) -> AsyncIterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
-        return Items(self._next_unsorted)
+        return Items(self._next_data_or_event)
 
     def events(self) -> list[FeedEvent]:
         """Return the events that iteration has passed since the last call; the newest 10,000 are kept."""
@@ -120,7 +120,7 @@ class AsyncSubscription(Generic[Item]):
         async def next_batch() -> pa.RecordBatch:
             try:
                 async with asyncio.timeout(batcher.left_s) as due:
-                    while (taken := await self._take(items_max=batcher.room, keeps_runs=True)) is not None:
+                    while (taken := await self._next_items(items_max=batcher.room, keeps_runs=True)) is not None:
                         if batcher.add(core.sort(taken)):
                             break
                         if due.when() is None and (left_s := batcher.left_s) is not None:
@@ -183,30 +183,30 @@ class AsyncSubscription(Generic[Item]):
 
     async def _begin(self) -> Self:
         unknown = await self._check(self._core.plan, self._timeout) if self._must_begin else None
-        # Another task may have begun or closed it during the check.
+        # Another task may have started or closed the subscription while the tickers were checked.
         if self._must_begin:
             self._core.leave_out(unknown)
             self._core.open()
             self._has_started = True
         return self
 
-    async def _next_unsorted(self) -> Item | FeedEvent:
+    async def _next_data_or_event(self) -> Item | FeedEvent:
         while True:
-            for item in self._unsorted:
+            for item in self._data_and_events:
                 return item  # type: ignore[no-any-return]
-            taken = await self._take()
+            taken = await self._next_items()
             if taken is None:
                 raise StopAsyncIteration
-            self._unsorted = iter(taken)
+            self._data_and_events = iter(taken)
 
-    async def _take(self, **options: Any) -> Sequence[Any] | None:
+    async def _next_items(self, **options: Any) -> Sequence[Any] | None:
         while self._must_begin:
             await self._startup.wait(self._begin)
         return await take(self._core.buffer, **options)
 
 
 async def take(buffer: ItemBuffer, **options: Any) -> Sequence[Any] | None:
-    """Take what is there, or wait for the client's thread to bring more; None at the end."""
+    """Return the buffered items, waiting for some if there are none; None once the buffer is closed and empty."""
     loop = asyncio.get_running_loop()
     came = asyncio.Event()
 
@@ -214,7 +214,7 @@ async def take(buffer: ItemBuffer, **options: Any) -> Sequence[Any] | None:
         with suppress(RuntimeError):  # the loop has ended: nobody waits
             loop.call_soon_threadsafe(came.set)
 
-    # Even a full buffer leaves the loop to others. This comes first, because a cancellation would drop taken items.
+    # Yield to other tasks even if items are ready. Do it before removing any, since a cancellation would drop them.
     await asyncio.sleep(0)
     taken = buffer.take(timeout_s=0, **options)
     if taken is None or taken:

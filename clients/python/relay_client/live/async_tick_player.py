@@ -18,7 +18,7 @@ from relay_client.live.cancellation import Items, Startup
 from relay_client.live.options import TopicsLike
 from relay_client.live.playback import Item, Playback, Source, counters_of
 from relay_client.live.tick_player import Pace, sliced, stored_topics
-from relay_client.market_flows import noting_unknown
+from relay_client.market_flows import collect_unknown_ticker
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import FeedEvent
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncTickPlayer"]
 
-_TURN_ITEMS = 256
+_ITEMS_PER_YIELD = 256
 """At full speed, the player yields to the event loop after this many items."""
 
 
@@ -56,7 +56,7 @@ class AsyncTickPlayer:
         is_scaled: bool = False,
     ) -> None:
         self._pace = Pace(speed)
-        self._wanted = stored_topics(topics)
+        self._topics = stored_topics(topics)
         self._ticks = ticks
         self._bars = bars
         self._is_scaled = is_scaled
@@ -72,7 +72,7 @@ class AsyncTickPlayer:
     @property
     def topics(self) -> list[str]:
         """The topics, as asked for."""
-        return [str(topic) for topic in self._wanted]
+        return [str(topic) for topic in self._topics]
 
     @property
     def unknown(self) -> tuple[str, ...]:
@@ -81,7 +81,7 @@ class AsyncTickPlayer:
 
     @property
     def warning(self) -> str:
-        """Names the topics that share no clock with the others, as far as their rows have been read."""
+        """Names the topics whose times are not on the same clock as the others', among the rows read so far."""
         return self._playback.warning if self._playback else ""
 
     def __await__(self) -> Generator[Any, None, AsyncTickPlayer]:
@@ -98,19 +98,19 @@ class AsyncTickPlayer:
 
     async def next(self) -> Item | None:
         """Return the next item, None at the end."""
-        return await self._take(with_events=False)  # type: ignore[return-value]
+        return await self._next_item(with_events=False)  # type: ignore[return-value]
 
-    async def _next_unsorted(self) -> Item | FeedEvent:
-        if (item := await self._take(with_events=True)) is None:
+    async def _next_data_or_event(self) -> Item | FeedEvent:
+        if (item := await self._next_item(with_events=True)) is None:
             raise StopAsyncIteration
         return item
 
-    async def _readable(self) -> Playback | None:
+    async def _ready_playback(self) -> Playback | None:
         """Return the playback once it has an item at hand; None at the end."""
         while self._playback is None and not self._closed.is_set():
             await self._startup.wait(self._begin)
         while (playback := self._playback) and not self._closed.is_set() and (self._reading or playback.must_read):
-            # A read outlives a cancelled wait, and the next wait takes it over.
+            # The read continues if this wait is cancelled, and the next call waits for the same read.
             reading = self._reading = self._reading or asyncio.ensure_future(asyncio.to_thread(playback.read))
             reading.add_done_callback(lambda done: done.cancelled() or done.exception())
             await asyncio.wait([reading])
@@ -118,9 +118,9 @@ class AsyncTickPlayer:
             reading.result()
         return None if playback is None or self._closed.is_set() or playback.has_ended else playback
 
-    async def _take(self, *, with_events: bool) -> Item | FeedEvent | None:
+    async def _next_item(self, *, with_events: bool) -> Item | FeedEvent | None:
         while (item := self._due) is None:
-            if (playback := await self._readable()) is None:
+            if (playback := await self._ready_playback()) is None:
                 return None
             self._due = playback.take(with_events=with_events)
         wait_s = self._pace.wait_s(item, self._playback, time.monotonic_ns()) if self._playback else 0.0
@@ -128,14 +128,14 @@ class AsyncTickPlayer:
         if wait_s:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._closed.wait(), wait_s)
-        elif not self._played % _TURN_ITEMS:
+        elif not self._played % _ITEMS_PER_YIELD:
             await asyncio.sleep(0)
         self._due = None
         return None if self._closed.is_set() else item
 
     def items(self) -> AsyncIterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
-        return Items(self._next_unsorted)
+        return Items(self._next_data_or_event)
 
     def events(self) -> list[FeedEvent]:
         """Return the events that iteration has passed since the last call."""
@@ -151,7 +151,7 @@ class AsyncTickPlayer:
         wanted = batch_kind(kind, self.topics)
 
         async def next_batch() -> pa.RecordBatch:
-            while not self._ready and (playback := await self._readable()):
+            while not self._ready and (playback := await self._ready_playback()):
                 rows, self._ready_times = playback.take_batch(wanted, self._pace.span_ns(max_seconds))
                 self._ready += sliced(rows, max_rows)
             with suppress(TimeoutError):
@@ -167,7 +167,7 @@ class AsyncTickPlayer:
         self, callback: Callable[[Item], object], *, on_event: Callable[[FeedEvent], object] | None = None
     ) -> None:
         """Pass each item to a callback, which may be ``async``, until the end. Its errors become events."""
-        if playback := await self._readable():
+        if playback := await self._ready_playback():
             await call_back_async(self.items(), lambda i: isinstance(i, Item), playback.note, callback, on_event)
 
     def counters(self) -> Mapping[str, int]:
@@ -193,10 +193,10 @@ class AsyncTickPlayer:
         if self._playback is None and not self._closed.is_set():
             sources: list[Source] = []
             unknown: dict[str, PeerError] = {}
-            for topic in self._wanted:
+            for topic in self._topics:
                 ticker = str(topic.ticker)
                 period_seconds = topic.period_seconds
-                with noting_unknown(ticker, unknown):
+                with collect_unknown_ticker(ticker, unknown):
                     feed = feed_name(ticker, topic.kind)
                     read = self._ticks(feed) if period_seconds is None else self._bars(ticker, period_seconds)
                     sources.append(await read)

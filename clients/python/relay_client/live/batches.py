@@ -30,26 +30,32 @@ _DECIMAL = pa.decimal128(38, STORED_DECIMALS)
 _ROW = np.dtype(
     [(name, "<i8" if code == "q" else "u1") for name, code in zip(TickRow._fields, ROW.format[1:], strict=True)]
 )
-_HEAD = [pa.field("ticker", pa.string(), nullable=False), pa.field("trade_id", pa.string(), nullable=False)]
-_HEAD.append(pa.field("time", _TIME, nullable=False))
-_TAIL = [
+_LEADING_FIELDS = [pa.field("ticker", pa.string(), nullable=False), pa.field("trade_id", pa.string(), nullable=False)]
+_LEADING_FIELDS.append(pa.field("time", _TIME, nullable=False))
+_TRAILING_FIELDS = [
     pa.field("taker_buy", pa.bool_()),
     pa.field("received_at", _TIME, nullable=False),
     pa.field("backfill", pa.bool_(), nullable=False),
     pa.field("origin", pa.string(), nullable=False),
 ]
 DECIMAL_COLUMNS = pa.schema(
-    [*_HEAD, pa.field("price", _DECIMAL), pa.field("amount", _DECIMAL), pa.field("quote_amount", _DECIMAL), *_TAIL]
+    [
+        *_LEADING_FIELDS,
+        pa.field("price", _DECIMAL),
+        pa.field("amount", _DECIMAL),
+        pa.field("quote_amount", _DECIMAL),
+        *_TRAILING_FIELDS,
+    ]
 )
 """Columns with ``numbers="decimal"``: decimal(38,18), as the tables store them."""
 SCALED_COLUMNS = pa.schema(
     [
-        *_HEAD,
+        *_LEADING_FIELDS,
         pa.field("price", pa.int64()),
         pa.field("price_decimals", pa.int32()),
         pa.field("amount", pa.int64()),
         pa.field("amount_decimals", pa.int32()),
-        *_TAIL,
+        *_TRAILING_FIELDS,
     ]
 )
 """Columns with ``numbers="scaled"``: units of ``10^-decimals``."""
@@ -148,7 +154,7 @@ def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
     columns |= {
         "price": [from_scaled(m.price, m.price_decimals) for m in messages],
         "amount": [from_scaled(m.amount, m.amount_decimals) for m in messages],
-        "quote_amount": [_stored_quote(m) for m in messages],
+        "quote_amount": [_exact_quote_amount(m) for m in messages],
     }
     return pa.RecordBatch.from_pydict(columns, schema=DECIMAL_COLUMNS)
 
@@ -179,7 +185,7 @@ def _kind_table(kind: Kind, alike: list[Any]) -> pa.Table:
     return kind.storage.columns_table(fields, {"ticker": tickers, **places})
 
 
-def _stored_quote(tick: market_pb2.Tick) -> Decimal | None:
+def _exact_quote_amount(tick: market_pb2.Tick) -> Decimal | None:
     """Return the quote amount if it is exact at the column's decimals."""
     excess = min(max(tick.quote_decimals - STORED_DECIMALS, 0), STORED_DECIMALS + 1)
     units, rest = divmod(tick.quote_amount, 10**excess)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 from relay_client.live.core import SubscriptionCore
 
-__all__ = ["call_back", "call_back_async", "contained", "pass_on"]
+__all__ = ["call_back", "call_back_async", "call_catching_errors", "run_callbacks"]
 
 _LOG = logging.getLogger(__name__)
 
@@ -28,17 +28,17 @@ def call_back(
     on_event: Callable[[FeedEvent], object] | None,
 ) -> None:
     """Run the callbacks until the subscription ends."""
-    del owner  # held by the thread's arguments, so that a subscription with a callback needs no other owner
+    del owner  # passed only to keep the subscription alive while it has a callback
     try:
         while (taken := core.buffer.take()) is not None:
-            pass_on(None, core, callback, on_event, taken)
+            run_callbacks(None, core, callback, on_event, taken)
     except RelayError as error:
         core.note(CallbackFailed(str(error)))
         if on_event is not None:
-            contained(core.note, on_event, CallbackFailed(str(error)))
+            call_catching_errors(core.note, on_event, CallbackFailed(str(error)))
 
 
-def pass_on(
+def run_callbacks(
     owner: object,
     core: SubscriptionCore,
     callback: Callable[[Any], object],
@@ -46,16 +46,16 @@ def pass_on(
     taken: Sequence[Any],
 ) -> None:
     """Run the callbacks on some items."""
-    del owner  # as above
+    del owner  # passed only to keep the subscription alive while it has a callback
     for item in taken:
         for data in core.sort([item]):
-            contained(core.note, callback, data)
+            call_catching_errors(core.note, callback, data)
         if on_event is not None:
             for event in core.events():
-                contained(core.note, on_event, event)
+                call_catching_errors(core.note, on_event, event)
 
 
-def contained(note: Callable[[FeedEvent], None], function: Callable[[Any], object], item: Any) -> None:
+def call_catching_errors(note: Callable[[FeedEvent], None], function: Callable[[Any], object], item: Any) -> None:
     """Call a callback, and turn its error into an event."""
     try:
         result = function(item)

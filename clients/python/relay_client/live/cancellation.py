@@ -12,7 +12,7 @@ T = TypeVar("T")
 
 
 class Items(Generic[T]):
-    """Iterates over a function's results. A generator would be finished by a cancellation, and then report an end."""
+    """An async iterator that calls a function for each item. Unlike a generator, it survives a cancellation."""
 
     def __init__(self, next_item: Callable[[], Awaitable[T]]) -> None:
         self._next_item = next_item

@@ -19,7 +19,7 @@ from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.live.event_queue import EventQueue
 from relay_client.live.options import LiveTopic, Plan, TopicsLike, topics_of
-from relay_client.live.whole_bars import WholeBars
+from relay_client.live.whole_bars import BarHistoryStage
 from relay_client.market_flows import warn_unknown
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
@@ -39,14 +39,14 @@ FeedItem = Tick | Bar | Book | Record | Gap | Symbol | ExchangeStatistics
 """Data of a subscription: what its topics carry. A :class:`Gap` is data on a topic ``|gap`` and an event elsewhere."""
 Item = TypeVar("Item", default=FeedItem)
 
-_DATA = (Tick, PackedRows, Bar, Book, Record, Symbol, ExchangeStatistics)
+_DATA_TYPES = (Tick, PackedRows, Bar, Book, Record, Symbol, ExchangeStatistics)
 
 
 class SubscriptionCore:
     """What the blocking and the async subscription share.
 
     Args:
-        context: for the history of bars. Without it they pass as they come.
+        context: used to read historical bars. Without it, live bars are delivered unchanged.
     """
 
     def __init__(self, session: GatewaySession, plan: Plan, context: ClientContext | None = None) -> None:
@@ -55,7 +55,7 @@ class SubscriptionCore:
         self._topics = {str(topic): topic for topic in plan.topics}
         self.buffer = ItemBuffer(plan.buffer_max, plan.policy, is_conflating=plan.is_conflating)
         self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict, shape=plan.shape)
-        self._bars = WholeBars(context, self.buffer, items_max=plan.buffer_max) if context else None
+        self._bars = BarHistoryStage(context, self.buffer, items_max=plan.buffer_max) if context else None
         self._feed = DispatchTarget(self._group, self._bars or self.buffer)
         self.event_queue = EventQueue()
         self._is_open = False
@@ -79,13 +79,13 @@ class SubscriptionCore:
         return isinstance(topic, MarketTopic) and str(topic.ticker) in self.unknown
 
     def open(self) -> None:
-        """Start; the tickers have been checked."""
+        """Subscribe to the topics. The caller must have checked the tickers."""
         self._is_open = True
         self._follow(list(self._topics.values()), self.plan)
 
     def _follow(self, topics: list[LiveTopic], plan: Plan) -> None:
         if self._bars is not None:
-            for topic in _of_bars(topics):
+            for topic in _bar_topics(topics):
                 self._bars.add(topic, plan.first_bar_ns(topic.period_seconds or 0, time.time_ns()))
             self._bars.begin()
         self._session.follow(self._feed, topics, start_ns=plan.start_ns)
@@ -105,7 +105,7 @@ class SubscriptionCore:
         ]
         self._session.unfollow(self._feed, gone)
         if self._bars:
-            for topic in _of_bars(gone):
+            for topic in _bar_topics(gone):
                 self._bars.remove(topic)
 
     def check_start(self, topics: TopicsLike, start: TimeLike | int | None) -> None:
@@ -122,10 +122,10 @@ class SubscriptionCore:
             )
 
     def sort(self, items: Sequence[Any]) -> list[Any]:
-        """Return the data among items; note the events."""
+        """Return the data items, and queue the events among them for :meth:`events`."""
         data = []
         for item in items:
-            if isinstance(item, _DATA) or self.is_data(item):
+            if isinstance(item, _DATA_TYPES) or self.is_data(item):
                 data.append(item)
             else:
                 self.note(item)
@@ -133,14 +133,14 @@ class SubscriptionCore:
 
     def is_data(self, item: object) -> bool:
         """Return whether an item is data rather than an event."""
-        return isinstance(item, _DATA) or (isinstance(item, Gap) and f"{item.ticker}|gap" in self._topics)
+        return isinstance(item, _DATA_TYPES) or (isinstance(item, Gap) and f"{item.ticker}|gap" in self._topics)
 
     def note(self, event: FeedEvent) -> None:
-        """Note an event."""
+        """Queue an event for :meth:`events`."""
         self.event_queue.add(event, time.monotonic())
 
     def events(self) -> list[FeedEvent]:
-        """Return the events noted since the last call."""
+        """Return the events queued since the last call."""
         return self.event_queue.take()
 
     def counters(self) -> Mapping[str, int]:
@@ -180,5 +180,5 @@ class SubscriptionCore:
         (self._bars or self.buffer).close()
 
 
-def _of_bars(topics: Sequence[LiveTopic]) -> list[MarketTopic]:
+def _bar_topics(topics: Sequence[LiveTopic]) -> list[MarketTopic]:
     return [topic for topic in topics if isinstance(topic, MarketTopic) and topic.kind == "ohlc"]

@@ -17,7 +17,7 @@ from relay_client.values.tick import Tick
 
 __all__ = ["check_item_type"]
 
-_OWN: dict[str, type] = {"tick": Tick, "ohlc": Bar, "gap": Gap, "depth": Book, "market": Symbol}
+_ITEM_TYPES: dict[str, type] = {"tick": Tick, "ohlc": Bar, "gap": Gap, "depth": Book, "market": Symbol}
 
 
 def check_item_type(wanted: object, topics: Iterable[MarketTopic | StatisticsTopic]) -> None:
@@ -37,4 +37,4 @@ def check_item_type(wanted: object, topics: Iterable[MarketTopic | StatisticsTop
 def _item_type(topic: MarketTopic | StatisticsTopic) -> type:
     if isinstance(topic, StatisticsTopic):
         return ExchangeStatistics
-    return _OWN.get(topic.kind) or KINDS[topic.kind].value
+    return _ITEM_TYPES.get(topic.kind) or KINDS[topic.kind].value

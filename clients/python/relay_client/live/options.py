@@ -51,7 +51,7 @@ Policy = Literal["drop_oldest", "drop_newest", "raise"]
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A checked call of ``subscribe``."""
+    """The validated arguments of ``subscribe``."""
 
     topics: tuple[LiveTopic, ...]
     start_ns: int | None
@@ -67,7 +67,7 @@ class Plan:
 
     @property
     def bare_kind(self) -> str:
-        """What a ticker without a kind stands for."""
+        """The data kind of a topic that is given as a bare ticker."""
         return "tick" if self.shape is None else "book"
 
     def first_bar_ns(self, period_seconds: int, now_ns: int) -> int | None:
@@ -78,7 +78,7 @@ class Plan:
 
     @property
     def tickers(self) -> list[str]:
-        """Each ticker once."""
+        """The distinct tickers of the topics."""
         return list(dict.fromkeys(str(topic.ticker) for topic in self.topics if isinstance(topic, MarketTopic)))
 
     @property
@@ -110,7 +110,7 @@ def new_plan(
     warmup: int | None = None,
     of: type | None = None,
 ) -> Plan:
-    """Return the checked call.
+    """Validate the arguments of ``subscribe``, and return them as a plan.
 
     Raises:
         SettingsError: with the code of the argument that is wrong.
@@ -127,7 +127,7 @@ def new_plan(
         repair_ns=settings.repair_timeout_ms * MILLISECOND_NS,
         order_wait_ns=settings.order_wait_ms * MILLISECOND_NS,
         silence_ns=settings.feed_silence_ms * MILLISECOND_NS,
-        # Of conflated feeds nobody wants what is past.
+        # Conflated feeds are not repaired, since only their newest value matters.
         is_repairing=repair and not conflate and settings.repair_timeout_ms > 0,
     )
     plan = Plan(
@@ -145,7 +145,7 @@ def new_plan(
 
 
 def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: ClientSettings) -> Plan:
-    """Return the checked call of ``books``."""
+    """Validate the arguments of ``books``, and return them as a plan."""
     plan = new_plan(
         tickers,
         start=None,
@@ -162,7 +162,7 @@ def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: Cli
 
 
 def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: int | None = None) -> Plan:
-    """Return a plan of other topics and another start.
+    """Return a copy of the plan ``like`` with other topics and another start.
 
     Raises:
         SettingsError: a topic cannot be subscribed, or not from ``start``.
@@ -222,7 +222,7 @@ def topics_of(topics: TopicsLike, bare_kind: str = "tick") -> tuple[LiveTopic, .
     parsed: dict[str, LiveTopic] = {}
     for text in texts:
         try:
-            topic = _parsed(text, bare_kind)
+            topic = _parse_topic(text, bare_kind)
         except PeerError as error:
             raise SettingsError(str(error), code=error.code) from error
         if topic.kind == "heartbeat":
@@ -234,7 +234,7 @@ def topics_of(topics: TopicsLike, bare_kind: str = "tick") -> tuple[LiveTopic, .
     return tuple(parsed.values())
 
 
-def _parsed(text: str, bare_kind: str) -> LiveTopic:
+def _parse_topic(text: str, bare_kind: str) -> LiveTopic:
     name, bar, typed = text.partition("|")
     word, colon, rest = typed.partition(":")
     kind = kind_name(word) + colon + rest

@@ -35,7 +35,7 @@ _LOG = logging.getLogger(__name__)
 
 
 class Playback:
-    """Data and holes in their common order.
+    """A replay's data and ``Gap`` events in time order, read one window of merged rows at a time.
 
     Raises:
         PeerError: every ticker is unknown.
@@ -58,7 +58,7 @@ class Playback:
         readers = [(pages_of_items(events, is_events=True), False)] + [
             (pages_of_track(one), True)
             if isinstance(one, StoredTrack)
-            else (pages_of_items(_timed(one), is_events=False), False)
+            else (pages_of_items(_with_play_times(one), is_events=False), False)
             for one in sources
         ]
         self._times: list[int] = []
@@ -73,24 +73,24 @@ class Playback:
 
     @property
     def warning(self) -> str:
-        """Names the topics that were found to share no clock with the others."""
+        """Names the topics whose times are not on the same clock as the others', among the rows read so far."""
         return "; ".join(one.warning for one in self._dated if one.warning)
 
     @property
     def must_read(self) -> bool:
-        """Whether :meth:`read` has to come before the next item."""
-        return self._merge is not None and self._taken == len(self._window)
+        """Whether the current window is used up, so that :meth:`read` must be called before the next item."""
+        return self._merge is not None and self._consumed_count == len(self._window)
 
     @property
     def has_ended(self) -> bool:
-        return self._is_closed or (self._merge is None and self._taken == len(self._window))
+        return self._is_closed or (self._merge is None and self._consumed_count == len(self._window))
 
     def read(self) -> None:
-        """Move on to the next window, which may wait for the tables."""
+        """Load the next window of items if the current one is used up. May block on a table read."""
         if (merge := self._merge) is not None and self.must_read:
             window = merge.next()
-            self._played += _data_in(self._window)
-            self._show(window)
+            self._played += _data_count(self._window)
+            self._set_window(window)
             if not window or self._is_closed:
                 self._merge = None
 
@@ -98,12 +98,12 @@ class Playback:
         """Return the rest of the window as a plain iterator, unless it holds events."""
         if self._window.parts and self._window.parts[0].page.is_events:
             return None
-        return self._started()
+        return self._window_items()
 
     def take(self, *, with_events: bool) -> Item | FeedEvent | None:
         """Return the window's next item, or None. Events that are not wanted are kept for :meth:`events`."""
         item: Item | FeedEvent
-        for item in self._started():
+        for item in self._window_items():
             if with_events or not isinstance(item, FeedEvent):
                 return item
             self.note(item)
@@ -116,20 +116,20 @@ class Playback:
             self._times = window.times().tolist()
         times = self._times
         # Another thread may have closed the replay.
-        return times[min(self._taken, len(times)) - 1] if times else 0
+        return times[min(self._consumed_count, len(times)) - 1] if times else 0
 
     def take_batch(self, kind: Kind, span_ns: float | None) -> tuple[pa.RecordBatch | None, tuple[int, int] | None]:
-        """Return a kind's rows among the window's next items, and the times of the first and last data among these.
+        """Consume the next items. Return a batch of those of one kind, and the first and last time of all their data.
 
         Args:
             span_ns: how far from the first item the last may be; None for the whole window.
         """
         from relay_client.live.stored_pages import batch_of
 
-        done, window = self._window.split(self._taken)
+        done, window = self._window.split(self._consumed_count)
         head, rest = window.split(len(window) if span_ns is None else window.count_within(span_ns))
-        self._played += _data_in(done) + _data_in(head)
-        self._show(rest)
+        self._played += _data_count(done) + _data_count(head)
+        self._set_window(rest)
         times = []
         for page, start, end in head.parts:
             if page.is_events:
@@ -146,28 +146,28 @@ class Playback:
             _LOG.warning("the replay of %s lacks %s; its events() report each missing range", _topic_of(event), ranges)
 
     def played(self) -> int:
-        """Return how many items of data were taken."""
-        return self._played + _data_in(self._window.split(self._taken)[0])
+        """Return how many data items have been played."""
+        return self._played + _data_count(self._window.split(self._consumed_count)[0])
 
     def close(self) -> None:
-        """End, also the iterators that :meth:`run` has returned."""
+        """End the playback, including the iterators that :meth:`run` has returned."""
         self._played = self.played()
         self._is_closed = True
         self._merge = None
-        self._show(self._window.split(0)[0])
+        self._set_window(self._window.split(0)[0])
 
     @property
-    def _taken(self) -> int:
+    def _consumed_count(self) -> int:
         return len(self._entries) - length_hint(self._left) if self._entries else 0
 
-    def _show(self, window: MergedSlices) -> None:
+    def _set_window(self, window: MergedSlices) -> None:
         self._entries.clear()
         self._times = []
         self._window = window
         self._entries = []
         self._items = iter(())
 
-    def _started(self) -> Iterator[Any]:
+    def _window_items(self) -> Iterator[Any]:
         if not self._entries and not self._is_closed:
             self._entries, self._left, self._items = self._window.items()
         return self._items
@@ -181,26 +181,26 @@ class Playback:
 
 
 def counters_of(playback: Playback | None) -> dict[str, int]:
-    """Return the counters of a subscription. All that a replay plays is history."""
+    """Return a replay's counters under a subscription's names. Every played item is counted as history."""
     names = (*(field.name for field in fields(FeedCounters)), "overrun", "conflated", "lapped")
     return dict.fromkeys(names, 0) | dict.fromkeys(("received", "history"), playback.played() if playback else 0)
 
 
-def _data_in(window: MergedSlices) -> int:
+def _data_count(window: MergedSlices) -> int:
     return sum(end - start for page, start, end in window.parts if not page.is_events)
 
 
-def _timed(items: Iterable[Item]) -> Iterator[tuple[int, Item]]:
+def _with_play_times(items: Iterable[Item]) -> Iterator[tuple[int, Item]]:
     delay_ns = items.delay_ns if isinstance(items, Track) else 0
-    return ((_known_ns(item) + delay_ns, item) for item in items)
+    return ((_play_time_ns(item) + delay_ns, item) for item in items)
 
 
 def _timed_holes(source: Source) -> Iterator[tuple[int, FeedEvent]]:
     if isinstance(source, Track):
-        yield from ((_known_ns(hole) + source.delay_ns, hole) for hole in source.holes)
+        yield from ((_play_time_ns(hole) + source.delay_ns, hole) for hole in source.holes)
     if not isinstance(source, StoredTrack):
         return
-    times = map(_known_ns, source.holes) if source.arrivals is None else source.arrivals.hole_times.tolist()
+    times = map(_play_time_ns, source.holes) if source.arrivals is None else source.arrivals.hole_times.tolist()
     for time_ns, hole in zip(times, source.holes, strict=True):
         yield time_ns, hole
         if source.book_depth is not None:
@@ -208,14 +208,14 @@ def _timed_holes(source: Source) -> Iterator[tuple[int, FeedEvent]]:
             yield time_ns, BookUnavailable(hole.ticker, "the book of this time is not stored", valid_ns)
 
 
-def _known_ns(item: Item | FeedEvent) -> int:
+def _play_time_ns(item: Item | FeedEvent) -> int:
     """Return when an item was known: a tick at its time, a bar at its end. A hole comes where it starts."""
     if isinstance(item, Tick | Record | Book):
         return item.time_ns
     if isinstance(item, Bar):
         return (int(item.start.timestamp()) + item.period_seconds) * SECOND_NS
     if isinstance(item, Gap):
-        # After the bar that closes at that moment.
+        # A hole in bars is played 1 ns later, after the bar that closes at its start.
         return item.from_ns + bool(item.period_seconds)
     return 0
 

@@ -1,4 +1,4 @@
-"""The updates of a replay as the books that a subscription would have made of them."""
+"""Builds books from a replay's stored updates, as a subscription does from live ones."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ class PlayedBooks:
         self._cursor = BookCursor(quotes)
 
     def add(self, updates: pa.Table) -> Callable[[int, int], Iterator[Book]]:
-        """Take the next page, and return what makes the books from one of its positions up to another.
+        """Apply the next page of updates. Return a function that yields the books for a range of its rows.
 
-        Pages are read ahead, and batches skip items, so each stretch starts from a copy of the book before its page.
+        Pages are read ahead and batches skip items, so each call starts from a copy of the book before the page.
         """
-        # A page sorts by number, and the numbers of different runs need not ascend.
+        # Renumber the rows to keep their order: ``BookPage`` sorts by number, which need not ascend across runs.
         page = BookPage(updates.drop_columns("number").append_column("number", pa.array(np.arange(len(updates)))))
         before = _copy(self._cursor)
         self._cursor.play(page, 0, len(updates))

@@ -1,4 +1,4 @@
-"""Stored rows as the pages of a replay, and its windows as the batches of a subscription."""
+"""Reads stored rows into a replay's pages, and converts merged pages to Arrow batches like a subscription's."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ __all__ = ["batch_of", "pages_of_track"]
 
 _PAGE_ROWS = 32_768
 _NextRows = Callable[[int], tuple[pa.Table, np.ndarray, int]]
-"""From the end of a page to the next one's rows, the times at which they are played, and its end."""
+"""A function that is given the previous page's end, and returns the next page's rows, play times and end."""
 
 
 def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
@@ -56,7 +56,7 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
             return Page(times, end_ns, partial(_records, kind, rows, track.unit), kind, rows)
         ticks = TickPage(rows, decimals)
         if decimals is not None and len(rows):
-            # A ticker's scale may have to grow, but it does not flutter from page to page.
+            # Carry the decimals over to the next page, so that a ticker's scale may grow but never shrinks.
             decimals = int(ticks.scaled["price"][1].min()), int(ticks.scaled["amount"][1].min())
         return Page(times, end_ns, ticks.ticks, kind, rows, ticks)
 
@@ -66,13 +66,15 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
 def _next_rows(track: StoredTrack) -> _NextRows:
     span = track.span
     if track.arrivals is not None:
-        return _retimed(_as_stored(track, span, RECEIPT_COLUMNS), ArrivalBuffer(track.arrivals, span.start_ns).add)
+        return _retiming_reader(
+            _stored_row_reader(track, span, RECEIPT_COLUMNS), ArrivalBuffer(track.arrivals, span.start_ns).add
+        )
     if track.dated is not None:
-        return _retimed(_as_stored(track, track.dated.read_span), track.dated.add)
-    return _as_stored(track, span)
+        return _retiming_reader(_stored_row_reader(track, track.dated.read_span), track.dated.add)
+    return _stored_row_reader(track, span)
 
 
-def _as_stored(track: StoredTrack, span: Range, needed: Sequence[str] = ()) -> _NextRows:
+def _stored_row_reader(track: StoredTrack, span: Range, needed: Sequence[str] = ()) -> _NextRows:
     kind = track.pages.kind
     unused = {"time", "exchange_trade_id", "is_block", *PROVENANCE} - set(needed) if kind is TICK else set()
     columns = pa.schema(column for column in kind.storage.columns if column.name not in unused)
@@ -88,7 +90,7 @@ def _as_stored(track: StoredTrack, span: Range, needed: Sequence[str] = ()) -> _
     return read
 
 
-def _retimed(stored: _NextRows, add: Callable[[pa.Table, int], tuple[pa.Table, np.ndarray, int]]) -> _NextRows:
+def _retiming_reader(stored: _NextRows, add: Callable[[pa.Table, int], tuple[pa.Table, np.ndarray, int]]) -> _NextRows:
     read_ns = 0
 
     def read(_: int) -> tuple[pa.Table, np.ndarray, int]:
@@ -119,7 +121,7 @@ def batch_of(window: MergedSlices, kind: Kind, *, is_scaled: bool) -> pa.RecordB
         batcher = Batcher(kind, is_scaled=is_scaled)
         loose = [part for part in window.parts if part.page.kind is None]
         if batcher.add(item for page, start, end in loose for item in page.items(start, end)):
-            # Objects that were handed to a player have no columns.
+            # Some items are Python objects without Arrow rows, so build the whole batch from objects.
             items = [item for page, start, end in window.parts for item in page.items(start, end)]
             batcher = Batcher(kind, is_scaled=is_scaled)
             batcher.add(items[index] for index in window.order.tolist())

@@ -14,7 +14,7 @@ from relay.errors import PeerError, SettingsError
 from relay_client.common.arguments import batch_kind, flag
 from relay_client.common.arguments import callback as check_callback
 from relay_client.connection.session import GatewaySession
-from relay_client.live.callbacks import call_back, pass_on
+from relay_client.live.callbacks import call_back, run_callbacks
 from relay_client.live.core import FeedItem, Item, SubscriptionCore
 from relay_client.live.options import Plan, TopicsLike, plan_of
 from relay_client.values.feed_events import FeedEvent
@@ -46,11 +46,11 @@ class Subscription(Generic[Item]):
         unknown: Mapping[str, PeerError] | None = None,
         context: ClientContext | None = None,
     ) -> None:
-        # The check is the client's: a client that nobody else holds lives as long as its subscriptions.
+        # ``check`` is a bound method of the client, so holding it keeps the client alive.
         self._core = SubscriptionCore(session, plan, context)
         self._check = check
         self._chunk: Iterator[Any] = iter(())
-        self._unsorted: Iterator[Any] = iter(())
+        self._data_and_events: Iterator[Any] = iter(())
         self._thread: threading.Thread | None = None
         self._is_direct = False
         self._finalizer = weakref.finalize(self, self._core.close)
@@ -132,10 +132,10 @@ class Subscription(Generic[Item]):
 
     def items(self) -> Iterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
-        # Kept in the subscription, so that a loop that is left early loses nothing.
-        yield from self._unsorted
+        # The iterator is kept on the subscription, so that breaking out of a loop loses no item.
+        yield from self._data_and_events
         while (taken := self._core.buffer.take()) is not None:
-            self._unsorted = unsorted = iter(taken)
+            self._data_and_events = unsorted = iter(taken)
             yield from unsorted
 
     def events(self) -> list[FeedEvent]:
@@ -173,7 +173,7 @@ class Subscription(Generic[Item]):
             if core.plan.is_conflating:
                 raise SettingsError("expected direct without conflate: nothing waits that a newer one could replace")
             self._is_direct = True
-            core.buffer.pass_to(partial(pass_on, self, core, callback, on_event))
+            core.buffer.pass_to(partial(run_callbacks, self, core, callback, on_event))
             return self
         self._thread = threading.Thread(
             target=call_back, args=(self, core, callback, on_event), name="relay-subscription", daemon=True
@@ -195,7 +195,7 @@ class Subscription(Generic[Item]):
         from relay_client.live.batches import batches
 
         def take(timeout_s: float | None, items_max: int) -> Iterable[object] | None:
-            # Through self, because a subscription closes when its last reference goes.
+            # Refer to self to keep the subscription alive, since it closes when it is garbage-collected.
             core = self._core
             taken = core.buffer.take(
                 timeout_s=timeout_s,
@@ -244,8 +244,7 @@ class Subscription(Generic[Item]):
         """Return the counters, summed over all topics.
 
         They are received, repeated, repaired, history, late, lost, overrun, conflated, and lapped: how often this
-        client
-            fell a whole buffer behind in shared memory.
+        client fell a whole buffer behind in shared memory.
         """
         return self._core.counters()
 

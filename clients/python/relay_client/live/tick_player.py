@@ -17,10 +17,10 @@ from relay.model.periods import SECOND_NS
 from relay.protocol.topics import MarketTopic, StatisticsTopic, feed_name
 from relay_client.common.arguments import batch_kind, flag, seconds
 from relay_client.common.arguments import callback as check_callback
-from relay_client.live.callbacks import contained
+from relay_client.live.callbacks import call_catching_errors
 from relay_client.live.options import TopicsLike, topics_of
 from relay_client.live.playback import Item, Playback, Source, counters_of
-from relay_client.market_flows import noting_unknown
+from relay_client.market_flows import collect_unknown_ticker
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import CallbackFailed, FeedEvent
 
@@ -31,7 +31,7 @@ __all__ = ["Pace", "TickPlayer", "open_player", "sliced", "stored_topic", "store
 
 
 def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
-    """Return topics of what is stored.
+    """Parse topics, and check that each names a kind of data that is stored.
 
     Raises:
         SettingsError: a topic is invalid, or has no stored form.
@@ -47,7 +47,7 @@ def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
 
 
 def stored_topic(text: str) -> MarketTopic:
-    """Return the topic of one series. Unlike one of a replay, it may name late states."""
+    """Parse one topic of stored data. Unlike :func:`stored_topics`, also accept the kinds in ``LATE_KINDS``."""
     ticker, _, word = text.partition("|")
     if (kind := kind_name(word)) in LATE_KINDS:
         return MarketTopic(stored_topics(ticker)[0].ticker, kind)
@@ -79,7 +79,7 @@ def open_player(
     for topic in wanted:
         ticker = str(topic.ticker)
         period_seconds = topic.period_seconds
-        with noting_unknown(ticker, unknown):
+        with collect_unknown_ticker(ticker, unknown):
             sources.append(
                 ticks(feed_name(ticker, topic.kind)) if period_seconds is None else bars(ticker, period_seconds)
             )
@@ -122,7 +122,7 @@ class Pace:
         return None if self._speed is None else wall_s * self._speed * SECOND_NS
 
     def wait_for_s(self, times: tuple[int, int] | None, now_ns: int) -> float:
-        """Return the same for a batch, of which the first and the last time are given."""
+        """Return the seconds to wait before playing a batch with these first and last times."""
         if self._speed is None or times is None:
             return 0.0
         if self._began is None:
@@ -171,7 +171,7 @@ class TickPlayer:
 
     @property
     def warning(self) -> str:
-        """Names the topics that share no clock with the others, as far as their rows have been read."""
+        """Names the topics whose times are not on the same clock as the others', among the rows read so far."""
         return self._playback.warning
 
     def __iter__(self) -> Iterator[Item]:
@@ -184,11 +184,11 @@ class TickPlayer:
             yield playback.run() or iter(partial(playback.take, with_events=False), None)  # type: ignore[arg-type]
 
     def __next__(self) -> Item:
-        if (item := self._take(with_events=False)) is None:
+        if (item := self._next_item(with_events=False)) is None:
             raise StopIteration
         return item  # type: ignore[return-value]
 
-    def _take(self, *, with_events: bool) -> Item | FeedEvent | None:
+    def _next_item(self, *, with_events: bool) -> Item | FeedEvent | None:
         playback = self._playback
         while (item := playback.take(with_events=with_events)) is None and not playback.has_ended:
             playback.read()
@@ -203,7 +203,7 @@ class TickPlayer:
 
     def items(self) -> Iterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
-        while (item := self._take(with_events=True)) is not None:
+        while (item := self._next_item(with_events=True)) is not None:
             yield item
 
     def events(self) -> list[FeedEvent]:
@@ -253,14 +253,14 @@ class TickPlayer:
             if on_event is None:
                 self._playback.note(event)
             else:
-                contained(self._playback.note, on_event, event)
+                call_catching_errors(self._playback.note, on_event, event)
 
         try:
             for item in self.items():
                 if isinstance(item, FeedEvent):
                     report(item)
                 else:
-                    contained(report, callback, item)
+                    call_catching_errors(report, callback, item)
         except RelayError as error:
             self._failure = error
             report(CallbackFailed(str(error)))

@@ -30,7 +30,7 @@ class Page:
     """Items of one topic. The next page begins at ``end_ns`` or later.
 
     Attributes:
-        items: makes the objects from one position up to another.
+        items: a function that yields the objects for a range of rows.
         kind, rows, ticks: its columns, if it comes from the table of a kind.
     """
 
@@ -44,7 +44,7 @@ class Page:
 
 
 class PageSlice(NamedTuple):
-    """A stretch of a page."""
+    """The rows [start, end) of a page."""
 
     page: Page
     start: int
@@ -53,14 +53,14 @@ class PageSlice(NamedTuple):
 
 @dataclass(slots=True)
 class MergedSlices:
-    """Parts of several pages. In ``order``, their rows are numbered as if the parts were concatenated."""
+    """Slices of several pages, merged by time. ``order`` holds the sorted indices into their concatenated rows."""
 
     parts: Sequence[PageSlice] = ()
     order: np.ndarray = field(default_factory=lambda: np.empty(0, np.int64))
 
     @classmethod
     def of(cls, parts: Sequence[PageSlice]) -> MergedSlices:
-        """Order by time. Equal times keep the order of the parts."""
+        """Merge slices by time. Rows with equal times keep the order of the slices."""
         if not (parts := [part for part in parts if part.start < part.end]):
             return cls()
         times = np.concatenate([page.times[start:end] for page, start, end in parts])
@@ -81,21 +81,22 @@ class MergedSlices:
         times: np.ndarray = np.concatenate([page.times[start:end] for page, start, end in self.parts])
         return times.take(self.order)
 
-    def turns(self) -> np.ndarray:
+    def part_indices(self) -> np.ndarray:
         """Return, for each item in order, the index of its part."""
         return np.repeat(np.arange(len(self.parts)), [end - start for _, start, end in self.parts]).take(self.order)
 
     def items(self) -> tuple[list[Any], Iterator[Any], Iterator[Any]]:
-        """Return a list with an entry for each item, an iterator over it, and the items, which advance that iterator.
+        """Return a list with one entry per item, an iterator over that list, and an iterator over the items.
 
-        So the iterator tells how many items are left, and clearing the list ends them, at no cost for each item.
+        Each item consumes one list entry. The caller can thus count the remaining items, or end the iteration by
+        clearing the list, without any overhead per item.
         """
         ticks = [(page.ticks, start, end) for page, start, end in self.parts if page.ticks is not None]
         if ticks and len(ticks) == len(self.parts):
             entries = self.times().tolist()
             return entries, (left := iter(entries)), merged_ticks(ticks, self.order, left)
         of_parts = np.fromiter((page.items(start, end) for page, start, end in self.parts), object, len(self.parts))
-        entries = of_parts[self.turns()].tolist() if self.parts else []
+        entries = of_parts[self.part_indices()].tolist() if self.parts else []
         return entries, (left := iter(entries)), map(next, left)
 
     def count_within(self, span_ns: float) -> int:
@@ -112,7 +113,7 @@ class MergedSlices:
         if not 0 < count < len(self):
             return (self, MergedSlices()) if count else (MergedSlices(), self)
         taken = list(
-            zip(self.parts, np.bincount(self.turns()[:count], minlength=len(self.parts)).tolist(), strict=True)
+            zip(self.parts, np.bincount(self.part_indices()[:count], minlength=len(self.parts)).tolist(), strict=True)
         )
         head = MergedSlices.of([part._replace(end=part.start + rows) for part, rows in taken])
         return head, MergedSlices.of([part._replace(start=part.start + rows) for part, rows in taken])
@@ -128,10 +129,10 @@ class _Track:
 
     def read_ahead(self) -> None:
         if self._is_slow and self._next is None and self.page.end_ns < INT64_MAX:
-            self._next = _readers().submit(self._read, self.page.end_ns)
+            self._next = _read_pool().submit(self._read, self.page.end_ns)
 
     def fill(self) -> bool:
-        """Return whether items are left. After an error, the same page is read again."""
+        """Load the next page if needed, and return whether items are left. A failed page is read again next time."""
         while self.at == len(self.page.times) and self.page.end_ns < INT64_MAX:
             ahead = self._next
             self._next = None
@@ -198,10 +199,10 @@ def pages_of_items(timed: Iterable[tuple[int, Any]], *, is_events: bool) -> Call
 
 
 @cache
-def _readers() -> ThreadPoolExecutor:
+def _read_pool() -> ThreadPoolExecutor:
     return ThreadPoolExecutor(min(4, pa.cpu_count()), "relay-replay")
 
 
 if hasattr(os, "register_at_fork"):
-    # Backtests are often spread over forked processes, which inherit no threads.
-    os.register_at_fork(after_in_child=_readers.cache_clear)
+    # Recreate the thread pool after a fork, which copies no threads. Backtests often run in forked processes.
+    os.register_at_fork(after_in_child=_read_pool.cache_clear)

@@ -1,4 +1,4 @@
-"""Stands between a subscription's feeds and its buffer, to put history before live bars and to complete the first."""
+"""A stage before a subscription's buffer that puts history before live bars, and completes the first live bar."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ from relay_client.values.feed_events import Gap, HistoryJoined
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["WholeBars"]
+__all__ = ["BarHistoryStage"]
 
 _SEEDED_SECONDS_MIN = 60
-"""A shorter bar would be over before the exchange has answered."""
+"""The shortest period whose first live bar is completed from the exchange. A shorter bar ends before the answer."""
 _SEEDS_AT_ONCE = 2
 _SEED_WAIT_S = 60
 _TICK_S = 0.05
@@ -47,15 +47,15 @@ class _Topic:
     seed: BarSeed | None
     join: BarJoin | None
     past_count: int = 0
-    lack: str = ""
+    missing_text: str = ""
 
     @property
     def is_busy(self) -> bool:
         return (self.seed is not None and not self.seed.is_done) or (self.join is not None and not self.join.is_joined)
 
 
-class WholeBars:
-    """Has the two methods of a buffer that the client's thread calls. Its own threads ask the relay."""
+class BarHistoryStage:
+    """Wraps a subscription's buffer, and holds live bars while its own threads fetch the earlier data."""
 
     def __init__(self, context: ClientContext, buffer: ItemBuffer, *, items_max: int) -> None:
         self._context = context
@@ -70,7 +70,7 @@ class WholeBars:
         self._has_dropped = False
 
     def add(self, topic: MarketTopic, start_ns: int | None) -> None:
-        """Begin a topic of bars, with history from a time on."""
+        """Add a topic of bars, with history from ``start_ns`` if that is given."""
         ticker = str(topic.ticker)
         period = topic.period_seconds or 0
         seed = BarSeed(time.time_ns()) if period >= _SEEDED_SECONDS_MIN else None
@@ -80,14 +80,14 @@ class WholeBars:
             )
 
     def begin(self) -> None:
-        """Start what the added topics need."""
+        """Start the background thread if any topic needs history or the completion of its first bar."""
         with self._lock:
             if not self._is_ticking and any(topic.is_busy for topic in self._topics.values()):
                 self._is_ticking = True
-                _start(self._tick)
+                _start_thread(self._run_timer)
 
     def remove(self, topic: MarketTopic) -> None:
-        """End a topic of bars."""
+        """Remove a topic of bars."""
         with self._lock:
             self._topics.pop((str(topic.ticker), topic.period_seconds or 0), None)
 
@@ -104,7 +104,7 @@ class WholeBars:
             out: list[Any] = []
             for item in items:
                 topic = self._topics.get((item.ticker, item.period_seconds)) if type(item) is Bar else None
-                out += [item] if topic is None else self._ready(topic, [item])
+                out += [item] if topic is None else self._deliverable_items(topic, [item])
             self._put(out)
             has_dropped = self._has_dropped
             self._has_dropped = False
@@ -119,7 +119,7 @@ class WholeBars:
         self._closed.set()
         self._buffer.close(error)
 
-    def _ready(self, topic: _Topic, bars: list[Bar]) -> list[Any]:
+    def _deliverable_items(self, topic: _Topic, bars: list[Bar]) -> list[Any]:
         now_ns = time.time_ns()
         if topic.seed is not None:
             for bar in bars:
@@ -132,36 +132,41 @@ class WholeBars:
         if was_live or not bars:
             return bars
         return [
-            HistoryJoined(f"{topic.ticker}|ohlc:{topic.period_seconds}", topic.past_count, not topic.lack, topic.lack),
+            HistoryJoined(
+                f"{topic.ticker}|ohlc:{topic.period_seconds}",
+                topic.past_count,
+                not topic.missing_text,
+                topic.missing_text,
+            ),
             *bars,
         ]
 
-    def _tick(self) -> None:
+    def _run_timer(self) -> None:
         wait_s = 0.0
         while not self._closed.wait(wait_s):
             with self._lock:
                 if not (busy := [topic for topic in self._topics.values() if topic.is_busy]):
                     self._is_ticking = False
                     return
-                self._ask(busy)
+                self._start_due_fetches(busy)
             wait_s = _TICK_S * (1 + len(busy) // 100)
 
-    def _ask(self, busy: Sequence[_Topic]) -> None:
+    def _start_due_fetches(self, busy: Sequence[_Topic]) -> None:
         now_ns = time.time_ns()
         reads = list[tuple[_Topic, BarJoin, Range]]()
         for topic in busy:
-            if ready := self._ready(topic, []):
+            if ready := self._deliverable_items(topic, []):
                 self._put(ready)
             if topic.seed and self._seeding < _SEEDS_AT_ONCE and (bar := topic.seed.question(now_ns)):
                 self._seeding += 1
-                _start(partial(self._seed, topic.seed, bar))
+                _start_thread(partial(self._fetch_running_bar, topic.seed, bar))
             if topic.join and not self._is_reading and (span := topic.join.question(now_ns)):
                 reads.append((topic, topic.join, span))
         if reads:
             self._is_reading = True
-            _start(partial(self._read, reads))
+            _start_thread(partial(self._deliver_history, reads))
 
-    def _seed(self, seed: BarSeed, bar: Bar) -> None:
+    def _fetch_running_bar(self, seed: BarSeed, bar: Bar) -> None:
         whole = None
         is_final = False
         until = int(bar.last_trade_id or 0)
@@ -176,14 +181,16 @@ class WholeBars:
             with self._lock:
                 self._seeding -= 1
                 seed.on_answer(bar, whole, time.time_ns(), is_final=is_final)
-                if (topic := self._topics.get((bar.ticker, bar.period_seconds))) and (ready := self._ready(topic, [])):
+                if (topic := self._topics.get((bar.ticker, bar.period_seconds))) and (
+                    ready := self._deliverable_items(topic, [])
+                ):
                     self._put(ready)
 
-    def _read(self, reads: Sequence[tuple[_Topic, BarJoin, Range]]) -> None:
+    def _deliver_history(self, reads: Sequence[tuple[_Topic, BarJoin, Range]]) -> None:
         """Deliver the history of some topics in the order of the bars' ends. A failure ends the subscription."""
         try:
-            tracks = [self._track(*read) for read in reads]
-            merged = heapq.merge(*(items for _, items in tracks), key=_known_ns)
+            tracks = [self._read_topic_history(*read) for read in reads]
+            merged = heapq.merge(*(items for _, items in tracks), key=_delivery_time_ns)
             while chunk := list(islice(merged, min(_CHUNK, self._room))):
                 while len(self._buffer) >= self._room and not self._closed.wait(_TICK_S):
                     pass
@@ -198,13 +205,13 @@ class WholeBars:
             for (_, join, asked), (delivered, _) in zip(reads, tracks, strict=True):
                 join.on_delivered(asked, delivered, time.time_ns())
 
-    def _track(self, topic: _Topic, join: BarJoin, asked: Range) -> tuple[Range, Iterator[Bar | Gap]]:
+    def _read_topic_history(self, topic: _Topic, join: BarJoin, asked: Range) -> tuple[Range, Iterator[Bar | Gap]]:
         query = HistoryQuery(topic.ticker, topic.period_seconds, asked.start_ns, asked.end_ns)
         found = run(known_history(self._context, query, timeout_s=None, on_progress=None))
         with self._lock:
             within = join.settled(asked, found.missing, time.time_ns())
         if missing := intersect(within, found.missing):
-            topic.lack = f"missing {describe(missing)}. {found.warning}".rstrip()
+            topic.missing_text = f"missing {describe(missing)}. {found.warning}".rstrip()
 
         def bars() -> Iterator[Bar]:
             for bar in found:
@@ -216,12 +223,12 @@ class WholeBars:
             Gap(topic.ticker, "UNFILLABLE", "NOT_STORED", "", "", *span, topic.period_seconds, "ohlc")
             for span in ((part.start_ns, part.end_ns) for part in missing)
         )
-        return within, heapq.merge(gaps, bars(), key=_known_ns)
+        return within, heapq.merge(gaps, bars(), key=_delivery_time_ns)
 
 
-def _known_ns(item: Bar | Gap) -> int:
+def _delivery_time_ns(item: Bar | Gap) -> int:
     return start_ns_of(item) + item.period_seconds * SECOND_NS if isinstance(item, Bar) else item.from_ns + 1
 
 
-def _start(work: Callable[[], None]) -> None:
+def _start_thread(work: Callable[[], None]) -> None:
     threading.Thread(target=work, name="relay-bars", daemon=True).start()

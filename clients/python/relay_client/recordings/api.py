@@ -1,4 +1,4 @@
-"""``client.recordings``, blocking and awaited."""
+"""``client.recordings``, blocking and async."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Recordings:
     """The list of standing recordings. It belongs to the platform and survives every restart."""
 
     def __init__(self, owner: object, context: ClientContext) -> None:
-        # A client closes itself when its last reference goes.
+        # Keep the client alive, since it closes when it is garbage-collected.
         self._owner = owner
         self._context = context
 
@@ -75,7 +75,7 @@ class Recordings:
 
 
 class AsyncRecordings:
-    """The same calls of :class:`~relay_client.AsyncClient`."""
+    """The asyncio version of :class:`Recordings`."""
 
     def __init__(self, owner: object, context: ClientContext) -> None:
         self._owner = owner

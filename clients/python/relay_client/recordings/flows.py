@@ -20,7 +20,7 @@ from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
 from relay_client.common.arguments import checked_kind, checked_pattern, checked_period, flag, items
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_time_ns
-from relay_client.connection.context import ClientContext, answer_of, unexpected
+from relay_client.connection.context import ClientContext, answer_of, unexpected_reply_error
 from relay_client.events.link import user_of
 from relay_client.market_flows import check_tickers, find_symbols
 from relay_client.ticker_lists import expand_tickers
@@ -37,11 +37,14 @@ Periods = str | int | Iterable[str | int]
 _MARKETS_MAX = 10_000
 _RECENT_NS = 86_400 * SECOND_NS
 _STARTING_NS = STARTING_NS + 1_000
-"""The manager counts from the nanosecond that ``added_at`` lacks."""
-_STORING_NS = 30 * SECOND_NS
-"""The newest records are still on their way into the tables."""
-_FETCHING_NS = 1_800 * SECOND_NS
-"""New bars are fetched every 15 minutes, and count as covered only after the exchange's settling time."""
+"""The time allowed for a recording to start, plus a microsecond because ``added_at`` is rounded down to one."""
+_STORAGE_LAG_NS = 30 * SECOND_NS
+"""The most recent time that completeness ignores, since its records may not be stored yet."""
+_FETCH_LAG_NS = 1_800 * SECOND_NS
+"""The most recent time that completeness ignores for fetched data.
+
+New bars are fetched every 15 minutes, and are covered only once the exchange can no longer change them.
+"""
 
 
 def add(
@@ -55,9 +58,9 @@ def add(
     notify_user: str | None,
     timeout_s: float | None,
 ) -> Flow[Recording]:
-    """Add an entry after checking that it names a listed market."""
+    """Add a recording after checking that it names a listed market."""
     context.session.check_usable()
-    entry = _entry(ticker, kinds, bars, since, standby=standby, notify_user=user_of(context, notify_user))
+    entry = _recording_message(ticker, kinds, bars, since, standby=standby, notify_user=user_of(context, notify_user))
     yield from _check_listed(context, entry, timeout_s)
     reply = yield from _ask(context, RecordingRequest(action=RecordingRequest.ADD, recording=entry), timeout_s)
     if entry.standby and not reply.states[0].recording.standby:
@@ -75,16 +78,16 @@ def preview(
     standby: bool,
     timeout_s: float | None,
 ) -> Flow[Recording]:
-    """Check an entry as :func:`add` does, and return it with the markets that it would match. Nothing is added."""
+    """Check a recording as :func:`add` does, and return it with the markets that it would match. Nothing is added."""
     context.session.check_usable()
-    entry = _entry(ticker, kinds, bars, since, standby=standby, notify_user="")
+    entry = _recording_message(ticker, kinds, bars, since, standby=standby, notify_user="")
     yield from _check_listed(context, entry, timeout_s)
     tickers = yield from expand_tickers(context, entry.name, timeout_s=timeout_s)
     return Recording.of(recording_pb2.RecordingState(recording=entry, tickers=tickers))
 
 
 def remove(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[bool]:
-    """Remove an entry; return whether there was one."""
+    """Remove a recording; return whether it existed."""
     context.session.check_usable()
     entry = recording_pb2.Recording(name=checked_pattern(ticker))
     reply = yield from _ask(context, RecordingRequest(action=RecordingRequest.REMOVE, recording=entry), timeout_s)
@@ -92,7 +95,7 @@ def remove(context: ClientContext, ticker: str, *, timeout_s: float | None) -> F
 
 
 def find(context: ClientContext, *, timeout_s: float | None) -> Flow[list[Recording]]:
-    """Read every page of the list."""
+    """Return all recordings, reading the list page by page."""
     context.session.check_usable()
     found: list[Recording] = []
     while True:
@@ -103,7 +106,7 @@ def find(context: ClientContext, *, timeout_s: float | None) -> Flow[list[Record
 
 
 def completeness(context: ClientContext, entry: Recording, *, timeout_s: float | None) -> Flow[dict[str, float | None]]:
-    """Read the share of an entry's time that is proved to be stored, for each kind and period."""
+    """Return the share of a recording's time that is proved to be stored, for each kind and period."""
     if not isinstance(entry, Recording):
         raise SettingsError(f"expected a Recording of recordings.list(), got {type(entry).__name__}")
     now_ns = time.time_ns()
@@ -115,7 +118,7 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
             start_ns = max(added_ns + _STARTING_NS, now_ns - _RECENT_NS)
             if entry.since is not None:
                 start_ns = parse_time_ns(entry.since)
-            lag_ns = _FETCHING_NS if kind in KINDS and KINDS[kind].no_feed else _STORING_NS
+            lag_ns = _FETCH_LAG_NS if kind in KINDS and KINDS[kind].no_feed else _STORAGE_LAG_NS
             found[kind] = (
                 list(tables.inventory(entry.name, kind=kind, since_ns=_midnight_ns(start_ns))),
                 start_ns,
@@ -125,30 +128,31 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
         bars = tables.inventory(entry.name, kind=BARS, since_ns=_midnight_ns(since_ns)) if entry.periods else []
         for period in entry.periods:
             stored = [one for one in bars if one.period_seconds == period]
-            bounds = align_up_ns(since_ns, period), align_down_ns(now_ns - _FETCHING_NS, period)
+            bounds = align_up_ns(since_ns, period), align_down_ns(now_ns - _FETCH_LAG_NS, period)
             found[f"{BARS}:{format_period(period)}"] = stored, *bounds
         return found
 
     skipped: set[tuple[str, str]] = set()
     if "*" in entry.name:
-        # A key with a ticker list may not read an exchange's markets. What is skipped then counts as missing.
+        # A key restricted to some tickers may not list markets. Kinds that the exchange does not serve are then
+        # reported as missing.
         with suppress(AccessError):
-            skipped = yield from context.read(partial(_unserved, entry.tickers), timeout_s=timeout_s)
+            skipped = yield from context.read(partial(_unserved_kinds, entry.tickers), timeout_s=timeout_s)
     shares = {}
     for name, (stored, start_ns, end_ns) in (yield from context.read(read, timeout_s=timeout_s)).items():
         kind = name.partition(":")[0]
         tickers = [ticker for ticker in entry.tickers if (ticker, kind) not in skipped]
-        shares[name] = _share(tickers, stored, start_ns, end_ns)
+        shares[name] = _covered_share(tickers, stored, start_ns, end_ns)
     return shares
 
 
-def _entry(
+def _recording_message(
     ticker: str, kinds: Names, bars: Periods, since: TimeLike | None, *, standby: bool, notify_user: str
 ) -> recording_pb2.Recording:
     entry = recording_pb2.Recording(
         name=checked_pattern(ticker),
-        kinds=[checked_kind(kind).name for kind in _listed("kinds", kinds)],
-        periods=map(checked_period, _listed("bars", bars)),
+        kinds=[checked_kind(kind).name for kind in _as_list("kinds", kinds)],
+        periods=map(checked_period, _as_list("bars", bars)),
         since=0 if since is None else parse_time_ns(since, what="since"),
         notify_user=notify_user,
         standby=flag("standby", standby),
@@ -159,7 +163,7 @@ def _entry(
         raise SettingsError(str(error), code=error.code) from error
 
 
-def _unserved(tickers: Sequence[str], tables: Tables) -> set[tuple[str, str]]:
+def _unserved_kinds(tickers: Sequence[str], tables: Tables) -> set[tuple[str, str]]:
     """Return the tickers and kinds that a pattern skips, because the exchange does not serve them."""
     exchanges = {ticker.rpartition(".")[2] for ticker in tickers}
     markets = (market for name in exchanges for market in tables.markets(exchange=name, limit=_MARKETS_MAX)[0])
@@ -167,11 +171,11 @@ def _unserved(tickers: Sequence[str], tables: Tables) -> set[tuple[str, str]]:
 
 
 def _midnight_ns(time_ns: int) -> int:
-    """From the start of a day, the inventory is answered without reading a row."""
+    """Round down to the start of the UTC day, from which the inventory can be computed without reading rows."""
     return align_down_ns(time_ns, 86_400)
 
 
-def _share(tickers: Sequence[str], stored: Iterable[StoredSeries], start_ns: int, end_ns: int) -> float | None:
+def _covered_share(tickers: Sequence[str], stored: Iterable[StoredSeries], start_ns: int, end_ns: int) -> float | None:
     from relay.model.range_array import RangeArray
 
     if end_ns <= start_ns or not tickers:
@@ -208,12 +212,12 @@ def _check_listed(context: ClientContext, entry: recording_pb2.Recording, timeou
             )
 
 
-def _listed(name: str, value: object) -> list[object]:
+def _as_list(name: str, value: object) -> list[object]:
     return [value] if isinstance(value, str | int) else items(name, value)
 
 
 def _ask(context: ClientContext, request: RecordingRequest, timeout_s: float | None) -> Flow[RecordingReply]:
     answer = yield from answer_of(context.ask(request, timeout_s), context.session)
     if not isinstance(answer, RecordingReply):
-        raise unexpected(answer)
+        raise unexpected_reply_error(answer)
     return answer

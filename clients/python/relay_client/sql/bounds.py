@@ -1,4 +1,4 @@
-"""Finds in a query which rows and columns it can need. Wherever that is unclear, the answer is all of them."""
+"""Analyzes which rows and columns a query may read. Where that is unclear, it assumes all of them."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from typing import Any
 
 from relay_client.common.extras import extra
 
-__all__ = ["Bounds", "Needs", "analyze"]
+__all__ = ["Bounds", "QueryInputs", "analyze"]
 
 _Node = dict[str, Any]
-_MIRRORED = {"GREATERTHAN": "LESSTHAN", "LESSTHAN": "GREATERTHAN", "EQUAL": "EQUAL"}
+_MIRRORED_COMPARISONS = {"GREATERTHAN": "LESSTHAN", "LESSTHAN": "GREATERTHAN", "EQUAL": "EQUAL"}
 _TIME_TYPES = {"time": "TIMESTAMPTZ", "start": "TIMESTAMPTZ", "time_ns": "BIGINT"}
-_OF_SERIES = ("ticker", "time", "time_ns")
-_BOUNDED = {"ohlc": ("ticker", "period_seconds", "start"), "missing": ("ticker", "kind")}
+_SERIES_FILTER_COLUMNS = ("ticker", "time", "time_ns")
+_FILTER_COLUMNS = {"ohlc": ("ticker", "period_seconds", "start"), "missing": ("ticker", "kind")}
 _SLACK_NS = 60 * 10**9
-"""The query itself evaluates ``now()`` later."""
+"""A margin on a query's upper time bound, because the query evaluates ``now()`` later than this analysis."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Bounds:
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
+class QueryInputs:
     """What a query reads.
 
     Attributes:
@@ -53,20 +53,24 @@ class Needs:
     columns: frozenset[str] | None
 
 
-def analyze(connection: Any, query: str, parameters: Any, tables: Sequence[str]) -> Needs:
+def analyze(connection: Any, query: str, parameters: Any, tables: Sequence[str]) -> QueryInputs:
     """Return what a query needs of some tables."""
     if re.fullmatch(r"\s*(describe|show)\b[^;]*;?\s*", query, re.IGNORECASE):
-        return Needs({}, None)
+        return QueryInputs({}, None)
     # Only SELECT can be parsed this way, and the function query() hides its tables in text.
     if not re.search(r"\bquery(_table)?\s*\(", query, re.IGNORECASE):
         with suppress(RecursionError):
-            tree = _parsed(connection, query)
+            tree = _parse_sql(connection, query)
             if not tree["error"]:
-                return Needs(_rows(tree, tables, _Evaluator(connection, parameters)), _columns(tree))
-    return Needs({table: [Bounds()] for table in tables if re.search(rf"\b{table}\b", query, re.IGNORECASE)}, None)
+                return QueryInputs(
+                    _row_bounds(tree, tables, _Evaluator(connection, parameters)), _referenced_columns(tree)
+                )
+    return QueryInputs(
+        {table: [Bounds()] for table in tables if re.search(rf"\b{table}\b", query, re.IGNORECASE)}, None
+    )
 
 
-def _rows(tree: _Node, tables: Sequence[str], evaluate: _Evaluator) -> dict[str, list[Bounds]]:
+def _row_bounds(tree: _Node, tables: Sequence[str], evaluate: _Evaluator) -> dict[str, list[Bounds]]:
     found: dict[str, list[Bounds]] = {}
     for node, parent in _nodes(tree, {}):
         if node.get("type") != "BASE_TABLE" or (table := _table_name(node)) not in tables:
@@ -75,13 +79,15 @@ def _rows(tree: _Node, tables: Sequence[str], evaluate: _Evaluator) -> dict[str,
         bounds = Bounds()
         for column, operator, values in _conditions(parent.get("where_clause") if is_alone else None):
             name = column[-1].lower()
-            if column[:-1] in ([], [node.get("alias") or table]) and name in _BOUNDED.get(table, _OF_SERIES):
-                bounds = _narrowed(bounds, name, operator, evaluate, values)
+            if column[:-1] in ([], [node.get("alias") or table]) and name in _FILTER_COLUMNS.get(
+                table, _SERIES_FILTER_COLUMNS
+            ):
+                bounds = _apply_condition(bounds, name, operator, evaluate, values)
         found.setdefault(table, []).append(bounds)
     return found
 
 
-def _columns(tree: _Node) -> frozenset[str] | None:
+def _referenced_columns(tree: _Node) -> frozenset[str] | None:
     names: set[str] = set()
     last_names: set[str] = set()
     tables: set[str] = set()
@@ -96,13 +102,13 @@ def _columns(tree: _Node) -> frozenset[str] | None:
             tables.add((node.get("alias") or _table_name(node)).lower())
         if node.get("class") == "COLUMN_REF":
             parts = [part.lower() for part in node["column_names"]]
-            # A column may follow its table's name, and precede a field's or a method's.
+            # Any part of a dotted name may be the column, as in `table.column` or `column.field`.
             names.update(parts)
             last_names.add(parts[-1])
         names.update(str(name).lower() for name in node.get("using_columns") or ())
         # `price.round(2)` is parsed as a function of the schema `price`.
         names.update(str(node.get(part) or "").lower() for part in ("schema", "catalog"))
-    # A table's own name is a struct of all its columns.
+    # A table's name used as a column selects a struct of all its columns.
     return None if tables & last_names else frozenset(names)
 
 
@@ -127,7 +133,7 @@ class _Evaluator:
             if node.get("class") == "PARAMETER":
                 values[f"p{node['identifier']}"] = self._parameters.get(node["identifier"])
                 node["identifier"] = f"p{node['identifier']}"
-        tree = _parsed(self._connection, "SELECT 1")
+        tree = _parse_sql(self._connection, "SELECT 1")
         tree["statements"][0]["node"]["select_list"] = [expression | {"alias": "value"}]
         value = f"value::{kind}" if kind != "TIMESTAMPTZ" else "epoch_ns(value::TIMESTAMPTZ)"
         try:
@@ -137,7 +143,7 @@ class _Evaluator:
             return None
 
 
-def _parsed(connection: Any, query: str) -> _Node:
+def _parse_sql(connection: Any, query: str) -> _Node:
     tree: _Node = json.loads(connection.execute("SELECT json_serialize_sql(?::VARCHAR)", [query]).fetchone()[0])
     return tree
 
@@ -169,14 +175,16 @@ def _conditions(node: _Node | None) -> Iterator[tuple[list[str], str, list[_Node
         found = [(node["children"][0], "EQUAL", node["children"][1:])]
     elif kind == "BETWEEN":
         found = [(node["input"], "GREATERTHAN", [node["lower"]]), (node["input"], "LESSTHAN", [node["upper"]])]
-    elif kind in _MIRRORED:
-        found = [(node["left"], kind, [node["right"]]), (node["right"], _MIRRORED[kind], [node["left"]])]
+    elif kind in _MIRRORED_COMPARISONS:
+        found = [(node["left"], kind, [node["right"]]), (node["right"], _MIRRORED_COMPARISONS[kind], [node["left"]])]
     yield from (
         (column["column_names"], how, values) for column, how, values in found if column["type"] == "COLUMN_REF"
     )
 
 
-def _narrowed(bounds: Bounds, column: str, operator: str, evaluate: _Evaluator, nodes: Sequence[_Node]) -> Bounds:
+def _apply_condition(
+    bounds: Bounds, column: str, operator: str, evaluate: _Evaluator, nodes: Sequence[_Node]
+) -> Bounds:
     kind = {"ticker": "VARCHAR", "kind": "VARCHAR", "period_seconds": "BIGINT", **_TIME_TYPES}.get(column)
     is_collated = any(node.get("class") == "COLLATE" for node, _ in _nodes(list(nodes), {}))
     if kind is None or is_collated or None in (values := [evaluate(node, kind) for node in nodes]):

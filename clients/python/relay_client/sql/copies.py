@@ -1,7 +1,7 @@
-"""The tables that took their types from a query of a script.
+"""Manages the decimal scale of the tables that a script creates with ``CREATE TABLE ... AS`` (copies).
 
-DuckDB rounds what is written to a column with too few places, in silence. So a copy has 18 places whenever it is
-written to, and fewer only while a statement that needs them reads it.
+DuckDB silently rounds values written to a column with too few decimal places. So a copy has 18 places whenever it is
+written to, and fewer only while it is read by a statement that would otherwise overflow.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from relay_client.sql.script import Statement, quoted
 from relay_client.sql.views import WIDE_TYPE, Views, narrow_type
 from relay_client.sql.writes import Writes
 
-__all__ = ["Copies"]
+__all__ = ["CopiedTables"]
 
 _Table = tuple[str, ...]
 """Database, schema and name."""
 _TABLES = "SELECT table_oid, database_name, schema_name, table_name FROM duckdb_tables()"
-_OF_TABLE = "WHERE database_name = ? AND schema_name = ? AND table_name = ?"
-_INDEXES = f"SELECT index_name, is_unique, expressions::VARCHAR[] FROM duckdb_indexes() {_OF_TABLE}"  # noqa: S608
-_KEYS = f"SELECT unnest(constraint_column_names) FROM duckdb_constraints() {_OF_TABLE} AND constraint_type = ?"  # noqa: S608
+_TABLE_FILTER = "WHERE database_name = ? AND schema_name = ? AND table_name = ?"
+_INDEXES = f"SELECT index_name, is_unique, expressions::VARCHAR[] FROM duckdb_indexes() {_TABLE_FILTER}"  # noqa: S608
+_KEYS = f"SELECT unnest(constraint_column_names) FROM duckdb_constraints() {_TABLE_FILTER} AND constraint_type = ?"  # noqa: S608
 _WIDE = re.compile(r"DECIMAL\(38,(?:1[89]|[23]\d)\)")
 _NARROW = re.compile(r"DECIMAL\((2[89]|3\d),([89]|1[0-7])\)")
 _SCALES = (8, 12, 16)
 
 
-class Copies:
-    """Keeps track of them, and changes their types without changing a value."""
+class CopiedTables:
+    """Tracks the tables that a script creates from queries, and changes their decimal scale without rounding."""
 
     def __init__(self, views: Views) -> None:
         self._views = views
@@ -39,12 +39,12 @@ class Copies:
         self._tables: set[_Table] = set()
 
     def may_be_read(self, words: Sequence[str]) -> bool:
-        """Return whether some words name a copy."""
+        """Return whether a statement's tokens name a table that the script has created from a query."""
         return any(table[-1].lower() in words for table in self._tables)
 
     @contextmanager
-    def noting(self, statement: Statement) -> Iterator[None]:
-        """Note what a statement copies or renames. A new copy keeps no narrow type that its query has had."""
+    def tracking(self, statement: Statement) -> Iterator[None]:
+        """Track the tables that the enclosed statement creates from a query or renames; widen new ones to 18 places."""
         is_renaming = statement.kind == "ALTER" and self.may_be_read(statement.words)
         if not statement.makes_copy and not is_renaming:
             yield
@@ -59,7 +59,7 @@ class Copies:
 
     @contextmanager
     def narrowed(self, words: Sequence[str]) -> Iterator[None]:
-        """Give the columns that a statement only reads the fewest places that keep their values, while it runs.
+        """While a statement runs, reduce the columns that it only reads to the fewest places that keep their values.
 
         Raises:
             SettingsError: ``TRY`` could hide the overflow of a column that must stay wide.
@@ -70,7 +70,7 @@ class Copies:
         try:
             for table in sorted(self._tables & existing):
                 if table[-1].lower() in writes.read:
-                    wide = self._only_read(table, writes, has_try="try" in words)
+                    wide = self._narrowable_columns(table, writes, has_try="try" in words)
                     narrow = {name: self._narrowest(table, name, kind) for name, kind in wide.items()}
                     changed.append((table, wide, narrow))
                     with self._views.uninterrupted:
@@ -78,7 +78,8 @@ class Copies:
             yield
         finally:
             for table, wide, narrow in changed:
-                # The statement may have dropped the table, or failed in a transaction, whose rollback does the same.
+                # Restoring the types may fail: the table was dropped, or a transaction failed, whose rollback restores
+                # them.
                 with (
                     self._views.uninterrupted,
                     suppress(self._duckdb.CatalogException, self._duckdb.TransactionException),
@@ -86,8 +87,8 @@ class Copies:
                     types = self._types(table)
                     self._alter(table, {name: wide[name] for name in wide if types.get(name) == narrow[name]})
 
-    def _only_read(self, table: _Table, writes: Writes, *, has_try: bool) -> dict[str, str]:
-        """Return the types of the wide columns that may be narrowed."""
+    def _narrowable_columns(self, table: _Table, writes: Writes, *, has_try: bool) -> dict[str, str]:
+        """Return the types of the columns whose scale may be reduced: neither written to nor in the primary key."""
         types = self._types(table)
         wide = {name: kind for name, kind in types.items() if _WIDE.search(kind)}
         fixed = writes.columns_of(table[-1].lower(), [name.lower() for name in types])
@@ -106,13 +107,14 @@ class Copies:
 
         types = self._types(table).items()
         self._alter(
-            table, {name: self._fitting(table, name, kind, [_NARROW.sub(widened, kind)]) for name, kind in types}
+            table,
+            {name: self._first_lossless_type(table, name, kind, [_NARROW.sub(widened, kind)]) for name, kind in types},
         )
 
     def _narrowest(self, table: _Table, name: str, wide: str) -> str:
-        return self._fitting(table, name, wide, [_WIDE.sub(narrow_type(scale), wide) for scale in _SCALES])
+        return self._first_lossless_type(table, name, wide, [_WIDE.sub(narrow_type(scale), wide) for scale in _SCALES])
 
-    def _fitting(self, table: _Table, name: str, own: str, kinds: Sequence[str]) -> str:
+    def _first_lossless_type(self, table: _Table, name: str, own: str, kinds: Sequence[str]) -> str:
         """Return the first type that keeps all values of a column, or else its own."""
         if kinds == [own]:
             return own
@@ -133,7 +135,7 @@ class Copies:
         if not changes:
             return
         execute = self._database.execute
-        # DuckDB alters no table that has an index.
+        # Drop the indexes and recreate them afterwards, since DuckDB cannot alter an indexed table.
         indexes = execute(_INDEXES, table).fetchall()
         for index, _, _ in indexes:
             execute(f"DROP INDEX {quoted(*table[:-1], index)}")

@@ -1,4 +1,4 @@
-"""What a script has defined or attached, and what may so hide a product."""
+"""Tracks a script's macros, views and other definitions, which may contain a multiplication that overflows."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ class Definitions:
         self._texts: dict[str, list[str]] | None = {}
 
     def note(self, statement: Statement) -> None:
-        """Account for a statement that has run."""
+        """Update the known definitions after a statement has run."""
         if statement.kind == "PREPARE":
             self._prepared[statement.words[1]] = statement.words
         if not _DEFINING.isdisjoint(statement.words):
             self._texts = None
 
     def expanded(self, words: Sequence[str], ours: Collection[str]) -> list[str]:
-        """Return some words, and those of all definitions that they name, other than of our views."""
+        """Return SQL tokens plus, recursively, those of the definitions that they name, except the built-in views."""
         if self._texts is None:
             self._texts = defaultdict(list)
             for name, text in self._database.execute(_DEFINITIONS, [list(ours)]).fetchall():

@@ -34,7 +34,10 @@ OnShare = Callable[[float | None], object]
 _QUERY_CHARACTERS_MAX = 1_000_000
 _PROGRESS_S = 0.25
 _MEMORY_SHARE = 0.5
-"""Of the spare memory; pages and the result come on top. DuckDB's default would also take a running platform's."""
+"""The share of spare memory that DuckDB may use, not counting input pages and the result.
+
+DuckDB's default would also claim the memory of a platform on the same machine.
+"""
 _MEMORY_BYTES_MIN = 256 * 2**20
 _SETUP = "SET TimeZone = 'UTC'; SET enable_progress_bar = true; SET enable_progress_bar_print = false"
 

@@ -1,4 +1,4 @@
-"""Divides a script into steps, and tells from their words how each may be run."""
+"""Splits an SQL script into atomic steps, and classifies them by their tokens."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ _TOKEN = re.compile(rb'"[^"]*"|\d[\w.]*|[\w\x80-\xff]+|\*+|.', re.DOTALL)
 _BEFORE_STAR = frozenset({"select", "distinct", "all", "returning", "by", ",", "(", "."})
 _FLOATS = frozenset({"double", "float", "real"})
 _SMALL_NUMBER = re.compile(r"[\d.]{1,6}")
-_ROLLED_BACK = frozenset(
+_TRANSACTIONAL_STATEMENTS = frozenset(
     {"SELECT", "EXPLAIN", "MULTI", "CREATE", "INSERT", "UPDATE", "DELETE", "MERGE_INTO", "DROP", "ALTER", "EXECUTE"}
 )
-_OF_THE_SESSION = frozenset({"SET", "PREPARE", "ATTACH", "LOAD"})
+_SESSION_STATEMENTS = frozenset({"SET", "PREPARE", "ATTACH", "LOAD"})
 _WRITES_FILES = frozenset({"copy", "export", "secret", "install", "postgres_execute", "mysql_execute"})
-_OWN_NAME = re.compile(
+_USER_TABLE_NAME = re.compile(
     r"(?:create (?:or replace )?(?:table|view)|drop table|alter .* rename to)"
     r"(?: if not exists| if exists)? (?:memory \. )?(?:main \. )?(\w+)(?! \.|\w)"
 )
 _OLDEST_TABLES = frozenset({"ohlc", "ticks", "books", "quotes", "derivative_tickers", "liquidations", "funding"})
-"""Every release with SQL had these, so ``IF NOT EXISTS`` has always found them."""
+"""Built-in tables of every release with SQL. For compatibility, ``CREATE ... IF NOT EXISTS`` never replaces them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +33,8 @@ class Statement:
     """One statement.
 
     Attributes:
-        parsed: as DuckDB takes it.
-        words: from :func:`words_of`.
+        parsed: DuckDB's statement object.
+        words: its tokens, from :func:`words_of`.
     """
 
     parsed: Any
@@ -42,14 +42,14 @@ class Statement:
 
     @property
     def kind(self) -> str:
-        """DuckDB's name of its type."""
+        """DuckDB's statement type, such as ``SELECT``."""
         return str(self.parsed.type.name)
 
     @property
-    def own_table(self) -> str:
-        """The name that it takes for a table or view of the user's in the default schema, if any."""
+    def user_table(self) -> str:
+        """The user's table or view in the default schema that the statement creates, drops or renames to, if any."""
         text = " ".join(self.words)
-        if not (found := _OWN_NAME.match(text)):
+        if not (found := _USER_TABLE_NAME.match(text)):
             return ""
         name = found[1]
         is_ours = name in _OLDEST_TABLES or re.search(rf"\b(from|join) {name}\b", text)
@@ -57,14 +57,14 @@ class Statement:
 
     @property
     def makes_copy(self) -> bool:
-        """Whether it creates a table that takes its types from a query."""
+        """Whether the statement is a ``CREATE TABLE ... AS``, whose column types come from a query."""
         head = self.words[: self.words.index("as")] if "as" in self.words else ()
-        # Within parentheses, it defines a generated column.
+        # An AS inside parentheses defines a generated column instead.
         return self.kind in ("CREATE", "MULTI") and "table" in head and head.count("(") == head.count(")")
 
     @property
-    def copied(self) -> str:
-        """What it copies to a file, as it may follow ``FROM``; empty for any other statement."""
+    def copy_source(self) -> str:
+        """The table or query of a ``COPY ... TO``, as SQL that can follow ``FROM``; empty for other statements."""
         if self.kind != "COPY":
             return ""
         data = self.parsed.query.encode()
@@ -79,13 +79,13 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What takes effect wholly or not at all: a statement, or a transaction."""
+    """An atomic unit of a script: one statement, or one transaction."""
 
     statements: Sequence[Statement]
 
     @property
     def words(self) -> list[str]:
-        """Those of all its statements."""
+        """The tokens of all statements, each statement followed by ``;``."""
         return [word for one in self.statements for word in (*one.words, ";")]
 
     @property
@@ -100,9 +100,9 @@ class Step:
         return not _WRITES_FILES.isdisjoint(self.words)
 
     def fails_cleanly(self, words: Sequence[str]) -> bool:
-        """Return whether a failure leaves nothing behind, given its words and those of what it names."""
+        """Return whether a failure has no side effects. ``words`` includes the tokens of the definitions used."""
         # A rollback does not undo what a statement did to the session.
-        undone = _ROLLED_BACK | ({"TRANSACTION"} if self.is_transaction else _OF_THE_SESSION)
+        undone = _TRANSACTIONAL_STATEMENTS | ({"TRANSACTION"} if self.is_transaction else _SESSION_STATEMENTS)
         is_lasting = "nextval" in words or not _WRITES_FILES.isdisjoint(words)
         return all(one.kind in undone for one in self.statements) and not is_lasting
 
@@ -122,7 +122,7 @@ def steps_of(database: Any, script: str) -> list[Step]:
 
 
 def multiplies(words: Sequence[str]) -> bool:
-    """Return whether there is a product that may overflow: one with neither a small number nor a float."""
+    """Return whether the tokens contain a multiplication that may overflow: no factor is a small literal or a float."""
     padded = ["", "", *words, "", "", ""]
     for at, word in enumerate(padded):
         if word != "*" or padded[at - 1] in _BEFORE_STAR or _SMALL_NUMBER.fullmatch(padded[at + 1]):
@@ -135,7 +135,7 @@ def multiplies(words: Sequence[str]) -> bool:
 
 
 def quoted(*names: str) -> str:
-    """Return the parts of a name as SQL."""
+    """Return a dotted SQL identifier with each part quoted."""
     return ".".join('"' + name.replace('"', '""') + '"' for name in names)
 
 

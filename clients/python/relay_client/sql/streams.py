@@ -34,21 +34,21 @@ from relay_client.stored.tick_flows import read_count
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["COMPUTED_COLUMNS", "RowStream", "Scope", "stored_series", "unsettled_time"]
+__all__ = ["COMPUTED_COLUMNS", "RowStream", "Scope", "omitted_funding_ranges", "stored_series"]
 
 _VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", pa.int64())])
-"""Of a quote: the time of the next one, or the end of the time that is proved after it, whichever comes first."""
+"""The columns for the end of a quote's validity: the next quote's time, or the start of a hole if earlier."""
 _EXCHANGE_COLUMNS = pa.schema([*CLOCK_COLUMNS, ("exchange_until_ns", pa.int64())])
-"""Its time and the end of its validity on the exchange's clock."""
+"""The columns for a quote's time and the end of its validity, on the exchange's clock."""
 COMPUTED_COLUMNS = pa.schema([*_VALIDITY_COLUMNS, *_EXCHANGE_COLUMNS])
 _FIRST_ROWS = 512
 _TICKER = pa.field("ticker", pa.dictionary(pa.int8(), pa.string()))
-"""A page has one ticker, so it is neither read nor sent for each row."""
+"""The ticker column. It is dictionary-encoded, and not read or sent per row, since a page has only one ticker."""
 
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """What limits every table of a query."""
+    """The tickers, time range and other options that apply to every table of a query."""
 
     context: ClientContext
     patterns: tuple[str, ...]
@@ -62,7 +62,7 @@ def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> l
     """Return the series of a kind, or of all, that a query may need."""
     since_ns = max(scope.span.start_ns, min(need.start_ns for need in bounds))
     since = format_ns(since_ns) if TIME_NS_MIN <= since_ns <= TIME_NS_MAX else None
-    # One read of all tickers, because a query may name one that does not exist.
+    # Read the inventory by pattern and filter it, because the query may name a ticker that does not exist.
     found = {
         (one.ticker, one.kind, one.period_seconds): one
         for pattern in scope.patterns
@@ -71,10 +71,10 @@ def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> l
     return [one for one in found.values() if any(need.allows(one.ticker, one.period_seconds) for need in bounds)]
 
 
-def unsettled_time(scope: Scope, bounds: Sequence[Bounds]) -> list[tuple[str, Range]]:
-    """Return the tickers and ranges whose funding a query leaves out."""
+def omitted_funding_ranges(scope: Scope, bounds: Sequence[Bounds]) -> list[tuple[str, Range]]:
+    """Return the tickers and ranges whose funding rows a query omits, because the market had ended."""
     found = []
-    for ticker in sorted(_ending(scope, stored_series(scope, FUNDING.name, bounds))):
+    for ticker in sorted(_possibly_ended(scope, stored_series(scope, FUNDING.name, bounds))):
         needs = (Range(need.start_ns, need.end_ns) for need in bounds if need.allows(ticker, 0))
         for span in intersect(scope.span, needs):
             ended = run(read_unsettled(scope.context, ticker, span))
@@ -82,18 +82,18 @@ def unsettled_time(scope: Scope, bounds: Sequence[Bounds]) -> list[tuple[str, Ra
     return found
 
 
-def _ending(scope: Scope, series: Sequence[StoredSeries]) -> set[str]:
-    """Return the tickers that may lose rows to a stated end."""
+def _possibly_ended(scope: Scope, series: Sequence[StoredSeries]) -> set[str]:
+    """Return the tickers whose markets may have ended, so that rows after the end must be omitted."""
     return set() if scope.after_end else run(may_have_ended(scope.context, {one.ticker for one in series}))
 
 
 class RowStream:
-    """DuckDB opens it once for each place where the query reads the table.
+    """A table's rows as an Arrow stream, which DuckDB opens once for each reference to the table.
 
     Args:
         kind: None for bars.
-        columns: all of the table.
-        names: those that the query may read.
+        columns: the table's full schema.
+        names: the columns that the query may read.
     """
 
     def __init__(
@@ -103,10 +103,10 @@ class RowStream:
         self._kind = kind
         self._bounds = bounds
         self._series = stored_series(scope, BARS if kind is None else kind.name, bounds)
-        self._ending = _ending(scope, self._series) if kind is None else set()
+        self._possibly_ended = _possibly_ended(scope, self._series) if kind is None else set()
         self.schema = pa.schema([_TICKER, *(columns.field(name) for name in names if name != "ticker")])
         self.failure: BaseException | None = None
-        # DuckDB asks for batches in threads of its own.
+        # Carry the call's time limit over to DuckDB's threads, which request the batches.
         self._next = under_this_limit(_next_batch)
         self.sent_rows = 0
         self.expected_rows = len(bounds) * sum(map(self._expected_rows, self._series))
@@ -153,7 +153,7 @@ class RowStream:
             topic = stored_topic(f"{series.ticker}|{BARS}:{series.period_seconds}")
             times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
             reading = read_batches(context, topic, **times, timeout_s=timeout_s)
-            if series.ticker in self._ending:
+            if series.ticker in self._possibly_ended:
                 reading = batches_in_life(context, topic, reading, after_end=False)
             return iter(run(reading))
         reply = run(context.located(timeout_s=timeout_s))
@@ -165,13 +165,13 @@ class RowStream:
                 return _with_validity(pages, proof, span, names)
             clock = exchange_clock(context, reply, series.ticker)
             quotes = _with_validity(pages, proof, span, [*names, "received_ns"])
-            return (_on_exchange_clock(part, clock) for part in _small_at_first(quotes))
+            return (_on_exchange_clock(part, clock) for part in _growing_slices(quotes))
         if not names:
-            return self._counted(self._kind, series.ticker, span)
+            return self._placeholder_pages(self._kind, series.ticker, span)
         return pages.each(series.ticker, span, names)
 
-    def _counted(self, kind: Kind, ticker: str, span: Range) -> Iterator[pa.Table]:
-        """The statistics of the files tell how many rows there are, so none is read."""
+    def _placeholder_pages(self, kind: Kind, ticker: str, span: Range) -> Iterator[pa.Table]:
+        """Yield one placeholder for each stored row, counted from file statistics, for a query that needs no column."""
         count = run(read_count(self._scope.context, kind, ticker, span, timeout_s=self._scope.timeout_s))
         for start in range(0, count, PAGE_ROWS):
             yield pa.table({"none": pa.nulls(min(PAGE_ROWS, count - start))})
@@ -181,8 +181,11 @@ def _next_batch(batches: Iterator[pa.RecordBatch]) -> pa.RecordBatch | None:
     return next(batches, None)
 
 
-def _small_at_first(pages: Iterator[pa.Table]) -> Iterator[pa.Table]:
-    """The clock reads the trades and books of all hours of a page, which a query with ``LIMIT`` does not need."""
+def _growing_slices(pages: Iterator[pa.Table]) -> Iterator[pa.Table]:
+    """Yield pages in slices of growing size, so that a query with ``LIMIT`` ends early.
+
+    Estimating exchange times reads the trades and books of every hour in a slice.
+    """
     count = _FIRST_ROWS
     for page in pages:
         start = 0
@@ -198,7 +201,7 @@ def _on_exchange_clock(quotes: pa.Table, clock: ExchangeClock) -> pa.Table:
 
 
 def _with_validity(pages: RecordPages, proof: Proof, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
-    """Each page waits for the next one, whose first quote ends the validity of its last."""
+    """Yield pages of quotes with ``valid_until``. Reads one page ahead, to find the end of each page's last quote."""
     proved = ProvedTime(proof.proved)
 
     def finished(quotes: pa.Table, next_ns: int) -> pa.Table:

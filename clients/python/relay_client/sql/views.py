@@ -20,7 +20,7 @@ from relay_client.common.flow import run
 from relay_client.sql.bounds import Bounds, analyze
 from relay_client.sql.holes import MISSING_COLUMNS, missing_rows
 from relay_client.sql.script import quoted
-from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, stored_series, unsettled_time
+from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, omitted_funding_ranges, stored_series
 from relay_client.stored.result import BAR_COLUMNS
 
 __all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]
@@ -43,12 +43,13 @@ _GLOB = re.compile(r"[*?\[]")
 
 
 class Views:
-    """Creates the views of the tables that a script may name, and knows how far their streams are.
+    """Creates DuckDB views of the tables that a script may name, and tracks the progress of their streams.
 
     Attributes:
-        given_up: the names that the script has taken for its own tables.
+        released_names: the names that the script has taken for its own tables.
         was_narrow: whether any step so far has seen narrow decimals.
-        uninterrupted: held while a table changes its types. An attached one would stay half changed.
+        uninterrupted: a lock that prevents interrupts while column types change, which would leave an attached table
+            half changed.
     """
 
     def __init__(self, database: Any, scope: Scope, query: str, parameters: Any) -> None:
@@ -59,10 +60,10 @@ class Views:
         self._tables = [
             table for table in TABLES if table in self._needs.rows or table in query.lower() or lists_tables
         ]
-        self.given_up: set[str] = set()
+        self.released_names: set[str] = set()
         self.was_narrow = False
         self.uninterrupted = threading.Lock()
-        self._is_in_place = True
+        self._reads_files = True
         self._streams: list[RowStream] = []
         self._files: list[str] = []
         self._sources: dict[str, tuple[str, Sequence[str]]] = {}
@@ -71,12 +72,12 @@ class Views:
 
     @property
     def names(self) -> set[str]:
-        """Those of our views in the default schema."""
-        return set(self._tables) - self.given_up
+        """The names of the built-in views in the default schema."""
+        return set(self._tables) - self.released_names
 
     @property
     def failure(self) -> BaseException | None:
-        """What has ended a stream. DuckDB passes on only its text."""
+        """The exception that ended a row stream, if any. DuckDB itself reports only its text."""
         return next((stream.failure for stream in self._streams if stream.failure is not None), None)
 
     def has_lost_files(self) -> bool:
@@ -91,30 +92,30 @@ class Views:
         return percent / 100 if percent >= 0 else None
 
     def interrupt(self) -> None:
-        """End the running statement, from another thread, unless it must be completed."""
+        """Interrupt the running statement from another thread, unless column types are being changed."""
         if self.uninterrupted.acquire(blocking=False):
             try:
                 self.database.interrupt()
             finally:
                 self.uninterrupted.release()
 
-    def give_up(self, name: str) -> None:
-        """Leave a name to a table of the user's. Ours stays in the schema ``market``."""
-        if name not in self._tables or name in self.given_up:
+    def release_name(self, name: str) -> None:
+        """Drop a built-in view so that the user's table can have its name. It remains in the schema ``market``."""
+        if name not in self._tables or name in self.released_names:
             return
         if self.database.execute("SELECT current_database(), current_schema()").fetchall() == [("memory", "main")]:
-            self.given_up.add(name)
+            self.released_names.add(name)
             self.database.execute(f'DROP VIEW IF EXISTS memory.main."{name}"')
 
-    def show(self, *, is_narrow: bool) -> None:
-        """Create or replace the views. Once maintenance has replaced a file they are streams, which outlive that.
+    def create_views(self, *, is_narrow: bool) -> None:
+        """Create or replace the views. If maintenance has replaced a data file, use streams instead of files.
 
         Args:
             is_narrow: decimals have only the scale that they need, which costs a pass over them the first time.
         """
         self.was_narrow |= is_narrow
         if self.has_lost_files():
-            self._is_in_place = False
+            self._reads_files = False
             self._streams = []
             self._files = []
             self._sources = {}
@@ -129,7 +130,7 @@ class Views:
         except extra("duckdb").Error:
             if not self.has_lost_files():
                 raise
-            self.show(is_narrow=is_narrow)
+            self.create_views(is_narrow=is_narrow)
         self._is_narrow = is_narrow
 
     def _create(self, table: str, *, is_narrow: bool) -> None:
@@ -148,7 +149,7 @@ class Views:
             types |= self._narrow[table]
         columns = [f'{quoted(name) if name in present else "NULL"}::{kind} AS "{name}"' for name, kind in types.items()]
         rows = f"SELECT {', '.join(columns)} FROM {source}"  # noqa: S608 - our own names
-        for place in ("market",) if table in self.given_up else ("main", "market"):
+        for place in ("market",) if table in self.released_names else ("main", "market"):
             self.database.execute(f'CREATE OR REPLACE VIEW memory.{place}."{table}" AS {rows}')
 
     def _types(self, schema: pa.Schema) -> dict[str, str]:
@@ -166,9 +167,11 @@ class Views:
             return f"_{table}", MISSING_COLUMNS.names
         conditions = []
         if table == FUNDING.storage.table:
-            conditions = [_outside(ticker, span) for ticker, span in unsettled_time(self._scope, bounds)]
+            conditions = [
+                _exclude_range_sql(ticker, span) for ticker, span in omitted_funding_ranges(self._scope, bounds)
+            ]
         is_computed = table == BARS or any(name in COMPUTED_COLUMNS.names for name in names)
-        if self._is_in_place and not is_computed and (files := self._in_place(table, types, bounds, conditions)):
+        if self._reads_files and not is_computed and (files := self._parquet_source(table, types, bounds, conditions)):
             return files
         if conditions and "time_ns" not in names:
             names = [*names, "time_ns"]
@@ -177,7 +180,7 @@ class Views:
         self.database.register(f"_{table}", stream)
         return _filtered(f"_{table}", conditions), stream.schema.names
 
-    def _in_place(
+    def _parquet_source(
         self, table: str, types: dict[str, str], bounds: Sequence[Bounds], required: Sequence[str]
     ) -> tuple[str, list[str]] | None:
         scope = self._scope
@@ -203,13 +206,13 @@ class Views:
             return None
         self._files += files
         if kind is BOOK:
-            # It needs the extra `tables`, which a client of a reader lacks.
+            # Imported here because it needs the extra `tables`, which a client that uses a reader may lack.
             from relay.tables.read.book_proofs import repeats_in
 
             for ticker, span in dict.fromkeys(wanted):
                 repeats = repeats_in(snapshot, ticker, span)
-                conditions += [_without(name, numbers) for name, numbers in repeats.items() if numbers]
-        # By field id, as Iceberg demands: older files lack columns, and another engine may have renamed one.
+                conditions += [_exclude_numbers_sql(name, numbers) for name, numbers in repeats.items() if numbers]
+        # Select columns by field id, as Iceberg requires: older files lack some, and another engine may rename one.
         ids = {name: field_id for name, field_id in snapshot.field_ids if name in types}
         fields = [
             f"{field_id}: {{name: '{name}', type: '{types[name]}', default_value: NULL}}"
@@ -228,7 +231,7 @@ class Views:
         if not decimals:
             return {}
         if source.startswith("read_parquet"):
-            # A file also holds rows that the query does not need, such as a ticker's with more decimals.
+            # Test only the rows that the query needs, since another ticker in the same file may have more decimals.
             source = f"(FROM {source}) WHERE {' OR '.join(map(_condition, bounds))}"
         tests = [f'bool_and("{name}" = "{name}"::DECIMAL(38, {scale}))' for name in decimals for scale in _SCALES]
         answers = iter(self.database.execute(f"SELECT {', '.join(tests)} FROM {source}").fetchone())  # noqa: S608
@@ -241,9 +244,9 @@ class Views:
 
 
 def narrow_type(scale: int) -> str:
-    """Return the type for stored numbers that need only some places.
+    """Return the SQL decimal type for stored numbers at a reduced scale.
 
-    With all 38 digits, DuckDB would round the finer numbers that meet it in a ``CASE`` or a ``UNION``.
+    Its precision is below 38, or DuckDB would round numbers with more places in the same ``CASE`` or ``UNION``.
     """
     return f"DECIMAL({_WHOLE_DIGITS + scale},{scale})"
 
@@ -257,11 +260,11 @@ def _filtered(source: str, conditions: Sequence[str]) -> str:
     return f"{source} WHERE {' AND '.join(conditions)}" if conditions else source
 
 
-def _outside(ticker: str, span: Range) -> str:
+def _exclude_range_sql(ticker: str, span: Range) -> str:
     return f"NOT (ticker = {_literal(ticker)} AND time_ns >= {span.start_ns} AND time_ns < {span.end_ns})"
 
 
-def _without(ticker: str, numbers: Sequence[Range]) -> str:
+def _exclude_numbers_sql(ticker: str, numbers: Sequence[Range]) -> str:
     repeated = " OR ".join(f"number BETWEEN {one.start_ns} AND {one.end_ns - 1}" for one in numbers)
     return f"NOT (ticker = {_literal(ticker)} AND ({repeated}))"
 

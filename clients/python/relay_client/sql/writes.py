@@ -1,4 +1,4 @@
-"""Tells from a statement's words which columns it writes to. Wherever that is unclear, the answer is all of them."""
+"""Finds from a statement's tokens which columns it writes to. Where that is unclear, it assumes all of them."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ _BEFORE_ASSIGNMENT = ("set", ",")
 
 
 class Writes:
-    """The targets of one statement.
+    """The tables and columns that one SQL statement writes to.
 
     Attributes:
-        read: its words, without the names that only say where it writes.
+        read: the statement's tokens, except names that occur only as targets of a write.
     """
 
     def __init__(self, words: Sequence[str]) -> None:
@@ -33,7 +33,7 @@ class Writes:
         """Return which of a table's columns may be written to. All names are in lower case."""
         found = set(self._assigned) if table in self._updated or table in self._listed else set()
         for listed in self._listed.get(table, ()):
-            # The parentheses may hold a query instead.
+            # Assume all columns unless the parentheses list column names; they may hold a query instead.
             found.update(listed if listed and set(listed) <= set(columns) else columns)
         return found
 

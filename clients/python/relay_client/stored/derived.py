@@ -30,7 +30,7 @@ __all__ = ["Derivable", "find_derivable", "with_derived"]
 
 
 class Derivable(NamedTuple):
-    """The buckets that can be built completely, and the shortest period of the bars that are read for them.
+    """The ranges whose bars can be built from shorter bars or trades, and the shortest period read for them.
 
     Attributes:
         settled: those of the ranges that need no provisional bar.
@@ -46,13 +46,16 @@ class Derivable(NamedTuple):
 def find_derivable(
     context: ClientContext, ticker: str, period: int, missing: Sequence[Range], *, now_ns: int, timeout_s: float | None
 ) -> Flow[Derivable]:
-    """Find from the evidence alone which of some missing buckets :func:`with_derived` can supply."""
+    """Find which missing bars :func:`with_derived` can build, without reading the source rows."""
     if not (lacking := intersect(Range(0, align_down_ns(now_ns, period)), missing)):
         return Derivable([], period, [], {})
     hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
 
     def of_bars(tables: Tables) -> dict[int, SeriesCoverage]:
-        return {one: tables.series_coverage(ticker, one, within=hull) for one in _parts(tables, ticker, period, hull)}
+        return {
+            one: tables.series_coverage(ticker, one, within=hull)
+            for one in _source_periods(tables, ticker, period, hull)
+        }
 
     found = yield from context.read(of_bars, timeout_s=timeout_s)
     report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=timeout_s))[ticker]
@@ -60,9 +63,9 @@ def find_derivable(
     sources: dict[int, list[Range]] = {}
     left = lacking
     for seconds, shorter in found.items():
-        sources[seconds] = _within(left, whole_buckets(union(shorter.delivered), period))
+        sources[seconds] = _intersect_all(left, whole_buckets(union(shorter.delivered), period))
         left = subtract(hull, [*subtract(hull, left), *sources[seconds]])
-        settled += _within(lacking, whole_buckets(union(shorter.covered), period))
+        settled += _intersect_all(lacking, whole_buckets(union(shorter.covered), period))
     sources[0] = proved_buckets(report, left, period) if left else []
     ranges = union(span for spans in sources.values() for span in spans)
     return Derivable(ranges, min(found, default=period), union(settled), sources)
@@ -73,11 +76,11 @@ def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow
     query = found.query
     before = found
     closed = Range(0, align_down_ns(now_ns, query.period_seconds))
-    if _buckets(found, closed):
-        found = yield from context.read(partial(_from_bars, found=found, closed=closed), timeout_s=None)
-    if lacking := _buckets(found, closed):
+    if _missing_buckets(found, closed):
+        found = yield from context.read(partial(_derive_from_bars, found=found, closed=closed), timeout_s=None)
+    if lacking := _missing_buckets(found, closed):
         made = yield from bars_of_trades(context, query, lacking, found.to_arrow().schema)
-        found = _joined(found, *made)
+        found = _with_bars(found, *made)
     if found is before:
         return found
     is_short = bool(intersect(closed, found.missing))
@@ -86,23 +89,23 @@ def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow
     return replace(found, status=status, warning=found.warning * is_short, _bars=bars)
 
 
-def _from_bars(tables: Tables, *, found: History, closed: Range) -> History:
+def _derive_from_bars(tables: Tables, *, found: History, closed: Range) -> History:
     query = found.query
     period = found.query.period_seconds
-    lacking = _buckets(found, closed)
+    lacking = _missing_buckets(found, closed)
     hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
-    for shorter in _parts(tables, query.ticker, period, hull):
-        if lacking := _buckets(found, closed):
+    for shorter in _source_periods(tables, query.ticker, period, hull):
+        if lacking := _missing_buckets(found, closed):
             parts = HistoryQuery(query.ticker, shorter, lacking[0].start_ns, lacking[-1].end_ns, fetch=False)
             made = read_history(tables, parts, ()).rolled_up(period)
-            covered, provisional = (_within(lacking, ranges) for ranges in (made.coverage, made.provisional))
+            covered, provisional = (_intersect_all(lacking, ranges) for ranges in (made.coverage, made.provisional))
             bars = made.to_arrow().filter(starts_inside(made.to_arrow()["start"].cast("int64"), lacking))
-            found = _joined(found, bars, covered, provisional)
+            found = _with_bars(found, bars, covered, provisional)
     return found
 
 
-def _parts(tables: Tables, ticker: str, period: int, within: Range) -> list[int]:
-    """Return the stored periods whose buckets make up those of a period, the longest first."""
+def _source_periods(tables: Tables, ticker: str, period: int, within: Range) -> list[int]:
+    """Return the shorter stored periods from which bars of ``period`` can be built, the longest first."""
     return [
         one
         for one in sorted(tables.stored_periods(ticker, within=within), reverse=True)
@@ -110,8 +113,8 @@ def _parts(tables: Tables, ticker: str, period: int, within: Range) -> list[int]
     ]
 
 
-def _joined(found: History, bars: pa.Table, covered: Sequence[Range], provisional: Sequence[Range] = ()) -> History:
-    """A stored bar stays, unless it is incomplete and the new one is not."""
+def _with_bars(found: History, bars: pa.Table, covered: Sequence[Range], provisional: Sequence[Range] = ()) -> History:
+    """Add derived bars to a history. A stored bar is replaced only if it is incomplete and the new one is not."""
     import pyarrow as pa
     import pyarrow.compute as pc
 
@@ -130,8 +133,8 @@ def _joined(found: History, bars: pa.Table, covered: Sequence[Range], provisiona
     )
 
 
-def _buckets(found: History, closed: Range) -> list[Range]:
-    """Return the missing ranges as whole buckets."""
+def _missing_buckets(found: History, closed: Range) -> list[Range]:
+    """Return a history's missing ranges within ``closed``, aligned to bar boundaries."""
     period = found.query.period_seconds
     spans = (
         Range(align_up_ns(r.start_ns, period), align_up_ns(r.end_ns, period)) for r in intersect(closed, found.missing)
@@ -139,5 +142,5 @@ def _buckets(found: History, closed: Range) -> list[Range]:
     return union(span for span in spans if span.end_ns - span.start_ns >= period * SECOND_NS)
 
 
-def _within(wanted: Sequence[Range], ranges: Iterable[Range]) -> list[Range]:
+def _intersect_all(wanted: Sequence[Range], ranges: Iterable[Range]) -> list[Range]:
     return [part for span in ranges for part in intersect(span, wanted)]

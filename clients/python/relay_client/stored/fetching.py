@@ -39,7 +39,7 @@ __all__ = ["RecordFetch", "TickFetch", "fetch_cost", "fetch_rows", "fetched_reco
 _REFUSALS = (ErrorCode.UNKNOWN_SYMBOL, ErrorCode.TOO_MANY_ROWS, ErrorCode.REQUEST_CONFLICT, ErrorCode.NOT_IMPLEMENTED)
 _SLOWEST_ROWS_PER_SECOND = 500
 _SLOWEST_FILE_SECONDS = 900
-"""For a day's file of an archive, whose rows are not known beforehand."""
+"""The default time allowed for each daily archive file, whose row count is not known beforehand."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class RecordFetch:
 def fetch_cost(
     context: ClientContext, ticker: str, kind: Kind, span: Range, *, timeout_s: float | None
 ) -> Flow[RecordFetch]:
-    """Find what is missing in a range, and ask what fetching that takes."""
+    """Find what is missing in a range, and ask the platform for the cost of fetching it."""
     ticker = checked_ticker(ticker)
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds))
     unknown: PeerError | None = None
@@ -102,11 +102,13 @@ def fetch_cost(
     fields = {"type": SubmitHistoricalRequest.PAST_COST, "kind": kind.name}
     requests = [new_request(context, ticker, one, **fields) for one in ranges]
     if kind is TICK:
-        stored = yield from context.read(partial(_neighbor, ticker=ticker, within=ranges[0]), timeout_s=timeout_s)
+        stored = yield from context.read(
+            partial(_neighboring_trade, ticker=ticker, within=ranges[0]), timeout_s=timeout_s
+        )
         if stored is not None:
             requests[0].trade.CopyFrom(stored)
     try:
-        ends = yield from _run(RequestRun(context, deadline), requests)
+        ends = yield from _run_requests(RequestRun(context, deadline), requests)
     except PeerError as error:
         if unknown is None or error.code != ErrorCode.NOT_IMPLEMENTED:
             raise
@@ -160,8 +162,8 @@ def fetch_rows(
         context, deadline, on_progress, covered_ns=covered_ns, wanted_ns=wanted_ns, rows=cost.rows, cost=cost.cost
     )
     fields = {"type": SubmitHistoricalRequest.PAST, "kind": kind.name}
-    ends = yield from _run(run, [new_request(context, cost.ticker, one, **fields) for one in cost.ranges])
-    warnings = dict.fromkeys(f"{end.error_code}: {end.error_message}" for end in ends if _is_short(end, kind))
+    ends = yield from _run_requests(run, [new_request(context, cost.ticker, one, **fields) for one in cost.ranges])
+    warnings = dict.fromkeys(f"{end.error_code}: {end.error_message}" for end in ends if _needs_warning(end, kind))
     rows = max(cost.rows, sum(end.row_count for end in ends))
     return replace(cost, rows=rows, warning="; ".join(warnings))
 
@@ -221,11 +223,11 @@ def fetched_ticks(
 
 
 def span_of(start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None) -> Range:
-    """Return the range of a call, fixed now, so that the fetch and the read mean the same."""
+    """Resolve a call's time arguments once, so that its fetch and its read use the same range."""
     return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
 
 
-def _run(run: RequestRun, requests: Sequence[SubmitHistoricalRequest]) -> Flow[list[HistoryReadyNotification]]:
+def _run_requests(run: RequestRun, requests: Sequence[SubmitHistoricalRequest]) -> Flow[list[HistoryReadyNotification]]:
     try:
         ends = yield from run.run(requests)
     except PeerError as error:
@@ -241,13 +243,17 @@ def _run(run: RequestRun, requests: Sequence[SubmitHistoricalRequest]) -> Flow[l
     return ends
 
 
-def _is_short(end: HistoryReadyNotification, kind: Kind) -> bool:
-    """The last moments of a quiet market cannot be proved yet, so they cause no warning. A book's await a file."""
+def _needs_warning(end: HistoryReadyNotification, kind: Kind) -> bool:
+    """Return whether a fetch has left missing time that deserves a warning.
+
+    The last minutes do not, since a quiet market cannot be proved complete yet. For books they do, since those stay
+    missing until an archive file appears.
+    """
     is_tail = kind is not BOOK and len(end.missing) == 1 and end.missing[0].start > end.completed_at - 600 * 10**9
     return bool(end.error_code and end.missing) and not (is_tail and end.error_code == ErrorCode.NO_DATA)
 
 
-def _neighbor(tables: Tables, *, ticker: str, within: Range) -> TradeReference | None:
+def _neighboring_trade(tables: Tables, *, ticker: str, within: Range) -> TradeReference | None:
     rows = tables.read_neighbors(TICK, ticker, within=within).to_pylist()
     numbered = (row for row in rows if row["trade_number"] >= 0)
     return next((TradeReference(number=row["trade_number"], timestamp=row["time_ns"]) for row in numbered), None)

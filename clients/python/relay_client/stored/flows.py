@@ -19,12 +19,12 @@ from relay.protocol.v1 import request_pb2
 from relay_client.common.arguments import callback, checked_period, checked_ticker, flag, seconds, whole
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, call, wait
-from relay_client.common.lake import load_readers
+from relay_client.common.lake import import_table_reader
 from relay_client.common.times import PeriodLike, SpanLike, TimeLike, parse_range
-from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected
+from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected_reply_error
 from relay_client.engine.control.answers import error_for
 from relay_client.engine.stored.plan import HistoryQuery, plan_requests
-from relay_client.market_flows import check_readable, is_stored, noting_unknown, unknown_symbol, warn_unknown
+from relay_client.market_flows import check_readable, collect_unknown_ticker, is_stored, unknown_symbol, warn_unknown
 from relay_client.stored.derived import with_derived
 from relay_client.stored.lives import bars_in_life
 from relay_client.stored.outcome import Outcome, Progress, Request, RequestStatus
@@ -46,12 +46,12 @@ __all__ = [
     "wait_for_requests",
 ]
 
-_NO_EXCHANGE = (ErrorCode.UNKNOWN_EXCHANGE, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BLOCKED, ErrorCode.NO_DATA)
-"""The exchange cannot serve the bars, but shorter stored ones or trades may."""
+_UNSERVED_CODES = (ErrorCode.UNKNOWN_EXCHANGE, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BLOCKED, ErrorCode.NO_DATA)
+"""Errors that mean the exchange cannot serve the bars, so that they may be built from shorter bars or trades."""
 _UPDATE_WAIT_S = 10.0
 """How long a call that could be answered from provisional bars waits for newer ones."""
-_ANY_TICKER = "BTC/USD.ANY"
-"""Stands in while the other arguments of a list are checked."""
+_PLACEHOLDER_TICKER = "BTC/USD.ANY"
+"""A placeholder ticker for validating the other arguments of a call with several tickers."""
 
 
 def history_query(
@@ -87,7 +87,7 @@ def history_query(
         count = whole("last_bars", last_bars, low=1, high=BARS_MAX, code=ErrorCode.INVALID_LIMIT)
         last = f"{count * period_seconds}s"
     if last is not None:
-        # "The last two hours" are those of closed bars: the running one is not asked for.
+        # ``last`` counts back from the end of the last closed bar, which excludes the running one.
         now_ns = align_down_ns(now_ns, period_seconds)
     start_ns, end_ns = parse_range(start=start, end=end, last=last, unit=unit, now_ns=now_ns)
     refresh = flag("refresh", refresh)
@@ -117,13 +117,13 @@ def history(
     settings = context.settings
     wait_s = seconds("timeout", timeout_s, settings.history_timeout_seconds)
     deadline = Deadline(wait_s)
-    # An absent gateway should show sooner than a slow request.
+    # Use the shorter request timeout here, so that an unreachable gateway is reported early.
     locate_s = min(deadline.left_s(), settings.request_timeout_seconds)
     reply = yield from answer_of(context.session.locate(timeout_s=locate_s), context.session)
     located_ns = time.monotonic_ns()
     left_s = deadline.left_s()
     # Importing the table libraries takes seconds on a cold machine, which the deadline does not count.
-    yield from call(lambda: load_readers(reply, settings))
+    yield from call(lambda: import_table_reader(reply, settings))
     deadline.reset(left_s)
 
     def read(outcomes: Sequence[Outcome] = ()) -> History:
@@ -131,7 +131,7 @@ def history(
             found = read_history(tables, query, outcomes)
             is_simulated = RelayInfo.of(reply).simulates(query.ticker)
             sources = set(found.to_arrow()["source"].unique().to_pylist()) if is_simulated else set()
-            # Bars that were rebuilt from imported trades have another source.
+            # Check the ticker too, since bars built from imported trades do not have the source IMPORT.
             return replace(found, is_simulated=bool(sources - {"IMPORT"}) and not tables.is_imported(query.ticker))
 
     def plan(known: Sequence[Range]) -> list[Range]:
@@ -152,7 +152,7 @@ def history(
         return (yield from call(read))
     is_update = not plan(stored.delivered)
     if is_update:
-        # The stored bars are returned if the update fails, and reading them needs time too.
+        # Use at most half of the time left, so that the stored bars can still be read if the update fails.
         deadline = Deadline(min(deadline.left_s() / 2, _UPDATE_WAIT_S))
     limit = None if query.limit is None else query.limit - stored.bars_covered
     try:
@@ -170,7 +170,7 @@ def history(
 def known_history(
     context: ClientContext, query: HistoryQuery, *, timeout_s: float | None, on_progress: OnProgress | None
 ) -> Flow[History]:
-    """Like :func:`history`, within the market's life. A ticker that is neither listed nor stored is an error."""
+    """Like :func:`history`, but omit flat bars after a market's end, and raise for an unknown ticker."""
     if query.running:
         closed = partial(known_history, context, timeout_s=timeout_s, on_progress=on_progress)
         return (yield from with_running_bar(context, query, closed, timeout_s=timeout_s))
@@ -184,7 +184,7 @@ def _closed_history(
     try:
         found = yield from history(context, query, timeout_s=timeout_s, on_progress=on_progress)
     except PeerError as error:
-        if error.code not in _NO_EXCHANGE or query.refresh:
+        if error.code not in _UNSERVED_CODES or query.refresh:
             raise
         stored = yield from history(context, replace(query, fetch=False), timeout_s=timeout_s, on_progress=None)
         found = yield from with_derived(
@@ -220,7 +220,7 @@ def histories(
                 context, query_of(cast("str", tickers)), timeout_s=timeout_s, on_progress=on_progress
             )
         )
-    first = query_of(_ANY_TICKER)
+    first = query_of(_PLACEHOLDER_TICKER)
     settings = context.settings
     names = yield from expand_tickers(
         context,
@@ -236,7 +236,7 @@ def histories(
     deadline = Deadline(wait_s)
     found = Histories()
     unknown = dict[str, PeerError]()
-    # The exchanges work side by side on requests that are submitted ahead; each later call joins its running job.
+    # Submit the other tickers' requests now, so that they run in parallel. The reads below join those jobs.
     if first.limit is None and first.fetch and not first.refresh:
         for query in queries[1:]:
             stored = yield from call(partial(_stored_state, context, reply, query))
@@ -244,11 +244,11 @@ def histories(
                 if _plan(context, query, stored.reusable, reply.server_time):
                     deadline.check(f"{query.ticker} was not requested yet")
                     ahead = replace(query, start_ns=span.start_ns, end_ns=span.end_ns)
-                    with noting_unknown(query.ticker, {}):
+                    with collect_unknown_ticker(query.ticker, {}):
                         yield from submit(context, ahead, request_id=None, timeout_s=deadline.left_s())
     for query in queries:
         deadline.check(f"{len(found)} of {len(queries)} tickers are done")
-        with noting_unknown(query.ticker, unknown):
+        with collect_unknown_ticker(query.ticker, unknown):
             read = known_history(context, query, timeout_s=deadline.left_s(), on_progress=on_progress)
             found[query.ticker] = yield from read
         if len(unknown) == len(queries):
@@ -284,7 +284,7 @@ def submit(
     message = _submission(context, query, span, limit=query.limit, request_id=request_id)
     answer = yield from answer_of(context.ask(message, timeout_s), context.session)
     if not isinstance(answer, request_pb2.SubmitResponse):
-        raise unexpected(answer)
+        raise unexpected_reply_error(answer)
     return Request(
         request_id=message.request_id,
         ticker=query.ticker,
@@ -302,7 +302,7 @@ def request_status(context: ClientContext, request_id: str, *, timeout_s: float 
     query = request_pb2.RequestStatusQuery(request_id=_checked_id(request_id, context.session.mark))
     answer = yield from answer_of(context.ask(query, timeout_s), context.session)
     if not isinstance(answer, request_pb2.HistoryReadyNotification):
-        raise unexpected(answer)
+        raise unexpected_reply_error(answer)
     if answer.error_code == ErrorCode.UNKNOWN_REQUEST:
         raise error_for(answer.error_code, answer.error_message)
     return Outcome.of(answer)

@@ -1,4 +1,4 @@
-"""A long read outlives the evidence that it began with: rows may be deleted, or expire, before it reaches them."""
+"""Detects rows that are deleted or expire during a long read, after their time was reported as complete."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ __all__ = ["Proof"]
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """The time of a series that was proved when a call began. Its methods block."""
+    """The ranges of a series that were complete when a call began. Its methods block on table reads."""
 
     context: ClientContext
     reply: request_pb2.ProbeReply
@@ -33,7 +33,7 @@ class Proof:
     proved: Sequence[Range]
 
     def lost(self, within: Range) -> list[Range]:
-        """Return what of it in a range is no longer proved. Ask after the rows are read."""
+        """Return the parts of a range that were complete and no longer are. Call it after reading the rows."""
         if not (proved := intersect(within, self.proved)):
             return []
         hull = Range(proved[0].start_ns, proved[-1].end_ns)
@@ -42,7 +42,7 @@ class Proof:
         return subtract(hull, [*subtract(hull, proved), *subtract(hull, report.missing_ranges)])
 
     def checked(self, pages: Iterable[pa.Table], end_ns: int) -> Iterator[pa.Table]:
-        """Pass on the pages of a range, which have times and numbers. Consecutive numbers need no second look.
+        """Yield the pages, and check completeness again wherever their row numbers are not consecutive.
 
         Raises:
             RetryableError: time between the first row and the range's end is no longer proved.

@@ -1,4 +1,4 @@
-"""Leaves out what exchanges go on publishing after a market's end, and warns of other time outside its life."""
+"""Omits the rows that exchanges keep publishing after a market has ended, and warns of time when it was not listed."""
 
 from __future__ import annotations
 
@@ -48,38 +48,38 @@ __all__ = [
     "report_in_life",
     "series_in_life",
     "settlements_outside",
-    "with_life",
+    "with_lifetime_warnings",
 ]
 
 R = TypeVar("R", bound=StoredRecords[Any])
-_REUSE_S = 60
+_CACHE_S = 60
 _SINGLE_READS_MAX = 8
-"""For more tickers, one read of all listings replaces most reads of single ones."""
+"""The most tickers whose listings are read one by one. For more, one read of all listings preselects them."""
 _NEARBY_NS = 86_400 * SECOND_NS
-"""Candles so near a range count as evidence of trading, because a short range holds no whole candle."""
+"""How far around a range candles are searched for trades, because a short range holds no whole candle."""
 _FLAT_NS_MIN = 86_400 * SECOND_NS
 _REPEATS_MIN = 10
 """So many flat candles or equal rates suggest an end, if no exchange lists the market as active."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Life:
-    """What the stored listings say about a ticker. ``failure`` says why they cannot be read."""
+class _Lifetime:
+    """When a ticker was not trading, according to its stored listings. ``failure`` is the error of reading them."""
 
     absences: Sequence[Absence] = ()
     is_active: bool = False
     failure: str = ""
 
     def touching(self, span: Range) -> list[Absence]:
-        """Return the absences that have begun, and that overlap a range."""
+        """Return the periods without a listing that have already begun and overlap a range."""
         return [one for one in self.absences if one.span.start_ns <= time.time_ns() and intersect(span, [one.span])]
 
     def ended(self, span: Range) -> list[Range]:
-        """Return those of them that the exchange has stated."""
+        """Return the periods after a delisting or expiry stated by the exchange that overlap a range."""
         return [one.span for one in self.touching(span) if one.is_stated]
 
     def notes(self, span: Range) -> list[str]:
-        """Return what to say about a range, each to follow the ticker."""
+        """Return warnings about a range, each worded to follow the ticker's name."""
         if self.failure:
             return [f"may have ended, for its listing cannot be read: {self.failure}"]
         return list(map(str, self.touching(span)))
@@ -88,34 +88,34 @@ class _Life:
 def bars_in_life(
     context: ClientContext, query: HistoryQuery, read: Callable[[HistoryQuery], Flow[History]]
 ) -> Flow[History]:
-    """Read a history, and apply its market's life to it."""
+    """Read a history without the flat bars after the market's end, and warn of time when it was not listed."""
     found = yield from read(query)
-    life = yield from _read_life(context, query.ticker, is_fresh=bool(found.requests))
-    kept = _living_bars(found, life)
+    life = yield from _read_lifetime(context, query.ticker, is_fresh=bool(found.requests))
+    kept = _apply_lifetime(found, life)
     if query.limit is None or not len(kept) < query.limit == len(found):
         return kept
-    # Bars that are left out must not use up the limit before trading resumes.
+    # Read again with a higher limit, so that omitted bars do not use it up before trading resumes.
     ended = life.ended(query.wanted)
     between = [one for one in ended if one.end_ns < query.end_ns]
     limit = query.limit
     limit_max = context.settings.rows_per_request_max
     while len(kept) < query.limit and len(found) == limit < limit_max:
-        # Only stored trades justify reading beyond the last end, which years of flat candles may follow.
+        # Read past the market's last end only as far as trades are stored, since years of flat candles may follow.
         untraded = yield from _read_untraded(context, query.ticker, ended, query.wanted, query.period_seconds)
-        skipped = intersect(query.wanted, union([*between, *_without(ended, untraded)]))
+        skipped = intersect(query.wanted, union([*between, *_subtract_all(ended, untraded)]))
         needed = query.limit + sum(bar_count(one.start_ns, one.end_ns, query.period_seconds) for one in skipped)
         if needed <= limit:
             break
         limit = min(needed, limit_max)
         found = yield from read(replace(query, limit=limit))
-        kept = _living_bars(found, life)
+        kept = _apply_lifetime(found, life)
     if len(kept) >= query.limit:
-        # What is missing after the last returned bar must not count.
+        # Read again with the exact count, so that time after the last returned bar is not reported as missing.
         last_ns = _starts_ns(kept.to_arrow())[query.limit - 1].as_py()
         count = _starts_ns(found.to_arrow()).index(last_ns).as_py() + 1
         if count < limit:
             exact = yield from read(replace(query, limit=count, refresh=False))
-            kept = _living_bars(replace(exact, requests=(*found.requests, *exact.requests)), life)
+            kept = _apply_lifetime(replace(exact, requests=(*found.requests, *exact.requests)), life)
     elif len(found) == limit_max:
         note = f"may have later candles with trades, since only {limit_max:,} were read; use a later start"
         kept = replace(kept, warning=_warning(kept.warning, query.ticker, [note]))
@@ -125,20 +125,23 @@ def bars_in_life(
 def batches_in_life(
     context: ClientContext, topic: MarketTopic, reading: Flow[StoredBatches], *, after_end: bool
 ) -> Flow[StoredBatches]:
-    """Read batches, and apply their market's life to them. No end is inferred, which would need all rows."""
+    """Open batches without the flat bars or funding after an end that the exchange has stated.
+
+    An unstated end is not inferred here, since that would need all rows.
+    """
     after_end = flag("after_end", after_end)
     found = yield from reading
     ticker = str(topic.ticker)
-    life = yield from _read_life(context, ticker, is_fresh=False)
+    life = yield from _read_lifetime(context, ticker, is_fresh=False)
     ended = life.ended(found.span)
     found = replace(found, warning=_warning("", ticker, life.notes(found.span)), ended_at_ns=_last_end_ns(ended))
     if ended and topic.period_seconds:
         ended = intersect(found.span, (_whole_bars(one, topic.period_seconds) for one in ended))
         found = replace(found, missing=(yield from call(partial(_missing_bars, found, ended))))
-        keep = partial(_bars_outside, ended=ended)
+        keep = partial(_without_flat_bars, ended=ended)
     elif ended and topic.kind == FUNDING.name:
         ended = yield from _read_untraded(context, ticker, ended, found.span)
-        report = _without_missing((yield from _read_funding(context, ticker, found.span)), ended).completeness
+        report = _clear_missing_after_end((yield from _read_funding(context, ticker, found.span)), ended).completeness
         found = replace(found, missing=report.missing_ranges, completeness=report)
         keep = partial(settlements_outside, ended=ended)
     else:
@@ -147,14 +150,14 @@ def batches_in_life(
 
 
 def read_unsettled(context: ClientContext, ticker: str, span: Range) -> Flow[list[Range]]:
-    """Read the time after stated ends whose funding a read of a range leaves out."""
-    life = yield from _read_life(context, ticker, is_fresh=False)
+    """Return the ranges whose funding rows are omitted, because the market had ended and had no more trades."""
+    life = yield from _read_lifetime(context, ticker, is_fresh=False)
     ended = life.ended(span)
     return (yield from _read_untraded(context, ticker, ended, span)) if ended else []
 
 
 def completeness_in_life(context: ClientContext, kind: str, reading: Flow[Completeness]) -> Flow[Completeness]:
-    """Read the report of one ticker or several, as :func:`records_in_life` gives it."""
+    """Read completeness reports in which funding after a market's end is not reported as missing."""
     found = yield from reading
     if stored_kind(kind) is not FUNDING:
         return found
@@ -168,7 +171,7 @@ def report_in_life(context: ClientContext, report: Completeness) -> Flow[Complet
     ended = yield from read_unsettled(context, report.ticker, report.span)
     if not ended:
         return report
-    return _without_missing((yield from _read_funding(context, report.ticker, report.span)), ended).completeness
+    return _clear_missing_after_end((yield from _read_funding(context, report.ticker, report.span)), ended).completeness
 
 
 def series_in_life(context: ClientContext, stored: Sequence[StoredSeries]) -> Flow[list[StoredSeries]]:
@@ -183,7 +186,7 @@ def series_in_life(context: ClientContext, stored: Sequence[StoredSeries]) -> Fl
 
 
 def may_have_ended(context: ClientContext, tickers: Collection[str]) -> Flow[set[str]]:
-    """Read which of many tickers need their life read. It includes all that have a stated end."""
+    """Return the tickers that may have been delisted or have expired: a cheap superset of those that have."""
     if len(tickers) <= _SINGLE_READS_MAX:
         return set(tickers)
     now_ns = time.time_ns()
@@ -195,17 +198,17 @@ def may_have_ended(context: ClientContext, tickers: Collection[str]) -> Flow[set
     found = set()
     first_listed_ns: dict[str, int] = {}
     for state in states:
-        # These are only the first and the last state, so an end between them shows as a new beginning.
+        # Only a market's first and last states are read, so an end between them shows as a changed ``listed_at``.
         is_relisted = first_listed_ns.setdefault(state.market_id, state.listed_at) != state.listed_at
         if is_relisted or 0 < state.delisted_at <= now_ns or 0 < state.expires_at <= now_ns:
             found.add(state.market_id)
     return found.intersection(tickers)
 
 
-def with_life(context: ClientContext, reading: Flow[R]) -> Flow[R]:
-    """Read the records of one ticker or several, and warn of time outside their lives. Every row stays."""
+def with_lifetime_warnings(context: ClientContext, reading: Flow[R]) -> Flow[R]:
+    """Read the records of one or more tickers, and warn of time when they were not listed. No row is removed."""
     found = yield from reading
-    return (yield from map_results(found, lambda records: _warned(context, records)))
+    return (yield from map_results(found, lambda records: _with_lifetime_warning(context, records)))
 
 
 @takes_lists
@@ -220,49 +223,49 @@ def records_in_life(
     after_end: bool = False,
     timeout_s: float | None,
 ) -> Flow[StoredRecords[Any]]:
-    """Like :func:`fetched_records`, with the market's life applied. Only funding loses rows by it."""
+    """Like :func:`fetched_records`, but warn of unlisted time, and omit funding after the market's end."""
     after_end = flag("after_end", after_end)
     read = partial(fetched_records, context, ticker, kind, span, fetch=fetch, timeout_s=timeout_s)
     if stored_kind(kind) is not FUNDING:
-        return (yield from with_life(context, read(limit=limit)))
+        return (yield from with_lifetime_warnings(context, read(limit=limit)))
     if limit is not None:
         limit = whole("limit", limit, low=1, high=2**40, code=ErrorCode.INVALID_LIMIT)
     found = yield from read(limit=None)
-    life = yield from _read_life(context, found.ticker, is_fresh=fetch)
+    life = yield from _read_lifetime(context, found.ticker, is_fresh=fetch)
     rows = found.to_arrow()
     notes = life.notes(span)
     if ended := life.ended(span):
         untraded = yield from _read_untraded(context, found.ticker, ended, span)
-        found = _without_missing(found, untraded)
+        found = _clear_missing_after_end(found, untraded)
         if not after_end:
             rows = settlements_outside(rows, untraded)
-            notes += _left_out(len(found) - len(rows), "settlements")
+            notes += _omitted_rows_note(len(found) - len(rows), "settlements")
     elif len(rows) and not life.is_active:
-        notes += yield from context.read(partial(_funding_signs, found=found), timeout_s=timeout_s)
+        notes += yield from context.read(partial(_constant_funding_warnings, found=found), timeout_s=timeout_s)
     warning = _warning(found.warning, found.ticker, notes)
     return replace(found, warning=warning, ended_at_ns=_last_end_ns(ended), _rows=rows.slice(0, limit))
 
 
-def _warned(context: ClientContext, found: R) -> Flow[R]:
-    life = yield from _read_life(context, found.ticker, is_fresh=False)
+def _with_lifetime_warning(context: ClientContext, found: R) -> Flow[R]:
+    life = yield from _read_lifetime(context, found.ticker, is_fresh=False)
     warning = _warning(found.warning, found.ticker, life.notes(found.span))
     return replace(found, warning=warning, ended_at_ns=_last_end_ns(life.ended(found.span)))
 
 
-def _read_life(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_Life]:
+def _read_lifetime(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_Lifetime]:
     until_s, states = context.listings.get(ticker, (0.0, ()))
     if is_fresh or time.monotonic() >= until_s:
         try:
             states = yield from context.read(partial(_stored_states, ticker=ticker), timeout_s=None)
         except RelayError as error:
             check_time()
-            return _Life(failure=str(error))
-        context.listings[ticker] = time.monotonic() + _REUSE_S, states
-    return _Life(absences_of(states), bool(states) and states[-1].status == Market.ACTIVE)
+            return _Lifetime(failure=str(error))
+        context.listings[ticker] = time.monotonic() + _CACHE_S, states
+    return _Lifetime(absences_of(states), bool(states) and states[-1].status == Market.ACTIVE)
 
 
 def _covered_after_end(context: ClientContext, series: StoredSeries) -> Flow[StoredSeries]:
-    life = yield from _read_life(context, series.ticker, is_fresh=False)
+    life = yield from _read_lifetime(context, series.ticker, is_fresh=False)
     ended = [one for one in life.ended(series.span) if holes_of(series).inside(one)]
     if not ended:
         return series
@@ -270,7 +273,9 @@ def _covered_after_end(context: ClientContext, series: StoredSeries) -> Flow[Sto
     if series.period_seconds:
         empty = [_whole_bars(one, series.period_seconds) for one in empty]
     else:
-        empty = _not_due((yield from _read_funding(context, series.ticker, series.span)).to_arrow(), empty)
+        empty = _ranges_without_due_funding(
+            (yield from _read_funding(context, series.ticker, series.span)).to_arrow(), empty
+        )
     return replace(series, covered=union([*series.covered, *intersect(series.span, empty)]))
 
 
@@ -281,19 +286,19 @@ def _read_funding(context: ClientContext, ticker: str, span: Range) -> Flow[Stor
 def _read_untraded(
     context: ClientContext, ticker: str, ended: Sequence[Range], within: Range, period_seconds: int = 0
 ) -> Flow[list[Range]]:
-    """Read the part of each range after its last stored candle with trades. An end may have been put off.
+    """Return the part of each range after its last stored candle with trades, since an end may be postponed.
 
     Args:
-        period_seconds: only candles that bars of this period can be made of count; 0 for any.
+        period_seconds: consider only candles whose period divides this one; 0 for any.
     """
     if not period_seconds:
         within = Range(max(0, within.start_ns - _NEARBY_NS), min(within.end_ns + _NEARBY_NS, TIME_NS_MAX))
-    read = partial(_traded, ticker=ticker, ended=intersect(within, ended), period_seconds=period_seconds)
+    read = partial(_traded_ranges, ticker=ticker, ended=intersect(within, ended), period_seconds=period_seconds)
     traded = yield from context.read(read, timeout_s=None)
-    return list(_without(ended, traded))
+    return list(_subtract_all(ended, traded))
 
 
-def _traded(tables: Tables, ticker: str, ended: Sequence[Range], period_seconds: int) -> list[Range]:
+def _traded_ranges(tables: Tables, ticker: str, ended: Sequence[Range], period_seconds: int) -> list[Range]:
     import pyarrow.compute as pc
 
     traded = []
@@ -307,11 +312,11 @@ def _traded(tables: Tables, ticker: str, ended: Sequence[Range], period_seconds:
 
 def _stored_states(tables: Tables, ticker: str) -> Sequence[Market]:
     states = tables.market_changes(ticker)
-    # A simulated listing says nothing about imported rows.
+    # Ignore the listing of an imported ticker, since a simulated listing does not apply to imported rows.
     return () if states and tables.is_imported(ticker) else states
 
 
-def _living_bars(found: History, life: _Life) -> History:
+def _apply_lifetime(found: History, life: _Lifetime) -> History:
     query = found.query
     bars = found.to_arrow()
     period_ns = query.period_seconds * SECOND_NS
@@ -321,9 +326,9 @@ def _living_bars(found: History, life: _Life) -> History:
     notes = life.notes(span)
     if ended := life.ended(span):
         found = _without_ended(found, intersect(span, (_whole_bars(one, query.period_seconds) for one in ended)))
-        notes += _left_out(len(bars) - len(found), "candles without trades")
+        notes += _omitted_rows_note(len(bars) - len(found), "candles without trades")
     elif not life.is_active:
-        notes += _flat_signs(bars, period_ns)
+        notes += _flat_candle_warnings(bars, period_ns)
     return replace(found, warning=_warning(found.warning, query.ticker, notes), ended_at_ns=_last_end_ns(ended))
 
 
@@ -331,10 +336,10 @@ def _without_ended(found: History, ended: Sequence[Range]) -> History:
     if not ended:
         return found
     bars = found.to_arrow()
-    empty = _without(ended, [Range(0, _last_traded_ns(bars, ended))])
+    empty = _subtract_all(ended, [Range(0, _last_traded_ns(bars, ended))])
     if not found.query.after_end:
-        bars = _bars_outside(bars, ended)
-    missing = _without(found.missing, empty)
+        bars = _without_flat_bars(bars, ended)
+    missing = _subtract_all(found.missing, empty)
     is_explained = bool(found.missing) and not missing
     status = found.status
     if is_explained or status is RequestStatus.OK:
@@ -343,7 +348,7 @@ def _without_ended(found: History, ended: Sequence[Range]) -> History:
         found,
         status=status,
         coverage=tuple(union([*found.coverage, *empty])),
-        provisional=_without(found.provisional, empty),
+        provisional=_subtract_all(found.provisional, empty),
         missing=missing,
         warning="" if is_explained else found.warning,
         _bars=bars,
@@ -351,7 +356,7 @@ def _without_ended(found: History, ended: Sequence[Range]) -> History:
 
 
 def _missing_bars(found: StoredBatches, ended: Sequence[Range]) -> tuple[Range, ...]:
-    """Return what stays missing. Only the bars that follow a hole after an end are read for it."""
+    """Return the missing ranges of bars, except those after both the market's end and its last trade."""
     import pyarrow as pa
 
     holes = [hole for one in ended for hole in intersect(one, found.missing)]
@@ -359,33 +364,36 @@ def _missing_bars(found: StoredBatches, ended: Sequence[Range]) -> tuple[Range, 
         return found.missing
     later = replace(found, span=Range(holes[0].end_ns, ended[-1].end_ns))
     traded_ns = max((_last_traded_ns(pa.table(batch), ended) for batch in later), default=0)
-    return _without(found.missing, _without(ended, [Range(0, traded_ns)]))
+    return _subtract_all(found.missing, _subtract_all(ended, [Range(0, traded_ns)]))
 
 
 def _last_traded_ns(bars: pa.Table, ended: Sequence[Range]) -> int:
-    """Trades after an end show a life that no list has, so what is missing before them stays missing."""
+    """Return the start of the last bar with trades after a stated end; 0 if there is none.
+
+    The market was still trading then, so holes before that bar remain missing.
+    """
     import pyarrow.compute as pc
 
     is_after = starts_inside(bars["start"].cast("int64"), ended)
     return pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
 
 
-def _bars_outside(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
-    """Return the bars that lie in a life, or have trades."""
+def _without_flat_bars(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
+    """Return the bars, except those without trades in the ``ended`` ranges."""
     import pyarrow.compute as pc
 
     return bars.filter(pc.invert(pc.and_(starts_inside(bars["start"].cast("int64"), ended), _is_flat(bars))))
 
 
 def settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
-    """Return the settlements outside the ranges of :func:`read_unsettled`."""
+    """Return the funding rows that lie outside the ``ended`` ranges."""
     import pyarrow.compute as pc
 
     return rows.filter(pc.invert(starts_inside(pc.divide(rows["time_ns"], 1_000), ended))) if ended else rows
 
 
-def _not_due(settlements: pa.Table, ended: Sequence[Range]) -> list[Range]:
-    """No settlement is missing after an end, nor before it if the next one was not due yet."""
+def _ranges_without_due_funding(settlements: pa.Table, ended: Sequence[Range]) -> list[Range]:
+    """Return the ranges in which no funding was due: after each end, and from the final settlement up to it."""
     known = list(ended)
     for row in settlements.select(["time_ns", "interval_seconds"]).to_pylist():
         due_ns = row["time_ns"] + (row["interval_seconds"] or 0) * SECOND_NS
@@ -393,43 +401,48 @@ def _not_due(settlements: pa.Table, ended: Sequence[Range]) -> list[Range]:
     return known
 
 
-def _without_missing(found: R, ended: Sequence[Range]) -> R:
+def _clear_missing_after_end(found: R, ended: Sequence[Range]) -> R:
     report = found.completeness
-    known = _not_due(found.to_arrow(), ended)
-    missing = _without(report.missing_ranges, known)
+    known = _ranges_without_due_funding(found.to_arrow(), ended)
+    missing = _subtract_all(report.missing_ranges, known)
     covered_ns = length_ns(subtract(report.span, missing))
-    lost = _without(report.lost_ranges, known)
+    lost = _subtract_all(report.lost_ranges, known)
     report = replace(report, covered_ns=covered_ns, missing_ranges=missing, lost_ranges=lost)
     is_explained = bool(found.missing) and not missing and found.warning.startswith(ErrorCode.NO_DATA)
     return replace(found, completeness=report, warning="" if is_explained else found.warning)
 
 
-def _funding_signs(tables: Tables, found: StoredRecords[Any]) -> list[str]:
-    """Look for an end in the stored candles of the settlements that repeat the last rate, or else in those alone."""
+def _constant_funding_warnings(tables: Tables, found: StoredRecords[Any]) -> list[str]:
+    """Return a warning if a constant funding rate at the end suggests that the market has ended.
+
+    If candles of that time are stored, they decide instead.
+    """
     import pyarrow.compute as pc
 
     rows = found.to_arrow()
-    tail = _tail(rows, pc.equal(rows["rate"], rows["rate"][-1]))
+    tail = _trailing_run(rows, pc.equal(rows["rate"], rows["rate"][-1]))
     span = Range(tail["time_ns"][0].as_py(), found.span.end_ns)
     if periods := tables.stored_periods(found.ticker, within=span):
-        return _flat_signs(tables.read_bars(found.ticker, max(periods), within=span), max(periods) * SECOND_NS)
+        return _flat_candle_warnings(
+            tables.read_bars(found.ticker, max(periods), within=span), max(periods) * SECOND_NS
+        )
     if len(tail) < _REPEATS_MIN or tail["fetched_from"].null_count:
         return []
     return [f"may have ended: it is not listed as active, and its rate stays the same from {format_ns(span.start_ns)}"]
 
 
-def _flat_signs(bars: pa.Table, period_ns: int) -> list[str]:
+def _flat_candle_warnings(bars: pa.Table, period_ns: int) -> list[str]:
     if not len(bars) or not _is_flat(bars[-1:])[0].as_py():
         return []
-    tail = _tail(bars, _is_flat(bars))
+    tail = _trailing_run(bars, _is_flat(bars))
     if len(tail) * period_ns <= _FLAT_NS_MIN and not len(tail) == len(bars) >= _REPEATS_MIN:
         return []
     since = format_ns(_starts_ns(tail)[0].as_py())
     return [f"may have ended: its {len(tail):,} candles from {since} on are flat and have no trades"]
 
 
-def _tail(rows: pa.Table, mask: pa.ChunkedArray) -> pa.Table:
-    """Return the rows after the last one that is not in a mask."""
+def _trailing_run(rows: pa.Table, mask: pa.ChunkedArray) -> pa.Table:
+    """Return the trailing run of rows for which the mask is true."""
     [others] = (~mask.to_numpy()).nonzero()
     return rows.slice(others[-1] + 1) if len(others) else rows
 
@@ -453,7 +466,7 @@ def _whole_bars(span: Range, period_seconds: int) -> Range:
     return Range(start_ns, max(start_ns, align_down_ns(span.end_ns, period_seconds)))
 
 
-def _without(ranges: Iterable[Range], others: Sequence[Range]) -> tuple[Range, ...]:
+def _subtract_all(ranges: Iterable[Range], others: Sequence[Range]) -> tuple[Range, ...]:
     return tuple(part for span in ranges for part in subtract(span, others))
 
 
@@ -461,7 +474,7 @@ def _last_end_ns(ended: Sequence[Range]) -> int | None:
     return ended[-1].start_ns if ended else None
 
 
-def _left_out(count: int, noun: str) -> list[str]:
+def _omitted_rows_note(count: int, noun: str) -> list[str]:
     return [f"has {count:,} {noun} after its end, which only after_end=True returns"] if count else []
 
 

@@ -106,7 +106,7 @@ class Outcome:
         return error_for(code, f"{self.ticker} {span} request {self.request_id}: {text}")
 
     def raise_for_status(self) -> Outcome:
-        """Raise the error that this outcome stands for, else return it.
+        """Raise this outcome's error if it has one; otherwise return the outcome.
 
         Raises:
             RelayError: the subclass that belongs to its code.

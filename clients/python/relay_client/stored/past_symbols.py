@@ -37,7 +37,7 @@ def read_symbols_at(
     """Read each market as it was last listed up to a time.
 
     Raises:
-        PeerError: NO_DATA; no list of the exchanges is as old.
+        PeerError: NO_DATA; the time is before every stored market list.
     """
     query = checked_symbol_query(
         ticker=ticker, exchange=exchange, text=text, refresh=refresh, limit=limit, contracts=contracts
@@ -75,7 +75,7 @@ def read_symbols_at(
 
 
 def _first_lists(states: Sequence[Market]) -> dict[tuple[str, str], int]:
-    """Return when each exchange and segment was first listed. A list says nothing about the other segments."""
+    """Return the time of the first stored market list for each exchange and segment."""
     found: dict[tuple[str, str], int] = {}
     for market in states:
         key = market.exchange_id, market.segment

@@ -35,7 +35,7 @@ def read_price_candles(
     fetch: bool,
     timeout_s: float | None,
 ) -> Flow[StoredRecords[PriceCandle]]:
-    """Return the whole candles that start in a range. The time of any other that has ended is missing."""
+    """Return the complete candles that start in a range. Closed but incomplete ones are reported as missing."""
     seconds = parse_period(period)
     if seconds % FETCHED_SECONDS:
         raise SettingsError(f"expected a period of whole minutes, got {period!r}", code=ErrorCode.INVALID_PERIOD)
@@ -77,7 +77,7 @@ def rolled_up(rows: pa.Table, start_ns: int, seconds: int) -> pa.Table:
 
 
 def _merged(parts: pa.Table, start_ns: int, seconds: int, count: int) -> pa.Table:
-    """Each candle keeps the open and the source of its first part."""
+    """Merge each ``count`` shorter candles into one, with the open and source of the first. Drop partial groups."""
     import numpy as np
     import pyarrow as pa
 

@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from relay.tables.read.series_snapshot import SeriesSnapshot
     from relay_client.common.lake import Tables
 
-__all__ = ["PAGE_ROWS", "DistinctPages", "RecordPages", "once_each"]
+__all__ = ["PAGE_ROWS", "DistinctPages", "RecordPages", "without_duplicate_books"]
 
 PAGE_ROWS = 250_000
 
 
 class RecordPages:
-    """The pages of one kind. It holds no connection between them, and may be used by several threads.
+    """Reads one data kind's rows page by page. It holds no connection between pages, and is thread-safe.
 
     A page that is read after the call has returned, as batches are, gets that call's timeout for itself.
     """
@@ -46,7 +46,7 @@ class RecordPages:
             return self._page(ticker, span, rows, columns)
 
     def _page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
-        # A slow reader outlives the files of a version, and then continues in the newest.
+        # If the snapshot's files have expired during a slow read, continue with the newest snapshot.
         with suppress(RetryableError):
             if self._snapshot is not None:
                 return self._snapshot.page(ticker, span, rows, columns)
@@ -57,7 +57,7 @@ class RecordPages:
         return snapshot.page(ticker, span, rows, columns)
 
     def before(self, ticker: str, span: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
-        """Return what :meth:`SeriesSnapshot.before` does, also through the reader."""
+        """Like :meth:`SeriesSnapshot.before`, but also works when the tables are read through a reader process."""
         import pyarrow as pa
 
         from relay.tables.read.rows_before import page_before
@@ -91,14 +91,14 @@ class RecordPages:
                     yield page
                 page, end_ns = coming.result()
         finally:
-            # The garbage collector may close an abandoned generator in any thread, also in the pool's own.
+            # Do not wait: the garbage collector may close an abandoned generator in the pool's own thread.
             ahead.shutdown(wait=False)
         if len(page):
             yield page
 
 
 class DistinctPages(RecordPages):
-    """The pages that a user gets: without the rows of a book that another run repeats."""
+    """Pages of records without the duplicate book rows of overlapping recordings."""
 
     def _page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         if self.kind is not BOOK:
@@ -108,11 +108,11 @@ class DistinctPages(RecordPages):
             return page.select(columns.names), end_ns
         page, end_ns = super()._page(ticker, span, rows, columns)
         with self._context.lake.reader(self._reply) as tables:
-            return once_each(tables, BOOK, ticker, Range(span.start_ns, end_ns), page), end_ns
+            return without_duplicate_books(tables, BOOK, ticker, Range(span.start_ns, end_ns), page), end_ns
 
 
-def once_each(tables: Tables, kind: Kind, ticker: str, span: Range, rows: pa.Table) -> pa.Table:
-    """Return the rows of a range, without those of a book that another run repeats."""
+def without_duplicate_books(tables: Tables, kind: Kind, ticker: str, span: Range, rows: pa.Table) -> pa.Table:
+    """Return the rows of a range without the duplicate book rows of overlapping recordings."""
     if kind is not BOOK or not len(rows):
         return rows
     from relay.model.books.overlaps import without_numbers

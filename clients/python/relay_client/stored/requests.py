@@ -21,8 +21,8 @@ __all__ = ["PROGRESS_S", "OnProgress", "RequestRun", "new_request"]
 
 OnProgress = Callable[[Progress], object]
 PROGRESS_S = 1.0
-_BAR_AFTER_S = 2
-_AT_ONCE_MAX = 2
+_PROGRESS_BAR_DELAY_S = 2
+_CONCURRENT_REQUESTS_MAX = 2
 """Requests of one call that run at a time: a long history must leave slots to others."""
 
 
@@ -38,7 +38,7 @@ class RequestRun:
 
     Args:
         covered_ns: reads how much of ``wanted_ns`` the tables cover.
-        rows, cost: what the requests will take, for :class:`Progress`.
+        rows, cost: the expected size of the fetch, for :class:`Progress`.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class RequestRun:
             is_shown = self._covered_ns is not None and is_interactive() and self._context.settings.progress
             if self._on_progress is None and is_shown:
                 self._on_progress = lambda progress: show(progress.covered_ns / max(progress.wanted_ns, 1))
-                self._quiet_s = _BAR_AFTER_S
+                self._quiet_s = _PROGRESS_BAR_DELAY_S
             return (yield from self._submit_all(requests))
 
     def _submit_all(self, requests: Sequence[SubmitHistoricalRequest]) -> Flow[list[HistoryReadyNotification]]:
@@ -77,18 +77,18 @@ class RequestRun:
         watches: list[Pending[HistoryReadyNotification]] = []
         try:
             for message in requests:
-                yield from self._until_fewer(watches, _AT_ONCE_MAX, total=len(requests))
+                yield from self._wait_until_fewer_run(watches, _CONCURRENT_REQUESTS_MAX, total=len(requests))
                 left_s = self._deadline.left_s()
                 watches.append(session.watch(message.request_id, submitted=message, timeout_s=left_s))
                 ask = session.ask(message, timeout_s=left_s)
                 yield from result_of(ask.future)
-            yield from self._until_fewer(watches, 1, total=len(requests))
+            yield from self._wait_until_fewer_run(watches, 1, total=len(requests))
             return [watch.future.result() for watch in watches]
         finally:
             session.forget(*([ask] if ask else []), *watches)
 
-    def _until_fewer(self, watches: Sequence[Pending[Any]], count: int, *, total: int) -> Flow[None]:
-        """Wait until fewer than this many requests run. The first report comes before the first request."""
+    def _wait_until_fewer_run(self, watches: Sequence[Pending[Any]], count: int, *, total: int) -> Flow[None]:
+        """Wait until fewer than ``count`` requests are running, and report progress meanwhile."""
         while True:
             running = [one.future for one in watches if not one.future.done()]
             elapsed_s = self._deadline.elapsed_s()

@@ -20,7 +20,7 @@ Origin = str | int | timedelta
 
 
 class Rollup:
-    """The grid of a longer period.
+    """Combines bars into those of a longer period.
 
     Args:
         child_seconds: period of the bars to combine.
@@ -44,17 +44,17 @@ class Rollup:
     def buckets(self, ranges: Iterable[Range]) -> list[Range]:
         """Return the whole buckets inside the ranges."""
         period_ns = self.period_seconds * SECOND_NS
-        return union(_grid(span.start_ns, span.end_ns, self._grid_ns, period_ns) for span in union(ranges))
+        return union(_align_to_grid(span.start_ns, span.end_ns, self._grid_ns, period_ns) for span in union(ranges))
 
     def bars(self, children: pa.Table, *, buckets: Sequence[Range], provisional: Sequence[Range]) -> pa.Table:
         """Return the combined bars of the buckets."""
-        return _rolled(children, buckets, provisional, self._grid_ns, self.period_seconds)
+        return _aggregate_bars(children, buckets, provisional, self._grid_ns, self.period_seconds)
 
 
 def are_traded(bars: pa.Table) -> pa.ChunkedArray:
     """Return which bars had trades. Exchanges fill the other buckets with the previous close.
 
-    A bar counts as traded if its ``trades`` or its ``volume`` says so, or if it has no volume.
+    A bar is treated as traded if ``trades`` or ``volume`` is positive, or if its volume is null.
     """
     import pyarrow.compute as pc
 
@@ -83,14 +83,14 @@ def _offset(origin: Origin | None, period_seconds: int, child_seconds: int) -> i
     return int(offset)
 
 
-def _grid(start_ns: int, end_ns: int, grid_ns: int, period_ns: int) -> Range:
+def _align_to_grid(start_ns: int, end_ns: int, grid_ns: int, period_ns: int) -> Range:
     """Return the whole buckets inside a range; an empty range for none."""
     first = -((grid_ns - start_ns) // period_ns) * period_ns + grid_ns
     last = (end_ns - grid_ns) // period_ns * period_ns + grid_ns
     return Range(first, max(first, last))
 
 
-def _rolled(
+def _aggregate_bars(
     bars: pa.Table, whole: Sequence[Range], provisional: Sequence[Range], grid_ns: int, period_seconds: int
 ) -> pa.Table:
     import pyarrow as pa
@@ -103,7 +103,7 @@ def _rolled(
     starts_us = starts_us.filter(inside)
     period_us = period_seconds * 1_000_000
     grid_us = grid_ns // 1_000
-    # Nothing lies before 1970 minus the grid, so truncation is the floor.
+    # No bar starts before the grid's origin in 1970, so the truncating division rounds down.
     bucket = pc.add(pc.multiply(pc.divide(pc.subtract(starts_us, grid_us), period_us), period_us), grid_us)
     sources = _price_sources(bars, bucket)
     prices = {

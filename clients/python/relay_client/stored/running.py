@@ -67,7 +67,7 @@ def with_running_bar(
     period = query.period_seconds
     closed = replace(query, running=False)
     start_ns = align_down_ns(time.time_ns(), period)
-    # A range that was cut at the last closed bar reaches on to the running one.
+    # Extend the range up to the running bar, in case a bar has closed since the range was resolved.
     found = yield from read_closed(replace(closed, end_ns=max(query.end_ns, start_ns)))
     if start_ns < query.wanted.start_ns or len(found) == query.limit:
         return found

@@ -15,7 +15,7 @@ from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.frames import Tabular
 from relay_client.stored.lasting_proofs import Proof
 from relay_client.stored.record_pages import RecordPages
-from relay_client.stored.tick_flows import check_reported, read_reports
+from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.verdicts import warn_if_differing
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ class TradeBars(Tabular):
 def read_trade_bars(
     context: ClientContext, ticker: str, span: Range, *, by: BarMeasure, size: object, timeout_s: float | None
 ) -> Flow[TradeBars]:
-    """Read what is missing of a range. Its trades are read when the bars are asked for."""
+    """Return lazy bars with the range's missing time. The trades are read only when the bars are used."""
     from relay.tables.rows.sized_bars import sized_bars
     from relay.tables.rows.trade_sums import TRADE_COLUMNS
 
@@ -86,7 +86,7 @@ def read_trade_bars(
     exact = checked_size("size", size, is_whole=by == "count")
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, TICK, [ticker], span, timeout_s=timeout_s))[ticker]
-    yield from check_reported(context, report, timeout_s=timeout_s)
+    yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
     yield from warn_if_differing(context, ticker, TICK.name, span, timeout_s)
     reply = yield from context.located(timeout_s=timeout_s)
     pages = RecordPages(context, reply, TICK)

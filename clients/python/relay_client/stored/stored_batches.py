@@ -24,7 +24,7 @@ from relay_client.stored.derived import Derivable, find_derivable, with_derived
 from relay_client.stored.record_pages import PAGE_ROWS, DistinctPages
 from relay_client.stored.result import BAR_COLUMNS
 from relay_client.stored.table_reads import read_history
-from relay_client.stored.tick_flows import check_reported, read_reports
+from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.verdicts import warn_if_differing
 from relay_client.values.completeness import Completeness
 
@@ -110,7 +110,7 @@ def read_batches(
     unit: TimeUnit | None,
     timeout_s: float | None,
 ) -> Flow[StoredBatches]:
-    """Read what is missing of a range. Its rows are read while they are iterated."""
+    """Return lazy batches with the range's missing time. The rows are read only during iteration."""
     span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
     ticker = str(wanted.ticker)
     period = wanted.period_seconds
@@ -119,7 +119,7 @@ def read_batches(
     if period is None:
         kind = stored_kind(wanted.kind)
         report = (yield from read_reports(context, kind, [ticker], span, timeout_s=timeout_s))[ticker]
-        yield from check_reported(context, report, timeout_s=timeout_s)
+        yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
         yield from warn_if_differing(context, ticker, kind.name, span, timeout_s)
         read = partial(DistinctPages(context, reply, kind).read, ticker, rows=PAGE_ROWS, columns=None)
         return StoredBatches(str(wanted), span, kind.storage.columns, report.missing_ranges, report, read)
@@ -147,7 +147,7 @@ def _bars(
     period = topic.period_seconds or 0
     end_ns = min(span.end_ns, span.start_ns + PAGE_ROWS // 2 * period * SECOND_NS)
     if ahead := intersect(span, derivable.ranges):
-        # The shorter bars are in memory too, so they are what a page counts.
+        # Size the page by the shorter source bars, since those are loaded into memory too.
         reach_ns = ahead[0].start_ns + PAGE_ROWS // 2 * derivable.shortest_seconds * SECOND_NS
         end_ns = min(end_ns, align_up_ns(reach_ns, period))
     with context.lake.reader(reply) as tables:

@@ -1,4 +1,4 @@
-"""Reads of the tables for one history: coverage before bars, and what follows from both."""
+"""Reads a history's coverage and then its bars from the tables, and derives its status and missing ranges."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ __all__ = ["StoredCoverage", "count_changes", "read_history", "stored_state"]
 _SNAPSHOT_TRIES = 20
 _SNAPSHOT_WAIT_S = 0.1
 _SPARSE_REUSE_S = 2
-"""A provisional fetch that lacked bars may have been ahead of the exchange, so it is repeated sooner."""
+"""How long a provisional fetch that lacked bars is reused. It is short, since the exchange may add them soon."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,20 +80,22 @@ def _bars_before_gap(tables: Tables, query: HistoryQuery, covered: Sequence[Rang
 
 
 def read_history(tables: Tables, query: HistoryQuery, outcomes: Sequence[Outcome]) -> History:
-    """Read bars at a head that descends from every snapshot that was reported."""
+    """Read a history from a table snapshot that includes the commits of all the given fetch outcomes."""
     found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
     covered = found.covered
     bars, snapshot_id, unseen = _bars_at_head(tables, query, [o.snapshot_id for o in outcomes if o.snapshot_id])
     wanted = _answered_range(query, bars)
     bars = _without_withdrawn(bars, covered)
     missing = subtract(wanted, found.delivered)
-    # Stored bars hide from ``missing`` what a refresh failed to fetch.
+    # After a refresh, use the outcomes' missing ranges, since older stored bars hide a failed fetch.
     unfetched = [span for outcome in outcomes for span in outcome.missing] if query.refresh else missing
-    warnings = [_warning(o) for o in outcomes if _is_short(o, unfetched)]
+    warnings = [_warning(o) for o in outcomes if _explains_missing(o, unfetched)]
     if unseen:
         warnings.append(f"snapshots {unseen} are no ancestors of the table's head: expired, or it was rolled back")
-    status = RequestStatus.PARTIAL if any(_is_short(o, unfetched) for o in outcomes) else RequestStatus.OK
-    if not len(bars) and not any(_is_short(o, unfetched) and o.status is RequestStatus.PARTIAL for o in outcomes):
+    status = RequestStatus.PARTIAL if any(_explains_missing(o, unfetched) for o in outcomes) else RequestStatus.OK
+    if not len(bars) and not any(
+        _explains_missing(o, unfetched) and o.status is RequestStatus.PARTIAL for o in outcomes
+    ):
         status = RequestStatus.NOT_FOUND
     return History(
         query=query,
@@ -109,7 +111,7 @@ def read_history(tables: Tables, query: HistoryQuery, outcomes: Sequence[Outcome
 
 
 def _without_withdrawn(bars: pa.Table, covered: Sequence[Range]) -> pa.Table:
-    """Drop provisional bars in covered ranges: the settled answer no longer had them."""
+    """Drop provisional bars in covered ranges, since the exchange's final answer no longer had them."""
     import pyarrow.compute as pc
 
     flags = bars["is_provisional"].fill_null(False)
@@ -121,7 +123,7 @@ def _without_withdrawn(bars: pa.Table, covered: Sequence[Range]) -> pa.Table:
 
 
 def _bars_at_head(tables: Tables, query: HistoryQuery, reported: Sequence[int]) -> tuple[pa.Table, int, Sequence[int]]:
-    """A catalog that is a replica may lag behind the notification: look again a few times."""
+    """Read bars, retrying until the reported snapshots are visible, since a catalog replica may lag."""
     for attempt in range(_SNAPSHOT_TRIES):
         bars, snapshot_id, unseen = tables.read_bars_since(
             query.ticker, query.period_seconds, within=query.wanted, limit=query.limit, snapshot_ids=reported
@@ -133,7 +135,7 @@ def _bars_at_head(tables: Tables, query: HistoryQuery, reported: Sequence[int]) 
 
 
 def _answered_range(query: HistoryQuery, bars: pa.Table) -> Range:
-    """With a limit that is reached, the range ends after its last bar, and what follows is not missing."""
+    """Return the range that the result describes: the requested one, cut after the last bar if the limit is reached."""
     wanted = query.wanted
     if query.limit is None or len(bars) < query.limit:
         return wanted
@@ -141,7 +143,7 @@ def _answered_range(query: HistoryQuery, bars: pa.Table) -> Range:
     return Range(wanted.start_ns, min(wanted.end_ns, last_us * 1000 + query.period_seconds * SECOND_NS))
 
 
-def _is_short(outcome: Outcome, missing: Sequence[Range]) -> bool:
+def _explains_missing(outcome: Outcome, missing: Sequence[Range]) -> bool:
     """Whether a request's outcome explains something that is missing, other than open and future bars."""
     if outcome.error_code == ErrorCode.NOT_CLOSED_YET:
         return False

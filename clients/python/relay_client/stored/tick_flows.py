@@ -20,7 +20,7 @@ from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure
 from relay_client.market_flows import check_readable, has_simulated_rows
-from relay_client.stored.record_pages import once_each
+from relay_client.stored.record_pages import without_duplicate_books
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.stored_ticks import StoredTicks
 from relay_client.stored.units import read_unit_text
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
 __all__ = [
-    "check_reported",
+    "check_ticker_if_empty",
     "read_completeness",
     "read_count",
     "read_filled_gaps",
@@ -46,8 +46,8 @@ __all__ = [
     "reports_of",
 ]
 
-_Report = Callable[[Evidence, list[Run], list[Run], int], Completeness]
-"""From what :func:`_rebuilt` returns, the runs in the range and next to it, and the count of rows without a number."""
+_ReportBuilder = Callable[[Evidence, list[Run], list[Run], int], Completeness]
+"""Builds a ``Completeness`` from a book's evidence, the runs in and next to the range, and the unnumbered row count."""
 _LIMIT_MAX = 2**40
 _CACHED_ROWS = 65_536
 """Numbers and times of this many rows stay in the processor's cache while they are compared."""
@@ -92,7 +92,7 @@ def read_records(
     ticker = checked_ticker(ticker)
     read = partial(_read_rows, kind=found, ticker=ticker, span=span, limit=limit, now_ns=now_ns)
     report, rows = yield from context.read(read, timeout_s=timeout_s)
-    yield from check_reported(context, report, timeout_s=timeout_s)
+    yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
     is_imported = len(rows) and "imported_from" in rows.column_names and not rows["imported_from"].null_count
     is_simulated = not is_imported and (yield from has_simulated_rows(context, ticker, timeout_s))
     result = StoredTicks if found is TICK else StoredRecords
@@ -118,7 +118,7 @@ def read_completeness(
     found = stored_kind(kind)
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, found, [ticker], span, timeout_s=timeout_s))[ticker]
-    yield from check_reported(context, report, timeout_s=timeout_s)
+    yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
     return report
 
 
@@ -136,7 +136,7 @@ def read_filled_gaps(context: ClientContext, ticker: str, *, timeout_s: float | 
 def read_reports(
     context: ClientContext, kind: Kind, tickers: Sequence[str], span: Range, *, timeout_s: float | None
 ) -> Flow[dict[str, Completeness]]:
-    """Read the completeness of each ticker, mostly from file statistics. Books are rebuilt where in doubt."""
+    """Read each ticker's completeness, mostly from file statistics. Books are rebuilt in their uncertain ranges."""
     context.session.check_usable()
     read = partial(reports_of, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
     return context.read(read, timeout_s=timeout_s)
@@ -152,7 +152,7 @@ def read_count(context: ClientContext, kind: Kind, ticker: str, span: Range, *, 
     return count
 
 
-def check_reported(context: ClientContext, report: Completeness, *, timeout_s: float | None) -> Flow[None]:
+def check_ticker_if_empty(context: ClientContext, report: Completeness, *, timeout_s: float | None) -> Flow[None]:
     """Raise if a report is empty because its ticker is neither stored nor listed."""
     if not (report.stored or report.gaps or report.covered_ns):
         yield from check_readable(context, report.ticker, timeout_s=timeout_s)
@@ -161,9 +161,9 @@ def check_reported(context: ClientContext, report: Completeness, *, timeout_s: f
 def read_measured(
     tables: Tables, kind: Kind, ticker: str, span: Range, *, now_ns: int
 ) -> tuple[Completeness, pa.Table]:
-    """Return the report of a range and its rows."""
-    # The rows are read last. What is committed between the reads can then only leave the report too cautious.
-    report = _claims(tables, kind, [ticker], span, now_ns)[ticker]
+    """Return a range's completeness and its rows."""
+    # Read spans before rows, so that a commit in between can only understate completeness.
+    report = _report_builders(tables, kind, [ticker], span, now_ns)[ticker]
     number = kind.storage.number
     if (snapshot := tables.snapshot(kind)) is None:
         neighbors = tables.read_neighbors(kind, ticker, within=span)
@@ -174,7 +174,9 @@ def read_measured(
     parts = [rows.slice(start, _CACHED_ROWS) for start in range(0, len(rows), _CACHED_ROWS)]
     runs = joined(run for part in parts for run in runs_of(part, number))
     unnumbered = len(rows) - sum(run.last - run.first + 1 for run in runs)
-    return report(_rebuilt(tables, snapshot, kind, ticker, span), runs, runs_of(neighbors, number), unnumbered), rows
+    return report(
+        _book_evidence(tables, snapshot, kind, ticker, span), runs, runs_of(neighbors, number), unnumbered
+    ), rows
 
 
 def _read_rows(
@@ -184,12 +186,12 @@ def _read_rows(
 
     if limit is None:
         report, rows = read_measured(tables, kind, ticker, span, now_ns=now_ns)
-        return report, once_each(tables, kind, ticker, span, rows)
+        return report, without_duplicate_books(tables, kind, ticker, span, rows)
     report = reports_of(tables, kind, [ticker], span, now_ns=now_ns)[ticker]
     pages = []
     while span and limit > 0:
         rows, end_ns = tables.read_page(kind, ticker, within=span, rows=min(max(limit, _CACHED_ROWS), 2**31))
-        rows = once_each(tables, kind, ticker, Range(span.start_ns, end_ns), rows)
+        rows = without_duplicate_books(tables, kind, ticker, Range(span.start_ns, end_ns), rows)
         pages.append(rows.slice(0, limit))
         span = Range(end_ns, span.end_ns)
         limit = limit - len(rows)
@@ -200,7 +202,7 @@ def reports_of(
     tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, *, now_ns: int
 ) -> dict[str, Completeness]:
     """Return the completeness of each ticker."""
-    claims = _claims(tables, kind, tickers, span, now_ns)
+    claims = _report_builders(tables, kind, tickers, span, now_ns)
     snapshot = tables.snapshot(kind)
     found = {}
     for ticker, report in claims.items():
@@ -210,13 +212,13 @@ def reports_of(
         else:
             neighbors = snapshot.neighbors(ticker, span)
             (runs, unnumbered) = snapshot.runs(ticker, span)
-        rebuilt = _rebuilt(tables, snapshot, kind, ticker, span)
+        rebuilt = _book_evidence(tables, snapshot, kind, ticker, span)
         found[ticker] = report(rebuilt, runs, runs_of(neighbors, kind.storage.number), unnumbered)
     return found
 
 
-def _rebuilt(tables: Tables, snapshot: SeriesSnapshot | None, kind: Kind, ticker: str, span: Range) -> Evidence:
-    """Return a book's page reader and uncertain ranges. Call it after reading the runs, so that these are covered."""
+def _book_evidence(tables: Tables, snapshot: SeriesSnapshot | None, kind: Kind, ticker: str, span: Range) -> Evidence:
+    """Return a book's page reader and uncertain ranges. Call it after reading the runs, so that it includes them."""
     if kind.rule.rebuilding is None:
         return Evidence(())
     if snapshot is not None:
@@ -230,8 +232,10 @@ def _rebuilt(tables: Tables, snapshot: SeriesSnapshot | None, kind: Kind, ticker
     return Evidence((), read=read, uncertain_ranges=tables.read_uncertain_ranges(kind, ticker, within=span))
 
 
-def _claims(tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now_ns: int) -> dict[str, _Report]:
-    """Read spans and gaps; return for each ticker what makes its report from its rows."""
+def _report_builders(
+    tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now_ns: int
+) -> dict[str, _ReportBuilder]:
+    """Read spans and gaps. Return for each ticker a function that computes its completeness from its rows."""
     import pyarrow.compute as pc
 
     if len(tickers) == 1:
@@ -263,7 +267,7 @@ def _claims(tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now
             now_ns=now_ns,
         )
 
-    found: dict[str, _Report] = {}
+    found: dict[str, _ReportBuilder] = {}
     for ticker in tickers:
         spans, gaps = (
             rows.filter(pc.equal(rows["ticker"], ticker)) if len(rows) else rows for rows in (all_spans, all_gaps)

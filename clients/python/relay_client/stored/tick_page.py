@@ -43,7 +43,7 @@ class TickPage:
 
     @cached_property
     def scaled(self) -> dict[str, tuple[np.ndarray, np.ndarray]]:
-        """The units of price and amount, and their decimals. These differ only where 64 bits do not hold all."""
+        """Prices and amounts as scaled integers with their decimals, which vary by row only if 64 bits require it."""
         found = {}
         for name, (units, decimals) in self._units.items():
             if decimals is None:
@@ -60,7 +60,7 @@ class TickPage:
         return _ticks(times, prices, amounts, repeat(self), range(start, end))
 
     def numbers(self, name: str) -> np.ndarray:
-        """Return the prices or the amounts as a tick gives them."""
+        """Return the prices or the amounts as the ticks expose them: scaled integers or Decimals."""
         return self.scaled[name][0] if self.is_scaled else self._decimals[name]
 
     @cached_property
@@ -75,7 +75,7 @@ class TickPage:
             if decimals is None:
                 found[name] = np.fromiter((Decimal(plain_text(number)) for number in self.values[name]), object)
                 continue
-            # Values repeat, so each is made once. An exact quotient has no more decimals than it needs.
+            # Create one Decimal per distinct value. The exact division leaves no trailing zeros.
             distinct, places = np.unique(units, return_inverse=True)
             made = map(_EXACT.divide, distinct.tolist(), repeat(Decimal(10**decimals)))
             found[name] = np.fromiter(made, object, len(distinct))[places]
@@ -83,7 +83,7 @@ class TickPage:
 
 
 def merged_ticks(parts: Sequence[tuple[TickPage, int, int]], order: np.ndarray, times: Iterator[int]) -> Iterator[Tick]:
-    """Yield the ticks of some stretches of pages in an order, for as long as ``times`` gives their times."""
+    """Yield the ticks of several page slices in the given order, stopping when ``times`` is exhausted."""
     pages = np.fromiter((page for page, _, _ in parts), object).repeat([end - start for _, start, end in parts])
     rows = np.concatenate([np.arange(start, end) for _, start, end in parts])
     prices, amounts = (np.concatenate([page.numbers(n)[start:end] for page, start, end in parts]) for n in _NUMBERS)
@@ -121,7 +121,7 @@ def _scaled(number: Decimal) -> tuple[int, int]:
 
 
 class _SidelessTick(Tick):
-    """A trade that was imported from a file without sides, after it was pickled."""
+    """The unpickled form of a stored trade whose side is unknown, because the imported file had none."""
 
     __slots__ = ()
 

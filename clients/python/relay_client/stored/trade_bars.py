@@ -29,7 +29,7 @@ __all__ = ["bars_of_trades", "proved_buckets", "whole_buckets"]
 def bars_of_trades(
     context: ClientContext, query: HistoryQuery, wanted: Sequence[Range], schema: pa.Schema
 ) -> Flow[tuple[pa.Table, list[Range]]]:
-    """Return the bars of some whole buckets, and those buckets of which every trade is stored.
+    """Build bars from stored trades in bar-aligned ranges. Also return the ranges that have every trade stored.
 
     The bars of the other buckets are ``incomplete``.
     """
@@ -45,7 +45,7 @@ def bars_of_trades(
     pages = RecordPages(context, (yield from context.located(timeout_s=None)), TICK)
     parts = list["pa.Table"]()
     if report.stored:
-        sums = (_of_page(page, period) for span in wanted for page in pages.each(ticker, span, TRADE_COLUMNS))
+        sums = (_bucket_sums(page, period) for span in wanted for page in pages.each(ticker, span, TRADE_COLUMNS))
         while (part := (yield from call(partial(next, sums, None)))) is not None:
             parts.append(part)
     if not parts:
@@ -72,7 +72,7 @@ def _starts_ns(times: npt.NDArray[np.int64], period_seconds: int) -> npt.NDArray
     return (times - origin_ns) // period_ns * period_ns + origin_ns
 
 
-def _of_page(trades: pa.Table, period_seconds: int) -> pa.Table:
+def _bucket_sums(trades: pa.Table, period_seconds: int) -> pa.Table:
     from relay.tables.rows.trade_sums import run_starts, trade_sums
 
     trades = trades.combine_chunks()

@@ -1,4 +1,4 @@
-"""What the amounts of a stored market count."""
+"""Finds the unit of a stored market's amounts: the base asset, or a contract size."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ def read_unit_text(context: ClientContext, ticker: str, *, timeout_s: float | No
 
 
 def _unit_of_trades(tables: Tables, ticker: str) -> AmountUnit | None:
-    """Return the unit that gives the quote amounts of the last stored trades exactly.
+    """Infer the contract size from the quote amounts of the last stored trades; None unless all fit exactly.
 
-    A capture, ``--volume-unit`` or the fetch of an expired future has known it, and only these values keep it.
+    A size that came from a capture, ``--volume-unit`` or the fetch of an expired future is stored nowhere else.
     """
     stored = tables.inventory(ticker, kind=TICK.name)
     if not stored:
@@ -60,5 +60,5 @@ def _unit_of_trades(tables: Tables, ticker: str) -> AmountUnit | None:
     of_size_one = AmountUnit(is_inverse=is_inverse).quote_amount(trades[0]["amount"], trades[0]["price"])
     unit = AmountUnit(_SIZE_DIGITS.divide(trades[0]["quote_amount"], of_size_one or 1), is_inverse)
     is_exact = all(unit.quote_amount(one["amount"], one["price"]) == one["quote_amount"] for one in trades)
-    # A file may have given its trades in the base asset, while the books count contracts.
+    # Reject the base asset as a result: a file may give trades in it, while the books count contracts.
     return unit if is_exact and not unit.is_base else None

@@ -1,4 +1,4 @@
-"""Reads the verdicts that the platform has stored, and warns of reads of time that differs."""
+"""Reads stored verdicts, and warns when a read includes time whose verdict is ``differs``."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["read_verdict_words", "read_verdicts", "warn_if_differing"]
 
-_REUSE_S = 60
+_CACHE_S = 60
 
 
 def read_verdicts(
@@ -54,12 +54,12 @@ def warn_if_differing(
             )
         except RelayError as error:
             check_time()
-            # Rows stay readable while their verdicts are not.
+            # A failure to read verdicts only causes a warning, so that the rows stay readable.
             days = Verification()
             failure = str(error)
         for day in days:
             by_kind.setdefault(day.kind, []).extend(day.differing)
-        context.differing[ticker] = time.monotonic() + _REUSE_S, by_kind, failure
+        context.differing[ticker] = time.monotonic() + _CACHE_S, by_kind, failure
     if failure:
         text = f"{ticker}|{kind} may differ from a witness, for its verdicts cannot be read: {failure}"
     elif differing := intersect(span, by_kind.get(kind, ())):

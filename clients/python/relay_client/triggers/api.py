@@ -55,8 +55,8 @@ __all__ = ["AsyncTriggerEvents", "AsyncTriggers", "TriggerEvents", "Triggers"]
 _LOSSES_MAX = 1_000
 
 
-class _Reading:
-    """The code that blocking and async reading share."""
+class _FiringReader:
+    """The base of the blocking and async iterators over trigger firings."""
 
     def __init__(self, stream: TriggerStream, owner: object) -> None:
         self._buffer = stream.buffer
@@ -71,7 +71,7 @@ class _Reading:
         self._losses.clear()
         return found
 
-    def _sort(self, taken: Sequence[Any]) -> None:
+    def _split_firings_and_losses(self, taken: Sequence[Any]) -> None:
         for item in taken:
             if isinstance(item, TriggerEvent):
                 self._chunk.append(item)
@@ -79,7 +79,7 @@ class _Reading:
                 self._losses.append(item)
 
 
-class TriggerEvents(_Reading):
+class TriggerEvents(_FiringReader):
     """Firings of triggers, made by :meth:`Triggers.events`; ends when it or the client is closed."""
 
     def __iter__(self) -> TriggerEvents:
@@ -90,7 +90,7 @@ class TriggerEvents(_Reading):
             taken = self._buffer.take()
             if taken is None:
                 raise StopIteration
-            self._sort(taken)
+            self._split_firings_and_losses(taken)
         return self._chunk.popleft()
 
     def next(self, *, timeout: float | None = None) -> TriggerEvent | None:
@@ -101,7 +101,7 @@ class TriggerEvents(_Reading):
             taken = self._buffer.take(timeout_s=left)
             if taken is None or (left == 0 and not taken):
                 return None
-            self._sort(taken)
+            self._split_firings_and_losses(taken)
         return self._chunk.popleft()
 
     def close(self) -> None:
@@ -117,8 +117,8 @@ class TriggerEvents(_Reading):
         self.close()
 
 
-class AsyncTriggerEvents(_Reading):
-    """The same for asyncio. One task at a time may iterate."""
+class AsyncTriggerEvents(_FiringReader):
+    """Firings of triggers, for ``async for``. One task at a time may iterate."""
 
     def __aiter__(self) -> AsyncTriggerEvents:
         return self
@@ -128,7 +128,7 @@ class AsyncTriggerEvents(_Reading):
             taken = await take(self._buffer)
             if taken is None:
                 raise StopAsyncIteration
-            self._sort(taken)
+            self._split_firings_and_losses(taken)
         return self._chunk.popleft()
 
     async def close(self) -> None:

@@ -97,11 +97,12 @@ class Trigger:
 
     @classmethod
     def of(cls, message: trigger_pb2.CEPTriggerRequest) -> Trigger:
-        """Return the value of a definition."""
+        """Convert a protobuf registration."""
         try:
             tickers = check_registration(message).tickers
         except PatternError:
-            # Of a manager with other bounds; all the others could not be listed, and this one not be cancelled.
+            # A manager with other limits accepted this pattern. Raising would prevent listing triggers and cancelling
+            # it.
             tickers = ()
         return cls(
             trigger_id=message.trigger_id,
@@ -134,26 +135,26 @@ class TriggerStream:
         self._topics = [TriggerTopic(trigger_id) for trigger_id in trigger_ids]
         self.buffer = ItemBuffer(buffer_max, BufferPolicy.DROP_OLDEST)
         before = {t: stream for t in trigger_ids if (stream := context.trigger_streams.pop(t, None)) is not None}
-        group = TriggerGroup(began_ns=time.time_ns(), heirs={t: stream.rest for t, stream in before.items()})
+        group = TriggerGroup(began_ns=time.time_ns(), unread_firings={t: stream.rest for t, stream in before.items()})
         self._feed = DispatchTarget(group, self.buffer)
         self._session.follow(self._feed, self._topics, start_ns=start_ns)
         for stream in before.values():
-            # Its buffer stays open: the client's thread may add a firing before it gets to the handover.
+            # Leave the old stream's buffer open, since firings may arrive until the new stream has taken over.
             stream.detach()
 
     def rest(self) -> Iterator[Any]:
-        """Yield what nobody has read; called in the client's thread."""
+        """Yield the buffered items that have not been read. Called in the client's thread."""
         self._feed.flush()
         while taken := self.buffer.take(timeout_s=0):
             yield from taken
 
     def detach(self) -> None:
-        """Unsubscribe, after what the client's thread has been given to do so far."""
+        """Queue the unsubscription in the client's thread, and leave the buffer open."""
         self._session.unfollow(self._feed, self._topics)
         self._session.leave(self._feed)
 
     def close(self) -> None:
-        """End it; what is buffered may still be taken."""
+        """Unsubscribe and close the buffer. Buffered firings can still be read."""
         self.detach()
         self.buffer.close()
 
@@ -188,7 +189,7 @@ def new_registration(
     unit: TimeUnit | None,
     trigger_id: str | None,
 ) -> trigger_pb2.CEPTriggerRequest:
-    """Return the checked message.
+    """Validate the arguments of ``register``, and return the request.
 
     Raises:
         SettingsError: an argument is wrong.
@@ -227,7 +228,7 @@ def register(
     kinds: dict[str, list[str]] = {}
     for ticker, kind in map(split_feed, check_registration(request).feeds):
         kinds.setdefault(ticker, []).append(kind)
-    # Unlike a list, a pattern means something else without one of its tickers.
+    # Fail on any unknown ticker, since leaving one out would change the pattern's meaning.
     if unknown := (yield from check_tickers(context, trigger.tickers, kinds=kinds, timeout_s=_left_s(deadline_s))):
         raise next(iter(unknown.values()))
     before = context.trigger_streams.get(trigger.trigger_id)
@@ -235,7 +236,7 @@ def register(
     try:
         answer = yield from _ask(context, request, deadline_s)
         if answer.status != _Ack.REGISTERED:
-            raise _refusal(answer)
+            raise _refusal_error(answer)
     except BaseException as error:
         if stream is not None:
             stream.close()
@@ -253,7 +254,7 @@ def cancel(context: ClientContext, trigger_id: str, *, timeout_s: float | None) 
     own_id = owned_id(context.session.mark, trigger_id)
     was_found = yield from _cancel(context, own_id, timeout_s)
     if not was_found and own_id != trigger_id:
-        # A trigger that is older than the keys has no mark, and only an admin may cancel it.
+        # Try the id without an owner tag: a trigger from before keys were enabled has none. That needs an admin.
         with suppress(AccessError):
             return (yield from _cancel(context, trigger_id, timeout_s))
     return was_found
@@ -263,7 +264,7 @@ def _cancel(context: ClientContext, trigger_id: str, timeout_s: float | None) ->
     request = _Request(action=_Request.CANCEL, trigger_id=trigger_id)
     answer = yield from _ask(context, request, _deadline_s(context, timeout_s))
     if answer.status not in (_Ack.CANCELLED, _Ack.NOT_FOUND):
-        raise _refusal(answer)
+        raise _refusal_error(answer)
     stream = context.trigger_streams.pop(trigger_id, None)
     if stream is not None:
         stream.close()
@@ -278,7 +279,7 @@ def definitions(context: ClientContext, client_id: str, *, timeout_s: float | No
     while True:
         answer = yield from _ask(context, request, deadline_s)
         if answer.status != _Ack.LISTED:
-            raise _refusal(answer)
+            raise _refusal_error(answer)
         if not answer.definitions:
             return found
         found += map(Trigger.of, answer.definitions)
@@ -331,7 +332,7 @@ def _ask(context: ClientContext, request: Message, deadline_s: float) -> Flow[tr
     return answer
 
 
-def _refusal(answer: trigger_pb2.CEPTriggerAck) -> RelayError:
+def _refusal_error(answer: trigger_pb2.CEPTriggerAck) -> RelayError:
     """Return the error of a refusal, whose text begins with its code."""
     code, colon, reason = answer.error_message.partition(": ")
     if not colon or code not in set(ErrorCode):

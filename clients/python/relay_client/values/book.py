@@ -93,7 +93,7 @@ class Side(Sequence[Level]):
 class Book(Tabular):
     """The exchange's book after one update. It never changes. As a table, it has one row for each level.
 
-    Its sides have only the levels within :attr:`complete_range`, so each is at its true place.
+    Its sides have only the levels within :attr:`complete_range`, so no level is missing between them.
 
     Attributes:
         time_ns: the exchange's time of that update, or the time of receipt if it has none.
@@ -141,12 +141,12 @@ class Book(Tabular):
 
     @property
     def asks_beyond(self) -> Side:
-        """The received asks above it, likewise."""
+        """The received asks above :attr:`complete_range`. Each is right, but others around it may be missing."""
         return Side(self._levels, is_ask=True, start=self._known_counts()[1])
 
     @property
     def amount_unit(self) -> AmountUnit | None:
-        """What an amount of 1 is, such as 0.01 BTC; None for a contract whose size is not known."""
+        """The unit of the amounts, such as 0.01 BTC; None for a contract whose size is not known."""
         return parse_unit(self.ticker, self._unit)
 
     @property
@@ -242,7 +242,7 @@ class Book(Tabular):
         return pa.table(columns)
 
     def __eq__(self, other: object) -> bool:
-        return self._compared() == other._compared() if isinstance(other, Book) else NotImplemented
+        return self._equality_key() == other._equality_key() if isinstance(other, Book) else NotImplemented
 
     def __hash__(self) -> int:
         return hash((self.ticker, self.time_ns, self.sequence))
@@ -274,7 +274,7 @@ class Book(Tabular):
         )
         return Preview.of(caption, pa.table(columns), list(columns))
 
-    def _compared(self) -> tuple[object, ...]:
+    def _equality_key(self) -> tuple[object, ...]:
         return self.ticker, self.time_ns, self.sequence, self.is_complete, self.bids, self.asks
 
     def _known_counts(self) -> tuple[int, int]:
@@ -287,7 +287,7 @@ class Book(Tabular):
 
 
 def known_unit(ticker: str, text: str) -> AmountUnit:
-    """Return the unit that a message names, for a result that would be wrong without it."""
+    """Parse a market's amount unit, and raise ``SettingsError`` if its contract size is unknown."""
     unit = parse_unit(ticker, text)
     if unit is None:
         raise SettingsError(

@@ -27,12 +27,12 @@ class KnownGap:
 
     @property
     def ids(self) -> GapIds:
-        """Its ids."""
+        """The gap's range of trade ids."""
         return GapIds.of(self.first, self.last)
 
     @property
     def is_before_all(self) -> bool:
-        """Whether it only stands for the time before the ticker was first recorded."""
+        """Whether the gap is only the time before the ticker was first recorded."""
         return self.first is None and self.cause == "DISCONNECT"
 
 

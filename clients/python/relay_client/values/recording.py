@@ -21,7 +21,11 @@ _STATES: dict[int, HoleState] = {
     recording_pb2.RecordingHole.WAITING: "waiting",
     recording_pb2.RecordingHole.LOST: "lost",
 }
-_WORDS = {"fetching": "being fetched", "waiting": "waiting for a source", "lost": "missing unless a source is added"}
+_STATE_TEXTS = {
+    "fetching": "being fetched",
+    "waiting": "waiting for a source",
+    "lost": "missing unless a source is added",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +34,7 @@ class RecordingHole:
 
     Attributes:
         state: "fetching", "waiting" for a source, or "lost" because no source has it.
-        expected: of a range that waits, when it is asked for again.
+        expected: when a waiting range will be fetched again.
         reason: why it waits or is lost.
     """
 
@@ -60,7 +64,7 @@ class RecordingHole:
     def __str__(self) -> str:
         what = f"bars of {format_period(self.period_seconds)}" if self.period_seconds else self.kind
         text = f"{self.ticker} {what}, {self.start:%Y-%m-%d %H:%M:%S} to {self.end:%Y-%m-%d %H:%M:%S}"
-        text += f": {_WORDS[self.state]}"
+        text += f": {_STATE_TEXTS[self.state]}"
         if self.expected is not None:
             text += f" until {self.expected:%Y-%m-%d %H:%M}"
         return f"{text} ({self.reason})" if self.reason else text
@@ -75,7 +79,7 @@ class HoleTotal:
     seconds: float
 
     def __str__(self) -> str:
-        return f"{self.count:,} {_WORDS[self.state]}"
+        return f"{self.count:,} {_STATE_TEXTS[self.state]}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +100,7 @@ class Recording:
     Attributes:
         name: a ticker, or a pattern with ``*``.
         kinds: the data kinds that are recorded.
-        periods: of the bars that are fetched, in seconds.
+        periods: the periods of the fetched bars, in seconds.
         since: from when everything is to be stored; None for ``added_at``.
         user: who added it and is notified when it stalls; empty for an entry of the settings.
         tickers: the markets that it matches now.

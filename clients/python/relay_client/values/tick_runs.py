@@ -18,7 +18,7 @@ __all__ = ["LiveRun", "PackedRows", "QuoteRun", "RepairedRun", "TickRun"]
 
 
 class PackedRows:
-    """Messages that were checked and counted together."""
+    """A batch of encoded messages that is buffered as one item and decoded on demand."""
 
     __slots__ = ()
 
@@ -26,7 +26,7 @@ class PackedRows:
         raise NotImplementedError
 
     def values(self) -> Sequence[object]:
-        """Return them as objects."""
+        """Decode the messages into objects."""
         raise NotImplementedError
 
     def part(self, start: int, end: int) -> PackedRows:
@@ -51,7 +51,7 @@ class QuoteRun(PackedRows):
 
 
 class TickRun(PackedRows):
-    """A run of ticks."""
+    """A batch of encoded ticks."""
 
     __slots__ = ()
 
@@ -59,7 +59,7 @@ class TickRun(PackedRows):
         return self.ticks()
 
     def ticks(self) -> list[Tick]:
-        """Return them as objects."""
+        """Decode the messages into ticks."""
         raise NotImplementedError
 
 
@@ -85,7 +85,7 @@ class LiveRun(TickRun):
 
 @dataclass(slots=True)
 class RepairedRun(TickRun):
-    """Valid rows of one of the log's tick batches."""
+    """Repaired ticks, still encoded as rows of one of the event log's tick batches."""
 
     ticker: str
     epoch: int

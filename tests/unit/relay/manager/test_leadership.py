@@ -77,4 +77,4 @@ def test_a_client_asks_again_once_for_each_new_leader():
     requests.ask(1, request_pb2.SymbolQuery(), deadline_ns=10**12, now_ns=0)
     for now, (term, sent) in enumerate([(0, 1), (0, 0), (3, 1), (3, 0)]):
         requests.on_manager_term(term, now)
-        assert len(requests.on_timer(now, in_force=True)) == sent
+        assert len(requests.on_timer(now, is_subscribed=True)) == sent

@@ -8,7 +8,7 @@ import pytest
 from relay.protocol.v1 import market_pb2
 from relay_client.ccxt import feeds, source
 from relay_client.ccxt.patch import Attachment, state
-from relay_client.common.patience import IS_IMPATIENT
+from relay_client.common.fail_fast import FAILS_FAST
 from relay_client.values.feed_events import FeedState
 from relay_client.values.tick import Origin, Tick
 
@@ -65,7 +65,7 @@ class SlowRelay:
 
     def history(self, _ticker, *, start, **_):
         self.wait(5)
-        self.was_impatient = IS_IMPATIENT.get()
+        self.was_impatient = FAILS_FAST.get()
         prices = dict.fromkeys(("open", "high", "low", "close", "volume"), 1)
         return Rows([SimpleNamespace(start=datetime.fromtimestamp(start // SECOND_NS, UTC), **prices)])
 
@@ -129,7 +129,7 @@ def test_with_simulated_prices_a_first_quote_is_awaited_longer(relay):
 def test_a_fetch_does_not_wait_for_an_exchange_that_keeps_failing(relay):
     attached(relay).fetch_ohlcv("BTC/USDT", "1h", limit=2)
     assert relay.was_impatient
-    assert not IS_IMPATIENT.get()
+    assert not FAILS_FAST.get()
 
 
 def test_a_repaired_trade_is_watched_only_if_no_later_one_has_come():

@@ -31,7 +31,7 @@ class Subscriber:
     def losses(self):
         """Let every repair fail."""
         for now_ns in range(SECOND, 60 * SECOND, SECOND):
-            if question := self.feed.next_question(now_ns):
+            if question := self.feed.next_request(now_ns):
                 self.feed.on_records(question, [], 0, now_ns)
             self.feed.on_timer(now_ns)
         return [(one.count, one.from_trade_id, one.to_trade_id) for one in self.out if isinstance(one, Loss)]

@@ -8,7 +8,7 @@ from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.bar_feed import BarFeed
 from relay_client.engine.feeds.feed_group import FeedGroup
-from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairRequest
 from relay_client.stored.result import Bar
 from relay_client.values.feed_events import Loss, Repaired
 
@@ -34,18 +34,18 @@ class Follower:
     def __init__(self, **rules: object) -> None:
         self.group, self.now_ns = FeedGroup(FeedRules(**rules)), 0
         self.group.add(parse_market_topic(TOPIC), start_ns=None, now_ns=0)
-        self.group.on_in_force(0, was_cut=False)
+        self.group.on_subscribed(0, was_interrupted=False)
 
     def take(self, n: int, **fields: object) -> None:
         self.group.handlers[TOPIC.encode()](bar(n, **fields), self.now_ns)
 
-    def asked(self) -> tuple[BarFeed, RepairQuestion]:
-        found = [(feed, q) for feed, q in self.group.questions(self.now_ns) if isinstance(feed, BarFeed)]
+    def asked(self) -> tuple[BarFeed, RepairRequest]:
+        found = [(feed, q) for feed, q in self.group.due_repairs(self.now_ns) if isinstance(feed, BarFeed)]
         assert len(found) == 1
         return found[0]
 
     def is_asking(self) -> bool:
-        return any(isinstance(feed, BarFeed) for feed, _ in self.group.questions(self.now_ns))
+        return any(isinstance(feed, BarFeed) for feed, _ in self.group.due_repairs(self.now_ns))
 
     def answer(self, *found: market_pb2.OHLC, next_from: int = 0) -> None:
         feed, question = self.asked()
@@ -94,7 +94,7 @@ def test_after_a_cut_the_log_is_asked_and_what_came_is_told_once() -> None:
     follower = Follower()
     follower.take(1, sequence=1)
     follower.group.on_relay_away()
-    follower.group.on_in_force(0, was_cut=True)
+    follower.group.on_subscribed(0, was_interrupted=True)
     follower.answer(bar(1), bar(2), bar(3))
     assert follower.got() == [(1, 0, True), (2, 0, True), (3, 0, True)]
     assert follower.events(Repaired) == [Repaired(TOPIC, 2)]
@@ -154,7 +154,7 @@ def test_what_may_have_been_lost_behind_a_cut_is_told_although_nobody_can_count_
     follower = Follower(is_repairing=is_repairing)
     follower.take(1, sequence=1)
     follower.group.on_relay_away()
-    follower.group.on_in_force(0, was_cut=True)
+    follower.group.on_subscribed(0, was_interrupted=True)
     if is_repairing:
         feed, question = follower.asked()
         feed.on_failed(question, "no such topic", follower.now_ns, is_final=True)

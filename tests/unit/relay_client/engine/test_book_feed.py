@@ -67,7 +67,7 @@ class Subscriber:
         self.buffer = ItemBuffer(10**6, BufferPolicy.DROP_OLDEST) if buffer is None else buffer
         self.feed, self.asked = DispatchTarget(self.group, self.buffer), set()
         self.group.add(parse_market_topic(f"{BTC}|book"), start_ns=None, now_ns=self.now_ns)
-        self.group.on_in_force(self.now_ns, was_cut=False)
+        self.group.on_subscribed(self.now_ns, was_interrupted=False)
 
     def receive(self, messages, topic=b""):
         for message in messages:
@@ -79,7 +79,7 @@ class Subscriber:
 
     def wait(self, milliseconds):
         self.now_ns += milliseconds * MS
-        begun, ended = self.group.join_requests(self.now_ns)
+        begun, ended = self.group.snapshot_requests(self.now_ns)
         self.asked = (self.asked | set(begun)) - set(ended)
         self.group.on_timer(self.now_ns)
         self.feed.flush()

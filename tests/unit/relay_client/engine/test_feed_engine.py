@@ -52,7 +52,7 @@ def test_case_65_a_replay_that_says_ok_but_brings_nothing_is_no_repair():
     model.trade(2, is_lost=True, is_logged=False)
     model.trade(3)
     model.now_ns += 10**9
-    question = model.feed.next_question(model.now_ns)
+    question = model.feed.next_request(model.now_ns)
     assert question is not None
     model.feed.on_records(question, [], 0, model.now_ns)  # status OK, no records
     assert (model.delivered, model.losses) == ([1, 3], [])
@@ -187,7 +187,7 @@ def test_after_a_cut_the_tail_is_looked_for_without_a_further_trade_or_beat():
     model.trade(3, 4, is_lost=True)
     model.run(60)
     assert model.questions == []
-    model.feed.on_in_force(model.now_ns, was_cut=True)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=True)
     model.run(1)
     assert (model.delivered, model.losses) == ([1, 2, 3, 4], [])
 
@@ -199,7 +199,7 @@ def test_a_loss_found_before_the_relay_went_is_not_given_up_while_it_is_away():
     model.trade(3)
     model.feed.on_relay_away()
     model.run(600)
-    model.feed.on_in_force(model.now_ns, was_cut=True)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=True)
     model.run(1)
     assert (sorted(model.delivered), model.losses) == ([1, 2, 3], [])
 
@@ -290,7 +290,7 @@ def test_history_comes_first_and_is_joined_with_the_live_trades_without_gap_or_d
     model.trade(*range(1, 8), is_lost=True)
     model.trade(8, 9)
     assert model.delivered == []
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(1)
     model.trade(10)
     assert model.delivered == list(range(1, 11))
@@ -304,7 +304,7 @@ def test_a_trade_that_the_log_does_not_have_yet_is_waited_for_before_the_live_on
     model.trade(1, 2, is_lost=True)
     late = model.stamped(3, is_logged=False)
     model.trade(4, is_logged=False)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(1)
     assert model.delivered == [1, 2]
     model.log.append(late)
@@ -317,7 +317,7 @@ def test_a_trade_that_the_log_does_not_have_yet_is_waited_for_before_the_live_on
 def test_history_that_has_not_reached_the_log_is_waited_for_or_reported(is_quiet, lag_s, history):
     model = FeedModel(start_ns=START_NS)
     batch = [model.stamped(number, is_logged=False) for number in (1, 2)]
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     live = [] if is_quiet else [3]
     model.trade(*live, is_logged=False)
     if is_quiet:
@@ -334,7 +334,7 @@ def test_history_that_has_not_reached_the_log_is_waited_for_or_reported(is_quiet
 
 def test_an_empty_history_ends_once_the_log_must_have_caught_up():
     model = FeedModel(start_ns=START_NS)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.feed.on_heartbeat(market_pb2.Heartbeat(last_trade_id="7", last_trade_time=START_NS - 1), model.now_ns)
     model.run(2)
     assert [(joined.count, joined.is_complete) for joined in model.out] == [(0, True)]
@@ -344,7 +344,7 @@ def test_history_of_a_quiet_market_ends_with_the_beat():
     model = FeedModel(start_ns=START_NS)
     model.trade(1, 2, is_lost=True)
     model.heartbeat(2)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(0.2)
     assert any(isinstance(item, HistoryJoined) for item in model.out)
 
@@ -354,7 +354,7 @@ def test_history_that_overtakes_the_live_trades_waits_for_those_before_it():
     model.trade(1, 2, is_lost=True)
     model.trade(3, 4)
     on_its_way = [model.stamped(5), model.stamped(6)]
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(0.2)
     assert model.delivered == [1, 2, 3, 4, 5, 6]
     for message in on_its_way:
@@ -372,7 +372,7 @@ def test_history_that_overtakes_trades_whose_ids_are_no_numbers_comes_behind_the
         message.trade_id = f"t{message.trade_id}"
         model.log.append(message)
     model.feed.take(messages[1], model.now_ns)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(5)
     assert [t.trade_id for t in model.ticks] == ["t1", "t2", "t3", "t4"]
 
@@ -384,7 +384,7 @@ def test_a_trade_lost_among_those_that_are_held_comes_in_its_place():
     model.trade(3, is_logged=False)
     model.trade(4, is_lost=True)
     model.trade(5)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(0.05)
     model.log.append(missing)
     model.run(5)
@@ -396,7 +396,7 @@ def test_history_and_live_trades_are_in_order_whichever_is_quicker(steps: list[s
     model = FeedModel(start_ns=START_NS, rules=FeedRules(hold_max=hold_max))
     model.trade(1, 2, is_lost=True)
     on_its_way: list[market_pb2.Tick] = []
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     for step in steps:
         if step == "p":
             on_its_way.append(model.stamped(len(model.sent) + 1))
@@ -417,7 +417,7 @@ def test_a_backfill_from_long_ago_does_not_end_history():
     model.trade(*range(1, 50), *range(51, 12_001), is_lost=True)
     model.backfill(50)
     model.trade(12_001)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(5)
     model.trade(12_002)
     assert sorted(model.delivered) == list(range(1, 12_003))
@@ -427,7 +427,7 @@ def test_a_backfill_from_long_ago_does_not_end_history():
 def test_a_backfill_alone_does_not_tell_where_history_ends():
     model = FeedModel(start_ns=START_NS)
     model.trade(1, is_lost=True)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.gap("OPEN", 2, 2)
     model.trade(3, is_lost=True, is_logged=False)
     model.backfill(2)
@@ -442,7 +442,7 @@ def test_trades_that_history_repeats_are_no_sign_of_the_live_ones():
     model = FeedModel(start_ns=START_NS)
     messages = model.named("t1", "t2", "t2", "t3", "t4", "t5")
     model.feed.take(messages[4], model.now_ns)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(5)
     assert [t.trade_id for t in model.ticks] == ["t1", "t2", "t3", "t4", "t5"]
 
@@ -453,7 +453,7 @@ def test_live_trades_without_numbers_held_beyond_the_bound_are_read_as_history()
         names = [f"t{number}" for number in range(1, 12)]
         for message in model.named(*names)[2:9]:
             model.feed.take(message, model.now_ns)
-        model.feed.on_in_force(model.now_ns, was_cut=False)
+        model.feed.on_subscribed(model.now_ns, was_interrupted=False)
         model.run(5)
         assert [t.trade_id for t in model.ticks] == names
         assert (model.counters.received, model.counters.lost) == (11, 0)
@@ -465,7 +465,7 @@ def test_a_repaired_trade_without_a_number_waits_for_history():
     for message in (messages[1], messages[3]):
         model.feed.take(message, model.now_ns)
     model.run(1)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(5)
     assert [t.trade_id for t in model.ticks] == ["t1", "t2", "t4", "t3"]
 
@@ -477,7 +477,7 @@ def test_what_a_publisher_took_with_it_while_history_was_read_is_reported():
     model.trade(4, 5, is_lost=True, is_logged=False)
     model.hand_over()
     model.trade(6)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(60)
     assert model.delivered == [1, 2, 3, 6]
     assert [(loss.count, loss.from_trade_id, loss.to_trade_id) for loss in model.losses] == [(2, "4", "5")]
@@ -487,7 +487,7 @@ def test_what_a_publisher_took_with_it_while_history_was_read_is_reported():
 def test_a_backfill_that_is_held_beyond_the_bound_is_looked_for_although_its_gap_was_declared():
     model = FeedModel(start_ns=START_NS, rules=FeedRules(hold_max=2))
     model.trade(1, is_lost=True)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(0.05)
     model.gap("OPEN", 2, 2)
     model.trade(3)
@@ -524,7 +524,7 @@ def test_history_is_joined_whatever_happens_meanwhile(steps: str, hold_max: int,
     model.trade(1, 3, 4, 6, 8, 9, is_lost=True)
     for number, step in enumerate([*"r" * (begun == 0), *steps, "r", "b", "b", "b"]):
         if number == begun:
-            model.feed.on_in_force(model.now_ns, was_cut=False)
+            model.feed.on_subscribed(model.now_ns, was_interrupted=False)
         if step in "tl":
             newest += 1
             model.trade(newest, is_lost=step == "l")
@@ -540,13 +540,13 @@ def test_history_is_joined_whatever_happens_meanwhile(steps: str, hold_max: int,
             del gaps[0]
         elif step == "c" and number > begun:
             model.feed.on_relay_away()
-            model.feed.on_in_force(model.now_ns, was_cut=True)
+            model.feed.on_subscribed(model.now_ns, was_interrupted=True)
         elif step == "h":
             model.hand_over()
         else:
             model.run(0.05)
     if len(steps) + 4 <= begun:
-        model.feed.on_in_force(model.now_ns, was_cut=False)
+        model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.trade(newest + 1)
     model.heartbeat(newest + 1)
     model.run(200)
@@ -561,7 +561,7 @@ def test_live_trades_held_beyond_the_bound_are_read_as_history():
     model = FeedModel(start_ns=START_NS, rules=FeedRules(hold_max=5))
     model.trade(1, 2, is_lost=True)
     model.trade(*range(3, 20))
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.run(2)
     model.trade(20)
     assert model.delivered == list(range(1, 21))
@@ -570,7 +570,7 @@ def test_live_trades_held_beyond_the_bound_are_read_as_history():
 
 def test_history_that_cannot_be_read_says_so_and_live_goes_on():
     model = FeedModel(start_ns=START_NS, is_log_away=True)
-    model.feed.on_in_force(model.now_ns, was_cut=False)
+    model.feed.on_subscribed(model.now_ns, was_interrupted=False)
     model.trade(5)
     model.run(60)
     assert model.delivered == [5]
@@ -647,7 +647,7 @@ class Sender:
     def cut(self, _: object = None) -> None:
         self.model.feed.on_relay_away()
         self.model.run(0.2)
-        self.model.feed.on_in_force(self.model.now_ns, was_cut=True)
+        self.model.feed.on_subscribed(self.model.now_ns, was_interrupted=True)
 
 
 @settings(max_examples=300, deadline=None)

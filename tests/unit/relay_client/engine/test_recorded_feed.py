@@ -43,7 +43,7 @@ def test_recorded_trades_arrive_once_although_some_are_lost_doubled_and_reordere
             model.hand_over()
         if index % 1_000 == 999:
             model.feed.on_relay_away()
-            model.feed.on_in_force(model.now_ns, was_cut=True)
+            model.feed.on_subscribed(model.now_ns, was_interrupted=True)
             model.run(1)
     for message in delayed:
         model.feed.take(message, model.now_ns)

@@ -32,14 +32,14 @@ def subscribed():
 
 def test_a_probe_is_paged_until_live_ticks_arrive():
     receive(group := subscribed(), 1)
-    group.on_in_force(0, was_cut=True)
-    [(feed, first)] = group.questions(SECOND)
+    group.on_subscribed(0, was_interrupted=True)
+    [(feed, first)] = group.due_repairs(SECOND)
     feed.on_records(first, [tick(2)], 3, SECOND)
-    [(feed, second)] = group.questions(SECOND)
+    [(feed, second)] = group.due_repairs(SECOND)
     assert (first.limit, second.first, second.limit) == (50, 3, 5_000)
     receive(group, 3)
     feed.on_records(second, [tick(3)], 4, 0)
-    assert not list(group.questions(60 * SECOND))
+    assert not list(group.due_repairs(60 * SECOND))
 
 
 @pytest.mark.parametrize("kind", ["gap", "tick"])
@@ -50,18 +50,18 @@ def test_a_probe_reaches_back_before_the_cut_but_not_to_the_last_message(kind):
     for second in (*range(1, 101), 5_000, 5_001):
         heartbeat = market_pb2.Heartbeat(source="INGESTOR", stamp={"published_at": second * SECOND})
         group.handlers[f"{BTC}|heartbeat".encode()](heartbeat, 0)
-    group.on_in_force(0, was_cut=True)
-    [(_, question)] = group.questions(SECOND)
+    group.on_subscribed(0, was_interrupted=True)
+    [(_, question)] = group.due_repairs(SECOND)
     assert question.to_wire().published_after == 73 * SECOND
 
 
 def test_a_loss_is_not_given_up_while_it_waits_behind_another():
     receive(group := subscribed(), 1, 3)
-    [(feed, first)] = group.questions(SECOND)
+    [(feed, first)] = group.due_repairs(SECOND)
     receive(group, 5)
     group.on_timer(20 * SECOND)
     feed.on_records(first, [tick(2)], 0, 20 * SECOND)
-    [(feed, second)] = group.questions(21 * SECOND)
+    [(feed, second)] = group.due_repairs(21 * SECOND)
     assert (second.first, second.last) == (4, 4)
     feed.on_records(second, [], 0, 40 * SECOND)
     assert [one.count for one in group.out if isinstance(one, Loss)] == [1]
@@ -70,7 +70,7 @@ def test_a_loss_is_not_given_up_while_it_waits_behind_another():
 def without_a_manager(group, seconds):
     for second in range(0, seconds, 5):
         group.on_timer(second * SECOND)
-        for feed, question in list(group.questions(second * SECOND)):
+        for feed, question in list(group.due_repairs(second * SECOND)):
             feed.on_failed(question, "no answer", (second + 4) * SECOND, is_final=False)
     return [one for one in group.out if isinstance(one, Loss)]
 
@@ -78,11 +78,11 @@ def without_a_manager(group, seconds):
 @pytest.mark.parametrize("is_probe", [False, True])
 def test_a_repair_outlasts_a_restart_of_the_manager(is_probe):
     receive(group := subscribed(), *([1] if is_probe else [1, 3]))
-    group.on_in_force(0, was_cut=is_probe)
+    group.on_subscribed(0, was_interrupted=is_probe)
     assert without_a_manager(group, 240) == []
-    [(feed, question)] = group.questions(245 * SECOND)
+    [(feed, question)] = group.due_repairs(245 * SECOND)
     feed.on_records(question, [], 0, 245 * SECOND)
-    [(feed, question)] = group.questions(250 * SECOND)
+    [(feed, question)] = group.due_repairs(250 * SECOND)
     feed.on_records(question, [tick(2)], 0, 250 * SECOND)
     assert [one.trade_id for one in group.out if getattr(one, "repaired", False)] == ["2"]
     assert not [one for one in group.out if isinstance(one, Loss)]
@@ -95,7 +95,7 @@ def test_a_manager_that_stays_away_ends_in_a_loss():
 
 def test_the_timeout_of_a_replay_covers_those_that_are_asked_with_it():
     timeouts = []
-    live = LiveFeeds(lambda _: timeouts.append(live.replay_timeout_ns) or Future(), lambda _: None)
+    live = LiveFeeds(lambda _: timeouts.append(live.repair_timeout_ns) or Future(), lambda _: None)
     feed = DispatchTarget(FeedGroup(FeedRules()), ItemBuffer(1_000, BufferPolicy.DROP_OLDEST))
     for ticker in (f"C{n}/USD.BINANCE" for n in range(101)):
         live.add(feed, parse_market_topic(f"{ticker}|tick"), None, 0)
@@ -112,10 +112,10 @@ def heartbeat(group, second, **fields):
 
 def test_a_cut_needs_no_probe_once_ticks_arrive_again():
     receive(group := subscribed(), 1)
-    group.on_in_force(0, was_cut=True)
-    assert not list(group.questions(0))
+    group.on_subscribed(0, was_interrupted=True)
+    assert not list(group.due_repairs(0))
     receive(group, 2)
-    assert not list(group.questions(60 * SECOND))
+    assert not list(group.due_repairs(60 * SECOND))
 
 
 @pytest.mark.parametrize(("named", "asked"), [(1, []), (3, [(2, 3)]), (None, [(2, 2**62)])])
@@ -123,11 +123,11 @@ def test_a_heartbeat_says_which_gap_messages_a_cut_has_cost(named, asked):
     group = subscribed()
     group.handlers[f"{BTC}|gap".encode()](market_pb2.Gap(ticker=BTC, state="FILLED", stamp=tick(1).stamp), 0)
     heartbeat(group, 1, gap_sequence=1)
-    group.on_in_force(0, was_cut=True)
-    assert not list(group.questions(SECOND))
+    group.on_subscribed(0, was_interrupted=True)
+    assert not list(group.due_repairs(SECOND))
     if named:
         heartbeat(group, 2, gap_sequence=named)
-    assert [(question.first, question.last) for _, question in group.questions(3 * SECOND)] == asked
+    assert [(question.first, question.last) for _, question in group.due_repairs(3 * SECOND)] == asked
 
 
 @pytest.mark.parametrize(("sequence", "after_s"), [(10, 100), (11, 0)])
@@ -138,7 +138,7 @@ def test_a_loss_without_backfill_is_dated_by_the_last_heartbeat_before_it(sequen
     message = tick(10)
     message.stamp.topic_sequence = sequence
     group.handlers[f"{BTC}|tick".encode()](message, 0)
-    [(_, question)] = group.questions(SECOND)
+    [(_, question)] = group.due_repairs(SECOND)
     assert (question.first, question.to_wire().published_after) == (3, after_s * SECOND)
 
 

@@ -38,7 +38,7 @@ def joined(choice: str = "auto") -> Route:
     assert route.join() == [OPEN]
     assert route.on_opened() == [Subscribe(b"@" + T)]
     assert (route.transport, route.is_muted(T)) == ("tcp", False)
-    assert route.on_in_force() == [ReadBroadcast(), Unsubscribe(T)]
+    assert route.on_subscribed() == [ReadBroadcast(), Unsubscribe(T)]
     assert (route.transport, route.reason, route.is_muted(T)) == ("shm", "", True)
     return route
 
@@ -56,7 +56,7 @@ def test_a_client_of_sbe_demands_it_where_a_topic_has_that_form() -> None:
     route.on_offer(7, [SHM_SBE])
     assert route.join() == [replace(OPEN, is_sbe=True)]
     assert route.on_opened() == [Subscribe(b"@@" + T), Subscribe(b"@" + market)]
-    assert route.on_in_force() == [ReadBroadcast(), Unsubscribe(T), Unsubscribe(market)]
+    assert route.on_subscribed() == [ReadBroadcast(), Unsubscribe(T), Unsubscribe(market)]
     assert route.names == [b"@@" + T, b"@" + market]
     assert (route.transport, route.encoding) == ("shm", "sbe")
     assert route.is_muted(T)
@@ -77,7 +77,7 @@ def test_a_client_of_sbe_takes_protobuf_of_a_relay_that_does_not_announce_it(ver
     )
     assert route.join() == [OPEN]
     assert route.on_opened() == [Subscribe(b"@" + T)]
-    assert route.on_in_force() == [ReadBroadcast(), Unsubscribe(T)]
+    assert route.on_subscribed() == [ReadBroadcast(), Unsubscribe(T)]
     assert (route.transport, route.encoding) == ("shm", "protobuf")
 
 
@@ -94,7 +94,7 @@ def test_what_the_next_relay_announces_is_demanded_and_what_was_demanded_before_
         assert len(route.join()) == 1
         assert route.on_opened() == [Subscribe(name)]
         route.on_offer(7, [SHM])
-        assert route.on_in_force() == [ReadBroadcast(), Unsubscribe(T)]
+        assert route.on_subscribed() == [ReadBroadcast(), Unsubscribe(T)]
         assert route.encoding == encoding
         assert route.on_cut() == [Subscribe(T), Unsubscribe(name), CloseBroadcast()]
         assert route.encoding == "protobuf"
@@ -168,7 +168,7 @@ def test_a_client_that_is_overtaken_too_often_goes_back_without_a_hole() -> None
         assert route.on_lapped(lap) == []
     assert route.on_lapped(LAPS_MAX) == [Subscribe(T)]
     assert (route.transport, route.is_muted(T)) == ("shm", True)
-    assert route.on_in_force() == [Unsubscribe(b"@" + T), CloseBroadcast()]
+    assert route.on_subscribed() == [Unsubscribe(b"@" + T), CloseBroadcast()]
     assert (route.transport, route.is_muted(T), route.join()) == ("tcp", False, [])
     assert route.reason == f"it was overtaken {LAPS_MAX} times within 10 s"
 
@@ -225,7 +225,7 @@ class Ways:
             case "join":
                 self.carry_out(route.join())
             case "in force":
-                self.carry_out(route.on_in_force())
+                self.carry_out(route.on_subscribed())
             case "lapped" if self.is_read:
                 self.carry_out(route.on_lapped(0))
             case "lost" if self.is_open:

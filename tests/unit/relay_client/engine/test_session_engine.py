@@ -517,7 +517,7 @@ def test_a_timeout_names_the_address_of_a_relay_that_does_not_answer(ready):
 
 def test_an_impatient_watch_fails_at_the_second_failure_of_the_exchange_in_a_row(ready):
     request_id = str(uuid.UUID(int=1))
-    ready.commands += ready.engine.watch(1, request_id, deadline_ns=FAR, now_ns=0, is_impatient=True)
+    ready.commands += ready.engine.watch(1, request_id, deadline_ns=FAR, now_ns=0, fails_fast=True)
     ready.commands += ready.engine.watch(2, request_id, deadline_ns=FAR, now_ns=0)
 
     def failures_after(notice):

@@ -9,7 +9,7 @@ import pytest
 
 from relay.protocol.topics import TriggerTopic
 from relay.protocol.v1 import trigger_pb2
-from relay_client.engine.feeds.rules import RepairQuestion
+from relay_client.engine.feeds.rules import RepairRequest
 from relay_client.engine.feeds.trigger_feed import MatchedEvent, TriggerEvent, TriggerFeed, TriggerGroup, TriggerLoss
 
 ID = str(uuid.UUID(int=1))
@@ -33,16 +33,16 @@ class Follower:
     def __init__(self, *, start_ns: int | None = None, began_ns: int = T0) -> None:
         self.group, self.now_ns = TriggerGroup(began_ns=began_ns), 0
         assert self.group.add(TOPIC, start_ns=start_ns, now_ns=0) == [NAME]
-        self.group.on_in_force(0, was_cut=False)
+        self.group.on_subscribed(0, was_interrupted=False)
 
     def take(self, n: int, **stamp: int) -> None:
         self.group.handlers[NAME](firing(n, **stamp), self.now_ns)
 
-    def question(self, *, after_s: float = 0) -> tuple[TriggerFeed, RepairQuestion] | None:
+    def question(self, *, after_s: float = 0) -> tuple[TriggerFeed, RepairRequest] | None:
         self.now_ns += int(after_s * SECOND)
-        return next(iter(self.group.questions(self.now_ns)), None)
+        return next(iter(self.group.due_repairs(self.now_ns)), None)
 
-    def asked(self, *, after_s: float = 0) -> tuple[TriggerFeed, RepairQuestion]:
+    def asked(self, *, after_s: float = 0) -> tuple[TriggerFeed, RepairRequest]:
         found = self.question(after_s=after_s)
         assert found is not None
         return found
@@ -94,7 +94,7 @@ def test_a_cut_asks_from_the_begin_when_nothing_came_and_waits_for_the_barrier()
     follower = Follower()
     follower.group.on_relay_away()
     assert follower.question() is None
-    follower.group.on_in_force(0, was_cut=True)
+    follower.group.on_subscribed(0, was_interrupted=True)
     _, question = follower.asked()
     assert question.first == T0 - 120 * SECOND
 
@@ -105,7 +105,7 @@ def test_a_start_asks_page_by_page_and_a_cut_meanwhile_begins_anew() -> None:
     feed.on_records(first, [firing(1)], 77, 0)
     feed, second = follower.asked()
     assert (second.first, second.cursor) == (5, 77)
-    follower.group.on_in_force(0, was_cut=True)
+    follower.group.on_subscribed(0, was_interrupted=True)
     feed, third = follower.asked()
     assert (third.first, third.cursor) == (5, 0)
     feed.on_records(second, [firing(2)], 99, 0)
@@ -139,7 +139,7 @@ def test_a_replay_that_is_refused_is_told_at_once_and_not_asked_again() -> None:
 
 def test_what_an_earlier_subscription_has_comes_first_and_once() -> None:
     before = [TriggerEvent.of(firing(1), is_replayed=False), TriggerLoss(ID, 3, "why")]
-    group = TriggerGroup(began_ns=T0, heirs={ID: lambda: before})
+    group = TriggerGroup(began_ns=T0, unread_firings={ID: lambda: before})
     group.add(TOPIC, start_ns=None, now_ns=0)
     group.handlers[NAME](firing(1, sequence=1), 0)
     group.handlers[NAME](firing(2, sequence=2), 0)

@@ -67,7 +67,7 @@ def test_loading_the_table_libraries_is_not_paid_by_the_deadline_and_a_slow_tabl
     def load(*_) -> None:
         now[0] += 60
 
-    monkeypatch.setattr("relay_client.stored.flows.load_readers", load)
+    monkeypatch.setattr("relay_client.stored.flows.import_table_reader", load)
     waited: list[float] = []
     reply: Future[Any] = Future()
     reply.set_result(request_pb2.ProbeReply(server_time=START_NS))

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pyarrow as pa
 import pytest
 
-from relay_client.stored.books.flows import _unavailable
+from relay_client.stored.books.flows import _unavailable_error
 
 SECOND_NS = 10**9
 AT_S = 1_000
@@ -18,7 +18,7 @@ def reason_with(rows):
         read_neighbors=lambda *_, **__: neighbors,
         read_records=lambda *_, **__: pa.table({"reason": pa.nulls(1, pa.string())}),
     )
-    return str(_unavailable(tables, "BTC/USDT.BINANCE", AT_S * SECOND_NS))
+    return str(_unavailable_error(tables, "BTC/USDT.BINANCE", AT_S * SECOND_NS))
 
 
 @pytest.mark.parametrize("count", [1, 2, 3])

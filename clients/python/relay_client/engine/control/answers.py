@@ -10,12 +10,20 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
 from relay_client.common.errors import error_for
 
-__all__ = ["IF_STARTING", "StatusVerdict", "SubmitVerdict", "error_for", "is_away", "judge_status", "judge_submit"]
+__all__ = [
+    "STARTUP_ADVICE",
+    "StatusVerdict",
+    "SubmitVerdict",
+    "classify_status",
+    "classify_submit",
+    "error_for",
+    "is_away",
+]
 
-IF_STARTING = "if the platform is still starting, try again once `relay status` shows it ready"
+STARTUP_ADVICE = "if the platform is still starting, try again once `relay status` shows it ready"
 _Submit = request_pb2.SubmitResponse
 _Ready = request_pb2.HistoryReadyNotification
-_AWAY = frozenset({ErrorCode.UNAVAILABLE, ErrorCode.OVERLOADED, ErrorCode.STORAGE})
+_UNAVAILABLE_CODES = frozenset({ErrorCode.UNAVAILABLE, ErrorCode.OVERLOADED, ErrorCode.STORAGE})
 
 
 class SubmitVerdict(Enum):
@@ -35,17 +43,17 @@ class StatusVerdict(Enum):
     AWAY = "away"
 
 
-def judge_submit(answer: request_pb2.SubmitResponse) -> SubmitVerdict:
-    """Judge the answer to a submission; DUPLICATE is as good as QUEUED."""
+def classify_submit(answer: request_pb2.SubmitResponse) -> SubmitVerdict:
+    """Classify the answer to a submission. DUPLICATE and QUEUED both mean accepted."""
     if answer.status in (_Submit.QUEUED, _Submit.DUPLICATE):
         return SubmitVerdict.ACCEPTED
     return SubmitVerdict.AWAY if answer.status == _Submit.UNAVAILABLE else SubmitVerdict.REFUSED
 
 
-def judge_status(answer: Message) -> StatusVerdict:
-    """Judge the answer to a status query.
+def classify_status(answer: Message) -> StatusVerdict:
+    """Classify the answer to a status query.
 
-    The relay and the manager also answer ERROR for themselves; only a request's own end has ``completed_at``.
+    ERROR can also mean that the query itself failed. Only a request that has ended has ``completed_at``.
     """
     if not isinstance(answer, _Ready):
         return StatusVerdict.AWAY
@@ -54,7 +62,7 @@ def judge_status(answer: Message) -> StatusVerdict:
     if answer.status == _Ready.ERROR and not answer.completed_at:
         if answer.error_code == ErrorCode.UNKNOWN_REQUEST:
             return StatusVerdict.UNKNOWN
-        if answer.error_code in _AWAY:
+        if answer.error_code in _UNAVAILABLE_CODES:
             return StatusVerdict.AWAY
     return StatusVerdict.ENDED
 
@@ -62,12 +70,12 @@ def judge_status(answer: Message) -> StatusVerdict:
 def is_away(answer: Message) -> bool:
     """Return whether the gateway or the manager asks for a retry."""
     if isinstance(answer, _Submit):
-        failed = answer.status == _Submit.ERROR and answer.error_code in _AWAY
-        return failed or judge_submit(answer) is SubmitVerdict.AWAY
+        failed = answer.status == _Submit.ERROR and answer.error_code in _UNAVAILABLE_CODES
+        return failed or classify_submit(answer) is SubmitVerdict.AWAY
     if isinstance(answer, _Ready):
-        return judge_status(answer) is StatusVerdict.AWAY
+        return classify_status(answer) is StatusVerdict.AWAY
     if isinstance(answer, request_pb2.SymbolReply):
-        return answer.status == request_pb2.SymbolReply.ERROR and answer.error_code in _AWAY
+        return answer.status == request_pb2.SymbolReply.ERROR and answer.error_code in _UNAVAILABLE_CODES
     if isinstance(answer, request_pb2.ReplayResponse):
         return answer.status == request_pb2.ReplayResponse.UNAVAILABLE
     return False

@@ -15,7 +15,6 @@ __all__ = [
     "Command",
     "EndFeeds",
     "Fail",
-    "InForce",
     "OpenBroadcast",
     "ReadBroadcast",
     "Reconnect",
@@ -24,13 +23,14 @@ __all__ = [
     "Send",
     "SessionTimes",
     "Subscribe",
+    "SubscriptionsConfirmed",
     "Unsubscribe",
 ]
 
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Send a message on the request socket; when it cannot go out now, tell the engine by ``on_unsent``."""
+    """Send a message on the request socket. If that is not possible now, call the engine's ``on_unsent``."""
 
     correlation: int
     message: Message
@@ -57,7 +57,7 @@ class Reconnect:
 
 @dataclass(frozen=True, slots=True)
 class Resolve:
-    """Complete the wait under a key with a result."""
+    """Complete the future that ``key`` identifies with a result."""
 
     key: int
     message: Message
@@ -65,27 +65,27 @@ class Resolve:
 
 @dataclass(frozen=True, slots=True)
 class Fail:
-    """Complete the wait under a key with an error."""
+    """Complete the future that ``key`` identifies with an error."""
 
     key: int
     error: RelayError
 
 
 @dataclass(frozen=True, slots=True)
-class InForce:
-    """Everything subscribed so far is in force at the relay; after a disconnect, earlier frames may be lost."""
+class SubscriptionsConfirmed:
+    """Report confirmed subscriptions to the feeds. With ``was_interrupted``, messages may be lost."""
 
-    was_cut: bool
+    was_interrupted: bool
 
 
 @dataclass(frozen=True, slots=True)
 class RelayAway:
-    """The relay has been silent for too long."""
+    """Notify the feeds that the gateway's heartbeats have timed out."""
 
 
 @dataclass(frozen=True, slots=True)
 class OpenBroadcast:
-    """Open the relay's broadcast, and tell the engine by ``on_broadcast_opened`` or ``on_broadcast_refused``.
+    """Open the gateway's broadcast, then call the engine's ``on_broadcast_opened`` or ``on_broadcast_refused``.
 
     Attributes:
         name, host_id: as the relay reported them.
@@ -105,7 +105,7 @@ class OpenBroadcast:
 
 @dataclass(frozen=True, slots=True)
 class ReadBroadcast:
-    """All earlier messages have arrived by socket: read the broadcast from where it was opened."""
+    """Start reading the broadcast from where it was opened, now that the socket has delivered all earlier messages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ Command = (
     | Resolve
     | Fail
     | Reconnect
-    | InForce
+    | SubscriptionsConfirmed
     | RelayAway
     | OpenBroadcast
     | ReadBroadcast
@@ -139,12 +139,12 @@ Command = (
 
 @dataclass(frozen=True, slots=True)
 class SessionTimes:
-    """Durations of the engine.
+    """The timeouts, retry delays and request window of a client's session.
 
     Attributes:
         reply_ns: time after which an unanswered message counts as lost.
         heartbeat_ns: silence after which the connection is reopened.
-        status_ns: how often the status of an awaited request is asked.
+        status_ns: how often the status of a pending history request is polled.
         backoff_ns, backoff_max_ns: wait after "try again", doubled each time.
         unsent_ns: wait after a message that could not go out (not connected yet).
         window: most requests in flight, so that a batch is not taken for a flood; 0 for no limit.

@@ -1,4 +1,4 @@
-"""Tracks queries in flight, and history requests whose outcome is awaited.
+"""Tracks queries in flight, and history requests that a caller is waiting for.
 
 A message that is lost or answered "try again" is resent with the same request_id. An unanswered submission is followed
 by a status query, so that nothing is fetched twice.
@@ -16,33 +16,33 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import request_topic, response_topic
 from relay.protocol.v1 import request_pb2
 from relay_client.engine.control.answers import (
-    IF_STARTING,
+    STARTUP_ADVICE,
     StatusVerdict,
     SubmitVerdict,
+    classify_status,
+    classify_submit,
     error_for,
     is_away,
-    judge_status,
-    judge_submit,
 )
 from relay_client.engine.control.commands import Command, Fail, Resolve, Send, SessionTimes
 
-__all__ = ["NOBODY", "RequestTracker", "unreached"]
+__all__ = ["INTERNAL_KEY", "RequestTracker", "unreachable_error"]
 
-NOBODY = 0
-"""Key of questions that the engine asks for itself."""
+INTERNAL_KEY = 0
+"""The key of requests that the engine sends on its own, for which no caller waits."""
 _CORRELATIONS = 2**32
 _WINDOW_NS = 1_000_000_000
-"""A refusal comes at once, so a request that is unanswered for this long need not hold up others."""
-_HELD_NS = 10_000_000
+"""How long an unanswered request counts against the limit of requests in flight. A refusal would arrive sooner."""
+_HELD_RETRY_NS = 10_000_000
 _EXCHANGE_FAILURES = (ErrorCode.EXCHANGE_ERROR, ErrorCode.MAINTENANCE, ErrorCode.RATE_LIMITED)
-"""A notice begins with one of these while the ingestor repeats a call."""
+"""The codes with which a pending request's status text begins while the ingestor retries a failed exchange call."""
 _Submit = request_pb2.SubmitHistoricalRequest
 _Query = request_pb2.RequestStatusQuery
 
 
 @dataclass(slots=True)
-class _Ask:
-    """A question; ``sent`` counts transmissions without an answer."""
+class _PendingRequest:
+    """A request that has no answer yet. ``sent`` counts its unanswered transmissions."""
 
     key: int
     message: Message
@@ -59,9 +59,9 @@ class _Ask:
     def request_id(self) -> str:
         return str(getattr(self.message, "request_id", ""))
 
-    def may_be_sent(self, *, in_force: bool) -> bool:
-        """Only a probe does not wait for the barrier."""
-        return in_force or isinstance(self.message, request_pb2.Probe)
+    def may_be_sent(self, *, is_subscribed: bool) -> bool:
+        """Return whether the request may be sent. All but probes wait until the subscriptions are confirmed."""
+        return is_subscribed or isinstance(self.message, request_pb2.Probe)
 
     def next_message(self) -> Message:
         if isinstance(self.message, _Submit) and self.sent:
@@ -76,37 +76,37 @@ class _Watch:
     deadline_ns: int
     query_due_ns: int
     submitted: request_pb2.SubmitHistoricalRequest | None
-    is_impatient: bool
+    fails_fast: bool
     notice: str = ""
 
 
 class RequestTracker:
-    """All questions and watches of one client. ``address`` is the relay's, for the texts of errors."""
+    """One client's unanswered queries and pending history requests. ``address`` is the gateway's, for error texts."""
 
     def __init__(self, times: SessionTimes, *, address: str = "") -> None:
         self._times = times
         self._address = address
         self._manager_term = 0
-        self._asks: dict[int, _Ask] = {}
+        self._pending: dict[int, _PendingRequest] = {}
         self._watches: dict[int, _Watch] = {}
         self._correlation = 0
         self._paced_until_ns = self._interval_ns = 0
 
-    def due_ns(self, *, in_force: bool) -> int | None:
+    def due_ns(self, *, is_subscribed: bool) -> int | None:
         """Return when the next timer call is due; None when nothing is in flight."""
-        times = [ask.deadline_ns for ask in self._asks.values()]
-        times += [ask.due_ns for ask in self._asks.values() if ask.may_be_sent(in_force=in_force)]
+        times = [ask.deadline_ns for ask in self._pending.values()]
+        times += [ask.due_ns for ask in self._pending.values() if ask.may_be_sent(is_subscribed=is_subscribed)]
         times += [t for w in self._watches.values() for t in (w.query_due_ns, w.deadline_ns)]
         return min(times, default=None)
 
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> None:
         """Queue a query; it is first sent at the next timer call."""
         self._correlation = self._correlation % (_CORRELATIONS - 1) + 1
-        due_ns = self._next_turn(now_ns) if now_ns < self._paced_until_ns < deadline_ns else now_ns
-        self._asks[self._correlation] = _Ask(key, message, deadline_ns, due_ns)
+        due_ns = self._reserve_send_time(now_ns) if now_ns < self._paced_until_ns < deadline_ns else now_ns
+        self._pending[self._correlation] = _PendingRequest(key, message, deadline_ns, due_ns)
 
-    def _next_turn(self, now_ns: int) -> int:
-        """Space requests out at the gateway's rate limit; repeating them all at once would count as a flood."""
+    def _reserve_send_time(self, now_ns: int) -> int:
+        """Reserve the next send time within the gateway's rate limit, so that retries are not treated as a flood."""
         self._paced_until_ns = max(self._paced_until_ns, now_ns) + self._interval_ns
         return self._paced_until_ns
 
@@ -118,64 +118,71 @@ class RequestTracker:
         submitted: request_pb2.SubmitHistoricalRequest | None,
         deadline_ns: int,
         now_ns: int,
-        is_impatient: bool = False,
+        fails_fast: bool = False,
     ) -> None:
-        """Await the end of a request; with ``submitted``, one that is being submitted right now.
+        """Start waiting for a history request's outcome. ``submitted`` is the request, if it is being submitted now.
 
-        An impatient watch fails once two status answers in a row report a failure of the exchange.
+        With ``fails_fast``, the wait fails once two status answers in a row report a failure of the exchange.
         """
         query_due_ns = now_ns if submitted is None else now_ns + self._times.status_ns
-        self._watches[key] = _Watch(key, request_id, deadline_ns, query_due_ns, submitted, is_impatient)
+        self._watches[key] = _Watch(key, request_id, deadline_ns, query_due_ns, submitted, fails_fast)
 
     def forget(self, key: int) -> None:
-        """Stop waiting under this key."""
+        """Cancel the query or the wait that a key identifies."""
         self._watches.pop(key, None)
-        self._asks = {c: a for c, a in self._asks.items() if a.key != key}
+        self._pending = {c: a for c, a in self._pending.items() if a.key != key}
 
-    def on_connected_anew(self, now_ns: int) -> None:
-        """Answers and notifications may have been lost: ask again at the next tick."""
+    def on_reconnected(self, now_ns: int) -> None:
+        """Resend queries at the next timer call, since a reconnect may have lost answers and notifications."""
         for watch in self._watches.values():
             watch.query_due_ns = now_ns
-        for ask in self._asks.values():
+        for ask in self._pending.values():
             ask.due_ns = now_ns if ask.sent else ask.due_ns
 
     def on_manager_term(self, term: int, now_ns: int) -> None:
         """When another manager leads, ask everything again without waiting for a timeout or a backoff."""
         if term != self._manager_term:
             self._manager_term = term
-            self.on_connected_anew(now_ns)
-            for ask in self._asks.values():
+            self.on_reconnected(now_ns)
+            for ask in self._pending.values():
                 ask.due_ns = now_ns
 
     def on_unsent(self, correlation: int, now_ns: int) -> None:
-        """A message could not go out; it counts as not sent."""
-        ask = self._asks.get(correlation)
+        """Schedule a quick retry of a message that could not be sent, without counting the attempt."""
+        ask = self._pending.get(correlation)
         if ask is not None:
             ask.sent = ask.sent - 1
             ask.in_window_until_ns = 0
             ask.due_ns = now_ns + self._times.unsent_ns
 
-    def on_timer(self, now_ns: int, *, in_force: bool, unchecked: Container[int] = ()) -> list[Command]:
-        """Send what is due and fail what is late. A request that needs its notification waits for the barrier.
+    def on_timer(self, now_ns: int, *, is_subscribed: bool, unchecked: Container[int] = ()) -> list[Command]:
+        """Send the requests that are due, and fail those past their deadline.
+
+        Requests wait until the subscriptions are confirmed, so that no notification is missed.
 
         Args:
-            unchecked: keys of large requests. They wait for the gateway's size limit, which the echo may overtake.
+            unchecked: keys of large requests, which are held until the gateway's size limit is known. The probe reply
+                with that limit may arrive after the confirmation.
         """
         commands: list[Command] = []
         for watch in list(self._watches.values()):
-            commands += self._tick_watch(watch, now_ns)
-        awaited = {watch.request_id for watch in self._watches.values()}
-        self._asks = {c: a for c, a in self._asks.items() if a.key != NOBODY or a.request_id in awaited}
+            commands += self._poll_watch(watch, now_ns)
+        watched_ids = {watch.request_id for watch in self._watches.values()}
+        self._pending = {c: a for c, a in self._pending.items() if a.key != INTERNAL_KEY or a.request_id in watched_ids}
         window = self._times.window
-        room = window - sum(a.in_window_until_ns > now_ns for a in self._asks.values()) if window else len(self._asks)
-        for correlation, ask in list(self._asks.items()):
+        room = (
+            window - sum(a.in_window_until_ns > now_ns for a in self._pending.values())
+            if window
+            else len(self._pending)
+        )
+        for correlation, ask in list(self._pending.items()):
             if now_ns >= ask.deadline_ns:
-                del self._asks[correlation]
-                commands += _failed(ask.key, _unanswered(ask, self._address, is_connected=in_force))
-            elif now_ns >= ask.due_ns and ask.may_be_sent(in_force=in_force):
+                del self._pending[correlation]
+                commands += _failed(ask.key, _unanswered_error(ask, self._address, is_connected=is_subscribed))
+            elif now_ns >= ask.due_ns and ask.may_be_sent(is_subscribed=is_subscribed):
                 ask.is_held = room <= 0 and not isinstance(ask.message, request_pb2.Probe)
                 if ask.is_held or ask.key in unchecked:
-                    ask.due_ns = now_ns + _HELD_NS
+                    ask.due_ns = now_ns + _HELD_RETRY_NS
                     continue
                 room = room - 1
                 ask.in_window_until_ns = now_ns + _WINDOW_NS
@@ -186,24 +193,24 @@ class RequestTracker:
 
     def on_reply(self, correlation: int, answer: Message, now_ns: int) -> list[Command]:
         """Handle an answer; one that came too late or twice is dropped."""
-        ask = self._asks.get(correlation)
+        ask = self._pending.get(correlation)
         if ask is None:
             return []
         ask.in_window_until_ns = 0
         ask.is_held = False
         if is_away(answer):
-            return self._again(ask, answer, now_ns)
+            return self._schedule_retry(ask, answer, now_ns)
         if isinstance(ask.message, _Submit):
             return self._on_submitted(correlation, ask, ask.message, answer, now_ns)
-        del self._asks[correlation]
+        del self._pending[correlation]
         if isinstance(answer, request_pb2.SubmitResponse):
-            return self._refused(ask, error_for(answer.error_code, answer.error_message))
-        if ask.key == NOBODY and isinstance(answer, request_pb2.HistoryReadyNotification):
+            return self._fail_waiters(ask, error_for(answer.error_code, answer.error_message))
+        if ask.key == INTERNAL_KEY and isinstance(answer, request_pb2.HistoryReadyNotification):
             return self._on_status(ask.request_id, answer, now_ns)
         return [Resolve(ask.key, answer)]
 
     def on_ended(self, notification: request_pb2.HistoryReadyNotification) -> list[Command]:
-        """Handle the end of a request; a repeated notification finds nobody waiting."""
+        """Complete the waits for a history request that has ended. A repeated notification has no effect."""
         if notification.status == request_pb2.HistoryReadyNotification.PENDING:
             return []
         keys = [w.key for w in self._watches.values() if w.request_id == notification.request_id]
@@ -211,23 +218,25 @@ class RequestTracker:
             del self._watches[key]
         return [Resolve(key, notification) for key in keys]
 
-    def _tick_watch(self, watch: _Watch, now_ns: int) -> list[Command]:
+    def _poll_watch(self, watch: _Watch, now_ns: int) -> list[Command]:
         if now_ns >= watch.deadline_ns:
             del self._watches[watch.key]
-            held = [ask for ask in self._asks.values() if ask.limit_code and ask.request_id == watch.request_id]
-            error = _unanswered(held[0], self._address, is_connected=True) if held else _still_running(watch)
+            held = [ask for ask in self._pending.values() if ask.limit_code and ask.request_id == watch.request_id]
+            error = (
+                _unanswered_error(held[0], self._address, is_connected=True) if held else _still_running_error(watch)
+            )
             return [Fail(watch.key, error)]
         if now_ns >= watch.query_due_ns:
             watch.query_due_ns = now_ns + self._times.status_ns
-            if not any(ask.request_id == watch.request_id for ask in self._asks.values()):
+            if not any(ask.request_id == watch.request_id for ask in self._pending.values()):
                 query = _Query(request_id=watch.request_id)
-                self.ask(NOBODY, query, deadline_ns=watch.deadline_ns, now_ns=now_ns)
+                self.ask(INTERNAL_KEY, query, deadline_ns=watch.deadline_ns, now_ns=now_ns)
         return []
 
-    def _again(self, ask: _Ask, answer: Message, now_ns: int) -> list[Command]:
+    def _schedule_retry(self, ask: _PendingRequest, answer: Message, now_ns: int) -> list[Command]:
         ask.failures += 1
         ask.last_text = str(getattr(answer, "error_message", ""))
-        # A submission that was said not to be accepted is submitted again, not looked for.
+        # The submission was explicitly not accepted, so resend it instead of querying its status.
         ask.sent = 0
         ask.due_ns = now_ns + self._times.backoff(ask.failures)
         ask.limit_code = ""
@@ -236,32 +245,39 @@ class RequestTracker:
                 ask.limit_code = answer.error_code
             if answer.retry_after_ms:
                 self._interval_ns = answer.retry_after_ms * 1_000_000
-                for one in (ask, *(held for held in self._asks.values() if held.is_held)):
+                for one in (ask, *(held for held in self._pending.values() if held.is_held)):
                     one.is_held = False
                     one.limit_code = ask.limit_code
                     one.last_text = ask.last_text
-                    one.due_ns = self._next_turn(now_ns) if self._paced_until_ns < one.deadline_ns else one.deadline_ns
+                    one.due_ns = (
+                        self._reserve_send_time(now_ns) if self._paced_until_ns < one.deadline_ns else one.deadline_ns
+                    )
         return []
 
     def _on_submitted(
-        self, correlation: int, ask: _Ask, message: request_pb2.SubmitHistoricalRequest, answer: Message, now_ns: int
+        self,
+        correlation: int,
+        ask: _PendingRequest,
+        message: request_pb2.SubmitHistoricalRequest,
+        answer: Message,
+        now_ns: int,
     ) -> list[Command]:
         if isinstance(answer, request_pb2.SubmitResponse):
-            del self._asks[correlation]
-            if judge_submit(answer) is SubmitVerdict.REFUSED:
-                return self._refused(ask, error_for(answer.error_code, answer.error_message))
+            del self._pending[correlation]
+            if classify_submit(answer) is SubmitVerdict.REFUSED:
+                return self._fail_waiters(ask, error_for(answer.error_code, answer.error_message))
             return _resolved(ask.key, answer)
         if not isinstance(answer, request_pb2.HistoryReadyNotification):
             return []
-        if judge_status(answer) is StatusVerdict.UNKNOWN:
+        if classify_status(answer) is StatusVerdict.UNKNOWN:
             ask.sent = 0
             ask.due_ns = now_ns
             return []
-        del self._asks[correlation]
+        del self._pending[correlation]
         return [*_resolved(ask.key, _as_accepted(message)), *self.on_ended(answer)]
 
     def _on_status(self, request_id: str, answer: request_pb2.HistoryReadyNotification, now_ns: int) -> list[Command]:
-        verdict = judge_status(answer)
+        verdict = classify_status(answer)
         if verdict is StatusVerdict.ENDED:
             return self.on_ended(answer)
         if verdict is not StatusVerdict.UNKNOWN:
@@ -271,9 +287,9 @@ class RequestTracker:
             if watch.submitted is None:
                 del self._watches[watch.key]
                 commands.append(Fail(watch.key, error_for(answer.error_code, answer.error_message)))
-            elif not any(ask.request_id == request_id for ask in self._asks.values()):
-                # The manager lost its job table: the same request_id makes it the same request.
-                self.ask(NOBODY, watch.submitted, deadline_ns=watch.deadline_ns, now_ns=now_ns)
+            elif not any(ask.request_id == request_id for ask in self._pending.values()):
+                # The manager has lost its job table, so submit the request again under the same request_id.
+                self.ask(INTERNAL_KEY, watch.submitted, deadline_ns=watch.deadline_ns, now_ns=now_ns)
         return commands
 
     def _on_notice(self, request_id: str, notice: str) -> list[Command]:
@@ -282,13 +298,13 @@ class RequestTracker:
         for watch in [w for w in self._watches.values() if w.request_id == request_id]:
             was_failing = watch.notice.partition(": ")[0] in _EXCHANGE_FAILURES
             watch.notice = notice
-            if watch.is_impatient and was_failing and code in _EXCHANGE_FAILURES:
+            if watch.fails_fast and was_failing and code in _EXCHANGE_FAILURES:
                 del self._watches[watch.key]
                 commands.append(Fail(watch.key, RetryableError(text, code=code)))
         return commands
 
-    def _refused(self, ask: _Ask, error: RelayError) -> list[Command]:
-        if ask.key != NOBODY:
+    def _fail_waiters(self, ask: _PendingRequest, error: RelayError) -> list[Command]:
+        if ask.key != INTERNAL_KEY:
             return [Fail(ask.key, error)]
         keys = [w.key for w in self._watches.values() if w.request_id == ask.request_id]
         for key in keys:
@@ -297,11 +313,11 @@ class RequestTracker:
 
 
 def _resolved(key: int, message: Message) -> list[Command]:
-    return [] if key == NOBODY else [Resolve(key, message)]
+    return [] if key == INTERNAL_KEY else [Resolve(key, message)]
 
 
 def _failed(key: int, error: RelayError) -> list[Command]:
-    return [] if key == NOBODY else [Fail(key, error)]
+    return [] if key == INTERNAL_KEY else [Fail(key, error)]
 
 
 def _as_accepted(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.SubmitResponse:
@@ -312,36 +328,37 @@ def _as_accepted(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.Su
     )
 
 
-def _unanswered(ask: _Ask, address: str, *, is_connected: bool) -> RetryableError:
+def _unanswered_error(ask: _PendingRequest, address: str, *, is_connected: bool) -> RetryableError:
     if ask.limit_code:
         return RetryableError(ask.last_text, code=ask.limit_code)
     if ask.failures:
         return RetryableError(
-            f"the platform was not ready by the deadline ({ask.last_text}); {IF_STARTING}. Nothing is fetched twice",
+            f"the platform was not ready by the deadline ({ask.last_text}); {STARTUP_ADVICE}. Nothing is fetched twice",
             code=ErrorCode.UNAVAILABLE,
         )
     if is_connected:
         return RetryableError(
-            f"the relay is reachable, but did not answer by the deadline; allow more time, or, {IF_STARTING}"
-            + _where(address),
+            f"the relay is reachable, but did not answer by the deadline; allow more time, or, {STARTUP_ADVICE}"
+            + _address_hint(address),
             code=ErrorCode.TIMEOUT,
         )
-    return unreached("did not answer" if ask.sent else "could not be reached", address)
+    return unreachable_error("did not answer" if ask.sent else "could not be reached", address)
 
 
-def unreached(fate: str, address: str) -> RetryableError:
-    """Return the error for a relay from which nothing has come."""
+def unreachable_error(fate: str, address: str) -> RetryableError:
+    """Return the timeout error for a gateway that has not responded at all."""
     return RetryableError(
-        f"the relay {fate} by the deadline; check its address and that it runs; {IF_STARTING}{_where(address)}",
+        f"the relay {fate} by the deadline; check its address and that it runs; "
+        f"{STARTUP_ADVICE}{_address_hint(address)}",
         code=ErrorCode.TIMEOUT,
     )
 
 
-def _where(address: str) -> str:
+def _address_hint(address: str) -> str:
     return f". The address is {address}" if address else ""
 
 
-def _still_running(watch: _Watch) -> RetryableError:
+def _still_running_error(watch: _Watch) -> RetryableError:
     return RetryableError(
         f"request {watch.request_id} has not ended by the deadline; it continues: wait again with a longer timeout, "
         "what has been fetched is not fetched twice" + (f"; {watch.notice}" if watch.notice else ""),

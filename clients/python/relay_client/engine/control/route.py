@@ -25,8 +25,8 @@ __all__ = ["LAPS_MAX", "LAP_WINDOW_NS", "Route"]
 
 LAPS_MAX = 3
 LAP_WINDOW_NS = 10_000_000_000
-"""A client that is lapped this often within this time is too slow for the broadcast; TCP buffers more."""
-_NAMES = {"shm": "shared memory", "udp": "UDP"}
+"""A client that is lapped ``LAPS_MAX`` times in this window is too slow for the broadcast; TCP buffers more."""
+_TRANSPORT_NAMES = {"shm": "shared memory", "udp": "UDP"}
 _NOT_OFFERED = {
     "shm": "the relay offers no shared memory",
     "udp": "the relay offers no UDP (start its gateway with RELAY_GATEWAY_UDP_GROUP=239.10.0.1:40123, for example)",
@@ -70,12 +70,12 @@ class Route:
         self._wants_sbe = is_sbe
         self._is_sbe = False
         self._phase = _Phase.TCP
-        self._plain: dict[bytes, None] = {}
-        self._demanded: dict[bytes, None] = {}
+        self._tcp_topics: dict[bytes, None] = {}
+        self._broadcast_topics: dict[bytes, None] = {}
         self._offers: list[OpenBroadcast] = []
-        self._tried = 0
+        self._offer_index = 0
         self._udp_port = 0
-        self._is_reported = False
+        self._has_probe_reply = False
         self._refusal = "" if choice != "tcp" else "asked for"
         self._is_refused = False
         self._laps: deque[int] = deque()
@@ -92,13 +92,16 @@ class Route:
 
     @property
     def _offer(self) -> OpenBroadcast | None:
-        return self._offers[self._tried] if self._tried < len(self._offers) else None
+        return self._offers[self._offer_index] if self._offer_index < len(self._offers) else None
 
     def probe(self, nonce: str) -> request_pb2.Probe:
-        """Return a barrier's probe. It also requests a unicast stream, unfiltered if the topics are too many."""
+        """Return the probe that confirms subscriptions.
+
+        With UDP unicast it also requests the stream, unfiltered if the topics do not fit into the probe.
+        """
         if not self._udp_port or self._phase is _Phase.TCP:
             return request_pb2.Probe(nonce=nonce)
-        topics = self._shareable()
+        topics = self._carried_topics()
         fits = sum(map(len, topics)) <= _PROBE_TOPIC_BYTES_MAX
         return request_pb2.Probe(nonce=nonce, udp_port=self._udp_port, udp_topics=topics if fits else [])
 
@@ -114,122 +117,127 @@ class Route:
             return ""
         if self._refusal:
             return self._refusal
-        if self._is_reported and self._offer is None:
+        if self._has_probe_reply and self._offer is None:
             return _NOT_OFFERED[self.candidate]
-        return f"{_NAMES[self.candidate]} is being joined" if self._offer else "the relay has not answered yet"
+        return (
+            f"{_TRANSPORT_NAMES[self.candidate]} is being joined" if self._offer else "the relay has not answered yet"
+        )
 
     def is_muted(self, topic: bytes) -> bool:
         """Return whether a socket message must be dropped, because the broadcast delivers it."""
-        return topic in self._demanded and self.transport != "tcp"
+        return topic in self._broadcast_topics and self.transport != "tcp"
 
     @property
     def names(self) -> list[bytes]:
-        """What is subscribed."""
-        return [*self._plain, *map(self._demand_of, self._demanded)]
+        """The socket's subscriptions, with a prefix for the topics that are requested through the broadcast."""
+        return [*self._tcp_topics, *map(self._broadcast_name, self._broadcast_topics)]
 
     def hold(self, topics: Sequence[bytes]) -> list[Command]:
-        """Add topics."""
+        """Subscribe to topics: through the broadcast if it is joined and carries them, otherwise over TCP."""
         is_joined = self._phase in (_Phase.JOINING, _Phase.LIVE)
         shared = [topic for topic in topics if is_joined and self._is_carried(topic)]
         plain = [topic for topic in topics if not (is_joined and self._is_carried(topic))]
-        return [*self._demand(shared), *self._subscribe(plain)]
+        return [*self._subscribe_broadcast(shared), *self._subscribe(plain)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
         """Remove topics, and leave the broadcast once none is left."""
-        commands = [*self._unsubscribe(topics), *self._give_up(topics)]
-        if self._phase is not _Phase.TCP and not self._shareable():
+        commands = [*self._unsubscribe(topics), *self._unsubscribe_broadcast(topics)]
+        if self._phase is not _Phase.TCP and not self._carried_topics():
             commands += self._close()
         return commands
 
     def on_offer(self, relay_epoch: int, transports: Iterable[common_pb2.Transport]) -> None:
-        """Note what the relay offers."""
-        self._is_reported = True
+        """Record which of the gateway's transports this client can use."""
+        self._has_probe_reply = True
         self._offers = [offer for one in transports if (offer := self._offer_of(one, relay_epoch))]
 
     def join(self) -> list[Command]:
-        """Try the faster transport, once all subscriptions are in force and the relay's offer is known."""
-        # The barrier's echo may overtake the reply that lists the offers.
-        if self._phase is not _Phase.TCP or not self._shareable() or not self._is_reported:
+        """Try to switch to a broadcast, once the subscriptions are confirmed and the gateway's transports are known."""
+        # The confirmation of the subscriptions may arrive before the probe reply that lists the transports.
+        if self._phase is not _Phase.TCP or not self._carried_topics() or not self._has_probe_reply:
             return []
         if self._refusal:
-            return self._end() if self._is_refused else []
+            return self._fail_if_required() if self._is_refused else []
         if self._offer is not None:
             return [self._offer]
-        return self.on_refused(_NOT_OFFERED[self.candidate]) if self._choice in _NAMES else []
+        return self.on_refused(_NOT_OFFERED[self.candidate]) if self._choice in _TRANSPORT_NAMES else []
 
     def on_opening(self, udp_port: int) -> None:
-        """A UDP socket waits for its stream. With a port, which means unicast, a barrier has to follow."""
+        """Start waiting for a UDP stream. With a port (unicast), the caller must send a probe to request the stream."""
         self._phase = _Phase.OPENING
         self._udp_port = udp_port
 
     def on_opened(self) -> list[Command]:
-        """The broadcast is open: request its topics. A barrier has to follow."""
+        """Request the topics through the newly opened broadcast. The caller must then confirm the subscriptions."""
         self._phase = _Phase.JOINING
-        # From here to the end of this broadcast: a demand is taken back by the name that it was made by.
+        # Fix the encoding until this broadcast closes, since unsubscribing needs the same prefix as subscribing.
         self._is_sbe = self._offer is not None and self._offer.is_sbe
         self._laps.clear()
-        return self._demand(self._shareable())
+        return self._subscribe_broadcast(self._carried_topics())
 
     def on_refused(self, reason: str) -> list[Command]:
-        """It could not be opened; it is not tried again before the relay's next start."""
+        """Try the next transport after one failed to open. The failed one is retried only after a gateway restart."""
         self._phase = _Phase.TCP
-        if self._tried + 1 < len(self._offers):
-            self._tried += 1
+        if self._offer_index + 1 < len(self._offers):
+            self._offer_index += 1
             return self.join()
         self._refusal = reason
         self._is_refused = True
-        return self._end()
+        return self._fail_if_required()
 
-    def on_in_force(self) -> list[Command]:
-        """All that was subscribed is in force."""
+    def on_subscribed(self) -> list[Command]:
+        """Complete a pending switch of transport, now that the gateway has confirmed the subscriptions."""
         if self._phase is _Phase.JOINING:
             self._phase = _Phase.LIVE
-            return [ReadBroadcast(), *self._unsubscribe(list(self._demanded))]
+            return [ReadBroadcast(), *self._unsubscribe(list(self._broadcast_topics))]
         if self._phase is _Phase.LEAVING:
-            return [*self._give_up(list(self._demanded)), *self._close()]
+            return [*self._unsubscribe_broadcast(list(self._broadcast_topics)), *self._close()]
         return []
 
     def on_lapped(self, now_ns: int) -> list[Command]:
-        """The reader was lapped. If commands are returned, a barrier has to follow."""
+        """Record that unread records were overwritten, and fall back to TCP if that happens too often.
+
+        If commands are returned, the caller must then confirm the subscriptions.
+        """
         self._laps.append(now_ns)
         while self._laps[0] < now_ns - LAP_WINDOW_NS:
             self._laps.popleft()
         is_joined = self._phase in (_Phase.JOINING, _Phase.LIVE)
-        if len(self._laps) < LAPS_MAX or self._choice in _NAMES or not is_joined:
+        if len(self._laps) < LAPS_MAX or self._choice in _TRANSPORT_NAMES or not is_joined:
             return []
         self._refusal = f"it was overtaken {len(self._laps)} times within {LAP_WINDOW_NS // 10**9} s"
         self._phase = _Phase.LEAVING
-        return self._subscribe([topic for topic in self._demanded if topic not in self._plain])
+        return self._subscribe([topic for topic in self._broadcast_topics if topic not in self._tcp_topics])
 
     def on_lost(self, reason: str, *, is_gone: bool = False) -> list[Command]:
-        """The broadcast is unusable and its contents are lost. A barrier has to follow.
+        """Fall back to TCP from a broadcast that is unusable. The caller must then confirm the subscriptions.
 
         Args:
             is_gone: the cause is that the relay has stopped.
         """
         if self.candidate == "udp":
-            return self._fall_back()  # the network may be back, so it is tried once more after the barrier
+            return self._fall_back()  # the network may recover, so UDP is tried once more
         self._refusal = reason
         self._is_refused = not is_gone
-        return [*self._fall_back(), *([] if is_gone else self._end())]
+        return [*self._fall_back(), *([] if is_gone else self._fail_if_required())]
 
     def on_cut(self) -> list[Command]:
-        """The relay has restarted, so its earlier offers are invalid."""
+        """Fall back to TCP after a restart of the gateway, whose earlier broadcasts are invalid."""
         self._forget_offer()
         return self._fall_back()
 
     def on_fresh_sockets(self) -> list[Command]:
-        """The sockets are new; all topics are plain again."""
+        """Move all topics back to TCP, because the sockets were reopened."""
         self._forget_offer()
-        self._plain |= self._demanded
-        self._demanded.clear()
+        self._tcp_topics |= self._broadcast_topics
+        self._broadcast_topics.clear()
         return self._close() if self._phase is not _Phase.TCP else []
 
     def _offer_of(self, offered: common_pb2.Transport, relay_epoch: int) -> OpenBroadcast | None:
         if offered.kind == offered.SHM and self._choice != "udp":
             is_sbe = self._wants_sbe and SBE_VERSION in offered.record_versions
             return OpenBroadcast(offered.address, offered.host_id, relay_epoch, is_sbe=is_sbe)
-        # A unicast stream saves the gateway nothing over TCP, so `auto` takes only a group.
+        # A unicast stream saves the gateway nothing over TCP, so `auto` accepts only multicast.
         if offered.kind == offered.UDP and (self._choice == "udp" or (self._choice == "auto" and offered.address)):
             return OpenBroadcast(
                 offered.address, offered.host_id, relay_epoch, transport="udp", topics=tuple(offered.topics)
@@ -238,16 +246,16 @@ class Route:
 
     def _forget_offer(self) -> None:
         self._offers = []
-        self._tried = 0
-        self._is_reported = False
+        self._offer_index = 0
+        self._has_probe_reply = False
         self._is_refused = False
         self._refusal = "" if self._choice != "tcp" else self._refusal
 
-    def _end(self) -> list[Command]:
-        """End the feeds if the user insisted on one transport."""
-        if self._choice not in _NAMES:
+    def _fail_if_required(self) -> list[Command]:
+        """End the feeds with an error if the user has required the transport that is unavailable."""
+        if self._choice not in _TRANSPORT_NAMES:
             return []
-        name = _NAMES[self._choice]
+        name = _TRANSPORT_NAMES[self._choice]
         reason = self._refusal
         text = f"expected market data by {name}, as asked for, but {reason}; ask for transport auto or tcp"
         return [EndFeeds(SettingsError(text))]
@@ -255,9 +263,9 @@ class Route:
     def _fall_back(self) -> list[Command]:
         if self._phase is _Phase.TCP:
             return []
-        demanded = list(self._demanded)
-        missing = [topic for topic in demanded if topic not in self._plain]
-        return [*self._subscribe(missing), *self._give_up(demanded), *self._close()]
+        demanded = list(self._broadcast_topics)
+        missing = [topic for topic in demanded if topic not in self._tcp_topics]
+        return [*self._subscribe(missing), *self._unsubscribe_broadcast(demanded), *self._close()]
 
     def _close(self) -> list[Command]:
         self._phase = _Phase.TCP
@@ -267,28 +275,28 @@ class Route:
         patterns = self._offer.topics if self._offer else ()
         return is_broadcast_topic(topic) and (not patterns or any(fnmatchcase(topic, p.encode()) for p in patterns))
 
-    def _shareable(self) -> list[bytes]:
-        return [topic for topic in (self._plain | self._demanded) if self._is_carried(topic)]
+    def _carried_topics(self) -> list[bytes]:
+        return [topic for topic in (self._tcp_topics | self._broadcast_topics) if self._is_carried(topic)]
 
     def _subscribe(self, topics: Sequence[bytes]) -> list[Command]:
-        self._plain |= dict.fromkeys(topics)
+        self._tcp_topics |= dict.fromkeys(topics)
         return [*map(Subscribe, topics)]
 
     def _unsubscribe(self, topics: Sequence[bytes]) -> list[Command]:
-        return [*map(Unsubscribe, _taken(topics, self._plain))]
+        return [*map(Unsubscribe, _remove_topics(topics, self._tcp_topics))]
 
-    def _demand(self, topics: Sequence[bytes]) -> list[Command]:
-        self._demanded |= dict.fromkeys(topics)
-        return [Subscribe(self._demand_of(topic)) for topic in topics]
+    def _subscribe_broadcast(self, topics: Sequence[bytes]) -> list[Command]:
+        self._broadcast_topics |= dict.fromkeys(topics)
+        return [Subscribe(self._broadcast_name(topic)) for topic in topics]
 
-    def _give_up(self, topics: Sequence[bytes]) -> list[Command]:
-        return [Unsubscribe(self._demand_of(topic)) for topic in _taken(topics, self._demanded)]
+    def _unsubscribe_broadcast(self, topics: Sequence[bytes]) -> list[Command]:
+        return [Unsubscribe(self._broadcast_name(topic)) for topic in _remove_topics(topics, self._broadcast_topics)]
 
-    def _demand_of(self, topic: bytes) -> bytes:
+    def _broadcast_name(self, topic: bytes) -> bytes:
         return (SBE_DEMAND_PREFIX if self._is_sbe and is_whole_in_sbe(topic) else DEMAND_PREFIX) + topic
 
 
-def _taken(topics: Sequence[bytes], held: dict[bytes, None]) -> list[bytes]:
+def _remove_topics(topics: Sequence[bytes], held: dict[bytes, None]) -> list[bytes]:
     """Remove topics from those that are held, and return the removed ones."""
     found = [topic for topic in topics if topic in held]
     for topic in found:

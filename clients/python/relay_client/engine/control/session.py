@@ -15,15 +15,15 @@ from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.engine.control.answers import error_for
 from relay_client.engine.control.commands import Command, EndFeeds, Fail, Reconnect, Resolve, SessionTimes
 from relay_client.engine.control.connection import PROBE_CORRELATION, Connection
-from relay_client.engine.control.requests import RequestTracker, unreached
+from relay_client.engine.control.requests import RequestTracker, unreachable_error
 from relay_client.engine.control.route import Route
 
 __all__ = ["CORRELATION_BYTES", "SessionEngine"]
 
 CORRELATION_BYTES = 4
 
-_SMALL_BYTES = 1_024
-"""No gateway has a lower limit for requests."""
+_ALWAYS_ACCEPTED_BYTES = 1_024
+"""Requests up to this size need no size check, because no gateway has a lower limit."""
 
 
 class SessionEngine:
@@ -55,25 +55,25 @@ class SessionEngine:
         self._requests = RequestTracker(times, address=address)
         self._address = address
         self._count = count
-        self._located: dict[int, int] = {}
-        self._large: dict[int, int] = {}
-        self._updates: dict[int, int] = {}
+        self._probe_deadlines: dict[int, int] = {}
+        self._unchecked_sizes: dict[int, int] = {}
+        self._update_deadlines: dict[int, int] = {}
 
     def start(self, now_ns: int) -> list[Command]:
-        """Return what to do on the first sockets."""
+        """Return the commands that set up the first connection."""
         return self._connection.start(now_ns)
 
     def due_ns(self) -> int:
         """Return when the next timer call is due."""
-        dues = [self._connection.due_ns(), *self._located.values(), *self._updates.values()]
-        requests_ns = self._requests.due_ns(in_force=self._connection.in_force)
+        dues = [self._connection.due_ns(), *self._probe_deadlines.values(), *self._update_deadlines.values()]
+        requests_ns = self._requests.due_ns(is_subscribed=self._connection.is_subscribed)
         return min(dues if requests_ns is None else [*dues, requests_ns])
 
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> list[Command]:
         """Send a query, which resolves with its reply."""
         self._requests.ask(key, message, deadline_ns=deadline_ns, now_ns=now_ns)
-        if (size := 1 + message.ByteSize()) > _SMALL_BYTES:
-            self._large[key] = size
+        if (size := 1 + message.ByteSize()) > _ALWAYS_ACCEPTED_BYTES:
+            self._unchecked_sizes[key] = size
         return self.on_timer(now_ns)
 
     def watch(
@@ -84,16 +84,16 @@ class SessionEngine:
         submitted: request_pb2.SubmitHistoricalRequest | None = None,
         deadline_ns: int,
         now_ns: int,
-        is_impatient: bool = False,
+        fails_fast: bool = False,
     ) -> list[Command]:
-        """Await a request's end; resolved with its notification."""
+        """Start waiting for a history request to end. The key resolves with its notification."""
         self._requests.watch(
-            key, request_id, submitted=submitted, deadline_ns=deadline_ns, now_ns=now_ns, is_impatient=is_impatient
+            key, request_id, submitted=submitted, deadline_ns=deadline_ns, now_ns=now_ns, fails_fast=fails_fast
         )
         return self.on_timer(now_ns)
 
     def hold(self, topics: Sequence[bytes], now_ns: int) -> list[Command]:
-        """Subscribe to topics of live feeds, until released; :class:`InForce` follows."""
+        """Subscribe to topics of live feeds, until released; :class:`SubscriptionsConfirmed` follows."""
         return [*self._connection.hold(topics, now_ns), *self.on_timer(now_ns)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
@@ -101,58 +101,58 @@ class SessionEngine:
         return self._connection.release(topics)
 
     def on_broadcast_opening(self, udp_port: int, now_ns: int) -> list[Command]:
-        """A UDP socket waits for the relay's stream; a unicast one is requested for ``udp_port``."""
+        """Start waiting for the gateway's UDP stream; with ``udp_port``, request a unicast stream to that port."""
         self.route.on_opening(udp_port)
         return self.hold([], now_ns) if udp_port else []
 
     def on_broadcast_opened(self, now_ns: int) -> list[Command]:
-        """The relay's broadcast is open."""
+        """Start switching the live topics to the broadcast that has just been opened."""
         self._count(f"{self.route.candidate}.joined")
-        return [*self._connection.pass_again(self.route.on_opened(), now_ns), *self.on_timer(now_ns)]
+        return [*self._connection.confirm_again(self.route.on_opened(), now_ns), *self.on_timer(now_ns)]
 
     def on_broadcast_refused(self, reason: str) -> list[Command]:
-        """The relay's broadcast cannot be read."""
+        """Handle a broadcast that could not be opened, by trying the next transport."""
         self._count(f"{self.route.candidate}.refused")
         return self.route.on_refused(reason)
 
     def on_broadcast_lapped(self, now_ns: int) -> list[Command]:
-        """The relay has overwritten unread records; the feeds recover what they missed."""
+        """Make the feeds recover the records that the broadcast overwrote before they were read."""
         self._count(f"{self.route.candidate}.lapped")
-        return self._connection.pass_again(self.route.on_lapped(now_ns), now_ns, was_cut=True)
+        return self._connection.confirm_again(self.route.on_lapped(now_ns), now_ns, was_interrupted=True)
 
     def on_broadcast_lost(self, reason: str, now_ns: int, *, is_gone: bool) -> list[Command]:
-        """The relay's broadcast is unusable, for example because the relay has stopped."""
+        """Fall back to TCP from a broadcast that is unusable, for example because the gateway has stopped."""
         self._count(f"{self.route.candidate}.left")
-        return self._connection.pass_again(self.route.on_lost(reason, is_gone=is_gone), now_ns, was_cut=True)
+        return self._connection.confirm_again(self.route.on_lost(reason, is_gone=is_gone), now_ns, was_interrupted=True)
 
     def on_received(self, now_ns: int) -> None:
         """Note that the relay is alive, for live messages that bypass :meth:`on_published`."""
         self._connection.on_received(now_ns)
 
     def locate(self, key: int, *, deadline_ns: int, now_ns: int) -> list[Command]:
-        """Await a probe reply; a cached one is returned with its server time advanced."""
+        """Resolve the key with the gateway's probe reply; at once, with its server time advanced, if one is cached."""
         reported = self._connection.reported(now_ns)
         if reported is not None:
             return [Resolve(key, reported)]
-        self._located[key] = deadline_ns
+        self._probe_deadlines[key] = deadline_ns
         return []
 
     def next_update(self, key: int, *, deadline_ns: int, now_ns: int) -> list[Command]:
-        """Await the next update of the symbols."""
+        """Resolve the key at the next update of the symbol metadata."""
         del now_ns
-        self._updates[key] = deadline_ns
+        self._update_deadlines[key] = deadline_ns
         return []
 
     def forget(self, key: int, now_ns: int) -> list[Command]:
-        """Stop waiting under this key."""
+        """Cancel the query or the wait that a key identifies."""
         del now_ns
         self._requests.forget(key)
-        self._located.pop(key, None)
-        self._updates.pop(key, None)
+        self._probe_deadlines.pop(key, None)
+        self._update_deadlines.pop(key, None)
         return []
 
     def on_unsent(self, correlation: int, now_ns: int) -> None:
-        """A message could not go out: there is no connection now."""
+        """Schedule a retry of a message that could not be sent for lack of a connection."""
         if correlation == PROBE_CORRELATION:
             self._connection.on_unsent(now_ns)
         else:
@@ -175,8 +175,8 @@ class SessionEngine:
         if not isinstance(envelope.message, request_pb2.ProbeReply):
             return []
         commands = self._connection.on_probe_reply(envelope.message, now_ns)
-        located = self._located
-        self._located = {}
+        located = self._probe_deadlines
+        self._probe_deadlines = {}
         return [*commands, *(Resolve(key, envelope.message) for key in located)]
 
     def on_published(self, frames: Sequence[bytes], now_ns: int) -> list[Command]:
@@ -201,31 +201,33 @@ class SessionEngine:
             case request_pb2.HistoryReadyNotification():
                 return self._requests.on_ended(message)
             case market_pb2.SymbolMetadataUpdated():
-                updates = self._updates
-                self._updates = {}
+                updates = self._update_deadlines
+                self._update_deadlines = {}
                 return [Resolve(key, message) for key in updates]
         return []
 
     def on_timer(self, now_ns: int) -> list[Command]:
-        """Send what is due, fail what is late, and reconnect after silence."""
+        """Send due requests, fail those past their deadline, and reconnect if heartbeats have timed out."""
         commands = self._connection.on_timer(now_ns)
         if any(isinstance(command, Reconnect) for command in commands):
             self._count("reconnected")
         commands += self._refuse_oversized(now_ns)
-        commands += self._requests.on_timer(now_ns, in_force=self._connection.in_force, unchecked=self._large)
-        for waiting in (self._located, self._updates):
+        commands += self._requests.on_timer(
+            now_ns, is_subscribed=self._connection.is_subscribed, unchecked=self._unchecked_sizes
+        )
+        for waiting in (self._probe_deadlines, self._update_deadlines):
             for key in [key for key, deadline_ns in waiting.items() if now_ns >= deadline_ns]:
                 del waiting[key]
-                commands.append(Fail(key, unreached("did not answer", self._address)))
+                commands.append(Fail(key, unreachable_error("did not answer", self._address)))
         return commands
 
     def _refuse_oversized(self, now_ns: int) -> list[Command]:
-        """The gateway would drop the connection instead of answering."""
-        if not self._large or (reported := self._connection.reported(now_ns)) is None:
+        """Fail requests above the gateway's size limit, since the gateway would disconnect instead of answering."""
+        if not self._unchecked_sizes or (reported := self._connection.reported(now_ns)) is None:
             return []
         commands: list[Command] = []
-        large = self._large
-        self._large = {}
+        large = self._unchecked_sizes
+        self._unchecked_sizes = {}
         limit = reported.request_bytes_max
         for key, size in large.items():
             if 0 < limit < size:
@@ -238,6 +240,10 @@ class SessionEngine:
         if not passed:
             return []
         self._count("barrier_passed")
-        self._requests.on_connected_anew(now_ns)
+        self._requests.on_reconnected(now_ns)
         refused = self._refuse_oversized(now_ns)
-        return [*passed, *refused, *self._requests.on_timer(now_ns, in_force=True, unchecked=self._large)]
+        return [
+            *passed,
+            *refused,
+            *self._requests.on_timer(now_ns, is_subscribed=True, unchecked=self._unchecked_sizes),
+        ]

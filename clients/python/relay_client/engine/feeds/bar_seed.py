@@ -27,7 +27,7 @@ def start_ns_of(bar: Bar) -> int:
 
 
 class BarSeed:
-    """Holds the incomplete bars of one topic for a while, until the first complete one has come.
+    """Holds one topic's incomplete first bars briefly, and completes them with the exchange's data.
 
     Args:
         began_ns: when the subscription began. Bars that had ended by then are passed on as they are.
@@ -37,18 +37,18 @@ class BarSeed:
         self._began_ns = began_ns
         self._held: deque[tuple[Bar, int]] = deque()
         self._seed: tuple[Bar, Bar] | None = None
-        self._shown: Bar | None = None
+        self._delivered_incomplete: Bar | None = None
         self._is_asking = self._is_over = self._has_failed = False
         self._due_ns = 0
         self._pause_ns = _PAUSE_NS
 
     @property
     def is_done(self) -> bool:
-        """Whether it will pass every further bar on unchanged."""
+        """Whether all further bars can be delivered unchanged."""
         return self._is_over and not self._held
 
     def take(self, bar: Bar, now_ns: int) -> None:
-        """Take a live bar. It replaces a running one of its bucket that is still held."""
+        """Queue a live bar. It replaces a queued running bar with the same start."""
         if self._held and not self._held[-1][0].is_final and self._held[-1][0].start == bar.start:
             now_ns = self._held.pop()[1]
         self._held.append((bar, now_ns))
@@ -58,26 +58,26 @@ class BarSeed:
         ready = []
         while self._held:
             bar, since_ns = self._held[0]
-            whole = self._completed(bar) if self._is_wanted(bar) else bar
+            whole = self._completed(bar) if self._needs_completion(bar) else bar
             if whole is None and not self._has_failed and now_ns < since_ns + _HOLD_NS:
                 break
             self._held.popleft()
             ready.append(whole or bar)
             if self._is_current(bar):
                 self._is_over = self._is_over or not bar.incomplete
-                self._shown = None if whole or bar.is_final else bar
+                self._delivered_incomplete = None if whole or bar.is_final else bar
         return ready
 
     def question(self, now_ns: int) -> Bar | None:
-        """Return a bar to ask the exchange for, as it was at its last trade."""
-        bar = self._held[0][0] if self._held else self._shown
-        if bar is None or self._is_asking or now_ns < self._due_ns or not self._is_wanted(bar):
+        """Return the incomplete bar, if any, to request from the exchange now, as of the bar's last trade."""
+        bar = self._held[0][0] if self._held else self._delivered_incomplete
+        if bar is None or self._is_asking or now_ns < self._due_ns or not self._needs_completion(bar):
             return None
         self._is_asking = True
         return bar
 
     def on_answer(self, asked: Bar, whole: Bar | None, now_ns: int, *, is_final: bool = False) -> None:
-        """Take the exchange's bar, or None after a failure, which ``is_final`` if asking again is of no use."""
+        """Store the exchange's complete bar. ``whole`` is None after a failure, and ``is_final`` stops the retries."""
         self._is_asking = False
         self._has_failed = whole is None
         self._due_ns = now_ns + self._pause_ns
@@ -85,13 +85,17 @@ class BarSeed:
         self._is_over = self._is_over or is_final
         if whole is not None:
             self._seed = asked, whole
-            if self._shown is not None and not self._held and self._completed(self._shown):
-                self.take(self._shown, now_ns)
+            if (
+                self._delivered_incomplete is not None
+                and not self._held
+                and self._completed(self._delivered_incomplete)
+            ):
+                self.take(self._delivered_incomplete, now_ns)
 
     def _is_current(self, bar: Bar) -> bool:
         return start_ns_of(bar) + bar.period_seconds * SECOND_NS > self._began_ns
 
-    def _is_wanted(self, bar: Bar) -> bool:
+    def _needs_completion(self, bar: Bar) -> bool:
         has_ids = bar.trades is not None and (bar.last_trade_id or "").isdecimal()
         return bar.incomplete and has_ids and not self._is_over and self._is_current(bar)
 
@@ -100,11 +104,12 @@ class BarSeed:
             return None
         base, whole = self._seed
         added = (bar.trades or 0) - (base.trades or 0)
-        # Otherwise a trade is missing since, or an earlier one has come that the exchange's bar already holds.
+        # The trade count and the last id must have grown equally. Otherwise a trade is missing, or a late one would be
+        # counted twice because the exchange's bar already includes it.
         if not 0 <= added == int(bar.last_trade_id or 0) - int(base.last_trade_id or 0):
             return None
         sums = {
-            name: _moved(*(getattr(one, name) for one in (whole, base, bar)))
+            name: _add_increase(*(getattr(one, name) for one in (whole, base, bar)))
             for name in ("volume", "quote_volume", "buy_volume", "sell_volume")
         }
         return replace(
@@ -121,5 +126,5 @@ class BarSeed:
         )
 
 
-def _moved(whole: Decimal | None, before: Decimal | None, now: Decimal | None) -> Decimal | None:
+def _add_increase(whole: Decimal | None, before: Decimal | None, now: Decimal | None) -> Decimal | None:
     return None if whole is None or before is None or now is None else _EXACT.add(whole, _EXACT.subtract(now, before))

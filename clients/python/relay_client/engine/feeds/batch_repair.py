@@ -1,4 +1,4 @@
-"""Takes the tick batches of a repair's answer."""
+"""Applies the tick batches that a repair returns."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from relay_client.engine.feeds.trade_ids import TradeIds
 __all__ = ["fill_holes", "messages_of"]
 
 _SIGN_BYTES = tuple(8 * TickRow._fields.index(name) + 7 for name in ("time_ns", "received_ns", "published_ns"))
-"""Of the fields that are unsigned in a message."""
+"""Offsets in a row of the sign bytes of the time fields, which must not be negative in a message."""
 
 
 def fill_holes(batch: bytes, stream: Stream, ids: TradeIds) -> list[bytes] | None:
-    """Note the awaited rows of a batch as received, and return them, a span at a time.
+    """Record the batch's rows that were missing as received, and return them as runs of consecutive rows.
 
-    Return None if its rows have to be taken one by one: they are not consecutive live trades, or their stamps and ids
+    Return None if the rows must be handled one by one: they are not consecutive live trades, or their stamps and ids
     disagree about what is missing.
     """
     (first, last) = batch_ends(batch)
@@ -32,7 +32,7 @@ def fill_holes(batch: bytes, stream: Stream, ids: TradeIds) -> list[bytes] | Non
         and high < stream.next
         and not any(flag & BACKFILL for flag in set(flags))
         and all(batch[HEADER.size + at :: ROW.size].isascii() for at in _SIGN_BYTES)
-        and ids.wanted(first.number, last.number) == [(start + shift, end + shift) for start, end in holes]
+        and ids.missing(first.number, last.number) == [(start + shift, end + shift) for start, end in holes]
         and not (ids.lost.present(first.number, last.number) or stream.lost.present(low, high))
         and not ids.declared.present(first.number, last.number)
     )

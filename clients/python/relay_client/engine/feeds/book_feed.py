@@ -1,4 +1,4 @@
-"""A client's copy of one book. Any doubt makes it unavailable, until a snapshot comes (proto/spec/0032)."""
+"""A client's copy of one book. After any possible loss it is unavailable until the next snapshot (spec 0032)."""
 
 from __future__ import annotations
 
@@ -12,18 +12,21 @@ from relay.model.kinds.registry import BOOK
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import market_pb2
 from relay.protocol.v1.book_pb2 import BookUpdate
-from relay_client.engine.feeds.joiner import Joiner
 from relay_client.engine.feeds.loss_tracker import FeedCounters
+from relay_client.engine.feeds.snapshot_requester import SnapshotRequester
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable
 
 __all__ = ["BookShape", "SubscribedBook", "joined_update"]
 
 _BUFFERED_MAX = 2_000
-"""Messages that wait for a snapshot. It is newer than the request, so the oldest are not needed."""
+"""The most deltas buffered while a snapshot is pending.
+
+The snapshot is newer than its request, so the oldest deltas can be dropped.
+"""
 _PARTS_MAX = 400
-_LATE_NS = 500_000_000
-_FOREIGN_NS = 3_000_000_000
+_UPDATE_TIMEOUT_NS = 500_000_000
+_PUBLISHER_CHANGE_NS = 3_000_000_000
 
 
 class BookShape(NamedTuple):
@@ -34,25 +37,29 @@ class BookShape(NamedTuple):
 
 
 class _CatchUp(NamedTuple):
-    """The exchange times of a successor's first book and of the subscriber's, and until when it may stay behind."""
+    """The wait for a new publisher whose book is behind the one already delivered.
+
+    The fields are the exchange times of its first book and of the delivered book, and the deadline of the wait.
+    """
 
     first_ns: int
     time_ns: int
     until_ns: int
 
     def ends_at(self, book_ns: int) -> bool:
-        """Return whether the successor's book of this time is to be shown.
+        """Return whether the new publisher's book of this exchange time ends the wait and is delivered.
 
-        The first book of a quiet market may be of any age. An update cannot be, unless the subscriber's was misdated.
+        An update that is far behind also ends it, since the delivered book must then have been misdated. That does not
+        hold for the first book, which may be of any age in a quiet market.
         """
-        return book_ns >= self.time_ns or self.first_ns < book_ns < self.time_ns - _FOREIGN_NS
+        return book_ns >= self.time_ns or self.first_ns < book_ns < self.time_ns - _PUBLISHER_CHANGE_NS
 
 
 class SubscribedBook:
     """State of ``TICKER|book`` or of a depth topic in one subscription.
 
     Args:
-        changed: a conflating feed enters itself here, and delivers at :meth:`deliver`.
+        changed: the books with undelivered changes. A conflating book adds itself, and waits for :meth:`deliver`.
     """
 
     def __init__(
@@ -69,7 +76,7 @@ class SubscribedBook:
         self._out = out
         self._counters = counters
         self._shape = BookShape(topic.depth[0], is_conflating=False) if topic.depth else shape
-        self._is_whole_each_time = topic.depth is not None
+        self._is_snapshot_topic = topic.depth is not None
         self._changed = changed
         self._levels: PriceLevels | None = None
         self._bounds: Bounds = UNBOUNDED
@@ -77,18 +84,20 @@ class SubscribedBook:
         self._unit = ""
         self._last = BookUpdate()
         self._epoch = self._sequence = self._attempt = self._heard_ns = 0
-        self._promised = 0, 0
+        self._announced_update = 0, 0
         self._catch_up: _CatchUp | None = None
         self._parts: list[BookUpdate] = []
-        self._answer: list[BookUpdate] = []
+        self._snapshot_parts: list[BookUpdate] = []
         self._buffered: deque[BookUpdate] = deque(maxlen=_BUFFERED_MAX)
         self._reason = ""
-        self._is_awaiting = False
+        self._expects_published_snapshot = False
         self.needs_snapshot = False
-        self.joiner = None if topic.depth else Joiner(topic.feed, self._is_lost, self._on_answer)
+        self.snapshot_requester = (
+            None if topic.depth else SnapshotRequester(topic.feed, self._must_request_snapshot, self._on_snapshot_part)
+        )
 
     def take(self, message: BookUpdate, now_ns: int) -> None:
-        """Take a published message."""
+        """Check a published update's sequence number and apply it, or buffer it until a snapshot arrives."""
         stamp = message.stamp
         epoch = stamp.publisher_epoch
         sequence = stamp.topic_sequence
@@ -101,7 +110,7 @@ class SubscribedBook:
             return
         elif sequence > self._sequence + 1:
             self._parts = []
-            if self._levels is not None and not self._is_whole_each_time:
+            if self._levels is not None and not self._is_snapshot_topic:
                 self._counters.lost += sequence - self._sequence - 1
                 self.lose(f"{sequence - self._sequence - 1} updates did not reach this client")
         self._epoch = epoch
@@ -109,10 +118,10 @@ class SubscribedBook:
         self._heard_ns = now_ns
         if self._levels is None and message.kind == BookUpdate.DELTA:
             self._buffered.append(message)
-            if self._is_awaiting and self.joiner:
-                self._is_awaiting = False
-                self.joiner.hurry()
-        elif parts := _assembled(self._parts, message):
+            if self._expects_published_snapshot and self.snapshot_requester:
+                self._expects_published_snapshot = False
+                self.snapshot_requester.shorten_backoff()
+        elif parts := _assemble_parts(self._parts, message):
             self._apply(parts)
         elif not self._parts:
             self.lose("a part of an update did not reach this client")
@@ -120,7 +129,7 @@ class SubscribedBook:
     def lose(self, reason: str) -> None:
         """Make the book unavailable, and ask for a snapshot."""
         self._catch_up = None
-        self._is_awaiting = False
+        self._expects_published_snapshot = False
         if self._levels is not None or reason != self._reason:
             self._changed.pop(self, None)
             self._levels = None
@@ -128,31 +137,32 @@ class SubscribedBook:
             self._out.append(BookUnavailable(self._ticker, reason, self._last.timestamp))
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
-        """Take an accepted heartbeat of an ingestor. It shows a change of publisher, and the loss of last updates."""
+        """Use an ingestor's heartbeat to detect a change of publisher, or the loss of the latest updates."""
         if self._levels is None:
-            if heartbeat.state == market_pb2.Heartbeat.UP and self.joiner:
-                self._is_awaiting = False
-                self.joiner.hurry()
+            if heartbeat.state == market_pb2.Heartbeat.UP and self.snapshot_requester:
+                self._expects_published_snapshot = False
+                self.snapshot_requester.shorten_backoff()
             elif heartbeat.reason:
-                was_awaiting = self._is_awaiting
+                was_awaiting = self._expects_published_snapshot
                 self.lose(heartbeat.reason)
-                self._is_awaiting = was_awaiting
+                self._expects_published_snapshot = was_awaiting
         elif heartbeat.epoch != self._epoch:
             self.lose("another ingestor has taken the book over")
         elif heartbeat.state == market_pb2.Heartbeat.CONNECTING and 0 < self._attempt < heartbeat.attempt:
-            # An attempt that was cut for a handover has published no end, and the feed may return to its ingestor.
+            # The feed has returned to the same ingestor after a handover. Its earlier attempt published no end, so only
+            # the attempt number shows the restart.
             self.lose("the feed has started again")
         elif self._catch_up is not None and now_ns >= self._catch_up.until_ns:
             self.deliver()
-        elif not self._is_whole_each_time and heartbeat.last_trade_id.isdecimal():
-            number, since_ns = self._promised
+        elif not self._is_snapshot_topic and heartbeat.last_trade_id.isdecimal():
+            number, since_ns = self._announced_update
             if number <= self._last.number:
-                self._promised = int(heartbeat.last_trade_id), now_ns
-            elif now_ns - since_ns >= _LATE_NS:
+                self._announced_update = int(heartbeat.last_trade_id), now_ns
+            elif now_ns - since_ns >= _UPDATE_TIMEOUT_NS:
                 self.lose("the last updates did not reach this client")
 
     def on_timer(self) -> None:
-        """Deliver the snapshot that is due after an overrun. A successor that catches up ends with one anyway."""
+        """Deliver a snapshot after a buffer overrun, unless one will follow when a new publisher has caught up."""
         if self.needs_snapshot and self._catch_up is None:
             self.deliver()
 
@@ -167,7 +177,7 @@ class SubscribedBook:
         if self._shape is not None:
             sequence = last.sequence if last.HasField("sequence") else None
             depth = self._shape.depth
-            # A book that is asked for with fewer levels than the feed has ends at its own depth.
+            # Narrow the book's known price range to the feed's depth, unless the requested depth is within it.
             bounds = self._bounds if 0 < depth <= self._depth else narrowed(levels, self._bounds, self._depth)
             book = Book(self._ticker, levels, depth, last.timestamp, last.received_at, sequence, bounds, self._unit)
             self._out.append(book)
@@ -203,22 +213,24 @@ class SubscribedBook:
         if self in self._changed:
             del self._changed[self]
             self.deliver()
-        self._catch_up = self._catch_up or _CatchUp(first.timestamp, self._last.timestamp, now_ns + _FOREIGN_NS)
+        self._catch_up = self._catch_up or _CatchUp(
+            first.timestamp, self._last.timestamp, now_ns + _PUBLISHER_CHANGE_NS
+        )
 
-    def _is_lost(self) -> bool:
-        return self._levels is None and not self._is_awaiting
+    def _must_request_snapshot(self) -> bool:
+        return self._levels is None and not self._expects_published_snapshot
 
     def _is_outdated(self, message: BookUpdate, now_ns: int) -> bool:
-        return message.attempt < self._attempt and now_ns - self._heard_ns < _FOREIGN_NS
+        return message.attempt < self._attempt and now_ns - self._heard_ns < _PUBLISHER_CHANGE_NS
 
-    def _on_answer(self, message: BookUpdate, now_ns: int) -> None:
-        if self._levels is not None or not (parts := _assembled(self._answer, message)):
+    def _on_snapshot_part(self, message: BookUpdate, now_ns: int) -> None:
+        if self._levels is not None or not (parts := _assemble_parts(self._snapshot_parts, message)):
             return
         stamp = message.stamp
         buffered = list(self._buffered)
         if stamp.publisher_epoch == self._epoch and self._sequence > stamp.topic_sequence:
             later = [one for one in buffered if one.stamp.topic_sequence > stamp.topic_sequence]
-            # The stream is ahead, so the answer helps only if every message since then is a buffered delta.
+            # The snapshot is older than the stream, so it is usable only if every later message is a buffered delta.
             if message.kind == BookUpdate.INVALID or len(later) != self._sequence - stamp.topic_sequence:
                 return
         self._epoch = stamp.publisher_epoch
@@ -235,11 +247,11 @@ class SubscribedBook:
         levels = self._levels
         if kind := last.kind:
             self._attempt = last.attempt
-            self._promised = (0, 0)
+            self._announced_update = (0, 0)
             self._buffered.clear()
             if kind == BookUpdate.INVALID:
                 self.lose(last.reason)
-                self._is_awaiting = True
+                self._expects_published_snapshot = True
                 return
         try:
             if kind or levels is None:
@@ -270,7 +282,7 @@ class SubscribedBook:
 
 
 def _bounds_of(update: BookUpdate) -> Bounds:
-    """Return a snapshot's bounds."""
+    """Return the price range within which a snapshot has every level."""
     low, high = (getattr(update, name) if update.HasField(name) else None for name in ("complete_from", "complete_to"))
     return low, high
 
@@ -290,8 +302,8 @@ def joined_update(head: BookUpdate, parts: Sequence[BookUpdate]) -> BookUpdate:
     return whole
 
 
-def _assembled(parts: list[BookUpdate], message: BookUpdate) -> Sequence[BookUpdate]:
-    """Collect an update's parts, and return them with the last. A part out of turn empties the list."""
+def _assemble_parts(parts: list[BookUpdate], message: BookUpdate) -> Sequence[BookUpdate]:
+    """Collect an update's parts, and return all once the last arrives. A part out of order discards them."""
     if not message.part:
         parts.clear()
         if not message.more:

@@ -12,13 +12,13 @@ from relay.protocol.topics import MarketTopic, StatisticsTopic, heartbeat_topic,
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.bar_feed import BarFeed
 from relay_client.engine.feeds.book_feed import BookShape, SubscribedBook
-from relay_client.engine.feeds.joiner import Joiner
 from relay_client.engine.feeds.liveness import Liveness
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.plain_feed import PlainFeed
 from relay_client.engine.feeds.publishers import FeedPublishers
 from relay_client.engine.feeds.quote_feed import QuoteFeed
-from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairRequest
+from relay_client.engine.feeds.snapshot_requester import SnapshotRequester
 from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
 from relay_client.engine.feeds.trade_ids import number_of
 from relay_client.values.feed_events import FeedState, Gap, StateChanged
@@ -34,12 +34,12 @@ __all__ = ["Feed", "FeedGroup"]
 
 Feed = TickFeed | BarFeed | PlainFeed
 Handler = Callable[[Any, int], None]
-_WITHOUT_BOOK = (FeedState.DOWN, FeedState.NO_BEATS, FeedState.RELAY_AWAY)
+_STATES_WITHOUT_BOOK = (FeedState.DOWN, FeedState.NO_BEATS, FeedState.RELAY_AWAY)
 
 
 @dataclass(slots=True)
-class _Line:
-    """The topics of one of the relay's feeds. Its heartbeats, and the gaps of ticks, come with any of them."""
+class _FeedTopics:
+    """The subscribed topics of one feed. They share its heartbeats and, for ticks, its gap messages."""
 
     liveness: Liveness
     gaps: PlainFeed | None = None
@@ -47,31 +47,31 @@ class _Line:
     received: int = 0
     ticks: TickFeed | None = None
     books: dict[str, SubscribedBook] = field(default_factory=dict)
-    rivalry: FeedPublishers = field(default_factory=FeedPublishers)
+    publisher_tracker: FeedPublishers = field(default_factory=FeedPublishers)
 
     def all_feeds(self) -> list[Feed]:
         return [*([self.gaps] if self.gaps else []), *self.feeds.values()]
 
     def on_publisher(self, heartbeat: market_pb2.Heartbeat, now_ns: int, *, is_accepted: bool) -> None:
-        """Take an ingestor's heartbeat, by which a second publisher is noticed."""
-        if self.ticks is not None and self.rivalry.take(heartbeat, now_ns, is_accepted=is_accepted):
-            self.ticks.on_second_publisher(is_present=self.rivalry.is_present)
+        """Use an ingestor's heartbeat to detect a second publisher, and to record how far the feed has got."""
+        if self.ticks is not None and self.publisher_tracker.take(heartbeat, now_ns, is_accepted=is_accepted):
+            self.ticks.on_second_publisher(has_second_publisher=self.publisher_tracker.has_second_publisher)
         for feed in self.feeds.values():
             if is_accepted and isinstance(feed, PlainFeed):
-                feed.on_reached(heartbeat.epoch, number_of(heartbeat.last_trade_id) or 0)
+                feed.on_last_number(heartbeat.epoch, number_of(heartbeat.last_trade_id) or 0)
 
 
 class FeedGroup:
     """State of one subscription; called by one thread.
 
     Args:
-        is_scaled: numbers of ticks.
-        is_strict: ticks in the order of their ids.
-        shape: of books, if they are delivered instead of their updates.
+        is_scaled: whether ticks have scaled integers instead of decimals.
+        is_strict: whether ticks are delivered in the order of their ids.
+        shape: the depth and conflation of books, if whole books are delivered instead of updates.
 
     Attributes:
         out: data and events, in order; the caller clears the list.
-        handlers: what to call with a message of a wire topic, and the time.
+        handlers: by wire topic, the function to call with each message and the time.
         lane_ticks: ticks and quotes that came by lanes, which :meth:`counters` does not include.
         is_busy: whether a feed waited for something at the last :meth:`on_timer`.
     """
@@ -80,13 +80,13 @@ class FeedGroup:
         self, rules: FeedRules, *, is_scaled: bool = False, is_strict: bool = False, shape: BookShape | None = None
     ) -> None:
         self._shape = shape
-        self._is_in_force = False
-        self._joiners: dict[str, Joiner] = {}
+        self._is_subscribed = False
+        self._snapshot_requesters: dict[str, SnapshotRequester] = {}
         self._changed: dict[SubscribedBook, None] = {}
         self._rules = rules
         self._is_scaled = is_scaled
         self._is_strict = is_strict
-        self._lines: dict[str, _Line] = {}
+        self._topics_by_feed: dict[str, _FeedTopics] = {}
         self._counters: dict[str, FeedCounters] = {}
         self._gap_topics: set[str] = set()
         self._has_start = False
@@ -98,26 +98,28 @@ class FeedGroup:
 
     @property
     def topics(self) -> list[str]:
-        """The topics that were asked for."""
-        of_lines = [topic for line in self._lines.values() for topic in (*line.feeds, *line.books)]
-        return [*of_lines, *sorted(self._gap_topics), *self._statistics]
+        """The topics that the user has subscribed to."""
+        of_feeds = [
+            topic for feed_topics in self._topics_by_feed.values() for topic in (*feed_topics.feeds, *feed_topics.books)
+        ]
+        return [*of_feeds, *sorted(self._gap_topics), *self._statistics]
 
     def counters(self) -> dict[str, FeedCounters]:
-        """Return a copy of what was counted for each topic asked for, also those removed since."""
+        """Return a copy of each topic's counters, including topics that have been removed."""
         return {topic: replace(counters) for topic, counters in self._counters.copy().items()}
 
     def states(self) -> dict[str, str]:
         """Return each feed's state, by its name."""
-        return {ticker: str(line.liveness.state) for ticker, line in self._lines.copy().items()}
+        return {ticker: str(feed_topics.liveness.state) for ticker, feed_topics in self._topics_by_feed.copy().items()}
 
     def add(self, topic: MarketTopic | StatisticsTopic, *, start_ns: int | None, now_ns: int) -> list[bytes]:
-        """Begin a topic; return the wire topics to subscribe."""
+        """Add a topic; return the wire topics to subscribe."""
         if isinstance(topic, StatisticsTopic):
             return self._add_statistics(str(topic))
         text = str(topic)
         before = set(self.handlers)
         self._has_start |= start_ns is not None
-        line = self._lines.get(topic.feed) or self._begin_line(topic.feed, now_ns)
+        feed_topics = self._topics_by_feed.get(topic.feed) or self._add_feed(topic.feed, now_ns)
         counters = self._counters.setdefault(text, FeedCounters())
         if topic.kind == "gap":
             self._gap_topics.add(text)
@@ -131,15 +133,15 @@ class FeedGroup:
                 is_strict=self._is_strict,
                 start_ns=start_ns,
             )
-            line.feeds[text] = line.ticks = feed
+            feed_topics.feeds[text] = feed_topics.ticks = feed
             self.handlers[text.encode()] = feed.take
         elif topic.kind == BOOK.name or topic.depth:
             book = SubscribedBook(topic, self._shape, out=self.out, counters=counters, changed=self._changed)
-            line.books[text] = book
+            feed_topics.books[text] = book
             self.handlers[text.encode()] = book.take
-            self._joiners |= {text: book.joiner} if book.joiner else {}
+            self._snapshot_requesters |= {text: book.snapshot_requester} if book.snapshot_requester else {}
         elif topic.kind == "ohlc":
-            line.feeds[text] = bars = BarFeed(
+            feed_topics.feeds[text] = bars = BarFeed(
                 text,
                 is_repairing=self._rules.is_repairing,
                 out=self.out,
@@ -149,7 +151,7 @@ class FeedGroup:
             self.handlers[text.encode()] = bars.take
         else:
             kind = KINDS.get(topic.kind)
-            line.feeds[text] = plain = (QuoteFeed if kind is QUOTE else PlainFeed)(
+            feed_topics.feeds[text] = plain = (QuoteFeed if kind is QUOTE else PlainFeed)(
                 text,
                 rules=self._rules if kind and kind.is_repaired else replace(self._rules, is_repairing=False),
                 out=self.out,
@@ -158,39 +160,45 @@ class FeedGroup:
             )
             self.handlers[text.encode()] = plain.take
             if kind and kind.has_state:
-                self._joiners[text] = Joiner(topic.feed, lambda: plain.is_stale, plain.take_current)
-        # Data before heartbeats: what a first heartbeat names was published before anything that is missed.
+                self._snapshot_requesters[text] = SnapshotRequester(
+                    topic.feed, lambda: plain.is_stale, plain.take_current
+                )
+        # Subscribe to heartbeats last, so that all data published after the first heartbeat reaches this client.
         return sorted(set(self.handlers) - before, key=heartbeat_topic(topic.feed).encode().__eq__)
 
     def remove(self, topic: MarketTopic | StatisticsTopic) -> list[bytes]:
-        """End a topic; return the wire topics to unsubscribe."""
+        """Remove a topic; return the wire topics to unsubscribe."""
         if isinstance(topic, StatisticsTopic):
             was_there = self._statistics.pop(str(topic), None) is not None
             self.handlers.pop(str(topic).encode(), None)
             return [str(topic).encode()] if was_there else []
         text = str(topic)
         name = topic.feed
-        line = self._lines.get(name)
+        feed_topics = self._topics_by_feed.get(name)
         before = set(self.handlers)
-        if line is None:
+        if feed_topics is None:
             return []
         self._gap_topics.discard(text)
         if topic.kind == "tick":
-            line.ticks = None
-        if (line.feeds.pop(text, None) or line.books.pop(text, None)) is not None:
+            feed_topics.ticks = None
+        if (feed_topics.feeds.pop(text, None) or feed_topics.books.pop(text, None)) is not None:
             self.handlers.pop(text.encode(), None)
-        if (joiner := self._joiners.pop(text, None)) is not None:
-            self.handlers.pop(joiner.topic, None)
-        if not line.feeds and not line.books and not (line.gaps and line.gaps.topic in self._gap_topics):
-            del self._lines[name]
-            for companion in (heartbeat_topic(name), *([line.gaps.topic] if line.gaps else [])):
+        if (snapshot_requester := self._snapshot_requesters.pop(text, None)) is not None:
+            self.handlers.pop(snapshot_requester.topic, None)
+        if (
+            not feed_topics.feeds
+            and not feed_topics.books
+            and not (feed_topics.gaps and feed_topics.gaps.topic in self._gap_topics)
+        ):
+            del self._topics_by_feed[name]
+            for companion in (heartbeat_topic(name), *([feed_topics.gaps.topic] if feed_topics.gaps else [])):
                 del self.handlers[companion.encode()]
         return sorted(before - set(self.handlers))
 
     def use_lane(self, topic: bytes, lane: TopicLane | None) -> None:
         """Set or remove the lane of a topic of ticks or quotes."""
         text = topic.decode()
-        feed = self._lines[text.removesuffix("|tick")].feeds.get(text)
+        feed = self._topics_by_feed[text.removesuffix("|tick")].feeds.get(text)
         if isinstance(feed, TickFeed | QuoteFeed):
             feed.use_lane(lane)
 
@@ -205,61 +213,61 @@ class FeedGroup:
             self._changed.popitem()[0].deliver()
 
     def on_overrun(self) -> None:
-        """Updates of books were dropped on their way to the user, so each book starts again with a snapshot."""
-        for line in self._lines.values():
-            for book in line.books.values():
+        """Schedule a snapshot of each book, because the subscription's buffer has dropped book updates."""
+        for feed_topics in self._topics_by_feed.values():
+            for book in feed_topics.books.values():
                 book.needs_snapshot = True
 
-    def join_requests(self, now_ns: int) -> tuple[list[bytes], list[bytes]]:
+    def snapshot_requests(self, now_ns: int) -> tuple[list[bytes], list[bytes]]:
         """Return the snapshot topics to subscribe now, and those to unsubscribe."""
         begun = []
         ended = []
-        if self._is_in_force:
-            for joiner in self._joiners.values():
-                before = joiner.topic
-                joiner.on_timer(now_ns)
-                if before and joiner.topic != before:
+        if self._is_subscribed:
+            for snapshot_requester in self._snapshot_requesters.values():
+                before = snapshot_requester.topic
+                snapshot_requester.on_timer(now_ns)
+                if before and snapshot_requester.topic != before:
                     ended.append(before)
                     del self.handlers[before]
-                if joiner.topic and joiner.topic != before:
-                    begun.append(joiner.topic)
-                    self.handlers[joiner.topic] = joiner.take
+                if snapshot_requester.topic and snapshot_requester.topic != before:
+                    begun.append(snapshot_requester.topic)
+                    self.handlers[snapshot_requester.topic] = snapshot_requester.take
         return begun, ended
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscriptions are in force; after a cut, what was published meanwhile is looked for."""
-        self._is_in_force = True
-        for line in self._lines.values():
-            self._emit(line, line.liveness.on_relay_back(now_ns))
-            for feed in line.all_feeds():
-                feed.on_in_force(now_ns, was_cut=was_cut)
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
+        """Resume the feeds once subscribed. With ``was_interrupted``, they check for lost messages."""
+        self._is_subscribed = True
+        for feed_topics in self._topics_by_feed.values():
+            self._emit_state_change(feed_topics, feed_topics.liveness.on_relay_back(now_ns))
+            for feed in feed_topics.all_feeds():
+                feed.on_subscribed(now_ns, was_interrupted=was_interrupted)
         for feed in self._statistics.values():
-            feed.on_in_force(now_ns, was_cut=was_cut)
+            feed.on_subscribed(now_ns, was_interrupted=was_interrupted)
 
     def on_relay_away(self) -> None:
-        """The relay is silent."""
-        self._is_in_force = False
-        for line in self._lines.values():
-            self._emit(line, line.liveness.on_relay_away())
-            for feed in line.all_feeds():
+        """Report every feed as RELAY_AWAY, and pause repairs while the gateway is unreachable."""
+        self._is_subscribed = False
+        for feed_topics in self._topics_by_feed.values():
+            self._emit_state_change(feed_topics, feed_topics.liveness.on_relay_away())
+            for feed in feed_topics.all_feeds():
                 feed.on_relay_away()
         for feed in self._statistics.values():
             feed.on_relay_away()
 
     def on_timer(self, now_ns: int) -> None:
-        """Do what is due."""
+        """Check each feed for silence, run its timers, and update ``is_busy``."""
         self.is_busy = False
-        for line in self._lines.values():
-            received = sum(self._counters[topic].received for topic in (*line.feeds, *line.books))
-            received += line.ticks.lane_ticks() if line.ticks else 0
-            received += sum(feed.lane_quotes() for feed in line.feeds.values() if isinstance(feed, QuoteFeed))
-            if received != line.received:
-                line.received = received
-                line.liveness.on_data(now_ns)
-            self._emit(line, line.liveness.on_timer(now_ns))
-            for book in line.books.values():
+        for feed_topics in self._topics_by_feed.values():
+            received = sum(self._counters[topic].received for topic in (*feed_topics.feeds, *feed_topics.books))
+            received += feed_topics.ticks.lane_ticks() if feed_topics.ticks else 0
+            received += sum(feed.lane_quotes() for feed in feed_topics.feeds.values() if isinstance(feed, QuoteFeed))
+            if received != feed_topics.received:
+                feed_topics.received = received
+                feed_topics.liveness.on_data(now_ns)
+            self._emit_state_change(feed_topics, feed_topics.liveness.on_timer(now_ns))
+            for book in feed_topics.books.values():
                 book.on_timer()
-            for feed in line.all_feeds():
+            for feed in feed_topics.all_feeds():
                 if feed.is_busy:
                     self.is_busy = True
                     feed.on_timer(now_ns)
@@ -268,15 +276,15 @@ class FeedGroup:
                 self.is_busy = True
                 feed.on_timer(now_ns)
 
-    def questions(self, now_ns: int) -> Iterable[tuple[Feed, RepairQuestion]]:
-        """Return the replays to ask for now."""
-        for line in self._lines.values():
-            for feed in line.all_feeds():
-                if feed.is_busy and (question := feed.next_question(now_ns)) is not None:
-                    yield feed, question
+    def due_repairs(self, now_ns: int) -> Iterable[tuple[Feed, RepairRequest]]:
+        """Yield the repair requests to send now, each with its feed."""
+        for feed_topics in self._topics_by_feed.values():
+            for feed in feed_topics.all_feeds():
+                if feed.is_busy and (request := feed.next_request(now_ns)) is not None:
+                    yield feed, request
 
     def _add_statistics(self, text: str) -> list[bytes]:
-        """Statistics belong to no ticker, so no heartbeats come with them."""
+        """Add a topic of exchange statistics. It belongs to no ticker, and so has no heartbeats."""
         counters = self._counters.setdefault(text, FeedCounters())
 
         def deliver(whole: ExchangeStatistics) -> None:
@@ -288,52 +296,54 @@ class FeedGroup:
             rules=replace(self._rules, is_repairing=False),
             out=self.out,
             counters=counters,
-            deliver=_PartsJoiner(deliver).take,
+            deliver=_StatisticsAssembler(deliver).take,
         )
         self._statistics[text] = feed
         self.handlers[text.encode()] = feed.take
         return [text.encode()]
 
-    def _begin_line(self, name: str, now_ns: int) -> _Line:
+    def _add_feed(self, name: str, now_ns: int) -> _FeedTopics:
         def on_gap(message: market_pb2.Gap, now_ns: int) -> None:
-            if line.ticks is not None:
-                message = line.ticks.with_start(message)
-            # A ticker's first gap only says when its recording began, which is no news to those who want live data.
+            if feed_topics.ticks is not None:
+                message = feed_topics.ticks.with_start(message)
+            # A ticker's first gap only shows when its recording began, so hide it from subscribers of live data alone.
             is_beginning = message.cause == market_pb2.Gap.DISCONNECT and not message.from_trade_id
             if not is_beginning or self._has_start or gap_topic in self._gap_topics:
                 self.out.append(Gap.of(message))
-            if line.ticks is not None:
-                line.ticks.on_gap(message, now_ns)
+            if feed_topics.ticks is not None:
+                feed_topics.ticks.on_gap(message, now_ns)
 
-        line = self._lines[name] = _Line(Liveness(name, silence_ns=self._rules.silence_ns, now_ns=now_ns))
-        self.handlers[heartbeat_topic(name).encode()] = partial(self._on_heartbeat, line)
+        feed_topics = self._topics_by_feed[name] = _FeedTopics(
+            Liveness(name, silence_ns=self._rules.silence_ns, now_ns=now_ns)
+        )
+        self.handlers[heartbeat_topic(name).encode()] = partial(self._on_heartbeat, feed_topics)
         if split_feed(name)[1] == GAP.feed:
             gap_topic = market_topic(name, GAP.name)
             counters = self._counters.get(gap_topic) or FeedCounters()
-            line.gaps = PlainFeed(gap_topic, rules=self._rules, out=self.out, counters=counters, deliver=on_gap)
-            self.handlers[gap_topic.encode()] = line.gaps.take
-        return line
+            feed_topics.gaps = PlainFeed(gap_topic, rules=self._rules, out=self.out, counters=counters, deliver=on_gap)
+            self.handlers[gap_topic.encode()] = feed_topics.gaps.take
+        return feed_topics
 
-    def _on_heartbeat(self, line: _Line, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
-        is_accepted = line.liveness.accepts(heartbeat, now_ns)
+    def _on_heartbeat(self, feed_topics: _FeedTopics, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
+        is_accepted = feed_topics.liveness.accepts(heartbeat, now_ns)
         if heartbeat.source == market_pb2.Heartbeat.INGESTOR:
-            line.on_publisher(heartbeat, now_ns, is_accepted=is_accepted)
+            feed_topics.on_publisher(heartbeat, now_ns, is_accepted=is_accepted)
         if not is_accepted:
             return
-        self._emit(line, line.liveness.on_heartbeat(heartbeat, now_ns))
-        if line.ticks is not None:
-            line.ticks.on_published(heartbeat.stamp.published_at)
-        if (lag := line.liveness.on_lag(heartbeat)) is not None:
+        self._emit_state_change(feed_topics, feed_topics.liveness.on_heartbeat(heartbeat, now_ns))
+        if feed_topics.ticks is not None:
+            feed_topics.ticks.on_published(heartbeat.stamp.published_at)
+        if (lag := feed_topics.liveness.on_lag(heartbeat)) is not None:
             self.out.append(lag)
         if heartbeat.source == market_pb2.Heartbeat.INGESTOR:
-            for feed in line.all_feeds():
+            for feed in feed_topics.all_feeds():
                 if isinstance(feed, PlainFeed):
                     feed.on_heartbeat(heartbeat.stamp.published_at)
-            if line.gaps is not None and heartbeat.gap_sequence:
-                line.gaps.on_last_stamp(heartbeat.stamp.publisher_epoch, heartbeat.gap_sequence, now_ns)
-            if line.ticks is not None:
-                line.ticks.on_heartbeat(heartbeat, now_ns)
-            for book in line.books.values():
+            if feed_topics.gaps is not None and heartbeat.gap_sequence:
+                feed_topics.gaps.on_last_stamp(heartbeat.stamp.publisher_epoch, heartbeat.gap_sequence, now_ns)
+            if feed_topics.ticks is not None:
+                feed_topics.ticks.on_heartbeat(heartbeat, now_ns)
+            for book in feed_topics.books.values():
                 book.on_heartbeat(heartbeat, now_ns)
 
     def _deliver_bar(self, counters: FeedCounters, message: market_pb2.OHLC) -> None:
@@ -348,15 +358,15 @@ class FeedGroup:
 
         return deliver
 
-    def _emit(self, line: _Line, change: StateChanged | None) -> None:
+    def _emit_state_change(self, feed_topics: _FeedTopics, change: StateChanged | None) -> None:
         if change is not None:
             self.out.append(change)
-            if change.state in _WITHOUT_BOOK:
-                for book in line.books.values():
+            if change.state in _STATES_WITHOUT_BOOK:
+                for book in feed_topics.books.values():
                     book.lose(change.text)
 
 
-class _PartsJoiner:
+class _StatisticsAssembler:
     """Assembles the parts of statistics, and delivers each complete set once, in order."""
 
     def __init__(self, deliver: Callable[[ExchangeStatistics], None]) -> None:

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from enum import Enum
 
 from relay.protocol.backoff import backoff_ns
-from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairRequest
 from relay_client.values.tick import Origin, Tick
 
-__all__ = ["Join", "JoinPhase"]
+__all__ = ["HistoryJoin", "JoinPhase"]
 
 _REREADS = 4
 
@@ -19,7 +19,7 @@ class JoinPhase(Enum):
 
         WAITING ──(subscription in force)──► READING ──(end of the log, or met the live ones)──► CLOSING ──► DONE
 
-    CLOSING waits for what lies between the newest of history and the oldest live one.
+    CLOSING waits for the trades between the newest historical tick and the oldest live one.
     """
 
     WAITING = "waiting"
@@ -28,11 +28,11 @@ class JoinPhase(Enum):
     DONE = "done"
 
 
-class Join:
+class HistoryJoin:
     """The progress of one ticker's history; live ticks are held meanwhile.
 
-    History continues while live ticks come, so its last page may overtake them: trades after a held one are held, too.
-    What the ingestor fetched after a gap arrives live with an old id, and does not show the history's progress.
+    History grows while live ticks arrive, so its last page may overlap them; trades after a held one are held too.
+    Trades that the ingestor backfills after a gap arrive live with old ids, and are not used as the join point.
 
     Args:
         start_ns: exchange time of the first tick.
@@ -41,7 +41,7 @@ class Join:
         held: ticks, as they came, with their numbers; :meth:`in_order` puts them in order.
         newest: highest id of history before those that are held; None before.
         heartbeat: last id that a heartbeat named.
-        is_to_reread: whether what is left of a page has to wait: it is read again.
+        must_reread_page: whether the rest of the current page is skipped, and the page read again.
         text: why history is not complete; empty while it is.
     """
 
@@ -58,15 +58,15 @@ class Join:
         self.phase = JoinPhase.WAITING
         self.held: list[tuple[Tick, int | None]] = []
         self._lowest: int | None = None
-        self._texts: set[str] = set()
-        self._has_met = self._is_mixed = self.is_to_reread = False
+        self._held_text_ids: set[str] = set()
+        self._has_reached_live = self._is_mixed = self.must_reread_page = False
         self.newest: int | None = None
         self.heartbeat: int | None = None
         self.overflowed: tuple[int, int] | None = None
         self.text = ""
 
     def begin(self, now_ns: int) -> None:
-        """The subscription is in force at the relay: what is published from now on is held."""
+        """Start reading history, now that the subscription is confirmed and no live tick can be missed."""
         if self.phase is JoinPhase.WAITING:
             self.phase = JoinPhase.READING
             self._due_ns = now_ns
@@ -83,68 +83,71 @@ class Join:
         self.on_published(tick.time_ns)
         self._is_mixed = self._is_mixed or tick.origin is not Origin.LIVE
         if number is None:
-            self._texts.add(tick.trade_id)
+            self._held_text_ids.add(tick.trade_id)
         elif not tick.backfill:
             self._lowest = number if self._lowest is None else min(number, self._lowest)
         if len(self.held) <= self._rules.hold_max:
             return []
         dropped = self.held
         self.held = []
-        # Those without numbers are found by reading on: the page that has met them already is read again.
-        self.is_to_reread = self.is_to_reread or self._has_met
+        # Dropped ticks without numeric ids can only be recovered from history, so reread a page that contained one.
+        self.must_reread_page = self.must_reread_page or self._has_reached_live
         self._lowest = None
-        self._has_met = False
+        self._has_reached_live = False
         self._is_mixed = False
-        self._texts.clear()
+        self._held_text_ids.clear()
         numbers = [n for _, n in dropped if n is not None]
         if numbers:
             first, last = self.overflowed or (numbers[0], numbers[0])
             self.overflowed = min(first, *numbers), max(last, *numbers)
         return dropped
 
-    def on_known(self, trade_id: str) -> None:
-        """History repeats a trade; where that one is held and has no number, others of its time follow."""
-        self._has_met = self._has_met or trade_id in self._texts
+    def on_duplicate(self, trade_id: str) -> None:
+        """Note a duplicate from history.
+
+        If it is a held tick without a numeric id, history has reached the live ticks.
+        """
+        self._has_reached_live = self._has_reached_live or trade_id in self._held_text_ids
 
     def is_behind(self, number: int | None, *, is_repair: bool) -> bool:
-        """Return whether a trade that history or a repair brings belongs after one that is held."""
+        """Return whether a trade from history or from a repair must be delivered after a held tick."""
         if is_repair and (number is None or self._lowest is None):
             return bool(self.held)
         if number is None:
-            return self._has_met
+            return self._has_reached_live
         return self._lowest is not None and number > self._lowest
 
     def in_order(self) -> list[tuple[Tick, int | None]]:
-        """Return what is held: live ticks as they came; by id where others came among them, last those without."""
+        """Return the held ticks: in arrival order if all are live, otherwise by id, with non-numeric ids last."""
         if not self._is_mixed:
             return self.held
         return sorted(self.held, key=lambda held: (held[1] is None, held[1] or 0))
 
-    def next_question(self, now_ns: int) -> RepairQuestion | None:
+    def next_request(self, now_ns: int) -> RepairRequest | None:
         """Return the next page to ask for."""
         if self.phase is not JoinPhase.READING or self._is_asked or now_ns < self._due_ns:
             return None
         self._is_asked = True
         self._asked_ns = now_ns
-        return RepairQuestion(self._topic, "time", self._start_ns, 0, cursor=self._cursor)
+        return RepairRequest(self._topic, "time", self._start_ns, 0, cursor=self._cursor)
 
     def on_page(self, next_from: int, numbers: Sequence[int], now_ns: int) -> None:
-        """Take note of a page whose records, with these ids, have been taken."""
+        """Advance past a page of history with these trade ids, and stop reading if it was the last one needed."""
         self._is_asked = False
         self._failures = 0
         self._failing_ns = now_ns
         self._due_ns = now_ns
-        if self.is_to_reread:
-            self.is_to_reread = False
+        if self.must_reread_page:
+            self.must_reread_page = False
             return
         before = [n for n in numbers if self._lowest is None or n < self._lowest]
-        has_met = self._has_met or len(before) < len(numbers)
+        has_met = self._has_reached_live or len(before) < len(numbers)
         if before:
             self.newest = max(before) if self.newest is None else max(self.newest, *before)
-        if self.newest is None and not (next_from or has_met or self._texts):
-            # Without an id to count from, only reading again finds the ticks that were still on their way to the log.
-            patience_ns = self._rules.repair_ns if self._expects_ticks else self._rules.log_delay_ns
-            if self._asked_ns < self._begun_ns + patience_ns:
+        if self.newest is None and not (next_from or has_met or self._held_text_ids):
+            # History is empty, so ids cannot reveal missing ticks. Read again for ticks still on their way to the log.
+            timeout_ns = self._rules.repair_ns if self._expects_ticks else self._rules.log_delay_ns
+            if self._asked_ns < self._begun_ns + timeout_ns:
                 self._due_ns = now_ns + self._rules.log_delay_ns // _REREADS
                 return
             if self._expects_ticks:
@@ -154,12 +157,12 @@ class Join:
         self._cursor = next_from
 
     def on_failed(self, text: str, now_ns: int, *, is_final: bool) -> None:
-        """Take note that a page did not come."""
+        """Retry a failed page of history with back-off, or give up and record the reason."""
         self._is_asked = False
         self._failures += 1
         wait_ns = backoff_ns(self._rules.backoff_ns, self._failures - 1, max_ns=self._rules.backoff_max_ns)
         self._due_ns = now_ns + wait_ns
-        # Live ticks are held meanwhile, so this wait is no longer than any other for which they are.
+        # Live ticks are held during retries, so give up within the limit for holding them (``order_wait_ns``).
         if is_final or now_ns - self._failing_ns >= min(self._rules.outage_ns, self._rules.order_wait_ns):
             self.text = text
             self._close(now_ns)
@@ -167,7 +170,7 @@ class Join:
     def bounds(self, now_ns: int) -> tuple[int, int] | None:
         """While CLOSING: return the ids between history and live; (1, 0) for none, None while not known yet."""
         last = self._lowest - 1 if self._lowest is not None else self.heartbeat
-        if self.newest is None or (last is None and self._texts):
+        if self.newest is None or (last is None and self._held_text_ids):
             return (1, 0)
         if last is not None:
             return (self.newest + 1, last)

@@ -43,7 +43,7 @@ class Liveness:
         self.state = FeedState.CONNECTING
 
     def accepts(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> bool:
-        """Return whether a heartbeat counts: those of an attempt that another one has replaced do not."""
+        """Return whether to use a heartbeat. Those of an attempt that has been replaced are ignored."""
         if heartbeat.source != _Heartbeat.INGESTOR:
             return heartbeat.source == _Heartbeat.MANAGER
         if heartbeat.attempt < self._attempt and now_ns - self._attempt_ns < self._silence_ns:
@@ -53,14 +53,14 @@ class Liveness:
         return True
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> StateChanged | None:
-        """Take an accepted heartbeat."""
+        """Update the feed's state from a heartbeat, and return the change, if any."""
         self._last_seen_ns = now_ns
         state = _STATES[heartbeat.state]
         if state is FeedState.MUTE and heartbeat.market_status:
             state = FeedState.HALTED
         is_manager = heartbeat.source == _Heartbeat.MANAGER
         if heartbeat.reason and heartbeat.reason != self._reason:
-            # The state is usually DOWN already when the reason becomes known.
+            # Report a new reason even if the state is unchanged: it is usually DOWN before the reason is known.
             before = self.state
             self.state = state
             self._reason = heartbeat.reason
@@ -70,7 +70,7 @@ class Liveness:
         return self._change(state, "no ingestor serves the ticker" if is_manager else _TEXTS[state])
 
     def on_lag(self, heartbeat: market_pb2.Heartbeat) -> Lagging | CaughtUp | None:
-        """Return what an accepted heartbeat changes about the age of the data."""
+        """Return an event if a heartbeat shows that the feed's lag has begun, doubled or ended."""
         if heartbeat.lag_ms > 2 * self._lag_ms:
             self._lag_ms = heartbeat.lag_ms
             return Lagging(self._ticker, heartbeat.lag_ms)
@@ -80,22 +80,22 @@ class Liveness:
         return None
 
     def on_data(self, now_ns: int) -> None:
-        """Data is a sign of life, too."""
+        """Reset the silence timeout, because data has arrived."""
         self._last_seen_ns = now_ns
 
     def on_relay_away(self) -> StateChanged | None:
-        """The relay is silent."""
+        """Change the state to RELAY_AWAY, and return the change, if any."""
         return self._change(FeedState.RELAY_AWAY, "the relay is silent; reconnecting")
 
     def on_relay_back(self, now_ns: int) -> StateChanged | None:
-        """The relay is heard and the subscription in force again."""
+        """Leave the state RELAY_AWAY once the gateway has confirmed the subscription again."""
         self._last_seen_ns = now_ns
         if self.state is not FeedState.RELAY_AWAY:
             return None
         return self._change(FeedState.CONNECTING, "the relay is back; waiting for the next heartbeat")
 
     def on_timer(self, now_ns: int) -> StateChanged | None:
-        """Notice silence."""
+        """Change the state to NO_BEATS if neither a heartbeat nor data has arrived within the timeout."""
         if self.state is FeedState.RELAY_AWAY or now_ns - self._last_seen_ns < self._silence_ns:
             return None
         return self._change(FeedState.NO_BEATS, "no heartbeat for the ticker from ingestor or manager")

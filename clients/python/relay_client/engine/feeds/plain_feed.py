@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from relay_client.engine.feeds.loss_tracker import FeedCounters, LossTracker
-from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairRequest
 from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
 
 __all__ = ["PlainFeed"]
@@ -19,9 +19,9 @@ class PlainFeed:
     """State of one topic of one subscription.
 
     Args:
-        topic: exact.
-        rules: bounds; a topic that cannot be replayed comes with ``is_repairing`` off.
-        out: events are appended.
+        topic: the full wire topic.
+        rules: timeouts and limits. ``is_repairing`` is off for a topic that cannot be repaired from the log.
+        out: the list that events are appended to.
         counters: shared by the subscription's feeds.
         deliver: called with each message that is not a repeat, and the time.
     """
@@ -41,7 +41,7 @@ class PlainFeed:
         self._ledger = SequenceLedger()
         self._announcing_epoch = 0
         self._epochs_by_number: dict[int, int] = {}
-        self._reached = 0, 0
+        self._last_published = 0, 0
         """The epoch of the latest attempt, and the number of its last message."""
         self.is_stale = True
         """Whether a newer message than the last delivered one may have been published."""
@@ -49,20 +49,20 @@ class PlainFeed:
 
     @property
     def is_busy(self) -> bool:
-        """Whether it needs timer calls now."""
+        """Whether a repair is pending, so that the feed needs timer calls."""
         return bool(self._losses)
 
     def take(self, message: Any, now_ns: int) -> None:
-        """Take a published message."""
-        epoch, number = self._reached
+        """Deliver a published message unless it is a duplicate. A sequence jump starts a repair."""
+        epoch, number = self._last_published
         is_passed = message.stamp.publisher_epoch != epoch and 0 < getattr(message, "number", 0) <= number
-        # An ingestor that was paused or cut off may go on beside its successor.
+        # Drop duplicates from an ingestor that was paused or cut off, and now publishes alongside its successor.
         if is_passed and not self.is_stale and self._ledger.stream(message.stamp.publisher_epoch) is not None:
             self._counters.repeated += 1
         else:
-            self._take(message, now_ns)
+            self._check_and_deliver(message, now_ns)
 
-    def _take(self, message: Any, now_ns: int) -> None:
+    def _check_and_deliver(self, message: Any, now_ns: int) -> None:
         epoch = message.stamp.publisher_epoch
         sequence = message.stamp.topic_sequence
         if epoch:
@@ -86,22 +86,22 @@ class PlainFeed:
         self._deliver(message, now_ns)
 
     def take_current(self, message: Any, now_ns: int) -> None:
-        """Take the publisher's last message, unless a published one has come meanwhile."""
+        """Deliver the current value from a snapshot request, unless a live message has arrived meanwhile."""
         if self.is_stale:
             self.is_stale = False
             self.take(message, now_ns)
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscription is in force (again)."""
-        if was_cut:
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
+        """Check for lost messages if the subscription has been confirmed after a disconnect."""
+        if was_interrupted:
             self.is_stale = True
             self._losses.on_resync(now_ns)
-        if was_cut and (stream := self._ledger.current) is not None:
-            # A probe reads every tick of its time in the log, so the next heartbeat gets the chance to answer it.
+        if was_interrupted and (stream := self._ledger.current) is not None:
+            # Wait for a heartbeat if it can reveal the loss, since checking the log reads every tick of that time.
             self._probe(stream, now_ns + (_HEARTBEAT_WAIT_NS if stream.epoch == self._announcing_epoch else 0))
 
     def on_last_stamp(self, epoch: int, sequence: int, now_ns: int) -> None:
-        """Take the stamp of the publisher's last message, as a heartbeat names it."""
+        """Start a repair if a heartbeat shows that the publisher's last message has not arrived."""
         if (stream := self._ledger.stream(epoch)) is None:
             return
         self._announcing_epoch = epoch
@@ -111,40 +111,43 @@ class PlainFeed:
             stream.next = sequence + 1
             self._losses.open_sequences(epoch, (first, sequence), between=(None, None), now_ns=now_ns)
 
-    def on_reached(self, epoch: int, number: int) -> None:
-        """Take the number of the last message that the feed's latest attempt has published."""
-        self._reached = epoch, number
+    def on_last_number(self, epoch: int, number: int) -> None:
+        """Record the number of the last message that the feed's latest attempt has published."""
+        self._last_published = epoch, number
 
     def on_heartbeat(self, published_ns: int) -> None:
         """Note a heartbeat of the topic's publisher."""
         self._losses.on_heartbeat(published_ns)
 
     def on_relay_away(self) -> None:
-        """The relay is silent."""
+        """Pause repairs while the gateway is unreachable."""
         self._losses.is_away = True
 
-    def next_question(self, now_ns: int) -> RepairQuestion | None:
-        """Return a replay to ask for now."""
-        return self._losses.next_question(now_ns)
+    def next_request(self, now_ns: int) -> RepairRequest | None:
+        """Return the repair request to send now, if any."""
+        return self._losses.next_request(now_ns)
 
-    def on_records(self, question: RepairQuestion, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
-        """Take the answer to a question."""
-        del question
+    def on_records(self, request: RepairRequest, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
+        """Deliver the messages that a repair request has returned."""
+        del request
         for message in messages:
-            self._take(message, now_ns)
+            self._check_and_deliver(message, now_ns)
         self._losses.on_answer(next_from, now_ns)
 
-    def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
-        """A question was refused for good, or not answered in time."""
-        del question
+    def on_failed(self, request: RepairRequest, text: str, now_ns: int, *, is_final: bool) -> None:
+        """Retry a repair request that timed out, or report the loss if it was refused permanently."""
+        del request
         self._losses.on_failed(text, now_ns, is_final=is_final)
 
     def on_timer(self, now_ns: int) -> None:
-        """Do what is due."""
+        """Finish completed repairs, and report those that have timed out."""
         self._losses.sweep(now_ns)
 
     def _is_repeated(self, number: int, epoch: int) -> bool:
-        """A standby that takes over publishes its predecessor's last messages again, under the same numbers."""
+        """Return whether another publisher has already sent this message number.
+
+        A standby that takes over republishes its predecessor's last messages under the same numbers.
+        """
         if not number or not epoch:
             return False
         if len(self._epochs_by_number) >= 2 * _NUMBERS_MAX:

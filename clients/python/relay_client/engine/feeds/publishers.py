@@ -11,29 +11,33 @@ _SILENCE_NS = 5 * 10**9
 
 
 class FeedPublishers:
-    """The publishers of one feed.
+    """Detects from heartbeats whether a feed has a second publisher.
 
     Attributes:
-        is_present: an earlier attempt may still publish.
+        has_second_publisher: an earlier attempt may still publish.
     """
 
     def __init__(self) -> None:
         self._epoch = 0
-        self._rival_epoch = 0
+        self._second_epoch = 0
         self._heard_ns = 0
-        self.is_present = False
+        self.has_second_publisher = False
 
     def take(self, heartbeat: Heartbeat, now_ns: int, *, is_accepted: bool) -> bool:
-        """Take an ingestor's heartbeat, accepted if it is of the latest attempt. Return whether that changes it."""
-        was_present = self.is_present
+        """Update ``has_second_publisher`` from a heartbeat, and return whether it changed.
+
+        ``is_accepted`` means that the heartbeat is from the feed's latest attempt.
+        """
+        had_second_publisher = self.has_second_publisher
         if not is_accepted:
-            self._rival_epoch = heartbeat.epoch
+            self._second_epoch = heartbeat.epoch
             self._heard_ns = now_ns
         elif heartbeat.epoch != self._epoch and heartbeat.state == Heartbeat.CONNECTING:
-            # A takeover begins in the state UP, and goes on with the same numbers.
-            self._rival_epoch = self._epoch
+            # A fresh start may overlap the previous publisher. A takeover is not meant here: it begins in the state UP
+            # and continues the same numbers.
+            self._second_epoch = self._epoch
             self._heard_ns = now_ns
         if is_accepted:
             self._epoch = heartbeat.epoch
-        self.is_present = self._rival_epoch not in (0, self._epoch) and now_ns - self._heard_ns < _SILENCE_NS
-        return self.is_present != was_present
+        self.has_second_publisher = self._second_epoch not in (0, self._epoch) and now_ns - self._heard_ns < _SILENCE_NS
+        return self.has_second_publisher != had_second_publisher

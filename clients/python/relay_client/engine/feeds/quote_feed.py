@@ -13,7 +13,7 @@ __all__ = ["QuoteFeed"]
 
 
 class QuoteFeed(PlainFeed):
-    """Its lane is open while the next quote by stamp has no other effect than to be delivered."""
+    """A feed of quotes that uses the accelerator's lane while quotes arrive in order and no repair is pending."""
 
     _lane: TopicLane | None = None
     _lane_stream: Stream | None = None
@@ -35,9 +35,9 @@ class QuoteFeed(PlainFeed):
         super().take(message, now_ns)
         self._open_lane()
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
         self._close_lane()
-        super().on_in_force(now_ns, was_cut=was_cut)
+        super().on_subscribed(now_ns, was_interrupted=was_interrupted)
 
     def _open_lane(self) -> None:
         stream = self._ledger.current

@@ -1,4 +1,4 @@
-"""Ticks of one ticker in the order of their ids: what is missing is waited for, within bounds."""
+"""Delivers one ticker's ticks in the order of their ids, with a limited wait for missing ones."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["StrictOrder"]
 
 
 class StrictOrder:
-    """Holds ticks back until those before them have come, are declared unfillable, or were waited for long enough.
+    """Buffers ticks until all earlier ones have arrived or are declared unfillable, or the wait times out.
 
     Args:
         rules: bounds of time and size.
@@ -29,20 +29,20 @@ class StrictOrder:
         self._out = out
         self._next: int | None = None
         self._buffered: dict[int, Tick] = {}
-        self._never = IntervalSet(spans_max=rules.spans_max)
+        self._skipped_ids = IntervalSet(spans_max=rules.spans_max)
         self._blocked_ns = 0
 
     def __bool__(self) -> bool:
         return bool(self._buffered)
 
     def take(self, tick: Tick, number: int | None, now_ns: int) -> None:
-        """Take a tick that is not a repeat; one without a number has no place in the order and passes."""
+        """Deliver a new tick if it is next by id, or else buffer it. One without a numeric id is delivered at once."""
         if number is None:
             self._out.append(tick)
         elif self._next is None or number == self._next:
             self._out.append(tick)
             self._next = number + 1
-            if self._buffered or self._never:
+            if self._buffered or self._skipped_ids:
                 self._advance(now_ns)
         elif number < self._next:
             self._counters.late += 1
@@ -50,7 +50,7 @@ class StrictOrder:
             if not self._buffered:
                 self._blocked_ns = now_ns
             self._buffered[number] = tick
-            if self._never:
+            if self._skipped_ids:
                 self._advance(now_ns)
             if len(self._buffered) > self._rules.order_max:
                 self._skip(now_ns, f"{self._rules.order_max} ticks were held")
@@ -58,11 +58,11 @@ class StrictOrder:
     def skip(self, spans: Sequence[Interval], now_ns: int) -> None:
         """Skip ids that are already reported as lost."""
         for first, last in spans:
-            self._never.add_span(first, last)
+            self._skipped_ids.add_span(first, last)
         self._advance(now_ns)
 
     def on_timer(self, now_ns: int) -> None:
-        """Go on after the bounded wait."""
+        """Skip the missing ticks once the wait for them has timed out."""
         if self._buffered and now_ns - self._blocked_ns >= self._rules.order_wait_ns:
             self._skip(now_ns, f"waited {self._rules.order_wait_ns // 1_000_000} ms in vain")
 
@@ -73,8 +73,8 @@ class StrictOrder:
             if tick is not None:
                 self._out.append(tick)
                 self._next += 1
-            elif self._next in self._never:
-                self._next = self._never.present(self._next, 2**63)[0][1] + 1
+            elif self._next in self._skipped_ids:
+                self._next = self._skipped_ids.present(self._next, 2**63)[0][1] + 1
             else:
                 break
         if self._next != started:
@@ -83,7 +83,7 @@ class StrictOrder:
     def _skip(self, now_ns: int, text: str) -> None:
         lowest = min(self._buffered)
         if self._next is not None:
-            missing = self._never.absent(self._next, lowest - 1)
+            missing = self._skipped_ids.absent(self._next, lowest - 1)
             count = sum(last - first + 1 for first, last in missing)
             self._out.append(Skipped(self._topic, count, str(self._next), str(lowest - 1), text))
         self._next = lowest

@@ -7,20 +7,20 @@ from dataclasses import dataclass
 from relay.model.periods import MILLISECOND_NS
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["FeedRules", "RepairQuestion"]
+__all__ = ["FeedRules", "RepairRequest"]
 
 _OUTAGE_FACTOR = 20
 
 
 @dataclass(frozen=True, slots=True)
-class RepairQuestion:
-    """One replay to ask for; numbers are inclusive.
+class RepairRequest:
+    """A request for a range of messages from the event log. Both ends are inclusive.
 
     Attributes:
         by: ``sequence``, ``trade_id`` or ``time``.
         first, last: sequences or trade ids; for time the start in nanoseconds, and zero.
-        epoch: of sequences.
-        cursor: of a replay by time, where the last answer ended.
+        epoch: the publisher epoch, for a request by sequence.
+        cursor: for a request by time, where the previous page ended.
     """
 
     topic: str
@@ -34,11 +34,11 @@ class RepairQuestion:
 
     @property
     def size(self) -> int:
-        """How many lost messages the answer can bring. A replay by time brings history, which paces itself."""
+        """The most lost messages that the answer can hold; 0 for a request by time, which is paced page by page."""
         return 0 if self.by == "time" else min(self.limit, self.last - self.first + 1)
 
     def to_wire(self) -> request_pb2.ReplayRequest:
-        """Return the message."""
+        """Return the request as a protobuf message."""
         asked = request_pb2.ReplayRequest(topic=self.topic, limit=self.limit, published_after=self.published_after_ns)
         if self.by == "sequence":
             asked.publisher_epoch = self.epoch
@@ -56,20 +56,20 @@ class RepairQuestion:
 
 @dataclass(frozen=True, slots=True)
 class FeedRules:
-    """Bounds of a live feed; times in nanoseconds.
+    """Timeouts and limits of a live feed; times in nanoseconds.
 
     Attributes:
-        settle_ns: wait before the first replay of a loss; the log is a moment behind.
-        backoff_ns, backoff_max_ns: wait after a replay that brought nothing, doubled each time.
-        repair_ns: how long a loss is looked for without progress, while replays are answered.
+        settle_ns: delay of a loss's first repair request, since the log is a moment behind.
+        backoff_ns, backoff_max_ns: wait after a repair request that returned nothing, doubled each time.
+        repair_ns: how long a repair is retried without progress, while its requests are answered.
         repair_max: a bigger loss is reported at once, not repaired.
         tail_ns: how long a heartbeat may name a newer trade than the newest received.
         silence_ns: time without a heartbeat until a feed is NO_BEATS.
         order_wait_ns, order_max: what ``order="strict"`` holds back, at most.
         hold_max: live ticks held while history is read; more are dropped and read as history.
-        join_wait_ns: after the end of history, how long a first heartbeat or tick is awaited.
+        join_wait_ns: how long to wait for a first heartbeat or tick after the end of history.
         log_delay_ns: how long an empty history waits for a tick or heartbeat that shows the log to be behind.
-        spans_max: ranges of trade ids remembered against repeats.
+        spans_max: how many ranges of trade ids are remembered to detect duplicates.
         is_repairing: if false, losses are only reported.
     """
 

@@ -1,4 +1,4 @@
-"""Loss by stamp: one counter for each publisher epoch of a topic."""
+"""Detects lost messages from the sequence numbers in their stamps, separately for each publisher epoch."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _LOST_SPANS_MAX = 4_096
 
 
 class Arrival(Enum):
-    """What a stamp means.
+    """How a message's sequence number relates to the expected one.
 
     ::
 
@@ -36,7 +36,7 @@ class Arrival(Enum):
 
 @dataclass(slots=True)
 class Stream:
-    """Counter of one publisher epoch."""
+    """The next expected, the missing and the lost sequence numbers of one publisher epoch."""
 
     epoch: int
     next: int
@@ -45,18 +45,18 @@ class Stream:
 
 
 class SequenceLedger:
-    """All epochs of one topic; the oldest are forgotten beyond a bound. Returning to a known one is no resync."""
+    """Tracks one topic's sequence numbers for its latest epochs. An epoch that returns continues where it was."""
 
     def __init__(self) -> None:
         self._streams: dict[int, Stream] = {}
         self.current: Stream | None = None
 
     def stream(self, epoch: int) -> Stream | None:
-        """Return the counter of an epoch."""
+        """Return the sequence state of an epoch; None if the epoch is unknown."""
         return self._streams.get(epoch)
 
     def take(self, epoch: int, sequence: int) -> Arrival:
-        """Count one message; after a JUMP the caller finds what is missing in ``stream(epoch).missing``."""
+        """Record and classify a sequence number. After a JUMP, the skipped ones are in ``stream(epoch).missing``."""
         stream = self._streams.get(epoch)
         if stream is None:
             return self._begin(epoch, sequence)
@@ -73,7 +73,7 @@ class SequenceLedger:
         return Arrival.FOUND if stream.lost.remove(sequence) else Arrival.REPEAT
 
     def settle(self, epoch: int, sequence: int) -> None:
-        """Note a message that came as history: it is not missing, and moves no counter."""
+        """Record a message from history as no longer missing, without changing the next expected sequence number."""
         stream = self._streams.get(epoch)
         if stream is not None:
             stream.missing.remove(sequence)
@@ -84,7 +84,7 @@ class SequenceLedger:
         return stream.missing.count(first, last) if stream is not None else 0
 
     def give_up(self, epoch: int, first: int, last: int, *, is_reported: bool) -> list[Interval]:
-        """Take what is missing of a span for lost, and return it."""
+        """Stop waiting for the missing sequence numbers from first to last, and return them."""
         stream = self._streams.get(epoch)
         if stream is None:
             return []

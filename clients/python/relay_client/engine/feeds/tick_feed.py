@@ -1,4 +1,4 @@
-"""The feed of one ticker's ticks: each once, losses found by stamp and id, repaired, or reported."""
+"""The feed of one ticker's ticks. It drops duplicates, detects losses by stamp and id, and repairs or reports them."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from relay.model.scaled import INT64_MAX
 from relay.protocol.tick_batch import batch_epoch
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.batch_repair import fill_holes, messages_of
-from relay_client.engine.feeds.history_join import Join, JoinPhase
+from relay_client.engine.feeds.history_join import HistoryJoin, JoinPhase
 from relay_client.engine.feeds.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.feeds.reorder_buffer import StrictOrder
-from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairRequest
 from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
 from relay_client.engine.feeds.trade_ids import TradeIds, number_of
 from relay_client.values.feed_events import HistoryJoined
@@ -29,26 +29,26 @@ _HEARTBEAT_NS = 1_000_000_000
 
 
 class TopicLane(Protocol):
-    """Delivers a topic's ticks past its feed, for as long as each is the next by stamp and by id."""
+    """Delivers a topic's ticks without the Python feed, as long as each is the next by stamp and by id."""
 
     def open(self, epoch: int, sequence: int, number: int) -> None:
-        """Deliver from this tick on."""
+        """Start delivering at the tick with this stamp and trade number."""
 
     def close(self) -> int:
         """Stop; return how many ticks were delivered."""
 
 
 class TickFeed:
-    """State of one topic ``{ticker}|tick`` of one subscription; one call for each message, answer or tick.
+    """State of one topic ``{ticker}|tick`` of one subscription, driven by messages, repair answers and a timer.
 
-    A tick's stamp shows what is missing, and its trade id whether it is new. It is then held
-    (until history has met it, or until its turn) or appended to ``out``.
+    A tick's stamp reveals losses, and its trade id duplicates. A new tick is appended to ``out``, or held until history
+    has caught up or, in strict order, until earlier ticks have arrived.
 
     Args:
         out: ticks and events are appended in the order in which the user gets them.
         counters: shared by the subscription's feeds.
-        is_scaled: numbers of the ticks.
-        is_strict: in the order of ids.
+        is_scaled: whether ticks have scaled integers instead of decimals.
+        is_strict: whether ticks are delivered in the order of their ids.
         start_ns: history from then on comes first; None for live only.
     """
 
@@ -73,23 +73,23 @@ class TickFeed:
         self._ids = TradeIds(spans_max=rules.spans_max)
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=self._ids, counters=counters, out=out)
         self._order = StrictOrder(topic, rules=rules, counters=counters, out=out) if is_strict else None
-        self._join = Join(topic, start_ns, rules=rules) if start_ns is not None else None
+        self._join = HistoryJoin(topic, start_ns, rules=rules) if start_ns is not None else None
         self._history_count = 0
         self._since_ns = start_ns
         self._first_live: int | None = None
-        self._claimed: int | None = None
+        self._requested_until: int | None = None
         self._tail: tuple[int, int] | None = None
         self._is_direct = self._order is None and self._join is None
-        self._is_rejoining = False
+        self._is_changing_publisher = False
         self._lane: TopicLane | None = None
         self._lane_start: tuple[Stream, int] | None = None
-        self._lane_ticks = self._level_ns = 0
-        self._rivals = OverlappingTrades()
-        self._has_rival = False
+        self._lane_ticks = self._in_sync_ns = 0
+        self._overlaps = OverlappingTrades()
+        self._has_second_publisher = False
 
     @property
     def is_busy(self) -> bool:
-        """Whether it needs timer calls now."""
+        """Whether the feed needs timer calls: a repair, history or a missing tick is pending."""
         return bool(self._losses or self._tail or self._join or self._order)
 
     def use_lane(self, lane: TopicLane | None) -> None:
@@ -104,7 +104,7 @@ class TickFeed:
         return self._lane_ticks
 
     def take(self, message: market_pb2.Tick, now_ns: int) -> None:
-        """Take a published message; the common case costs two comparisons and one look at the ids."""
+        """Check a published tick for losses and duplicates, and deliver it. The in-order case is kept cheap."""
         self._close_lane()
         stamp = message.stamp
         stream = self._stream
@@ -113,25 +113,29 @@ class TickFeed:
             stream.next += 1
         elif stamp.publisher_epoch:
             self._on_stamp(message, Origin.LIVE, now_ns)
-        self._admit(message, Origin.LIVE, now_ns)
+        self._deliver_if_new(message, Origin.LIVE, now_ns)
         if self._losses and self._ids.newest is not None:
             self._losses.end_probe(stamp.publisher_epoch)
         self._open_lane()
 
-    def on_second_publisher(self, *, is_present: bool) -> None:
-        """Take whether two ingestors may publish the ticker. Local numbers then need the times that a lane hides."""
+    def on_second_publisher(self, *, has_second_publisher: bool) -> None:
+        """Set whether two ingestors may be publishing the ticker.
+
+        Trades numbered by the ingestors then bypass the lane, because duplicates must be found by their times.
+        """
         self._close_lane()
-        self._has_rival = is_present
+        self._has_second_publisher = has_second_publisher
 
     def on_published(self, published_ns: int) -> None:
-        """Take the stamp of any message about the ticker. The first one dates the subscription by the relay's clock."""
+        """Set the subscription's start on the platform's clock, from the first publication time seen."""
         if self._since_ns is None and published_ns:
             self._since_ns = published_ns - _HEARTBEAT_NS
 
     def with_start(self, gap: market_pb2.Gap) -> market_pb2.Gap:
-        """Return a gap without a first id as an outage, if this subscription has had trades before its end.
+        """Return the gap with its missing first id filled in, if this subscription has seen trades before its end.
 
-        An ingestor takes a ticker for new if its predecessor died before the manager had heard of any trade.
+        An ingestor omits that id, as for a new ticker, if its predecessor died before reporting any trade to the
+        manager.
         """
         last = number_of(gap.to_trade_id)
         if gap.from_trade_id or last is None:
@@ -155,95 +159,95 @@ class TickFeed:
             self._order.skip([(first, last)], now_ns)
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
-        """Compare the newest trade with the one that a heartbeat names: nothing else reveals a loss at the end."""
+        """Compare the newest received trade with a heartbeat's last one, to detect the loss of the latest ticks."""
         self._losses.on_heartbeat(heartbeat.stamp.published_at)
         number = number_of(heartbeat.last_trade_id)
         if number is None:
             return
         self._close_lane()
         if heartbeat.last_trade_time:
-            # A lane does not tell the times of its ticks.
-            self._rivals.accept(number, heartbeat.last_trade_time)
+            # Use the heartbeat's trade time for deduplication, since a lane does not report the times of its ticks.
+            self._overlaps.accept(number, heartbeat.last_trade_time)
         if self._join is not None:
             self._join.on_published(heartbeat.last_trade_time)
             self._join.heartbeat = number if self._join.heartbeat is None else max(number, self._join.heartbeat)
         elif self._ids.newest is None:
-            # Subscribed in silence: whatever is published after this heartbeat is ours.
+            # No trade has arrived yet, so expect every trade after the heartbeat's last one.
             self._ids.newest = number
         elif number <= self._ids.newest:
-            self._level_ns = heartbeat.stamp.published_at if number == self._ids.newest else self._level_ns
-        elif number > (self._claimed or 0):
+            self._in_sync_ns = heartbeat.stamp.published_at if number == self._ids.newest else self._in_sync_ns
+        elif number > (self._requested_until or 0):
             self._tail = (number, now_ns) if self._tail is None else (max(number, self._tail[0]), self._tail[1])
         self._open_lane()
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscription is in force (again); what was published meanwhile is looked for."""
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
+        """Start reading history once the subscription is confirmed. After a disconnect, check for lost ticks."""
         self._close_lane()
-        if was_cut:
+        if was_interrupted:
             self._losses.on_resync(now_ns)
         if self._join is not None:
             self._join.begin(now_ns)
-        if was_cut and self._stream is not None:
-            # On a busy topic the next tick makes the probe needless.
+        if was_interrupted and self._stream is not None:
+            # Delay the check of the log, since on a busy topic the next tick reveals any loss.
             self._losses.probe(self._stream.epoch, self._stream.next, now_ns=now_ns + self._rules.tail_ns)
 
     def on_relay_away(self) -> None:
-        """The relay is silent: nothing can be requested, and repair deadlines pause."""
+        """Pause repairs and their timeouts while the gateway is unreachable."""
         self._losses.is_away = True
 
-    def next_question(self, now_ns: int) -> RepairQuestion | None:
-        """Return a replay to ask for now."""
+    def next_request(self, now_ns: int) -> RepairRequest | None:
+        """Return the request for history or for a repair to send now, if any."""
         if self._join is not None:
-            question = self._join.next_question(now_ns)
-            if question is not None:
-                return question
-        return self._losses.next_question(now_ns)
+            request = self._join.next_request(now_ns)
+            if request is not None:
+                return request
+        return self._losses.next_request(now_ns)
 
-    def on_records(self, question: RepairQuestion, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
-        """Take the answer to a question."""
+    def on_records(self, request: RepairRequest, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
+        """Deliver the ticks that a request for history or for a repair has returned."""
         self._close_lane()
-        if question.by == "time" and self._join is not None:
+        if request.by == "time" and self._join is not None:
             numbers = [n for n in (number_of(m.trade_id) for m in messages) if n is not None]
-            # In the log's order, a trade that came late may follow those after it.
+            # Sort by id for strict order, since the log holds a late trade after newer ones.
             ordered = messages if self._order is None else sorted(messages, key=lambda m: number_of(m.trade_id) or 0)
             for message in ordered:
                 self._ledger.settle(message.stamp.publisher_epoch, message.stamp.topic_sequence)
-                self._admit(message, Origin.HISTORY, now_ns)
-                if self._join.is_to_reread:
+                self._deliver_if_new(message, Origin.HISTORY, now_ns)
+                if self._join.must_reread_page:
                     break
             self._join.on_page(next_from, numbers, now_ns)
         else:
             for message in chain.from_iterable(map(self._unpacked, messages)):
                 if self._ledger.stream(message.stamp.publisher_epoch) is not None:
                     self._on_stamp(message, Origin.REPAIR, now_ns)
-                self._admit(message, Origin.REPAIR, now_ns)
+                self._deliver_if_new(message, Origin.REPAIR, now_ns)
             self._losses.on_answer(next_from, now_ns)
         self.on_timer(now_ns)
 
     def _unpacked(self, record: market_pb2.Tick | bytes) -> Sequence[market_pb2.Tick]:
-        """Return the messages of a repair's record. A tick batch that only fills holes is delivered as runs instead."""
+        """Return the ticks of a repair's record. A batch that can be applied in bulk is delivered here instead."""
         if not isinstance(record, bytes):
             return [record]
         ticker = self.topic.rpartition("|")[0]
         stream = self._ledger.stream(batch_epoch(record))
-        is_plain = self._is_direct and not self._is_rejoining and self._first_live is not None
+        is_plain = self._is_direct and not self._is_changing_publisher and self._first_live is not None
         if is_plain and stream is not None and (spans := fill_holes(record, stream, self._ids)) is not None:
             self._out += (runs := [RepairedRun(ticker, stream.epoch, rows, self._is_scaled) for rows in spans])
             self._count(Origin.REPAIR, sum(map(len, runs)))
             return []
         return messages_of(ticker, record)
 
-    def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
-        """A question was refused for good, or not answered in time."""
+    def on_failed(self, request: RepairRequest, text: str, now_ns: int, *, is_final: bool) -> None:
+        """Handle a request for history or for a repair that timed out, or was refused permanently."""
         self._close_lane()
-        if question.by == "time" and self._join is not None:
+        if request.by == "time" and self._join is not None:
             self._join.on_failed(text, now_ns, is_final=is_final)
         else:
             self._losses.on_failed(text, now_ns, is_final=is_final)
         self.on_timer(now_ns)
 
     def on_timer(self, now_ns: int) -> None:
-        """Do what is due."""
+        """Check the timeouts of repairs, of the join with history, and of strict order."""
         self._close_lane()
         if self._tail is not None:
             self._check_tail(now_ns)
@@ -255,22 +259,23 @@ class TickFeed:
         self._losses.lost_ids = []
         if self._order is not None:
             for first, last in lost:
-                self._order.skip(self._ids.wanted(first, last), now_ns)
+                self._order.skip(self._ids.missing(first, last), now_ns)
             self._order.on_timer(now_ns)
         self._open_lane()
 
     def _open_lane(self) -> None:
-        """Open it if the next ticks can have no other effect than to be delivered.
+        """Open the lane if in-order ticks need no processing other than delivery.
 
-        It stays open during a repair: a client that slowed down then would lose more. :meth:`on_timer` catches up.
+        It stays open during a repair, since a client that slowed down then would lose more. :meth:`on_timer` updates
+        the feed's state with the ticks that the lane has delivered.
         """
         stream = self._stream
         newest = self._ids.newest
         if self._lane is None or stream is None or newest is None or stream.next > INT64_MAX:
             return
-        if self._has_rival and newest in LOCAL_NUMBERS:
+        if self._has_second_publisher and newest in LOCAL_NUMBERS:
             return
-        if self._is_direct and not (self._is_rejoining or self._ids.lost.present(newest, INT64_MAX)):
+        if self._is_direct and not (self._is_changing_publisher or self._ids.lost.present(newest, INT64_MAX)):
             self._lane.open(stream.epoch, stream.next, newest + 1)
             self._lane_start = stream, newest + 1
 
@@ -297,9 +302,9 @@ class TickFeed:
         if origin is Origin.LIVE:
             self._stream = self._ledger.current
             if before is not None and before.epoch != epoch:
-                self._is_rejoining = True
+                self._is_changing_publisher = True
         if arrival is Arrival.JUMP:
-            # While rejoining, and in a tail that ids have passed already, what is missing is counted by the ids.
+            # After a change of publisher, or if newer ids have arrived, the loss is reported by trade ids instead.
             is_passed = origin is Origin.REPAIR and number is not None and number <= (newest or 0)
             self._losses.open_sequences(
                 epoch,
@@ -309,48 +314,48 @@ class TickFeed:
                     None if message.backfill and number is not None and number <= (newest or 0) else number,
                 ),
                 now_ns=now_ns,
-                is_quiet=is_passed or (self._is_rejoining and number is not None),
-                level_ns=self._level_ns,
+                is_quiet=is_passed or (self._is_changing_publisher and number is not None),
+                in_sync_ns=self._in_sync_ns,
             )
         elif arrival is Arrival.FOUND and (number is None or number not in self._ids.lost):
             self._counters.lost -= 1
         elif arrival in (Arrival.FIRST, Arrival.NEW_EPOCH):
             if before is not None:
                 self._losses.probe(before.epoch, before.next, now_ns=now_ns)
-            self._is_rejoining = self._is_rejoining or (origin is Origin.LIVE and self._join is None)
+            self._is_changing_publisher = self._is_changing_publisher or (origin is Origin.LIVE and self._join is None)
 
-    def _rejoin(self, number: int, now_ns: int, *, is_latest: bool) -> None:
-        """Under another epoch, stamps do not tell what was lost before: the first new id does."""
+    def _check_publisher_change(self, number: int, now_ns: int, *, is_latest: bool) -> None:
+        """Detect a loss across a change of publisher by the first new trade id, since the stamps start anew."""
         newest = self._ids.newest
-        known_until = max(newest or 0, self._claimed or 0)
+        known_until = max(newest or 0, self._requested_until or 0)
         if newest is not None and number <= known_until:
             return
-        # What a replay brings may be of the epoch before, and a backfill from before that.
-        self._is_rejoining = not is_latest
+        # Keep checking until a live tick arrives: repaired and backfilled ticks may predate the new publisher.
+        self._is_changing_publisher = not is_latest
         if newest is not None and number > known_until + 1:
             self._losses.open_ids(known_until + 1, number - 1, now_ns=now_ns)
 
-    def _admit(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
+    def _deliver_if_new(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
         trade_id = message.trade_id
         counters = self._counters
         number = number_of(trade_id)
-        if self._is_rejoining and number is not None:
-            self._rejoin(number, now_ns, is_latest=origin is Origin.LIVE and not message.backfill)
+        if self._is_changing_publisher and number is not None:
+            self._check_publisher_change(number, now_ns, is_latest=origin is Origin.LIVE and not message.backfill)
         if not self._ids.take(trade_id, number):
             counters.repeated += origin is Origin.LIVE
             if self._join is not None and origin is Origin.HISTORY:
-                self._join.on_known(trade_id)
+                self._join.on_duplicate(trade_id)
             return
         if message.backfill and number is not None:
             self._ids.backfilled.add(number)
         if number is not None and self._ids.lost and self._ids.lost.remove(number):
             counters.lost -= 1
-        if number is not None and not self._rivals.accept(number, message.timestamp):
+        if number is not None and not self._overlaps.accept(number, message.timestamp):
             counters.repeated += origin is Origin.LIVE
             if self._order is not None:
                 self._order.skip([(number, number)], now_ns)
             return
-        if self._is_past(message, number):
+        if self._predates_subscription(message, number):
             counters.received += 1
             counters.late += 1
             return
@@ -362,10 +367,10 @@ class TickFeed:
         else:
             self._count(origin)
         if not self._is_direct:
-            self._pass_on(tick, number, origin, now_ns)
+            self._deliver_or_hold(tick, number, origin, now_ns)
 
-    def _is_past(self, message: market_pb2.Tick, number: int | None) -> bool:
-        """Whether it is backfill from before the subscription: an exchange's snapshot, or an earlier outage."""
+    def _predates_subscription(self, message: market_pb2.Tick, number: int | None) -> bool:
+        """Return whether a tick is backfill from before the subscription: an exchange's snapshot or an old outage."""
         if not message.backfill:
             self._first_live = number if self._first_live is None else self._first_live
             return False
@@ -380,7 +385,7 @@ class TickFeed:
             self._counters.history += change
             self._history_count += change
 
-    def _pass_on(self, tick: Tick, number: int | None, origin: Origin, now_ns: int) -> None:
+    def _deliver_or_hold(self, tick: Tick, number: int | None, origin: Origin, now_ns: int) -> None:
         if self._join is not None and (
             origin is Origin.LIVE or self._join.is_behind(number, is_repair=origin is Origin.REPAIR)
         ):
@@ -401,12 +406,12 @@ class TickFeed:
             self._tail = None
         elif now_ns - since_ns >= self._rules.tail_ns:
             self._tail = None
-            first = max(newest, self._claimed or 0) + 1
-            self._claimed = number
-            if self._ids.wanted(first, number):
+            first = max(newest, self._requested_until or 0) + 1
+            self._requested_until = number
+            if self._ids.missing(first, number):
                 self._losses.open_ids(first, number, now_ns=now_ns)
 
-    def _close_join(self, join: Join, now_ns: int) -> None:
+    def _close_join(self, join: HistoryJoin, now_ns: int) -> None:
         bounds = join.bounds(now_ns)
         if bounds is None or self._losses.is_waiting_for(*bounds):
             return
@@ -415,9 +420,9 @@ class TickFeed:
             first = min(first, join.overflowed[0]) if first <= last else join.overflowed[0]
             last = max(last, join.overflowed[1])
             join.overflowed = None
-        wanted = [w for low, high in self._ids.wanted(first, last) for w in self._ids.lost.absent(low, high)]
+        wanted = [w for low, high in self._ids.missing(first, last) for w in self._ids.lost.absent(low, high)]
         if wanted:
-            self._claimed = max(last, self._claimed or 0)
+            self._requested_until = max(last, self._requested_until or 0)
             self._losses.open_ids(wanted[0][0], last, now_ns=now_ns)
             return
         self._join = None
@@ -425,4 +430,4 @@ class TickFeed:
         self._is_direct = self._order is None
         self._out.append(HistoryJoined(self.topic, self._history_count, not join.text, join.text))
         for tick, number in join.in_order():
-            self._pass_on(tick, number, Origin.LIVE, now_ns)
+            self._deliver_or_hold(tick, number, Origin.LIVE, now_ns)

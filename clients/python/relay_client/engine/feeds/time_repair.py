@@ -1,25 +1,25 @@
-"""Replays from the log by time: one request in flight, with backoff, and an event if it keeps failing."""
+"""Repairs from the event log by time: one request in flight, with back-off, and an event if it keeps failing."""
 
 from __future__ import annotations
 
 from relay.protocol.backoff import backoff_ns
-from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairRequest
 
-__all__ = ["TimeReplay"]
+__all__ = ["TimeRepair"]
 
 _BACKOFF_NS = 200_000_000
 _BACKOFF_MAX_NS = 10_000_000_000
 _REPORT_AFTER_NS = FeedRules().outage_ns
-_BEGIN = 1
-"""Start of a replay of everything; on the wire 0 means that there is no start."""
+_EARLIEST_START_NS = 1
+"""The start time that requests the whole log, since 0 on the wire means that no start is given."""
 
 
-class TimeReplay:
+class TimeRepair:
     """Asks for everything of a topic since a time, page by page.
 
     Args:
-        topic: exact.
-        since_ns: ask from here on as soon as the subscription is in force; None for nothing yet.
+        topic: the full wire topic.
+        since_ns: start of a first request, sent once the subscription is confirmed; None for no request yet.
     """
 
     def __init__(self, topic: str, *, since_ns: int | None = None) -> None:
@@ -30,41 +30,43 @@ class TimeReplay:
         self._failures = 0
         self._failing_ns = 0
         self._is_reported = False
-        self._is_in_force = False
-        self._question: RepairQuestion | None = None
+        self._is_subscribed = False
+        self._request: RepairRequest | None = None
 
     @property
     def is_busy(self) -> bool:
-        """Whether a replay must be requested."""
-        return self._asked_ns is not None and self._question is None and self._is_in_force
+        """Whether a repair request is waiting to be sent."""
+        return self._asked_ns is not None and self._request is None and self._is_subscribed
 
-    def on_in_force(self) -> None:
-        """The subscription is in force (again)."""
-        self._is_in_force = True
+    def on_subscribed(self) -> None:
+        """Allow requests, now that the gateway has confirmed the subscription."""
+        self._is_subscribed = True
 
     def on_relay_away(self) -> None:
-        """The relay is silent: nothing can be asked."""
-        self._is_in_force = False
+        """Pause repairs while the gateway is unreachable."""
+        self._is_subscribed = False
 
     def ask_from(self, from_ns: int, now_ns: int) -> None:
-        """Have a replay asked for; one that is under way may have passed what was lost, so it decides nothing now."""
+        """Schedule a repair from a time on. One in progress restarts, since it may be past the lost messages."""
         self._asked_ns = from_ns if self._asked_ns is None else min(self._asked_ns, from_ns)
-        self._question = None
+        self._request = None
         self._cursor = 0
         self._due_ns = now_ns
 
-    def next_question(self, now_ns: int) -> RepairQuestion | None:
-        """Return the replay to ask for now."""
+    def next_request(self, now_ns: int) -> RepairRequest | None:
+        """Return the repair request to send now, if any."""
         if not self.is_busy or now_ns < self._due_ns or self._asked_ns is None:
             return None
-        self._question = RepairQuestion(self._topic, "time", max(_BEGIN, self._asked_ns), 0, cursor=self._cursor)
-        return self._question
+        self._request = RepairRequest(
+            self._topic, "time", max(_EARLIEST_START_NS, self._asked_ns), 0, cursor=self._cursor
+        )
+        return self._request
 
-    def on_answer(self, question: RepairQuestion, next_from: int, now_ns: int) -> bool:
-        """Note an answer whose records have been taken; return whether all that was asked for has come."""
-        if question is not self._question:
+    def on_answer(self, request: RepairRequest, next_from: int, now_ns: int) -> bool:
+        """Advance to the next page after an answer. Return whether the repair is complete."""
+        if request is not self._request:
             return False
-        self._question = None
+        self._request = None
         self._failures = 0
         self._failing_ns = 0
         self._is_reported = False
@@ -74,11 +76,11 @@ class TimeReplay:
             self._asked_ns = None
         return self._asked_ns is None
 
-    def on_failed(self, question: RepairQuestion, now_ns: int, *, is_final: bool) -> bool:
-        """Note that a replay was refused for good, or not answered in time; return whether it is time to say so."""
-        if question is not self._question:
+    def on_failed(self, request: RepairRequest, now_ns: int, *, is_final: bool) -> bool:
+        """Retry a failed request with back-off, unless ``is_final``. Return whether to report the loss now."""
+        if request is not self._request:
             return False
-        self._question = None
+        self._request = None
         self._failures += 1
         self._failing_ns = self._failing_ns or now_ns
         self._due_ns = now_ns + backoff_ns(_BACKOFF_NS, self._failures, max_ns=_BACKOFF_MAX_NS)

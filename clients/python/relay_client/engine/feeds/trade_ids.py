@@ -6,7 +6,7 @@ from relay.model.intervals import Interval, IntervalSet
 
 __all__ = ["TradeIds", "number_of"]
 
-_TEXTS_MAX = 100_000
+_TEXT_IDS_MAX = 100_000
 _DIGITS_MAX = 18
 
 
@@ -16,15 +16,15 @@ def number_of(trade_id: str) -> int | None:
 
 
 class TradeIds:
-    """What has been seen, by number where ids are numbers (contiguous within a market), else by text.
+    """The trade ids received so far: as ranges if they are numbers (contiguous within a market), else as text.
 
     Args:
         spans_max: ranges of numbers to remember; what lies below the oldest counts as seen.
 
     Attributes:
-        newest: highest number seen or said by a heartbeat before the first trade; None before.
+        newest: the highest number received or, before any trade, reported by a heartbeat; otherwise None.
         declared: numbers in gaps that the ingestor declared: they come as backfill, or never.
-        awaited: the declared numbers that are being fetched or have been published as backfill.
+        expected_backfill: the declared numbers that are being fetched or have been published as backfill.
         lost: numbers that were reported lost.
         backfilled: numbers that arrived as backfill, and therefore say nothing about lost messages.
     """
@@ -32,18 +32,18 @@ class TradeIds:
     def __init__(self, *, spans_max: int) -> None:
         self.newest: int | None = None
         self.declared = IntervalSet(spans_max=spans_max)
-        self.awaited = IntervalSet(spans_max=spans_max)
+        self.expected_backfill = IntervalSet(spans_max=spans_max)
         self.lost = IntervalSet(spans_max=spans_max)
         self.backfilled = IntervalSet(spans_max=spans_max)
         self._seen = IntervalSet(spans_max=spans_max)
         self._forgotten = IntervalSet(spans_max=spans_max)
-        self._given_up = IntervalSet(spans_max=spans_max)
-        self._texts: dict[str, None] = {}
+        self._unfillable = IntervalSet(spans_max=spans_max)
+        self._text_ids: dict[str, None] = {}
 
     def take(self, trade_id: str, number: int | None) -> bool:
-        """Note a trade; return whether it is new."""
+        """Record a trade id as seen; return whether it is new."""
         if number is None:
-            return self._take_text(trade_id)
+            return self._add_text_id(trade_id)
         if not self._seen.add(number):
             return False
         if self.newest is None or number > self.newest:
@@ -51,26 +51,26 @@ class TradeIds:
         return True
 
     def take_span(self, first: int, last: int) -> None:
-        """Note trades with consecutive ids."""
+        """Record a range of consecutive trade ids as seen."""
         self._seen.add_span(first, last)
         self.newest = max(last, self.newest or 0)
 
     def declare(self, first: int, last: int, *, is_fillable: bool = True) -> None:
-        """Note a gap that the ingestor declares; what came from it and was forgotten has been published after all."""
+        """Record a gap that the ingestor declares, except for ids that were received and then passed to ``forget``."""
         self.declared.add_span(first, last)
         if is_fillable:
-            for span in self._given_up.absent(first, last):
-                self.awaited.add_span(*span)
+            for span in self._unfillable.absent(first, last):
+                self.expected_backfill.add_span(*span)
         else:
-            self._given_up.add_span(first, last)
-            self.awaited.remove_span(first, last)
+            self._unfillable.add_span(first, last)
+            self.expected_backfill.remove_span(first, last)
         for span in self._forgotten.present(first, last):
             self.declared.remove_span(*span)
 
     def forget(self, trade_id: str, number: int | None) -> None:
         """Mark a trade as unseen again."""
         if number is None:
-            self._texts.pop(trade_id, None)
+            self._text_ids.pop(trade_id, None)
             return
         self._seen.remove(number)
         self.backfilled.remove(number)
@@ -84,23 +84,23 @@ class TradeIds:
         seen = self._seen.present(0, until)
         return seen[-1][1] if seen else None
 
-    def wanted(self, first: int, last: int) -> list[Interval]:
+    def missing(self, first: int, last: int) -> list[Interval]:
         """Return the numbers from first to last that are neither seen nor declared missing."""
         return [span for low, high in self._seen.absent(first, last) for span in self.declared.absent(low, high)]
 
     def unseen_backfill(self) -> list[Interval]:
-        """Return the awaited numbers that have not come."""
-        return [span for low, high in self.awaited.spans for span in self._seen.absent(low, high)]
+        """Return the numbers that are expected as backfill and have not arrived."""
+        return [span for low, high in self.expected_backfill.spans for span in self._seen.absent(low, high)]
 
     def outstanding(self, first: int, last: int) -> int:
         """Return how many numbers from first to last have not been seen, except as backfill."""
         unseen = sum(high - low + 1 for low, high in self._seen.absent(first, last))
         return unseen + self.backfilled.count(first, last)
 
-    def _take_text(self, trade_id: str) -> bool:
-        if trade_id in self._texts:
+    def _add_text_id(self, trade_id: str) -> bool:
+        if trade_id in self._text_ids:
             return False
-        self._texts[trade_id] = None
-        if len(self._texts) > _TEXTS_MAX:
-            del self._texts[next(iter(self._texts))]
+        self._text_ids[trade_id] = None
+        if len(self._text_ids) > _TEXT_IDS_MAX:
+            del self._text_ids[next(iter(self._text_ids))]
         return True

@@ -12,15 +12,15 @@ from typing import Any
 from relay.protocol.topics import TriggerTopic
 from relay.protocol.v1 import trigger_pb2
 from relay_client.common.times import from_ns
-from relay_client.engine.feeds.rules import RepairQuestion
-from relay_client.engine.feeds.time_repair import TimeReplay
+from relay_client.engine.feeds.rules import RepairRequest
+from relay_client.engine.feeds.time_repair import TimeRepair
 
 __all__ = ["MatchedEvent", "TriggerEvent", "TriggerFeed", "TriggerGroup", "TriggerLoss"]
 
 _SEEN_MAX = 10_000
-"""Firings remembered of each trigger, against repeats."""
-_SPAN_NS = 120_000_000_000
-"""Firings of one trigger come in the order of their times, but clocks differ by less than this."""
+"""How many firings of each trigger are remembered to detect duplicates."""
+_REPAIR_MARGIN_NS = 120_000_000_000
+"""How far before the latest firing a repair starts, to allow for clock differences."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +88,7 @@ class TriggerEvent:
             match_id=message.match_id,
             fired_at_ns=message.fired_at,
             ticker=message.ticker,
-            matched=tuple(map(_matched, message.matched)),
+            matched=tuple(map(_matched_event, message.matched)),
             is_replayed=is_replayed,
             is_late=message.is_late,
         )
@@ -108,8 +108,8 @@ class TriggerFeed:
 
     Args:
         since_ns: firings from this time on are wanted (exchange time).
-        is_history: those that are in the log already, too.
-        out: events are appended.
+        is_history: also deliver the firings that are already in the log.
+        out: the list that events are appended to.
     """
 
     def __init__(self, trigger_id: str, *, since_ns: int, is_history: bool, out: list[Any]) -> None:
@@ -118,61 +118,61 @@ class TriggerFeed:
         self._out = out
         self._seen: OrderedDict[str, None] = OrderedDict()
         self._epoch = self._sequence = 0
-        self._replay = TimeReplay(str(TriggerTopic(trigger_id)), since_ns=since_ns if is_history else None)
+        self._repair = TimeRepair(str(TriggerTopic(trigger_id)), since_ns=since_ns if is_history else None)
         self.repeated = 0
 
     @property
     def is_busy(self) -> bool:
-        """Whether a replay must be requested."""
-        return self._replay.is_busy
+        """Whether a repair request is waiting to be sent."""
+        return self._repair.is_busy
 
     def take(self, message: trigger_pb2.CEPTriggerEvent, now_ns: int) -> None:
-        """Take a published firing. A jump of its stamp, or another publisher, means that some may be lost."""
+        """Deliver a published firing. A sequence jump or a new publisher starts a repair."""
         epoch = message.stamp.publisher_epoch
         sequence = message.stamp.topic_sequence
         is_next = not self._epoch or (epoch == self._epoch and sequence <= self._sequence + 1)
         if epoch and not is_next:
-            self._replay.ask_from(self._since_ns, now_ns)
+            self._repair.ask_from(self._since_ns, now_ns)
         if epoch:
             self._sequence = max(self._sequence, sequence) if epoch == self._epoch else sequence
             self._epoch = epoch
         self.deliver(TriggerEvent.of(message, is_replayed=False))
 
     def deliver(self, event: TriggerEvent) -> None:
-        """Take a firing, wherever it comes from; one that was taken before is dropped."""
+        """Append a live or repaired firing to the output, unless it is a duplicate."""
         if event.trigger_id != self._trigger_id or event.match_id in self._seen:
             self.repeated += 1
             return
         self._seen[event.match_id] = None
         if len(self._seen) > _SEEN_MAX:
             self._seen.popitem(last=False)
-        self._since_ns = max(self._since_ns, event.fired_at_ns - _SPAN_NS)
+        self._since_ns = max(self._since_ns, event.fired_at_ns - _REPAIR_MARGIN_NS)
         self._out.append(event)
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscription is in force (again); after a disconnect, recover what was published meanwhile."""
-        self._replay.on_in_force()
-        if was_cut:
-            self._replay.ask_from(self._since_ns, now_ns)
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
+        """Resume repairs once the subscription is confirmed. After a disconnect, fetch the missed firings."""
+        self._repair.on_subscribed()
+        if was_interrupted:
+            self._repair.ask_from(self._since_ns, now_ns)
 
     def on_relay_away(self) -> None:
-        """The relay is silent."""
-        self._replay.on_relay_away()
+        """Pause repairs while the gateway is unreachable."""
+        self._repair.on_relay_away()
 
-    def next_question(self, now_ns: int) -> RepairQuestion | None:
-        """Return the replay to ask for now."""
-        return self._replay.next_question(now_ns)
+    def next_request(self, now_ns: int) -> RepairRequest | None:
+        """Return the repair request to send now, if any."""
+        return self._repair.next_request(now_ns)
 
-    def on_records(self, question: RepairQuestion, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
-        """Take the answer to a replay."""
+    def on_records(self, request: RepairRequest, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
+        """Deliver the firings that a repair request has returned."""
         for message in messages:
             self.deliver(TriggerEvent.of(message, is_replayed=True))
-        self._replay.on_answer(question, next_from, now_ns)
+        self._repair.on_answer(request, next_from, now_ns)
 
-    def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:
-        """A replay was refused, or timed out; in that case it is requested again."""
-        if self._replay.on_failed(question, now_ns, is_final=is_final):
-            self._out.append(TriggerLoss(self._trigger_id, question.first, text))
+    def on_failed(self, request: RepairRequest, text: str, now_ns: int, *, is_final: bool) -> None:
+        """Retry a repair request that timed out. Report a ``TriggerLoss`` if it was refused or keeps failing."""
+        if self._repair.on_failed(request, now_ns, is_final=is_final):
+            self._out.append(TriggerLoss(self._trigger_id, request.first, text))
 
 
 class TriggerGroup:
@@ -180,30 +180,30 @@ class TriggerGroup:
 
     Args:
         began_ns: wall time of its start.
-        heirs: the unread firings of earlier subscriptions, by trigger id.
+        unread_firings: the unread firings of earlier subscriptions, by trigger id.
 
     Attributes:
         out: firings and losses, in order; the caller clears the list.
-        handlers: what to call with a message of a wire topic, and the time.
+        handlers: by wire topic, the function to call with each message and the time.
     """
 
-    def __init__(self, *, began_ns: int, heirs: dict[str, Callable[[], Iterable[Any]]] | None = None) -> None:
+    def __init__(self, *, began_ns: int, unread_firings: dict[str, Callable[[], Iterable[Any]]] | None = None) -> None:
         self._began_ns = began_ns
-        self._heirs = heirs or {}
+        self._unread_firings = unread_firings or {}
         self._feeds: dict[bytes, TriggerFeed] = {}
         self.out: list[Any] = []
         self.handlers: dict[bytes, Callable[[Any, int], None]] = {}
         self.is_busy = True
 
     def add(self, topic: TriggerTopic, *, start_ns: int | None, now_ns: int) -> list[bytes]:
-        """Begin a trigger; return the wire topics to subscribe."""
+        """Add a trigger's topic; return the wire topics to subscribe."""
         del now_ns
         name = str(topic).encode()
-        since_ns = self._began_ns - _SPAN_NS if start_ns is None else start_ns
+        since_ns = self._began_ns - _REPAIR_MARGIN_NS if start_ns is None else start_ns
         feed = TriggerFeed(topic.trigger_id, since_ns=since_ns, is_history=start_ns is not None, out=self.out)
         self._feeds[name] = feed
         self.handlers[name] = feed.take
-        for item in self._heirs.pop(topic.trigger_id, tuple)():
+        for item in self._unread_firings.pop(topic.trigger_id, tuple)():
             if isinstance(item, TriggerEvent):
                 feed.deliver(item)
             else:
@@ -211,32 +211,32 @@ class TriggerGroup:
         return [name]
 
     def remove(self, topic: TriggerTopic) -> list[bytes]:
-        """End a trigger; return the wire topics to unsubscribe."""
+        """Remove a trigger's topic; return the wire topics to unsubscribe."""
         name = str(topic).encode()
         self.handlers.pop(name, None)
         return [name] if self._feeds.pop(name, None) is not None else []
 
-    def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
-        """The subscriptions are in force."""
+    def on_subscribed(self, now_ns: int, *, was_interrupted: bool) -> None:
+        """Notify each trigger's feed that the gateway has confirmed the subscriptions."""
         for feed in self._feeds.values():
-            feed.on_in_force(now_ns, was_cut=was_cut)
+            feed.on_subscribed(now_ns, was_interrupted=was_interrupted)
 
     def on_relay_away(self) -> None:
-        """The relay is silent."""
+        """Pause repairs while the gateway is unreachable."""
         for feed in self._feeds.values():
             feed.on_relay_away()
 
     def on_timer(self, now_ns: int) -> None:
-        """Only replays depend on the timer."""
+        """Do nothing: triggers have no timeouts apart from those of their repair requests."""
 
-    def questions(self, now_ns: int) -> Iterable[tuple[TriggerFeed, RepairQuestion]]:
-        """Return the replays to ask for now."""
+    def due_repairs(self, now_ns: int) -> Iterable[tuple[TriggerFeed, RepairRequest]]:
+        """Yield the repair requests to send now, each with its feed."""
         for feed in self._feeds.values():
-            if feed.is_busy and (question := feed.next_question(now_ns)) is not None:
-                yield feed, question
+            if feed.is_busy and (request := feed.next_request(now_ns)) is not None:
+                yield feed, request
 
 
-def _matched(event: trigger_pb2.MatchedEvent) -> MatchedEvent:
+def _matched_event(event: trigger_pb2.MatchedEvent) -> MatchedEvent:
     return MatchedEvent(
         step=event.step,
         ticker=event.ticker,

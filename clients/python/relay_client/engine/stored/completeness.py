@@ -17,8 +17,8 @@ from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 
 __all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of", "unstored_of"]
 
-_PENDING_NS = 30 * 10**9
-"""How far a healthy archive may be behind the present: a quiet feed's margin, its heartbeat and a commit."""
+_STORAGE_LAG_NS = 30 * 10**9
+"""How far the tables normally lag the present: a quiet feed's margin, a heartbeat interval and a commit."""
 
 
 def fold_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
@@ -28,7 +28,7 @@ def fold_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
     for message in reported:
         if message.state == "OPEN":
             if message.last is None:
-                open_gaps = _interrupted(open_gaps, message)
+                open_gaps = _add_open_ended_gap(open_gaps, message)
             elif message not in open_gaps:
                 open_gaps.append(message)
             continue
@@ -56,7 +56,7 @@ def measure(
     incomplete: Sequence[Range] = (),
     now_ns: int,
 ) -> Completeness:
-    """Return the report.
+    """Return how complete a ticker's stored rows are within a range.
 
     Args:
         runs, neighbors: the stored trades in the range, and those next to it; ascending.
@@ -66,7 +66,7 @@ def measure(
         incomplete: when a book has no known best level.
     """
     around = joined([*runs, *neighbors])
-    # The local clock may be behind. The present is later than anything that is stored.
+    # Move "now" past the newest stored data, in case the local clock is behind.
     now_ns = max([now_ns, *(run.last_ns + 1 for run in around[-1:]), *(part.end_ns + 1 for part in known[-1:])])
     span = past_of(asked, now_ns)
     unproved = subtract(span, known)
@@ -79,14 +79,14 @@ def measure(
     inside = [run for run in around if runs and run.last >= runs[0].first and run.first <= runs[-1].last]
     stored = unnumbered + sum(run.last - run.first + 1 for run in runs)
     is_local = any(run.first in LOCAL_NUMBERS for run in around)
-    # The numbers between two series stand for no trades.
+    # Ids give the expected count only if the exchange assigned them and they did not restart within the range.
     is_counted = first is not None and last is not None and not is_local and series_base(first) == series_base(last)
     lost = list(unproved)
     began_ns = around[0].first_ns if around and not unnumbered else -1
     if lost and lost[0].start_ns == span.start_ns and lost[0].end_ns <= began_ns + 1:
         del lost[0]
-    # A range that was asked to end now has ended a moment before it is measured.
-    if lost and lost[-1].end_ns == span.end_ns and lost[-1].start_ns >= now_ns - _PENDING_NS:
+    # Missing time just before the present is not lost; it may not have been stored yet.
+    if lost and lost[-1].end_ns == span.end_ns and lost[-1].start_ns >= now_ns - _STORAGE_LAG_NS:
         del lost[-1]
     return Completeness(
         ticker=ticker,
@@ -95,7 +95,7 @@ def measure(
         last=last,
         expected=unnumbered + runs[-1].last - runs[0].first + 1 if is_counted else stored,
         stored=stored,
-        missing=tuple(_missing(inside, touching)) if is_counted else (),
+        missing=tuple(_missing_ids(inside, touching)) if is_counted else (),
         gaps=tuple(touching),
         covered_ns=span.end_ns - span.start_ns - sum(part.end_ns - part.start_ns for part in unproved),
         missing_ranges=tuple(unproved),
@@ -106,31 +106,34 @@ def measure(
 
 
 def unstored_of(report: Completeness) -> Sequence[Range]:
-    """Return the missing time that may lack rows. Only that is fetched, or interrupts a replay."""
+    """Return the missing time that may lack rows, leaving out stored books without a known best level.
+
+    Only this time is fetched, or interrupts a replay.
+    """
     if not report.incomplete_ranges:
         return report.missing_ranges
     return subtract(report.span, [*subtract(report.span, report.missing_ranges), *report.incomplete_ranges])
 
 
-def _interrupted(open_gaps: list[KnownGap], message: KnownGap) -> list[KnownGap]:
-    """An interruption replaces every gap that reaches its first id or beyond."""
+def _add_open_ended_gap(open_gaps: list[KnownGap], message: KnownGap) -> list[KnownGap]:
+    """Return the open gaps after adding one without an end, which replaces all that reach its first id."""
     behind = [gap.from_ns for gap in open_gaps if gap.ids.first >= message.ids.first]
     started = replace(message, from_ns=min([message.from_ns or max(behind, default=0), *behind]))
     return [*(gap for gap in open_gaps if not message.ids.replaces(gap.ids)), started]
 
 
 def _last_ns(gap: KnownGap, span: Range) -> int:
-    """A gap without an end reaches over the rest of the range."""
+    """Return the time at which a gap ends; for a gap without an end, the end of the range."""
     return max(gap.to_ns or span.end_ns, gap.from_ns)
 
 
-def _missing(runs: Sequence[Run], gaps: Sequence[KnownGap]) -> list[MissingIds]:
+def _missing_ids(runs: Sequence[Run], gaps: Sequence[KnownGap]) -> list[MissingIds]:
     found: list[MissingIds] = []
     for early, late in pairwise(runs):
         at = early.last + 1
         after = late.first
         while at < after:
-            inside = next((g for g in gaps if _holds(g, at)), None)
+            inside = next((g for g in gaps if _contains_id(g, at)), None)
             if inside is not None:
                 end = after - 1 if inside.last is None else min(after - 1, inside.last)
                 found.append(MissingIds(at, end, inside.cause))
@@ -142,5 +145,5 @@ def _missing(runs: Sequence[Run], gaps: Sequence[KnownGap]) -> list[MissingIds]:
     return found
 
 
-def _holds(gap: KnownGap, number: int) -> bool:
+def _contains_id(gap: KnownGap, number: int) -> bool:
     return (gap.first is None or gap.first <= number) and (gap.last is None or number <= gap.last)

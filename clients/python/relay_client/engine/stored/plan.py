@@ -16,7 +16,7 @@ __all__ = ["HistoryQuery", "merge_closest", "plan_requests", "split_long"]
 
 @dataclass(frozen=True, slots=True)
 class HistoryQuery:
-    """What the user asks for.
+    """The checked arguments of a call for historical bars.
 
     Attributes:
         ticker: in the unified form.
@@ -40,7 +40,7 @@ class HistoryQuery:
 
     @property
     def wanted(self) -> Range:
-        """From the first bar start that is in the range, to its end."""
+        """The requested range, with its start rounded up to a bar boundary."""
         return Range(align_up_ns(self.start_ns, self.period_seconds), self.end_ns)
 
     def check(self, *, rows_max: int) -> None:

@@ -33,7 +33,7 @@ class BookFetch:
         callback("on_progress", self.on_progress)
 
     def run(self, context: ClientContext, ticker: str, spans: Iterable[Range], timeout_s: float | None) -> Flow[str]:
-        """Return why something stays missing; otherwise an empty text."""
+        """Fetch the ranges' missing books, if fetching is on. Return why some stay missing, or an empty text."""
         if not self.is_on:
             return ""
         warnings = []
@@ -44,7 +44,7 @@ class BookFetch:
 
 
 def spans_around(times: Iterable[int]) -> list[Range]:
-    """Return the whole minutes from each day's first time to its last. Archives have a file a day, read in one pass."""
+    """Return one range of whole minutes per day that covers the given times, since archives have one file a day."""
     spans = []
     for _, group in groupby(sorted(times), lambda time_ns: time_ns // DAY_NS):
         minutes = [time_ns // MINUTE_NS for time_ns in group]

@@ -51,7 +51,7 @@ def checked_depth(depth: int | None) -> int:
 
 
 class UpdatePages(RecordPages):
-    """The pages of books for a replay: each ticker's updates after a snapshot, instead of its rows."""
+    """Reads stored books for a replay, page by page: a snapshot of each ticker, followed by its updates."""
 
     def __init__(self, context: ClientContext, reply: request_pb2.ProbeReply) -> None:
         super().__init__(context, reply, BOOK)
@@ -88,7 +88,7 @@ def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, ti
     quotes = yield from open_quotes(context, ticker, timeout_s)
     [cursor] = yield from call(lambda: list(sampled(stretches_of(read, Range(at_ns, at_ns + 1)), [at_ns], quotes)))
     if cursor is None:
-        error = yield from context.read(lambda tables: _unavailable(tables, ticker, at_ns), timeout_s=timeout_s)
+        error = yield from context.read(lambda tables: _unavailable_error(tables, ticker, at_ns), timeout_s=timeout_s)
         if error.gap == Range(0, TIME_NS_MAX):
             yield from check_readable(context, ticker, timeout_s=timeout_s)
         raise error
@@ -132,7 +132,7 @@ def read_update_pages(
 def open_book_rows(
     context: ClientContext, ticker: str, span: Range, timeout_s: float | None
 ) -> Flow[tuple[str, ReadPage]]:
-    """Return the checked ticker, and the reader of its stored rows, of which those in a range will be read."""
+    """Return the checked ticker and a reader of its stored book rows. Warn if a verdict disputes the range."""
     context.session.check_usable()
     ticker = checked_ticker(ticker)
     reply = yield from context.located(timeout_s=timeout_s)
@@ -141,17 +141,17 @@ def open_book_rows(
 
 
 def open_quotes(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[StoredQuotes]:
-    """Return the quotes that can confirm a book's best levels. None is read before it is needed."""
+    """Return a lazy reader of the stored quotes that can confirm a book's best levels."""
     reply = yield from context.located(timeout_s=timeout_s)
     return UpdatePages(context, reply).quotes_of(ticker)
 
 
 def read_incomplete(context: ClientContext, ticker: str, span: Range, timeout_s: float | None) -> Flow[list[Range]]:
-    """Read when a book has its rows, but no known best level."""
+    """Return the ranges in which a book's rows are stored, but a best level is unknown."""
     return context.read(lambda tables: tables.read_incomplete(ticker, within=span), timeout_s=timeout_s)
 
 
-def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableError:
+def _unavailable_error(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableError:
     neighbors = tables.read_neighbors(BOOK, ticker, within=Range(at_ns, at_ns))
     times = neighbors["time_ns"].to_pylist()
     gap = Range(

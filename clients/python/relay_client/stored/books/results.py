@@ -30,7 +30,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
     Attributes:
         missing: the parts of ``span`` in which the book, or one of its best levels, is not known.
-        warning: why a fetch has left some of them.
+        warning: why a fetch has left some ranges missing.
     """
 
     ticker: str
@@ -64,7 +64,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
     @property
     def amount_unit(self) -> AmountUnit | None:
-        """What an amount of 1 is; None for a contract whose size is not known."""
+        """The unit of the amounts; None for a contract whose size is not known."""
         return parse_unit(self.ticker, self._unit)
 
     @property
@@ -109,7 +109,7 @@ class BookSamples(_StoredBooks[Book | None]):
 
     @property
     def amount_unit(self) -> AmountUnit | None:
-        """What an amount of 1 is in the frame; None for a contract whose size is not known."""
+        """The unit of the frame's amounts; None for a contract whose size is not known."""
         return BASE_UNIT.named(self.ticker) if self._is_in_base else parse_unit(self.ticker, self._unit)
 
     def to_arrow(self) -> pa.Table:

@@ -21,7 +21,7 @@ from relay.protocol.codes import ErrorCode
 from relay_client.common.arguments import check_choice, flag, whole
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
-from relay_client.market_flows import check_readable, has_simulated_rows, noting_unknown, warn_unknown
+from relay_client.market_flows import check_readable, collect_unknown_ticker, has_simulated_rows, warn_unknown
 from relay_client.stored.books.fetching import BookFetch, spans_around
 from relay_client.stored.books.flows import SAMPLE_DEPTH_MAX, open_book_rows, open_quotes
 from relay_client.stored.books.results import BookSamples
@@ -58,11 +58,11 @@ _BATCH_LEVELS = 200_000
 
 @dataclass(frozen=True, slots=True)
 class Sampling:
-    """The checked arguments of a call.
+    """The validated arguments of ``book_samples`` or ``book_batches``.
 
     Attributes:
         times: in the caller's order.
-        step_ns: the time that a sample stands for.
+        step_ns: the sampling interval; 1 if the times were given with ``at``.
     """
 
     span: Range
@@ -93,18 +93,18 @@ class Sampling:
         beyond_range: bool,
         clock: SampleClock,
     ) -> Sampling:
-        """Check them."""
+        """Validate a call's arguments, and compute the sample times."""
         depth = whole("depth", depth, low=1, high=SAMPLE_DEPTH_MAX, code=ErrorCode.INVALID_LIMIT)
         check_choice("amounts", amounts, ("market", "base"))
         flag("beyond_range", beyond_range)
         is_in_base = amounts == "base"
-        order = _order(cost_amount, cost_value, is_in_base=is_in_base)
+        order = _order_size(cost_amount, cost_value, is_in_base=is_in_base)
         check_choice("clock", clock, get_args(SampleClock))
         span, times, step_ns = sample_times(start=start, end=end, last=last, unit=unit, every=every, at=at)
         return cls(span, times, step_ns, depth, is_in_base, order, fetch, beyond_range, clock == "receipt")
 
     def fetched(self, context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[str]:
-        """Fetch what the samples lack, if that is wanted. Return why something stays missing."""
+        """With ``fetch=True``, fetch the books that the samples need. Return why some stay missing, if any do."""
         if not self.fetch.is_on:
             return ""
         spans = [self.span] if isinstance(self.times, range) else spans_around(self.times)
@@ -160,8 +160,8 @@ class _Source:
 def read_book_samples(
     context: ClientContext, tickers: str | Iterable[str], sampling: Sampling, *, timeout_s: float | None
 ) -> Flow[BookSamples | ByTicker[BookSamples]]:
-    """Read the books at the same times."""
-    names = yield from _names(context, tickers, sampling, timeout_s)
+    """Sample the stored books of one or more tickers, all at the same times."""
+    names = yield from _expanded_tickers(context, tickers, sampling, timeout_s)
     count = len(sampling.times) * len(names)
     if count * sampling.depth > _SAMPLED_LEVELS_MAX:
         raise SettingsError(
@@ -174,9 +174,9 @@ def read_book_samples(
     found = ByTicker[BookSamples]()
     unknown: dict[str, PeerError] = {}
     for name in names:
-        with noting_unknown(name, unknown):
+        with collect_unknown_ticker(name, unknown):
             found[name] = yield from _fetched_samples(context, name, sampling, timeout_s)
-    found.unknown = _left_out(unknown, names)
+    found.unknown = _report_unknown(unknown, names)
     return found
 
 
@@ -188,18 +188,18 @@ def read_book_batches(
 
     if _ascending_order(sampling.times) is not None:
         raise SettingsError("at: expected ascending times for batches; sort them", code=ErrorCode.INVALID_TIME)
-    names = yield from _names(context, tickers, sampling, timeout_s)
+    names = yield from _expanded_tickers(context, tickers, sampling, timeout_s)
     sources: list[_Source] = []
     unknown: dict[str, PeerError] = {}
     warnings: list[str] = []
     for name in names:
-        with noting_unknown(name, unknown):
+        with collect_unknown_ticker(name, unknown):
             if warning := (yield from sampling.fetched(context, name, timeout_s)):
                 warnings.append(f"{name}: {warning}")
-            source = yield from _source(context, name, sampling, timeout_s)
+            source = yield from _open_source(context, name, sampling, timeout_s)
             yield from check_readable(context, source.ticker, timeout_s=timeout_s)
             sources.append(source)
-    left_out = _left_out(unknown, names)
+    left_out = _report_unknown(unknown, names)
     schema = sample_table(sources[0].read, "", (), sampling.depth, sources[0].order).schema
     kept = tuple(source.ticker for source in sources)
     return BookBatches(kept, sampling.span, schema, left_out, partial(_batches, sources, sampling), "; ".join(warnings))
@@ -214,7 +214,7 @@ def sample_times(
     every: SpanLike,
     at: SampleTimes | None,
 ) -> tuple[Range, Sequence[int], int]:
-    """Return a call's range, its times in the caller's order, and the nanoseconds that a sample stands for."""
+    """Return a call's range, its sample times in the caller's order, and their interval in ns (1 with ``at``)."""
     from relay.model.books.samples import grid_of
 
     if at is None:
@@ -225,7 +225,7 @@ def sample_times(
         raise SettingsError(
             "expected either at, or a range with every, got both; leave one out", code=ErrorCode.INVALID_RANGE
         )
-    times = _times(at, unit)
+    times = _parse_times(at, unit)
     span = Range(min(times, default=0), max(times, default=-1) + 1)
     return span, times, 1
 
@@ -233,7 +233,7 @@ def sample_times(
 def missing_samples(
     context: ClientContext, ticker: str, rows: pa.Table, span: Range, step_ns: int
 ) -> Flow[tuple[Range, ...]]:
-    """Return the time of the samples that are not valid. If that is all of them, check that the ticker is known."""
+    """Return the time ranges of the invalid samples. If none is valid, check that the ticker is known."""
     unknown = rows["time_ns"].to_numpy()[~rows["is_valid"].to_numpy().astype(bool)].tolist()
     if len(unknown) < len(rows):
         return tuple(union(Range(time_ns, min(time_ns + step_ns, span.end_ns)) for time_ns in unknown))
@@ -241,7 +241,7 @@ def missing_samples(
     return (span,) if unknown else ()
 
 
-def _order(amount: object, value: object, *, is_in_base: bool) -> OrderSize | None:
+def _order_size(amount: object, value: object, *, is_in_base: bool) -> OrderSize | None:
     if amount is not None and value is not None:
         raise SettingsError("expected cost_amount or cost_value, got both; leave one out")
     if amount is not None:
@@ -249,7 +249,7 @@ def _order(amount: object, value: object, *, is_in_base: bool) -> OrderSize | No
     return None if value is None else OrderSize("value", checked_size("cost_value", value))
 
 
-def _times(at: SampleTimes, unit: TimeUnit | None) -> Sequence[int]:
+def _parse_times(at: SampleTimes, unit: TimeUnit | None) -> Sequence[int]:
     import pyarrow as pa
 
     # Iterating a series of Polars would drop the nanoseconds.
@@ -273,7 +273,7 @@ def _ascending_order(times: Sequence[int]) -> pa.Array | None:
     return pa.array(np.argsort(times, kind="stable"))
 
 
-def _names(
+def _expanded_tickers(
     context: ClientContext, tickers: str | Iterable[str], sampling: Sampling, timeout_s: float | None
 ) -> Flow[list[str]]:
     if not is_several(tickers):
@@ -282,14 +282,14 @@ def _names(
     return (yield from expand_tickers(context, tickers, kind=BOOK.name, since_ns=since_ns, timeout_s=timeout_s))
 
 
-def _left_out(unknown: dict[str, PeerError], names: Sequence[str]) -> tuple[str, ...]:
+def _report_unknown(unknown: dict[str, PeerError], names: Sequence[str]) -> tuple[str, ...]:
     if len(unknown) == len(names):
         raise unknown[names[0]]
     warn_unknown(unknown)
     return tuple(unknown)
 
 
-def _source(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[_Source]:
+def _open_source(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[_Source]:
     from relay.model.books.samples import PricedOrder
 
     ticker, read = yield from open_book_rows(context, ticker, sampling.span, timeout_s)
@@ -312,16 +312,16 @@ def _fetched_samples(
 
 
 def _samples(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[BookSamples]:
-    source = yield from _source(context, ticker, sampling, timeout_s)
+    source = yield from _open_source(context, ticker, sampling, timeout_s)
     is_simulated = yield from has_simulated_rows(context, source.ticker, timeout_s)
-    rows = yield from call(partial(_rows, source, sampling))
+    rows = yield from call(partial(_sample_rows, source, sampling))
     span = sampling.span
     missing = yield from missing_samples(context, source.ticker, rows, span, sampling.step_ns)
     is_converted = source.converted is not None
     return BookSamples(source.ticker, span, missing, is_simulated, rows, source.unit_text, is_converted)
 
 
-def _rows(source: _Source, sampling: Sampling) -> pa.Table:
+def _sample_rows(source: _Source, sampling: Sampling) -> pa.Table:
     import pyarrow.compute as pc
 
     from relay.model.books.samples import sample_table

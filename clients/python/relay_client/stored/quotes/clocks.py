@@ -1,4 +1,4 @@
-"""Gives stored quotes their exchange time, and says so where ``time`` is on another clock."""
+"""Adds exchange times to stored quotes, and warns where ``time`` is the time of receipt instead."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ class ClockWarning(UserWarning):
 def clocked_records(
     context: ClientContext, reading: Flow[StoredRecords[Any]], clock: QuoteClock | None, limit: int | None
 ) -> Flow[StoredRecords[Any]]:
-    """Read the records of one ticker or several, and put quotes on a clock. Other kinds pass unchanged."""
-    _check(clock)
+    """Read records, and apply the ``clock`` argument to the times of quotes. Other kinds are unchanged."""
+    _check_clock(clock)
     found = yield from reading
-    return (yield from map_results(found, lambda records: _clocked(context, records, clock, limit)))
+    return (yield from map_results(found, lambda records: _apply_clock(context, records, clock, limit)))
 
 
 def clocked_batches(
     context: ClientContext, reading: Flow[StoredBatches], clock: QuoteClock | None
 ) -> Flow[StoredBatches]:
-    """Open batches, and put quotes on a clock. The first page that needs a warning gives it."""
-    _check(clock)
+    """Open batches, and apply the ``clock`` argument to the times of quotes. Warns at most once."""
+    _check_clock(clock)
     batches = yield from reading
     ticker, _, kind = batches.topic.partition("|")
     if kind != QUOTE.name:
@@ -55,7 +55,7 @@ def clocked_batches(
     from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
     if clock == "exchange":
-        batches = yield from _by_exchange(context, ticker, batches.span)
+        batches = yield from _batches_by_exchange_time(context, ticker, batches.span)
     else:
         estimates = exchange_clock(context, (yield from context.located(timeout_s=None)), ticker)
         batches = batches.mapped(partial(with_exchange_times, clock=estimates), QUOTE_COLUMNS)
@@ -69,12 +69,12 @@ def clocked_batches(
     return batches.mapped(warned, QUOTE_COLUMNS)
 
 
-def _check(clock: QuoteClock | None) -> None:
+def _check_clock(clock: QuoteClock | None) -> None:
     if clock is not None:
         check_choice("clock", clock, get_args(QuoteClock))
 
 
-def _clocked(
+def _apply_clock(
     context: ClientContext, found: StoredRecords[Any], clock: QuoteClock | None, limit: int | None
 ) -> Flow[StoredRecords[Any]]:
     if found.kind is not QUOTE:
@@ -82,7 +82,7 @@ def _clocked(
     from relay_client.stored.quotes.exchange_times import exchange_clock, with_exchange_times
 
     if clock == "exchange":
-        batches = yield from _by_exchange(context, found.ticker, found.span)
+        batches = yield from _batches_by_exchange_time(context, found.ticker, found.span)
         rows = yield from call(partial(_first_rows, batches, limit))
         found = replace(found, completeness=batches.completeness or found.completeness, _missing=batches.missing)
     else:
@@ -92,8 +92,8 @@ def _clocked(
     return replace(found, _rows=rows, warning="; ".join(filter(None, notes)))
 
 
-def _by_exchange(context: ClientContext, ticker: str, span: Range) -> Flow[StoredBatches]:
-    """Open the quotes that a replay with other topics plays."""
+def _batches_by_exchange_time(context: ClientContext, ticker: str, span: Range) -> Flow[StoredBatches]:
+    """Open a range of quotes by exchange time, estimated where it is missing, as in a replay of several topics."""
     from relay_client.stored.quotes.dated_rows import IS_ESTIMATED, DatedRows
     from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 

@@ -23,11 +23,13 @@ _LOG = logging.getLogger(__name__)
 
 
 class DatedRows:
-    """One topic of a replay or a read. Its first and last rows show on which clock the range must be cut.
+    """Replaces receipt times by estimated exchange times in the rows of one topic and range.
+
+    The rows at both ends of the range show whether its bounds must be converted to receipt time.
 
     Attributes:
         stored_span: the replay's range on the clock of the stored rows.
-        warning: says so once a row was found whose exchange time cannot be estimated.
+        warning: set once a row is found whose exchange time cannot be estimated.
     """
 
     def __init__(
@@ -44,7 +46,7 @@ class DatedRows:
         self.stored_span = span
         if self._is_undated:
             asked = np.array([span.start_ns, span.end_ns])
-            start_ns, end_ns = _or_else(clock.to_receipt(asked), asked).tolist()
+            start_ns, end_ns = _fill_unknown(clock.to_receipt(asked), asked).tolist()
             self.stored_span = Range(start_ns, max(start_ns, end_ns))
             for rows in edges:
                 self.dated(rows)
@@ -60,7 +62,7 @@ class DatedRows:
         if not self._is_undated:
             return list(missing)
         stored = np.array([(one.start_ns, one.end_ns) for one in missing], np.int64).ravel()
-        edges = _or_else(self._clock.to_exchange(stored), stored)
+        edges = _fill_unknown(self._clock.to_exchange(stored), stored)
         edges[stored == self.stored_span.start_ns] = self._span.start_ns
         edges[stored == self.stored_span.end_ns] = self._span.end_ns
         pairs = edges.reshape(-1, 2).tolist()
@@ -73,7 +75,7 @@ class DatedRows:
             end_ns: the stored time that these rows reach; ``INT64_MAX`` for the last ones.
         """
         rows = self.dated(rows)
-        # Where a series changes between the two clocks, its rows keep their order and wait.
+        # Keep play times ascending, so that rows stay in order where a series switches between the two clocks.
         times = np.maximum.accumulate(np.maximum(rows["time_ns"].to_numpy(), self._reached_ns))
         if len(times):
             self._reached_ns = int(times[-1]) + 1
@@ -82,10 +84,10 @@ class DatedRows:
         return rows, times, self._reached_ns
 
     def dated(self, rows: pa.Table) -> pa.Table:
-        """Return the rows of the range. One whose exchange time cannot be estimated keeps its time of receipt."""
+        """Return the range's rows with exchange times. A row without an estimate keeps its time of receipt."""
         found = self._clock.times_of(rows)
         is_unknown = found == UNKNOWN
-        times = _or_else(found, rows["time_ns"].to_numpy())
+        times = _fill_unknown(found, rows["time_ns"].to_numpy())
         is_inside = (times >= self._span.start_ns) & (times < self._span.end_ns)
         if (is_unknown & is_inside).any() and not self.warning:
             self.warning = (
@@ -113,5 +115,5 @@ def _first_rows(pages: RecordPages, ticker: str, from_ns: int, to_ns: int) -> pa
     return rows
 
 
-def _or_else(converted: Times, given: Times) -> Times:
+def _fill_unknown(converted: Times, given: Times) -> Times:
     return np.where(converted == UNKNOWN, given, converted)

@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 __all__ = ["CLOCK_COLUMNS", "QUOTE_COLUMNS", "exchange_clock", "known_times", "with_exchange_times", "with_own_times"]
 
 CLOCK_COLUMNS = pa.schema([("exchange_time_ns", pa.int64()), ("quote_clock", pa.string())])
-"""Of a quote: its time at the exchange, and whether that is stated or estimated. Both are null if it is neither."""
+"""The columns for a quote's exchange time, and whether it is stated or estimated. Both are null if it is unknown."""
 QUOTE_COLUMNS = pa.schema([*QUOTE.storage.columns, *CLOCK_COLUMNS])
 
 
 def exchange_clock(context: ClientContext, reply: request_pb2.ProbeReply, ticker: str) -> ExchangeClock:
-    """Return a market's clock. Its methods block."""
+    """Return the converter between a market's receipt and exchange times. Its methods block on table reads."""
     trades = RecordPages(context, reply, TICK)
     quotes = RecordPages(context, reply, QUOTE)
     books = UpdatePages(context, reply).rows_of(ticker)
@@ -48,7 +48,7 @@ def with_exchange_times(quotes: pa.Table | pa.RecordBatch, clock: ExchangeClock)
 
 
 def with_own_times(quotes: pa.Table, is_estimated: npt.NDArray[np.bool_]) -> pa.Table:
-    """Return quotes with the ``CLOCK_COLUMNS`` by the times that they carry. Nothing is read or estimated."""
+    """Append the ``CLOCK_COLUMNS``, using only the quotes' own times. Nothing is read or estimated."""
     times = np.where(is_undated(quotes) & ~is_estimated, UNKNOWN, quotes["time_ns"].to_numpy())
     return _with_clock(quotes, times, is_estimated)
 

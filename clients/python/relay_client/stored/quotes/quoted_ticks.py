@@ -31,15 +31,15 @@ if TYPE_CHECKING:
     from relay.tables.read.quote_joins import QuoteJoin, QuoteSources
     from relay_client.connection.context import ClientContext
 
-__all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks", "stored_quotes", "while_proved"]
+__all__ = ["Markouts", "checked_join", "look_up_rechecked", "quoted_batches", "quoted_ticks", "stored_quotes"]
 
 Markouts = SpanLike | Iterable[SpanLike]
 _Sources = Callable[[Sequence[Range]], "QuoteSources"]
-"""From the time in which quotes are proved."""
+"""A function that builds a market's ``QuoteSources`` from the ranges in which its quotes are complete."""
 
 
 def checked_join(*, with_quote: bool, markouts: Markouts, mid_of: str | None = None) -> QuoteJoin | None:
-    """Return what a call's arguments add to trades; None for nothing."""
+    """Validate the arguments that join quotes to trades, and return the join; None if none is requested."""
     given = [markouts] if isinstance(markouts, str | timedelta) else items("markouts", markouts)
     if mid_of is not None and not given:
         raise SettingsError('expected markouts with mid_of, got none; add some, such as markouts=["1s"]')
@@ -57,7 +57,7 @@ def quoted_ticks(
     found = yield from reading
     if join is None:
         return found
-    return (yield from map_results(found, lambda ticks: _quoted(context, ticks, join, timeout_s)))
+    return (yield from map_results(found, lambda ticks: _with_quotes(context, ticks, join, timeout_s)))
 
 
 def quoted_batches(
@@ -75,8 +75,8 @@ def quoted_batches(
             f"expected trades for with_quote and markouts, got {batches.topic}; name only the ticker",
             code=ErrorCode.INVALID_TOPIC,
         )
-    markets = yield from _markets(context, ticker, batches.span, join, timeout_s)
-    add = partial(_joined, join=join, markets=markets)
+    markets = yield from _quote_sources(context, ticker, batches.span, join, timeout_s)
+    add = partial(_join_quotes, join=join, markets=markets)
     if join.mid_of:
         offsets = join.markouts.values()
         needed = Range(max(0, batches.span.start_ns + min(offsets)), max(0, batches.span.end_ns + max(offsets)))
@@ -86,11 +86,13 @@ def quoted_batches(
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
 
 
-def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:
-    markets = yield from _markets(context, ticks.ticker, ticks.span, join, timeout_s)
-    rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, markets=markets))
+def _with_quotes(
+    context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None
+) -> Flow[StoredTicks]:
+    markets = yield from _quote_sources(context, ticks.ticker, ticks.span, join, timeout_s)
+    rows = yield from call(partial(_join_quotes, ticks.to_arrow(), join=join, markets=markets))
     warnings = [ticks.warning] if ticks.warning else []
-    # A markout alone gives a trade a clock, too.
+    # With ``with_quote``, test the prices, since a markout alone also sets ``quote_clock``.
     known = rows["bid_price"].fill_null(rows["ask_price"]) if join.with_quote else rows["quote_clock"]
     if without := known.null_count:
         warnings.append(
@@ -110,7 +112,7 @@ def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout
 def stored_quotes(
     context: ClientContext, ticker: str, span: Range, timeout_s: float | None
 ) -> Flow[tuple[_Sources, Proof]]:
-    """Return the way to a ticker's best prices, and the proof of its quotes in a range."""
+    """Return a factory of a ticker's quote sources, and the parts of a range in which its quotes are complete."""
     from relay.tables.read.quote_joins import QuoteLookup, QuoteSources
     from relay_client.stored.quotes.exchange_times import exchange_clock
 
@@ -123,7 +125,7 @@ def stored_quotes(
     return lambda proved: QuoteSources(QuoteLookup(read, proved), clock, books), proof
 
 
-def _markets(
+def _quote_sources(
     context: ClientContext, ticker: str, span: Range, join: QuoteJoin, timeout_s: float | None
 ) -> Flow[list[tuple[_Sources, Proof]]]:
     """Return the quotes of the trades' market, and then those of ``mid_of``."""
@@ -134,16 +136,16 @@ def _markets(
     return markets
 
 
-def _joined(trades: pa.Table, *, join: QuoteJoin, markets: Sequence[tuple[_Sources, Proof]]) -> pa.Table:
+def _join_quotes(trades: pa.Table, *, join: QuoteJoin, markets: Sequence[tuple[_Sources, Proof]]) -> pa.Table:
     times = trades["time_ns"]
     needed = join.quote_span(Range(times[0].as_py(), times[-1].as_py() + 1)) if len(trades) else Range(0, 0)
-    return while_proved(partial(join.apply, trades), markets, needed)
+    return look_up_rechecked(partial(join.apply, trades), markets, needed)
 
 
-def while_proved(
+def look_up_rechecked(
     look_up: Callable[..., pa.Table], markets: Sequence[tuple[_Sources, Proof]], needed: Range
 ) -> pa.Table:
-    """Call a function with each market's sources; and again without the needed time that was deleted meanwhile."""
+    """Call ``look_up`` with each market's quote sources. If quotes were deleted meanwhile, repeat without that time."""
     rows = look_up(*(sources(proof.proved) for sources, proof in markets))
     losses = [proof.lost(needed) for _, proof in markets]
     if not any(losses):

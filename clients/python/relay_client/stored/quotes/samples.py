@@ -16,7 +16,7 @@ from relay_client.common.flow import Flow, call
 from relay_client.market_flows import has_simulated_rows
 from relay_client.stored.books.results import QuoteSamples
 from relay_client.stored.books.samples import SampleClock, missing_samples
-from relay_client.stored.quotes.quoted_ticks import stored_quotes, while_proved
+from relay_client.stored.quotes.quoted_ticks import look_up_rechecked, stored_quotes
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.units import read_unit_text
 from relay_client.stored.verdicts import warn_if_differing
@@ -45,7 +45,7 @@ def read_quote_samples(
     clock: SampleClock,
     timeout_s: float | None,
 ) -> Flow[QuoteSamples]:
-    """Read the last quote up to and including each time. A pattern stands for the markets that have ``kind``."""
+    """Read the last quote up to and including each time. A pattern matches the markets that have ``kind`` stored."""
     from relay.tables.read.quote_joins import QUOTE_REACH_NS
 
     check_choice("clock", clock, get_args(SampleClock))
@@ -58,7 +58,7 @@ def read_quote_samples(
     needed = Range(max(0, span.start_ns - QUOTE_REACH_NS), span.end_ns + QUOTE_REACH_NS)
     sources, proof = yield from stored_quotes(context, ticker, needed, timeout_s)
     sample = partial(_rows, RecordPages(context, proof.reply, QUOTE), ticker, times, clock)
-    rows = yield from call(partial(while_proved, sample, [(sources, proof)], needed))
+    rows = yield from call(partial(look_up_rechecked, sample, [(sources, proof)], needed))
     missing = yield from missing_samples(context, ticker, rows, span, step_ns)
     warning = yield from warn_if_differing(context, ticker, kind, span, timeout_s)
     if missing == (span,) and intersect(span, proof.proved):

@@ -1,7 +1,7 @@
 """Puts the stored rows of a feed into the order in which they arrived. No I/O.
 
-The tables are sorted by the exchange's time. A first pass over the times finds how much earlier than that a row can
-have arrived, by the host's clock. So a row need only wait until the pages have gone that far beyond it.
+The tables are sorted by exchange time. A first pass finds the most by which a row's time of receipt precedes its
+exchange time. A row is then buffered only until the pages read have passed it by that margin.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ Times = npt.NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True)
 class ArrivalClock:
-    """Says when the rows of one ticker and kind arrived.
+    """Computes the arrival time of each row of one ticker and kind.
 
     Attributes:
-        latency_ns: how long a row without a time of receipt is taken to have travelled; None refuses such rows.
+        latency_ns: the latency assumed for a row without a time of receipt; None refuses such rows.
     """
 
     ticker: str
@@ -64,7 +64,10 @@ class ArrivalClock:
         return np.asarray(np.where(is_received, received, times + (self.latency_ns or 0)), np.int64)
 
     def survey(self, pages: Iterable[pa.Table], holes: Sequence[Range]) -> Arrivals:
-        """Go through the times of a range's rows, which come ascending in pages that are not empty."""
+        """Scan all rows' times to find how far they are reordered, and when each hole is played.
+
+        The pages must ascend by time and not be empty.
+        """
         starts = np.array([hole.start_ns for hole in holes], np.int64)
         latest_before = np.zeros(len(holes), np.int64)
         earliest_after = starts.copy()
@@ -83,7 +86,7 @@ class ArrivalClock:
 
 @dataclass(frozen=True, slots=True)
 class Arrivals:
-    """What the first pass has found.
+    """The result of scanning a range's arrival times, which is needed to replay it in order of receipt.
 
     Attributes:
         lead_ns: no row arrived more than this before its exchange time. It is negative if both clocks are right.
@@ -97,7 +100,7 @@ class Arrivals:
 
 
 class ArrivalBuffer:
-    """Holds the rows that a later page may still precede."""
+    """Reorders rows by arrival time, buffering each until no later page can hold an earlier arrival."""
 
     def __init__(self, arrivals: Arrivals, start_ns: int) -> None:
         self._arrivals = arrivals
@@ -113,12 +116,12 @@ class ArrivalBuffer:
             end_ns: the exchange time that these rows reach; ``INT64_MAX`` for the last ones.
         """
         arrivals = self._arrivals
-        # A row that was stored after the first pass must not go back in time.
+        # Clamp arrivals to the time already played, in case a row was stored after the first pass.
         times = np.maximum(arrivals.clock.times(rows), self._reached_ns)
         if not arrivals.clock.is_book:
             self._reached_ns = max(self._reached_ns, end_ns - arrivals.lead_ns)
         elif len(rows):
-            times = self._of_book(rows["time_ns"].to_numpy(), times)
+            times = self._ordered_book_arrivals(rows["time_ns"].to_numpy(), times)
             self._reached_ns = int(times[-1])
         if end_ns == INT64_MAX:
             self._reached_ns = INT64_MAX
@@ -130,9 +133,9 @@ class ArrivalBuffer:
         self._times = times[waiting]
         return rows.take(due), times[due], self._reached_ns
 
-    def _of_book(self, exchange_times: Times, times: Times) -> Times:
+    def _ordered_book_arrivals(self, exchange_times: Times, times: Times) -> Times:
         if not self._reached_ns and exchange_times[0] == self._start_ns:
-            # The book at the range's start may have arrived hours before, which a paced replay would wait out.
+            # Move the first book's arrival forward: it may be hours old, and a paced replay would wait that long.
             times[0] = max(times[0], times[1:2].min(initial=self._start_ns))
         holes_before = self._arrivals.hole_starts.searchsorted(exchange_times, "right")
         after_holes = np.concatenate([[0], self._arrivals.hole_times])[holes_before]

@@ -30,7 +30,7 @@ from relay_client.stored.fetching import fetch_rows
 from relay_client.stored.flows import history_query, known_history
 from relay_client.stored.lives import read_unsettled, report_in_life
 from relay_client.stored.record_pages import RecordPages
-from relay_client.stored.tick_flows import check_reported, read_reports
+from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.units import read_unit_text
 from relay_client.stored.verdicts import warn_if_differing
 from relay_client.values.bar import Bar
@@ -93,7 +93,7 @@ class StoredTrack:
 
 
 class ReplayReads:
-    """All reads of one replay cover the same range, also if it ends now."""
+    """Opens the stored data of each topic of a replay, all for the same range, even one that ends now."""
 
     def __init__(
         self,
@@ -141,7 +141,7 @@ class ReplayReads:
         timeout_s = self._timeout_s
         (ticker, name) = split_feed(feed)
         if name not in self._opened:
-            # The evidence of all tickers is read at once, and before any row.
+            # Read the completeness of all tickers of this kind at once, before any row.
             kind = checked_kind(name)
             tickers = [str(one.ticker) for one in self._topics if one.kind == name]
             if self._fetch and kind in (TICK, BOOK):
@@ -154,7 +154,7 @@ class ReplayReads:
             pages = UpdatePages(context, reply) if kind is BOOK else RecordPages(context, reply, kind)
             self._opened[name] = pages, reports
         pages, reports = self._opened[name]
-        yield from check_reported(context, reports[ticker], timeout_s=timeout_s)
+        yield from check_ticker_if_empty(context, reports[ticker], timeout_s=timeout_s)
         yield from warn_if_differing(context, ticker, name, self._span, timeout_s)
         decimals = None
         if self._is_scaled and pages.kind is TICK:
@@ -188,7 +188,7 @@ class ReplayReads:
     def _dated(
         self, pages: RecordPages, ticker: str, missing: Sequence[Range], clock: ExchangeClock
     ) -> Flow[tuple[DatedRows, list[Range]]]:
-        """Return what puts a topic on the exchange's clock, and its holes by that clock."""
+        """Return the converter of a topic's rows to exchange time, and its holes in exchange time."""
         from relay_client.stored.quotes.dated_rows import DatedRows
 
         context = self._context
@@ -199,7 +199,7 @@ class ReplayReads:
         return dated, (yield from call(lambda: dated.holes(missing)))
 
     def _arrivals(self, ticker: str, kind: Kind, missing: Sequence[Range]) -> Flow[Arrivals]:
-        """Read all times first, so that a backtest is refused at its start and not after hours."""
+        """Scan all arrival times up front, so that a row without one fails a backtest at once, not after hours."""
         from relay.tables.rows.receipts import RECEIPT_COLUMNS
         from relay_client.stored.replay.arrivals import ArrivalClock
 

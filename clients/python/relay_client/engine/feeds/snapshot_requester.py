@@ -1,4 +1,4 @@
-"""Asks for a feed's current value by subscribing to a topic of its own (proto/spec/0032)."""
+"""Requests a feed's current value by subscribing to a unique snapshot topic (proto/spec/0032)."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from typing import Any
 
 from relay.protocol.topics import snapshot_topic
 
-__all__ = ["Joiner"]
+__all__ = ["SnapshotRequester"]
 
 _RETRY_NS = 1_000_000_000
 _RETRY_MAX_NS = 16_000_000_000
 _PAUSE_NS = 100_000_000
 
 
-class Joiner:
-    """The requests of one feed.
+class SnapshotRequester:
+    """Requests a snapshot of one feed, with back-off, while the feed lacks a current value.
 
     Args:
         is_needed: whether the feed lacks a current value.
@@ -35,7 +35,7 @@ class Joiner:
         self.topic = b""
 
     def on_timer(self, now_ns: int) -> None:
-        """Begin, repeat or end the request."""
+        """Start, repeat or cancel the snapshot request by changing ``topic``."""
         if not self._is_needed():
             self.topic = b""
             self._wait_ns = _PAUSE_NS
@@ -44,6 +44,6 @@ class Joiner:
             self._asked_ns = now_ns
             self._wait_ns = min(max(_RETRY_NS, 2 * self._wait_ns), _RETRY_MAX_NS)
 
-    def hurry(self) -> None:
-        """Ask again soon, because an answer has become likely."""
+    def shorten_backoff(self) -> None:
+        """Shorten the back-off of the snapshot request, because an answer has become likely."""
         self._wait_ns = min(self._wait_ns, _RETRY_NS)
