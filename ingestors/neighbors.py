@@ -30,7 +30,7 @@ _KEPT_NS = 900 * 10**9
 """How long an ended process's usage is kept: longer than any exchange's rate-limit window."""
 
 
-class _Note(msgspec.Struct):
+class _Usage(msgspec.Struct):
     """What one ingestor uses: by exchange and socket host, and by exchange and segment for REST."""
 
     written_ns: int
@@ -45,7 +45,7 @@ class _Note(msgspec.Struct):
         bans = [max(use) for uses in self.budgets.values() for use in uses.values()]
         return max([self.written_ns + _KEPT_NS, *pauses, *bans])
 
-    def ended(self, now: _Note) -> _Note:
+    def ended(self, now: _Usage) -> _Usage:
         """Return the usage that outlasts the process. Age it by both clocks, since either may have been reset."""
         age_ns = max(0, now.wall_ns - self.wall_ns, now.written_ns - self.written_ns)
         shift_ns = now.written_ns - age_ns - self.written_ns
@@ -55,10 +55,10 @@ class _Note(msgspec.Struct):
         budgets = {
             name: {part: use.shifted(shift_ns) for part, use in uses.items()} for name, uses in self.budgets.items()
         }
-        return _Note(self.written_ns + shift_ns, exchanges, budgets, has_ended=True)
+        return _Usage(self.written_ns + shift_ns, exchanges, budgets, has_ended=True)
 
 
-_Ended = dict[tuple[Path, int], _Note]
+_EndedUsages = dict[tuple[Path, int], _Usage]
 """Ended processes' usage as first read, by file and time. Reread, it would not age while the clock is behind."""
 
 
@@ -70,13 +70,13 @@ async def share_address(
         return
     path = folder / f"{hashlib.sha256(ingestor_id.encode()).hexdigest()[:16]}-{clock.wall_ns()}.json"
     # Read synchronously, because no request may be sent before the other processes' usage is known.
-    own = _note_of(exchanges, clock)
-    ended: _Ended = {}
+    own = _usage_of(exchanges, clock)
+    ended: _EndedUsages = {}
     _apply(_read_others(path, own, ended), exchanges, own.written_ns)
     is_reported = False
     try:
         while True:
-            own = _note_of(exchanges, clock)
+            own = _usage_of(exchanges, clock)
             try:
                 await asyncio.to_thread(_write, path, own, ".draft")
             except OSError as error:
@@ -86,7 +86,7 @@ async def share_address(
             _apply(await asyncio.to_thread(_read_others, path, own, ended), exchanges, clock.monotonic_ns())
             await clock.sleep_ns(_EVERY_NS)
     finally:
-        last = _note_of(exchanges, clock)
+        last = _usage_of(exchanges, clock)
         last.has_ended = True
         with suppress(OSError):
             # Use another temporary name, because a thread may still be writing the usual one.
@@ -98,8 +98,8 @@ def _budgets_of(exchange: Exchange) -> dict[str, HostBudget]:
     return {name: part.gate.budget for name, part in parts.items() if part.gate is not None}
 
 
-def _note_of(exchanges: Mapping[str, Exchange], clock: Clock) -> _Note:
-    return _Note(
+def _usage_of(exchanges: Mapping[str, Exchange], clock: Clock) -> _Usage:
+    return _Usage(
         clock.monotonic_ns(),
         {name: {host: one.use for host, one in exchange.addresses.items()} for name, exchange in exchanges.items()},
         {name: {part: one.use for part, one in _budgets_of(exchange).items()} for name, exchange in exchanges.items()},
@@ -107,21 +107,21 @@ def _note_of(exchanges: Mapping[str, Exchange], clock: Clock) -> _Note:
     )
 
 
-def _write(path: Path, note: _Note, draft_suffix: str) -> None:
+def _write(path: Path, note: _Usage, draft_suffix: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     draft = path.with_suffix(draft_suffix)
     draft.write_bytes(msgspec.json.encode(note))
     draft.replace(path)
 
 
-def _read_others(path: Path, own: _Note, ended: _Ended) -> list[_Note]:
+def _read_others(path: Path, own: _Usage, ended: _EndedUsages) -> list[_Usage]:
     """Return the other processes' usage, and delete the files that have expired."""
     notes = []
     for other in path.parent.glob("*.json"):
         if other == path:
             continue
         with suppress(OSError, msgspec.DecodeError):
-            note = msgspec.json.decode(other.read_bytes(), type=_Note)
+            note = msgspec.json.decode(other.read_bytes(), type=_Usage)
             is_predecessor = other.stem.partition("-")[0] == path.stem.partition("-")[0]
             if note.has_ended or is_predecessor or abs(own.written_ns - note.written_ns) >= _GONE_NS:
                 note = ended.setdefault((other, note.written_ns), note.ended(own))
@@ -132,7 +132,7 @@ def _read_others(path: Path, own: _Note, ended: _Ended) -> list[_Note]:
     return notes
 
 
-def _apply(notes: list[_Note], exchanges: Mapping[str, Exchange], now_ns: int) -> None:
+def _apply(notes: list[_Usage], exchanges: Mapping[str, Exchange], now_ns: int) -> None:
     for name, exchange in exchanges.items():
         others = [note for note in notes if name in note.exchanges]
         running = [note.exchanges[name] for note in others if not note.has_ended]

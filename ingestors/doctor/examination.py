@@ -31,7 +31,7 @@ from relay.observability import Counters
 
 __all__ = ["Examination"]
 
-_OF_CONTRACTS = ("derivative", "liquidation")
+_CONTRACT_KINDS = ("derivative", "liquidation")
 _UNUSUAL_SHARE = 10
 """An unusual market is listened to for 1/N of the busy market's time."""
 
@@ -125,7 +125,7 @@ class Examination:
         await found.check("clock", self._check_clock())
         if (listing := self._listing) is not None:
             streams = (
-                self._stream(kind, side, self._perpetual or listing if kind in _OF_CONTRACTS else listing, listen_ns)
+                self._stream(kind, side, self._perpetual or listing if kind in _CONTRACT_KINDS else listing, listen_ns)
                 for kind, side in self._sides.items()
             )
             listings = await self._exchange.markets.recent()
@@ -167,7 +167,7 @@ class Examination:
         for listing in listings:
             if kind in dict(listing.unserved) or feed_fault(str(listing.ticker), kind):
                 continue
-            heard = TrialSubscription(SocketCapture(self._socket_url(side), self._name), self._clock)
+            trial = TrialSubscription(SocketCapture(self._socket_url(side), self._name), self._clock)
             market = open_live(
                 self._name,
                 self._settings,
@@ -177,11 +177,11 @@ class Examination:
                 jitter=random.randrange,
                 kind=kind,
                 segment=self._segment,
-                tap=heard.tap,
+                tap=trial.tap,
             )
-            await heard.listen(market.connections, listing, duration_ns=listen_ns, may_be_quiet=True)
-            fault = heard.fault or next((event.text for event in heard.events(BadMessage)), "")
-            if fault or heard.confirmed_after_ns is None:
+            await trial.listen(market.connections, listing, duration_ns=listen_ns, may_be_quiet=True)
+            fault = trial.fault or next((event.text for event in trial.events(BadMessage)), "")
+            if fault or trial.confirmed_after_ns is None:
                 faults.append(f"{kind} of {listing.ticker}: {fault or 'not acknowledged'}")
         return faults
 
@@ -278,17 +278,17 @@ class Examination:
         await asyncio.gather(found.check("oldest bar", checks.oldest()), found.check("statistics", checks.statistics()))
 
     async def _stream(self, kind: str, side: LiveSide, listing: Listing, listen_ns: int) -> None:
-        heard = TrialSubscription(SocketCapture(self._socket_url(side), self._name), self._clock)
-        self._capture.add(self._name, heard.capture)
+        trial = TrialSubscription(SocketCapture(self._socket_url(side), self._name), self._clock)
+        self._capture.add(self._name, trial.capture)
         opening = partial(open_live, clock=self._clock, counters=self._counters, jitter=random.randrange)
 
         async def listen() -> FindingStatus:
-            market = opening(self._name, self._settings, self._whole, kind=kind, segment=self._segment, tap=heard.tap)
-            await heard.listen(market.connections, listing, duration_ns=listen_ns)
-            return judge_stream(heard, side.ordering, offset_ns=self._offset_ns)
+            market = opening(self._name, self._settings, self._whole, kind=kind, segment=self._segment, tap=trial.tap)
+            await trial.listen(market.connections, listing, duration_ns=listen_ns)
+            return judge_stream(trial, side.ordering, offset_ns=self._offset_ns)
 
         async def parsers() -> FindingStatus:
-            return compare_native(heard, side, listing)
+            return compare_native(trial, side, listing)
 
         if isinstance(side.ordering, LocalNumbers):
             # The few recent trades must be from the time of the stream, so they are fetched while it runs.
@@ -299,7 +299,7 @@ class Examination:
                 await asyncio.wait([listening], timeout=listen_ns / SECOND_NS * 0.75)
                 trades = await recent(listing)
                 await listening
-                return compare_recent(heard, trades)
+                return compare_recent(trial, trades)
 
             await asyncio.gather(listening, self._found.check(f"{kind} refetch", refetched()))
             return
@@ -308,6 +308,6 @@ class Examination:
             await self._found.check(f"{kind} snapshot", fetch_book(side.ordering.fetch, listing))
         ids = side.ordering
         if isinstance(ids, ConsecutiveIds):
-            await self._found.check(f"{kind} refetch", refetch(heard.trades(), ids.filler, listing, self._clock))
+            await self._found.check(f"{kind} refetch", refetch(trial.trades(), ids.filler, listing, self._clock))
             if side.native_parser[0]:
                 await self._found.check(f"{kind} parsers", parsers())

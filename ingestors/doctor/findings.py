@@ -121,7 +121,7 @@ class Findings:
 
 
 def with_lack_of_evidence(findings: Sequence[Finding], exchanges: Sequence[str]) -> list[Finding]:
-    """Add a failure for each exchange that has not failed, but passed at most half of its market data checks."""
+    """Add a failure for each exchange that has not failed, but has results for at most half of its data checks."""
     found = list(findings)
     for exchange in exchanges:
         own = [one for one in findings if one.exchange == exchange]

@@ -54,7 +54,7 @@ class TrialSubscription:
 
     def tap(self, protocol: LiveProtocol) -> LiveProtocol:
         """Wrap a protocol so that its traffic is recorded here."""
-        return _Tapped(protocol, self)
+        return _RecordingProtocol(protocol, self)
 
     def events(self, kind: type[_Event]) -> list[_Event]:
         """Return the events of one class."""
@@ -103,7 +103,7 @@ class TrialSubscription:
         return may_be_quiet or len(self.trades()) + len(self.events(Messages)) + len(self.events(BookChange)) > 1
 
 
-class _Tapped:
+class _RecordingProtocol:
     def __init__(self, inner: LiveProtocol, listener: TrialSubscription) -> None:
         self._inner = inner
         self._listener = listener

@@ -31,7 +31,7 @@ class NetworkPath(NamedTuple):
     date_ns: int | None = None
 
 
-class _Ignoring:
+class _NullSocketOwner:
     """Ignores the events of a socket that is opened only to test the handshake."""
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None: ...
@@ -57,7 +57,7 @@ async def handshake(
 ) -> CallOutcome | None:
     """Open a socket as a feed does, and close it; None when that worked."""
     bounds = SocketBounds()
-    opened = LiveSocket(0, _Ignoring(), wall_ns=lambda: now_ns, bounds=bounds)
+    opened = LiveSocket(0, _NullSocketOwner(), wall_ns=lambda: now_ns, bounds=bounds)
     try:
         outcome = await open_socket(opened, url, wall_ns=now_ns, bounds=bounds, headers=headers, proxy_url=proxy_url)
     finally:

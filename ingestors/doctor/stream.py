@@ -35,38 +35,38 @@ _REFETCHED_MAX = 500
 _TRIES = 4
 
 
-def judge_stream(heard: TrialSubscription, ordering: Ordering, *, offset_ns: int) -> FindingStatus:
+def judge_stream(trial: TrialSubscription, ordering: Ordering, *, offset_ns: int) -> FindingStatus:
     """Judge a subscription; ``offset_ns`` is how far the exchange's clock is ahead of the local one."""
-    if heard.fault or heard.confirmed_after_ns is None:
-        return wrong(heard.fault or "the subscription was not acknowledged", f"if the socket's route is ok, {REPORT}")
-    if bad := heard.events(BadMessage):
+    if trial.fault or trial.confirmed_after_ns is None:
+        return wrong(trial.fault or "the subscription was not acknowledged", f"if the socket's route is ok, {REPORT}")
+    if bad := trial.events(BadMessage):
         return wrong(f"{len(bad)} messages cannot be read: {bad[0].text}")
     if isinstance(ordering, ConsecutiveIds):
-        trades = heard.trades()
+        trades = trial.trades()
         times = [(one.time_ns, one.received_ns) for one in trades.values()]
         what = "trades with consecutive ids"
         missing = max(trades) - min(trades) + 1 - len(trades) if trades else 0
         disorder = f"{missing} ids are missing among {len(trades)} trades" if missing else ""
     elif isinstance(ordering, LocalNumbers):
-        live = [one for event in heard.events(Trades) if not event.is_snapshot for one in event.trades]
+        live = [one for event in trial.events(Trades) if not event.is_snapshot for one in event.trades]
         times = [(one.time_ns, one.received_ns) for one in live]
         what = "trades"
         disorder = ""
     elif isinstance(ordering, BookSync):
-        changes = heard.events(BookChange)
+        changes = trial.events(BookChange)
         # The first snapshot may be old, or have no time. Some exchanges send nothing but snapshots.
         later = [one for at, one in enumerate(changes) if one.time_ns and (at or not one.is_snapshot)]
         times = [(one.time_ns, one.received_ns) for one in later]
         what = "valid book updates"
         disorder = _book_fault(changes, is_fetched=ordering.fetch is not None)
     else:
-        messages = [one for event in heard.events(Messages) for one in event.messages]
+        messages = [one for event in trial.events(Messages) for one in event.messages]
         times = [(one.timestamp, one.received_at) for one in messages]
         what = "messages in order"
         disorder = _disorder(ordering(), messages)
     if disorder:
         return wrong(disorder)
-    text = f"acknowledged after {heard.confirmed_after_ns / SECOND_NS:.2f} s"
+    text = f"acknowledged after {trial.confirmed_after_ns / SECOND_NS:.2f} s"
     if not times and ordering is DistinctEvents:
         return ok(f"{text}; such events are rare, and none came")
     if not times:
@@ -116,9 +116,9 @@ def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) ->
     return ok(text)
 
 
-def compare_recent(heard: TrialSubscription, recent: Sequence[LiveTrade]) -> FindingStatus:
+def compare_recent(trial: TrialSubscription, recent: Sequence[LiveTrade]) -> FindingStatus:
     """Compare the recent trades by REST with the stream's, because interruptions are bridged by their ids."""
-    live = {one.native_id: one for event in heard.events(Trades) for one in event.trades}
+    live = {one.native_id: one for event in trial.events(Trades) for one in event.trades}
     times = [one.time_ns for one in live.values()]
     shared = [one for one in recent if times and min(times) < one.time_ns < max(times)]
     if not shared:
@@ -131,7 +131,7 @@ def compare_recent(heard: TrialSubscription, recent: Sequence[LiveTrade]) -> Fin
     return ok(f"{len(shared)} recent trades equal the stream's")
 
 
-def compare_native(heard: TrialSubscription, side: LiveSide, listing: Listing) -> FindingStatus:
+def compare_native(trial: TrialSubscription, side: LiveSide, listing: Listing) -> FindingStatus:
     """Give each message of live trades to the accelerator too, and compare the ticks of both parsers."""
     try:
         from relay_accel._ticks import IngestLanes
@@ -144,7 +144,7 @@ def compare_native(heard: TrialSubscription, side: LiveSide, listing: Listing) -
     records = FeedRecords(scale.ticker, "", 1, 1)
     equal = 0
     total = 0
-    for data, received_ns, events in heard.frames:
+    for data, received_ns, events in trial.frames:
         trades = [
             one for event in events if isinstance(event, Trades) and not event.is_snapshot for one in event.trades
         ]

@@ -145,7 +145,7 @@ class HostBudget:
         self._refill(now_ns)
         pause_ns = max(0, self._paused_until_ns - now_ns)
         if self._minute_weight:
-            pause_ns = max(pause_ns, self._line_wait_ns(weight, now_ns, lead=self._allowed() // _LEAD_SHARE))
+            pause_ns = max(pause_ns, self._linear_wait_ns(weight, now_ns, lead=self._allowed() // _LEAD_SHARE))
         lacking = min(weight, self._burst()) * MINUTE_NS - self._tokens
         if lacking <= 0:
             return pause_ns
@@ -154,7 +154,7 @@ class HostBudget:
     def spare_wait_ns(self, weight: int, now_ns: int) -> int:
         """Return how long a low-priority request must wait, so that it uses only budget that no process has needed."""
         self._refill(now_ns)
-        return self._line_wait_ns(weight, now_ns, lead=0)
+        return self._linear_wait_ns(weight, now_ns, lead=0)
 
     def take(self, weight: int, now_ns: int) -> None:
         """Spend the weight of a request that goes now."""
@@ -238,7 +238,7 @@ class HostBudget:
     def _allowed(self) -> int:
         return self._limits.weight_per_minute - self._limits.weight_per_minute // _MARGIN_SHARE
 
-    def _line_wait_ns(self, weight: int, now_ns: int, *, lead: int) -> int:
+    def _linear_wait_ns(self, weight: int, now_ns: int, *, lead: int) -> int:
         """Return the wait until a request fits an allowance that rises linearly over the minute from ``lead``."""
         if self._minute_end_ns is None:
             return 0

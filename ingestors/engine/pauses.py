@@ -21,7 +21,7 @@ class PauseWatch:
 
     def on_running(self, now_ns: int) -> int:
         """Note that the process runs. Return the length of the pause that ends with this call, or 0."""
-        pause = self._unnoted(now_ns)
+        pause = self._unrecorded_pause(now_ns)
         self._running_ns = now_ns
         if pause is None:
             return 0
@@ -30,10 +30,10 @@ class PauseWatch:
 
     def recent(self, now_ns: int, within_ns: int = CATCH_UP_NS) -> Range | None:
         """Return the pause that ended within the last ``within_ns``, even if :meth:`on_running` has not seen it yet."""
-        pause = self._unnoted(now_ns) or self._pause
+        pause = self._unrecorded_pause(now_ns) or self._pause
         return pause if pause is not None and now_ns - pause.end_ns < within_ns else None
 
-    def _unnoted(self, now_ns: int) -> Range | None:
+    def _unrecorded_pause(self, now_ns: int) -> Range | None:
         if self._running_ns is None or now_ns - self._running_ns <= PAUSE_NS:
             return None
         return Range(self._running_ns, now_ns)

@@ -33,9 +33,9 @@ class Need(Enum):
 _SHARES = {Need.FEED: 10, Need.WITNESS: 4, Need.POLL: 6, Need.FETCH: 2, Need.SPARE: 1}
 _TAG_UNIT = 60
 """A multiple of every share."""
-_ENDLESS = (Need.WITNESS, Need.POLL)
+_RECURRING = (Need.WITNESS, Need.POLL)
 """The recurring classes. Each uses at most two thirds of the budget, to leave room for the user's programs."""
-_ENDLESS_BURST_NS = SECOND_NS
+_RECURRING_BURST_NS = SECOND_NS
 _SPARE_SHARE = 6
 """A spare request gives way to other processes only until it would get less than 1/N of the budget."""
 
@@ -76,8 +76,8 @@ class RequestPlan:
     def per_minute(self, need: Need) -> int:
         """Return the weight per minute that a class gets, given the classes that are waiting now."""
         # Witness and spare requests are left out, because they use little or yield.
-        rivals = {need, *(one.need for one in self.firsts if one.need in (Need.FEED, Need.POLL, Need.FETCH))}
-        return max(1, self._budget.free_per_minute * _SHARES[need] // sum(_SHARES[one] for one in rivals))
+        competing = {need, *(one.need for one in self.firsts if one.need in (Need.FEED, Need.POLL, Need.FETCH))}
+        return max(1, self._budget.free_per_minute * _SHARES[need] // sum(_SHARES[one] for one in competing))
 
     def add(self, need: Need, weight: int, now_ns: int) -> Ticket:
         """Queue a request. :meth:`remove` must follow."""
@@ -93,7 +93,7 @@ class RequestPlan:
         queue = self._queues[ticket.need]
         if queue.tickets[0] is not ticket:
             return None
-        if not queue.is_ready and (held_ns := self._held_ns(ticket, now_ns)):
+        if not queue.is_ready and (held_ns := self._pacing_wait_ns(ticket, now_ns)):
             return held_ns
         queue.is_ready = True
         ready = (one for one in self._queues.values() if one.tickets and one.is_ready)
@@ -106,9 +106,9 @@ class RequestPlan:
         queue = self._queues[ticket.need]
         self._budget.take(ticket.weight, now_ns)
         self._tag = max(self._tag, queue.tag)
-        if ticket.need in _ENDLESS:
+        if ticket.need in _RECURRING:
             pause_ns = 3 * ticket.weight * MINUTE_NS // (2 * self._budget.part_per_minute)
-            queue.paced_until_ns = max(queue.paced_until_ns, now_ns - _ENDLESS_BURST_NS) + pause_ns
+            queue.paced_until_ns = max(queue.paced_until_ns, now_ns - _RECURRING_BURST_NS) + pause_ns
 
     def remove(self, ticket: Ticket, now_ns: int) -> None:
         """Remove a request that was sent or cancelled."""
@@ -122,12 +122,12 @@ class RequestPlan:
         first = queue.tickets[0]
         queue.tag = self._tag + first.weight * _TAG_UNIT // _SHARES[first.need]
         queue.since_ns = now_ns
-        queue.is_ready = not self._held_ns(first, now_ns)
+        queue.is_ready = not self._pacing_wait_ns(first, now_ns)
 
-    def _held_ns(self, first: Ticket, now_ns: int) -> int:
+    def _pacing_wait_ns(self, first: Ticket, now_ns: int) -> int:
         """Return a class's remaining pacing delay, which applies even if no other class waits."""
         queue = self._queues[first.need]
         if first.need is not Need.SPARE:
             return max(0, queue.paced_until_ns - now_ns)
-        patience_ns = _SPARE_SHARE * first.weight * MINUTE_NS // self._budget.usable_per_minute
-        return max(0, min(queue.since_ns + patience_ns - now_ns, self._budget.spare_wait_ns(first.weight, now_ns)))
+        wait_max_ns = _SPARE_SHARE * first.weight * MINUTE_NS // self._budget.usable_per_minute
+        return max(0, min(queue.since_ns + wait_max_ns - now_ns, self._budget.spare_wait_ns(first.weight, now_ns)))

@@ -10,7 +10,7 @@ import msgspec
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import BAD, Scale
-from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.engine.witness import BestLevels
 from relay.model.books.levels import PriceLevels
 from relay.protocol.v1.book_pb2 import Quote
 
@@ -71,10 +71,10 @@ def polled_quotes(
     return quotes
 
 
-def best_of(quote: Quote) -> Best:
+def best_of(quote: Quote) -> BestLevels:
     """Return a quote's levels in the form in which they are compared."""
     levels = quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount
-    return Best.of(levels, (quote.price_decimals, quote.amount_decimals))
+    return BestLevels.of(levels, (quote.price_decimals, quote.amount_decimals))
 
 
 def _side(price: object, amount: object) -> tuple[bytes, bytes] | None:

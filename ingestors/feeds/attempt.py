@@ -66,12 +66,13 @@ class Attempt:
         self._kind = KINDS[split_feed(name)[1]]
         self._shared = shared
         self._progress = progress
-        self._own = market.own_connections
+        self._own_connections = market.own_connections
         self._result: asyncio.Future[JobResult] = asyncio.get_running_loop().create_future()
         self._refused: asyncio.Future[Refused] = asyncio.get_running_loop().create_future()
         self.role: AttemptRole = (Shadow if is_shadow else Active)(feed, shared.forwarder)
         feed.passed_ns = partial(
-            market.connections.alive_ns if self._own is None else self._own.passed_ns, self._ticker
+            market.connections.alive_ns if self._own_connections is None else self._own_connections.passed_ns,
+            self._ticker,
         )
         if is_shadow:
             feed.hold()
@@ -79,7 +80,7 @@ class Attempt:
     def channel(self) -> WatchedChannel | None:
         """Return the feed's channel for the witness checks; None if it has no best levels to compare."""
         market = self.market
-        if self._kind not in (BOOK, QUOTE) or self._own is None or not isinstance(self.feed, WitnessedFeed):
+        if self._kind not in (BOOK, QUOTE) or self._own_connections is None or not isinstance(self.feed, WitnessedFeed):
             return None
         return WatchedChannel(
             listing=self._listing,
@@ -89,20 +90,22 @@ class Attempt:
             prices=market.best_prices,
             begins_empty=market.sends_changes_only,
             deliver=self.on_event,
-            resubscribe=partial(self._own.resubscribe, self._ticker),
+            resubscribe=partial(self._own_connections.resubscribe, self._ticker),
             passed_ns=self.feed.passed_ns,
             clock_lead_ns=market.clock_lead_ns,
-            note=partial(self._own.note, self._ticker),
+            note=partial(self._own_connections.note, self._ticker),
         )
 
     def subscribe(self) -> None:
         """Subscribe to the market. Only a trade feed is also polled by REST while it is silent."""
         feed = self.feed
-        if self._own is None:
+        if self._own_connections is None:
             self.market.connections.add(self._listing, self.on_event)
         else:
             reached = feed.reached_id if isinstance(feed, TradeFeed) else None
-            self._own.add(self._listing, self.on_event, reached, lambda: feed.output.emitted, feed.newest_sequence)
+            self._own_connections.add(
+                self._listing, self.on_event, reached, lambda: feed.output.emitted, feed.newest_sequence
+            )
 
     async def wait(self) -> JobResult:
         """Return the result once the attempt ends at a cut, fails as a shadow, or is refused by the exchange."""
@@ -128,7 +131,7 @@ class Attempt:
         has_ended = type(self.role) is Ended
         has_standby = self.role.standby is not None
         if not self.role.is_idle and isinstance(event, Disconnected | Stalled | BadMessage):
-            self._become(self.role.on_interruption())
+            self._set_role(self.role.on_interruption())
         if type(event) is Refused:
             if not self._refused.done():
                 self._refused.set_result(event)
@@ -142,9 +145,9 @@ class Attempt:
         if isinstance(self.role, Active):
             self.feed.on_subscription(topic, is_on=is_on)
 
-    def awaited_from_ns(self) -> int:
-        """See :meth:`Feed.awaited_from_ns`. A handover and a standby need every heartbeat too."""
-        return self.feed.awaited_from_ns() if self.role.is_idle else 0
+    def heartbeat_needed_ns(self) -> int:
+        """See :meth:`Feed.heartbeat_needed_ns`. A handover and a standby need every heartbeat too."""
+        return self.feed.heartbeat_needed_ns() if self.role.is_idle else 0
 
     def heartbeat(self) -> None:
         """Update the feed with its connection's progress, send its heartbeat, and report to the worker."""
@@ -153,11 +156,11 @@ class Attempt:
         feed.on_alive(connections.alive_ns(self._ticker), lag_ns=connections.lag_ns(self._ticker))
         feed.fault = connections.fault(self._ticker)
         feed.heartbeat()
-        if self._own is not None and not self._kind.has_state:
+        if self._own_connections is not None and not self._kind.has_state:
             # Check for a stale connection, because a half-open one would outlast the shadow's buffer.
-            feed.is_connection_in_doubt = not self.role.is_idle and self._own.is_in_doubt(self._ticker)
-        self._read_on_after_pause()
-        self._become(self.role.on_heartbeat(self._shared.monotonic_ns()))
+            feed.is_connection_stale = not self.role.is_idle and self._own_connections.is_stale(self._ticker)
+        self._drop_standby_after_pause()
+        self._set_role(self.role.on_heartbeat(self._shared.monotonic_ns()))
         self.report()
 
     def report(self) -> None:
@@ -188,46 +191,46 @@ class Attempt:
 
     def take_over(self, cut: FeedCut) -> bool:
         """Make a shadow continue from its predecessor's cut; return whether it has taken over."""
-        return self._become(self.role.on_take_over(cut))
+        return self._set_role(self.role.on_take_over(cut))
 
     def release(self, successor: int, from_ns: int) -> None:
         """Set the attempt that is ready to take the feed over; 0 cancels the handover."""
-        self._become(self.role.on_release(self._successor(successor, from_ns), self._shared.monotonic_ns()))
+        self._set_role(self.role.on_release(self._successor(successor, from_ns), self._shared.monotonic_ns()))
         self.feed.on_activated()
 
     def set_standby(self, attempt: int, from_ns: int) -> None:
         """Set the attempt that is ready as a standby; 0 removes the standby."""
-        self._become(self.role.on_standby(self._successor(attempt, from_ns)))
+        self._set_role(self.role.on_standby(self._successor(attempt, from_ns)))
         self.feed.on_activated()
 
-    def set_awaited(self, *, is_awaited: bool) -> None:
+    def set_in_use(self, *, is_in_use: bool) -> None:
         """Set whether a subscriber or a trigger uses the feed."""
-        if is_awaited != self.feed.is_log_awaited:
-            self.feed.is_log_awaited = is_awaited
+        if is_in_use != self.feed.has_live_readers:
+            self.feed.has_live_readers = is_in_use
             self.feed.on_activated()
 
     def check_standby(self) -> None:
         """End the attempt if it may have missed a message that its standby has."""
-        self._read_on_after_pause()
-        self._become(self.role.on_change())
+        self._drop_standby_after_pause()
+        self._set_role(self.role.on_change())
 
     def abandon(self, *, reads_on: bool = False) -> None:
         """Stop publishing, because another attempt has the feed. With ``reads_on``, first process what has arrived."""
         self.feed.is_overtaken = True
-        self._become(self.role.on_overtaken(self._shared.wall_ns()) if reads_on else self.role.on_replaced())
+        self._set_role(self.role.on_overtaken(self._shared.wall_ns()) if reads_on else self.role.on_replaced())
         self.feed.on_activated()
 
-    def _read_on_after_pause(self) -> None:
+    def _drop_standby_after_pause(self) -> None:
         """Drop the standby if a process pause explains the stale feed, because the standby may have paused too."""
-        if self.role.standby is None or not self.feed.is_in_doubt:
+        if self.role.standby is None or not self.feed.is_stale:
             return
         if self._shared.pauses.recent(self._shared.monotonic_ns()):
-            self._become(self.role.on_standby(None))
+            self._set_role(self.role.on_standby(None))
 
     def _successor(self, attempt: int, from_ns: int) -> Successor | None:
         return Successor(attempt, from_ns, self._shared.wall_ns()) if attempt else None
 
-    def _become(self, role: AttemptRole) -> bool:
+    def _set_role(self, role: AttemptRole) -> bool:
         """Switch to a role; return whether it differs from the current one."""
         if role is self.role:
             return False

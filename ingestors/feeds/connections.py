@@ -53,7 +53,7 @@ FetchLatestId = Callable[[Listing], Awaitable[int | None]]
 """Returns the id of a market's newest trade as REST reports it; raises ``ExchangeError``."""
 
 _LOG = structlog.get_logger(__name__)
-_TURN_NS = 50_000_000
+_TIMER_NS = 50_000_000
 _BEHIND_NS = 250_000_000
 _POLL_BURST = 2
 
@@ -109,7 +109,7 @@ class LiveConnections:
     ) -> None:
         self._raw = raw
         self._paths: dict[int, str] = {}
-        self._kept: dict[int, RawConnection] = {}
+        self._raw_connections: dict[int, RawConnection] = {}
         self.lanes = lanes
         self._batched = batched
         self._exchange = exchange
@@ -130,19 +130,19 @@ class LiveConnections:
         self._setting = setting
         self._advice = advice
         self._host = urlsplit(base_url).hostname or ""
-        self._unexplained = 0
+        self._unexplained_403s = 0
         self._consumers: dict[str, EventConsumer | None] = {}
         self._reached: dict[str, ReachedId | None] = {}
         self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
         self._pauses = PauseWatch()
-        self._trails: dict[int, DelayedReads] = {}
+        self._delayed_reads: dict[int, DelayedReads] = {}
         # Bind the method once, because every queued frame holds a reference to it.
         self._message_handler = self._on_messages
         self._poll_budget = HostBudget(
             BudgetLimits(make_protocol().limits.polls_per_minute, _POLL_BURST), jitter=jitter
         )
         self._to_poll: dict[str, PollLatest] = {}
-        self._turning: asyncio.Task[None] | None = None
+        self._timer_task: asyncio.Task[None] | None = None
         self._polling: asyncio.Task[None] | None = None
 
     def lane_of(self, listing: Listing) -> Lane | None:
@@ -169,8 +169,8 @@ class LiveConnections:
         if self._raw is not None:
             self._raw.add(listing)
         self._plan.add(listing, self._clock.monotonic_ns(), count, sequence)
-        if self._turning is None:
-            self._turning = asyncio.get_running_loop().create_task(self._turn())
+        if self._timer_task is None:
+            self._timer_task = asyncio.get_running_loop().create_task(self._run_timer())
 
     def remove(self, ticker: str) -> None:
         """Unsubscribe a market."""
@@ -189,7 +189,7 @@ class LiveConnections:
     def note(self, ticker: str, fields: Mapping[str, object]) -> None:
         """Store an annotation about a market's channel among its raw messages."""
         for number in self._plan.numbers_of(ticker):
-            if (kept := self._kept.get(number)) is not None:
+            if (kept := self._raw_connections.get(number)) is not None:
                 kept.note({"channel": ticker, **fields})
 
     def alive_ns(self, ticker: str) -> int:
@@ -198,9 +198,9 @@ class LiveConnections:
         alive_ns = self._plan.alive_ns(ticker, self._clock.wall_ns() - now_ns)
         return max(0, alive_ns - self._plan.delay_ns(ticker, now_ns))
 
-    def is_in_doubt(self, ticker: str) -> bool:
+    def is_stale(self, ticker: str) -> bool:
         """Return whether the ticker's connection is silent or late. The first call starts pinging it."""
-        return self._plan.is_in_doubt(ticker, self._clock.monotonic_ns())
+        return self._plan.is_stale(ticker, self._clock.monotonic_ns())
 
     def passed_ns(self, ticker: str) -> int:
         """Return the wall time up to which all of the exchange's messages have arrived. The first call starts pings."""
@@ -217,7 +217,7 @@ class LiveConnections:
     async def close(self) -> None:
         """Close all connections."""
         sockets = list(self._sockets.values())
-        tasks = [task for task in (self._turning, self._polling, *self._opening.values()) if task is not None]
+        tasks = [task for task in (self._timer_task, self._polling, *self._opening.values()) if task is not None]
         self._backlog.clear()
         self._execute(self._plan.close())
         for task in tasks:
@@ -226,31 +226,31 @@ class LiveConnections:
             with contextlib.suppress(asyncio.CancelledError):
                 await task
         await asyncio.gather(*(socket.closed() for socket in sockets))
-        self._turning = self._polling = None
+        self._timer_task = self._polling = None
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
         """Implements :class:`~ingestors.feeds.live_socket.SocketOwner`."""
         self._sockets[number] = socket
         if self._raw is not None:
-            self._kept[number] = self._raw.opened(number, self._paths.get(number, ""))
-        self._unexplained = 0
+            self._raw_connections[number] = self._raw.opened(number, self._paths.get(number, ""))
+        self._unexplained_403s = 0
         if self._backlog.is_full:
             socket.set_reading(False)
         self._counters.add(f"{self._prefix}.connects")
         self._execute(self._plan.on_opened(number, self._clock.wall_ns(), self._clock.monotonic_ns()))
 
     def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
-        if (kept := self._kept.get(number)) is not None:
+        if (kept := self._raw_connections.get(number)) is not None:
             kept.received(messages, received_ns)
         self._backlog.put(self._message_handler, number, messages, received_ns)
 
     def socket_alive(self, number: int, received_ns: int) -> None:
-        if (kept := self._kept.get(number)) is not None:
+        if (kept := self._raw_connections.get(number)) is not None:
             kept.heard(received_ns)
         self._backlog.put(self._on_alive, number, [], received_ns)
 
     def socket_pong(self, number: int, ping_number: int, received_ns: int) -> None:
-        if (kept := self._kept.get(number)) is not None:
+        if (kept := self._raw_connections.get(number)) is not None:
             kept.heard(received_ns)
         self._backlog.put(partial(self._on_pong, ping_number), number, [], received_ns)
 
@@ -265,7 +265,7 @@ class LiveConnections:
         )
 
     def _note_end(self, number: int, text: str) -> None:
-        if (kept := self._kept.pop(number, None)) is not None:
+        if (kept := self._raw_connections.pop(number, None)) is not None:
             kept.ended(text)
 
     def _read_ns(self, received_ns: int) -> int:
@@ -274,28 +274,28 @@ class LiveConnections:
 
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
         read_ns = self._read_ns(received_ns)
-        if self._trails:
-            self._follow_trails(read_ns)
+        if self._delayed_reads:
+            self._process_due_reads(read_ns)
         if self._plan.is_repeating(number) and self.lanes is not None:
-            trail = self._trails.setdefault(number, DelayedReads())
-            if trail.keeps(WaitingRead(messages, received_ns, read_ns)):
+            delayed = self._delayed_reads.setdefault(number, DelayedReads())
+            if delayed.keeps(WaitingRead(messages, received_ns, read_ns)):
                 return
-        self._pass_trail(number)
+        self._process_delayed_reads(number)
         self._process(number, messages, received_ns, read_ns, len(messages))
 
-    def _follow_trails(self, processed_ns: int) -> None:
-        for number in tuple(self._trails):
+    def _process_due_reads(self, processed_ns: int) -> None:
+        for number in tuple(self._delayed_reads):
             if self._plan.is_repeating(number):
-                self._pass_trail(number, processed_ns)
+                self._process_delayed_reads(number, processed_ns)
             else:
-                self._pass_trail(number)
-                del self._trails[number]
+                self._process_delayed_reads(number)
+                del self._delayed_reads[number]
 
-    def _pass_trail(self, number: int, processed_ns: int = INT64_MAX) -> None:
+    def _process_delayed_reads(self, number: int, processed_ns: int = INT64_MAX) -> None:
         """Process a replacement connection's delayed reads; by default all, so that no later frame overtakes them."""
-        if (trail := self._trails.get(number)) is None or self.lanes is None:
+        if (delayed := self._delayed_reads.get(number)) is None or self.lanes is None:
             return
-        for messages, received_ns, read_ns in trail.due(processed_ns):
+        for messages, received_ns, read_ns in delayed.due(processed_ns):
             self._process(number, self.lanes.without_repeats(messages), received_ns, read_ns, len(messages))
             self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
@@ -311,18 +311,22 @@ class LiveConnections:
                     self._on_message(number, data, received_ns)
         else:
             start = 0
-            while (start := self._offer(number, messages, start, received_ns, is_prompt=is_prompt)) < len(messages):
+            while (start := self._offer_to_lanes(number, messages, start, received_ns, is_prompt=is_prompt)) < len(
+                messages
+            ):
                 self._on_message(number, messages[start], received_ns)
                 start += 1
         self._counters.add(self._messages_name, count)
 
-    def _offer(self, number: int, messages: list[bytes], start: int, received_ns: int, *, is_prompt: bool) -> int:
+    def _offer_to_lanes(
+        self, number: int, messages: list[bytes], start: int, received_ns: int, *, is_prompt: bool
+    ) -> int:
         """Offer the lanes the messages from an index on; return the index of the first that they decline."""
         if self.lanes is None or start == len(messages) or self._plan.is_held(number):
             return start
         now_ns = self._clock.monotonic_ns()
         current_from_ns = self._plan.on_alive(number, received_ns, now_ns)
-        source = ANY_CONNECTION if self._plan.speaks_for_successors(number) else number
+        source = ANY_CONNECTION if self._plan.is_valid_for_successors(number) else number
         read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, source, current_from_ns, is_prompt)
         end, time_ns = self.lanes.publish(messages, start, read)
         if end > start:
@@ -338,17 +342,17 @@ class LiveConnections:
             _LOG.exception("live_message_failed", exchange=self._exchange)
 
     def _on_alive(self, number: int, _data: list[bytes], received_ns: int) -> None:
-        self._pass_trail(number)
+        self._process_delayed_reads(number)
         self._plan.on_read(number, self._read_ns(received_ns))
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
     def _on_pong(self, ping_number: int, number: int, _data: list[bytes], received_ns: int) -> None:
-        self._pass_trail(number)
+        self._process_delayed_reads(number)
         self._plan.on_read(number, self._read_ns(received_ns))
         self._plan.on_pong(number, ping_number, received_ns, self._clock.monotonic_ns())
 
     def _on_ended(self, text: str, number: int, _data: list[bytes], _received_ns: int) -> None:
-        self._pass_trail(number)
+        self._process_delayed_reads(number)
         self._execute(self._plan.on_closed(number, self._clock.monotonic_ns(), text))
 
     def _set_reading(self, is_on: bool) -> None:
@@ -356,14 +360,14 @@ class LiveConnections:
         for socket in tuple(self._sockets.values()):
             socket.set_reading(is_on)
 
-    async def _turn(self) -> None:
+    async def _run_timer(self) -> None:
         while True:
             try:
                 self._on_timer()
             except Exception:  # noqa: BLE001 - the next turn may do better; ending here would silence the exchange
                 self._counters.add(f"{self._prefix}.turns.failed")
                 _LOG.exception("live_turn_failed", exchange=self._exchange)
-            await self._clock.sleep_ns(_TURN_NS)
+            await self._clock.sleep_ns(_TIMER_NS)
 
     def _on_timer(self) -> None:
         while self.lanes is not None and self.lanes.newest:
@@ -374,7 +378,7 @@ class LiveConnections:
         self._pauses.on_running(now_ns)
         is_behind |= self._pauses.recent(now_ns) is not None
         self._execute(self._plan.on_timer(now_ns, is_behind=is_behind, waited_ns=waited_ns))
-        self._follow_trails(self._clock.monotonic_ns() - waited_ns)
+        self._process_due_reads(self._clock.monotonic_ns() - waited_ns)
         self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
         self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
 
@@ -397,7 +401,7 @@ class LiveConnections:
                 self._poll(command)
             elif (socket := self._sockets.get(command.connection)) is not None:
                 if isinstance(command, SendText):
-                    if (kept := self._kept.get(command.connection)) is not None:
+                    if (kept := self._raw_connections.get(command.connection)) is not None:
                         kept.sent(command.data)
                     socket.send_text(command.data)
                 else:
@@ -432,8 +436,8 @@ class LiveConnections:
             del self._paths[number]
         if outcome is None:
             return
-        self._unexplained = self._unexplained + 1 if outcome.is_unexplained_403 else 0
-        if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
+        self._unexplained_403s = self._unexplained_403s + 1 if outcome.is_unexplained_403 else 0
+        if outcome.kind is OutcomeKind.BLOCKED or self._unexplained_403s > UNEXPLAINED_403_MAX:
             outcome = blocked(outcome, host=self._host, setting=self._setting, advice=self._advice)
         self._counters.add(f"{self._prefix}.connects.failed")
         # Log an outage only once, because the connection is retried every second.

@@ -73,7 +73,7 @@ class LogForwarder:
         """The number of partitions of each prepared topic."""
 
     @property
-    def is_straight(self) -> bool:
+    def is_direct(self) -> bool:
         """Whether the log takes records, and nothing waits on disk."""
         return self.is_prepared and not self._spill and not self._refused and not self._is_silent
 
@@ -84,10 +84,10 @@ class LogForwarder:
 
     def has_logged(self, appended: int) -> bool:
         """Return whether the log has the records up to an earlier value of :attr:`appended`."""
-        return self.is_straight and self._oldest >= appended
+        return self.is_direct and self._oldest >= appended
 
     @property
-    def is_crowded(self) -> bool:
+    def is_spill_half_full(self) -> bool:
         """Whether half of the spill is used. The other half is kept for trades."""
         return self._spill.is_half_full
 
@@ -105,7 +105,7 @@ class LogForwarder:
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Append an entry; return False if neither the log nor the spill can take it."""
         self._arrived += 1
-        if self.is_straight and self._append(entry):
+        if self.is_direct and self._append(entry):
             return True
         kept = self._spill.append(entry, is_kept=is_kept)
         self._counters.add("live.spill.kept" if kept else "live.spill.dropped")

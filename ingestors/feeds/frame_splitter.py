@@ -40,7 +40,7 @@ class FrameSplitter(asyncio.BufferedProtocol):
         self._size_max = size_max
         self._buffer = memoryview(bytearray(_BUFFER_BYTES))
         self._filled = 0
-        self._owed = 0
+        self._library_bytes_left = 0
         """Bytes of the present frame that the library has yet to get."""
         self._is_fragmented = False
 
@@ -56,14 +56,14 @@ class FrameSplitter(asyncio.BufferedProtocol):
         rest = self._buffer[: self._filled + nbytes]
         self._filled = 0
         while rest and not self._transport.is_closing():
-            if not self._owed and not self._is_fragmented:
+            if not self._library_bytes_left and not self._is_fragmented:
                 messages, end, is_other = self._split(rest, self._size_max)
                 rest = rest[end:]
                 if messages:
                     self._deliver(messages)
                 if not is_other:
                     break
-            if not self._owed and not self._begin_other(rest):
+            if not self._library_bytes_left and not self._begin_library_frame(rest):
                 break
             rest = self._hand_over(rest)
         self._filled = len(rest)
@@ -81,7 +81,7 @@ class FrameSplitter(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         self._library.resume_writing()
 
-    def _begin_other(self, data: memoryview) -> bool:
+    def _begin_library_frame(self, data: memoryview) -> bool:
         """Read the header of a frame for the library (RFC 6455, 5.2); return False if it is incomplete."""
         if len(data) < 2:
             return False
@@ -91,17 +91,17 @@ class FrameSplitter(asyncio.BufferedProtocol):
             return False
         length = int.from_bytes(data[2:end]) if short in _LENGTH_BYTES else short
         mask_bytes = 4 if data[1] & _MASKED else 0
-        self._owed = end + mask_bytes + length
+        self._library_bytes_left = end + mask_bytes + length
         if not data[0] & _CONTROL:
             self._is_fragmented = not data[0] & _FINAL
         return True
 
     def _hand_over(self, data: memoryview) -> memoryview:
         """Give the library as much of its frame as it has room for, and return the rest."""
-        wanted = min(self._owed, len(data))
+        wanted = min(self._library_bytes_left, len(data))
         with memoryview(self._library.get_buffer(wanted)) as room:
             count = min(len(room), wanted)
             room[:count] = data[:count]
-        self._owed -= count
+        self._library_bytes_left -= count
         self._library.buffer_updated(count)
         return data[count:]

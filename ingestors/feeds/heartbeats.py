@@ -13,32 +13,32 @@ from ingestors.feeds.dependencies import FeedDependencies
 from relay.model.kinds.registry import KINDS, TICK
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.scaled import INT64_MAX
-from relay.protocol.deadlines import AWAITED_REST_NS
+from relay.protocol.deadlines import IN_USE_HEARTBEAT_NS
 from relay.protocol.topics import split_feed
 
 __all__ = ["Heartbeats", "bar_wait_ns"]
 
 _LOG = structlog.get_logger(__name__)
 _AT_ONCE = 32
-_FEEDS_WITHOUT_REST = 200
+_FULL_RATE_FEEDS_MAX = 200
 _PHASES_S = {name: index for index, name in enumerate(sorted(KINDS, key=lambda name: name != TICK.name))}
 """Each kind's offset for idle heartbeats, so that its feeds share log requests. Trades get 0, where bars end."""
 
 
-def bar_wait_ns(due_ns: int, *, told_ns: int, traded_ns: int) -> int:
+def bar_wait_ns(due_ns: int, *, reported_ns: int, traded_ns: int) -> int:
     """Return how long it is until a heartbeat may end a bar of one second, or of a multiple of five seconds.
 
     Args:
         due_ns: the watermark that a heartbeat would report if the connection had just had a frame.
-        told_ns: the watermark of the last heartbeat.
+        reported_ns: the watermark of the last heartbeat.
         traded_ns: the time of the newest trade.
     """
-    step_ns = AWAITED_REST_NS if due_ns - traded_ns <= MINUTE_NS else MINUTE_NS
+    step_ns = IN_USE_HEARTBEAT_NS if due_ns - traded_ns <= MINUTE_NS else MINUTE_NS
     step_end_ns = due_ns - due_ns % step_ns
     second_end_ns = traded_ns - traded_ns % SECOND_NS + SECOND_NS
     # The upper bound lets a feed with a stuck watermark return to the slower heartbeat rate.
     for end_ns in (step_end_ns, second_end_ns):
-        if told_ns < end_ns <= due_ns < end_ns + AWAITED_REST_NS:
+        if reported_ns < end_ns <= due_ns < end_ns + IN_USE_HEARTBEAT_NS:
             return 0
     wait_ns = step_end_ns + step_ns - due_ns
     return min(wait_ns, second_end_ns - due_ns) if second_end_ns > due_ns else wait_ns
@@ -46,14 +46,14 @@ def bar_wait_ns(due_ns: int, *, told_ns: int, traded_ns: int) -> int:
 
 class _Entry(NamedTuple):
     send: Callable[[], None]
-    awaited_from_ns: Callable[[], int]
-    rest_ns: Callable[[], int]
+    heartbeat_needed_ns: Callable[[], int]
+    idle_heartbeat_ns: Callable[[], int]
     phase_s: int
 
-    def turn_after(self, second: int) -> int:
+    def idle_heartbeat_after(self, second: int) -> int:
         """Return the next second in which the feed sends a heartbeat even if it is idle."""
-        rest_s = self.rest_ns() // SECOND_NS
-        return second + rest_s - (second - self.phase_s) % rest_s
+        interval_s = self.idle_heartbeat_ns() // SECOND_NS
+        return second + interval_s - (second - self.phase_s) % interval_s
 
 
 class Heartbeats:
@@ -72,15 +72,19 @@ class Heartbeats:
     @property
     def are_many(self) -> bool:
         """Whether there are so many feeds that idle ones send heartbeats less often."""
-        return len(self._entries) > _FEEDS_WITHOUT_REST
+        return len(self._entries) > _FULL_RATE_FEEDS_MAX
 
     def add(
-        self, name: str, send: Callable[[], None], awaited_from_ns: Callable[[], int], rest_ns: Callable[[], int]
+        self,
+        name: str,
+        send: Callable[[], None],
+        heartbeat_needed_ns: Callable[[], int],
+        idle_heartbeat_ns: Callable[[], int],
     ) -> None:
-        """Register a feed. See :meth:`Feed.awaited_from_ns` and :meth:`Feed.rest_ns`."""
+        """Register a feed. See :meth:`Feed.heartbeat_needed_ns` and :meth:`Feed.idle_heartbeat_ns`."""
         self.activate(name)
         _, kind = split_feed(name)
-        self._entries[name] = _Entry(send, awaited_from_ns, rest_ns, _PHASES_S[kind])
+        self._entries[name] = _Entry(send, heartbeat_needed_ns, idle_heartbeat_ns, _PHASES_S[kind])
 
     def activate(self, name: str) -> None:
         """Reschedule a feed's heartbeat after an event that may make it due sooner."""
@@ -102,25 +106,25 @@ class Heartbeats:
 
     async def send_due(self, since_s: int, now_s: int) -> None:
         """Send the heartbeats due since the wall-clock second ``since_s``, yielding to the loop between batches."""
-        may_rest = self.are_many and now_s > since_s
-        names = self._timetable.take(now_s if may_rest else INT64_MAX)
-        if not may_rest:
+        may_skip = self.are_many and now_s > since_s
+        names = self._timetable.take(now_s if may_skip else INT64_MAX)
+        if not may_skip:
             names = list(self._entries)
         due = []
         for name in filter(self._entries.__contains__, names):
             entry = self._entries[name]
-            if not may_rest or entry.turn_after(since_s) <= now_s or not entry.awaited_from_ns():
+            if not may_skip or entry.idle_heartbeat_after(since_s) <= now_s or not entry.heartbeat_needed_ns():
                 due.append(name)
             else:
-                self._plan(name, now_s)
+                self._schedule(name, now_s)
         due.sort(key=self._order)
         for start in range(0, len(due), _AT_ONCE):
             with self._shared.sink.batched():
                 for name in due[start : start + _AT_ONCE]:
                     self.send(name)
-                    self._plan(name, now_s)
+                    self._schedule(name, now_s)
             await asyncio.sleep(0)
 
-    def _plan(self, name: str, now_s: int) -> None:
+    def _schedule(self, name: str, now_s: int) -> None:
         if (entry := self._entries.get(name)) is not None:
-            self._timetable.put(name, min(entry.turn_after(now_s), entry.awaited_from_ns() // SECOND_NS))
+            self._timetable.put(name, min(entry.idle_heartbeat_after(now_s), entry.heartbeat_needed_ns() // SECOND_NS))

@@ -15,27 +15,27 @@ from relay.transport.sinks import TickSink
 if TYPE_CHECKING:
     from relay_accel._ticks import IngestLanes
 
-__all__ = ["ANY_CONNECTION", "ExchangeLanes", "Lane", "SocketRead", "Terms"]
+__all__ = ["ANY_CONNECTION", "ExchangeLanes", "Lane", "LaneTerms", "SocketRead"]
 
 _LOG = structlog.get_logger(__name__)
 ANY_CONNECTION = 2**64 - 1
 """A wildcard connection number: every lane accepts a read that has it."""
 
 
-class Terms(NamedTuple):
+class LaneTerms(NamedTuple):
     """The conditions under which a lane takes messages.
 
     Attributes:
         is_read: the feed's topic has a subscriber.
         connection: the only connection whose messages the lane accepts; 0 for any.
         lease_end_ns: when the attempt's lease ends, by the monotonic clock.
-        is_withheld: the feed is stale, so its messages are not published.
+        is_suppressed: the feed is stale, so its messages are not published.
     """
 
     is_read: bool
     connection: int
     lease_end_ns: int
-    is_withheld: bool
+    is_suppressed: bool
 
 
 class SocketRead(NamedTuple):
@@ -44,7 +44,7 @@ class SocketRead(NamedTuple):
     Attributes:
         received_ns, published_ns: by the wall clock.
         now_ns: by the monotonic clock.
-        current_from_ns: see :meth:`~ingestors.feeds.engine.proof.ConnectionProof.current_from_ns`.
+        current_from_ns: see :meth:`~ingestors.feeds.engine.freshness.ConnectionFreshness.current_from_ns`.
         is_prompt: the messages were read on time.
     """
 

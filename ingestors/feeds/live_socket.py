@@ -31,11 +31,11 @@ _NEXT_ADDRESS_SECONDS = 0.25
 _BATCH_MAX = 128
 _PEER_CLOSED = getattr(select, "POLLRDHUP", select.POLLHUP)
 """The poll event for a closed peer. Only Linux has ``POLLRDHUP``."""
-_WHOLE = (WSMsgType.TEXT, WSMsgType.BINARY)
-_GOING = (WSMsgType.TEXT, WSMsgType.BINARY, WSMsgType.CONTINUATION)
-_QUIET = logging.getLogger(f"{__name__}.frames")
-_QUIET.addHandler(logging.NullHandler())
-_QUIET.propagate = False
+_MESSAGE_TYPES = (WSMsgType.TEXT, WSMsgType.BINARY)
+_DATA_FRAME_TYPES = (WSMsgType.TEXT, WSMsgType.BINARY, WSMsgType.CONTINUATION)
+_SILENT_LOGGER = logging.getLogger(f"{__name__}.frames")
+_SILENT_LOGGER.addHandler(logging.NullHandler())
+_SILENT_LOGGER.propagate = False
 _LOOKUPS: dict[tuple[asyncio.AbstractEventLoop, str, int], asyncio.Future[Any]] = {}
 
 
@@ -102,7 +102,7 @@ class LiveSocket(WSListener):
         self._owner.socket_opened(self._number, self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
-        self._take(transport, frame)
+        self._on_frame(transport, frame)
         if self._splitter is not None and not frame.tail_size and not self._parts:
             self._splitter.take_over()
             self._splitter = None
@@ -145,12 +145,12 @@ class LiveSocket(WSListener):
     def _on_read(self, messages: list[bytes]) -> None:
         self._owner.socket_messages(self._number, messages, self._wall_ns())
 
-    def _take(self, transport: WSTransport, frame: WSFrame) -> None:
+    def _on_frame(self, transport: WSTransport, frame: WSFrame) -> None:
         kind = frame.msg_type
         messages = self._messages
         is_whole = frame.fin and not self._parts and not frame.rsv1
         # The library lets a frame over the bound pass when it is in its buffer already.
-        if kind in _WHOLE and is_whole and frame.payload_size <= self._bounds.message_bytes_max:
+        if kind in _MESSAGE_TYPES and is_whole and frame.payload_size <= self._bounds.message_bytes_max:
             if not messages:
                 self._received_ns = self._wall_ns()
             messages.append(frame.get_payload_as_bytes())
@@ -162,8 +162,8 @@ class LiveSocket(WSListener):
             return
         self._deliver()
         received_ns = self._wall_ns()
-        if kind in _GOING:
-            self._take_part(transport, frame, received_ns)
+        if kind in _DATA_FRAME_TYPES:
+            self._on_fragment(transport, frame, received_ns)
         elif kind == WSMsgType.CLOSE:
             code = frame.get_close_code()
             self._ending = self._ending or f"closed by the exchange with {code} {frame.get_close_reason() or ''}"
@@ -181,7 +181,7 @@ class LiveSocket(WSListener):
             self._messages = []
             self._owner.socket_messages(self._number, messages, self._received_ns)
 
-    def _take_part(self, transport: WSTransport, frame: WSFrame, received_ns: int) -> None:
+    def _on_fragment(self, transport: WSTransport, frame: WSFrame, received_ns: int) -> None:
         """Put a message of several frames together, within the bound."""
         self._size += frame.payload_size
         is_first = frame.msg_type != WSMsgType.CONTINUATION
@@ -257,7 +257,7 @@ async def open_socket(
                 proxy=proxy,
                 proxy_ssl_context=trust_store() if proxy and proxy.startswith("https") else None,
                 max_redirects=0 if headers else 2,
-                logger_name=_QUIET,
+                logger_name=_SILENT_LOGGER,
             )
     except WSHandshakeError as error:
         return _refusal(error, wall_ns)

@@ -114,7 +114,7 @@ def open_live(
         url = config.url(parts.url_setting)
         stream = raw.stream(name, segment, kind, url, is_sequenced=parts.is_sequenced, is_cumulative=is_cumulative)
         parts = parts._replace(ordering=_keeping_answers(parts.ordering, stream))
-    rules = rules or PlanRules(tickers_max=tickers_max, needs_proof=KINDS[kind].has_state)
+    rules = rules or PlanRules(tickers_max=tickers_max, tracks_freshness=KINDS[kind].has_state)
     connections = LiveConnections(
         name,
         lambda: tap(make_protocol()),

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.kinds.feed import Feed
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ __all__ = ["FeedScheduler"]
 
 _Feeds = dict[Feed, None]
 """A set that keeps its order, so that a seeded run repeats."""
-_Rest = tuple[ConnectionProof, str]
+_IdleKey = tuple[ConnectionFreshness, str]
 """A connection, and its stale reason at the time when a feed became idle."""
 
 
@@ -26,9 +26,9 @@ class FeedScheduler:
     def __init__(self) -> None:
         self._active: _Feeds = {}
         self._unflushed: _Feeds = {}
-        self._with_news: _Feeds = {}
-        self._resting: dict[_Rest, _Feeds] = {}
-        self._rests: dict[Feed, _Rest] = {}
+        self._changed: _Feeds = {}
+        self._idle: dict[_IdleKey, _Feeds] = {}
+        self._idle_keys: dict[Feed, _IdleKey] = {}
         self._lanes: dict[IngestLanes, dict[str, Feed]] = {}
 
     def add(self, ticker: str, feed: Feed) -> None:
@@ -43,63 +43,63 @@ class FeedScheduler:
         feed.on_activated = lambda: None
         self._active.pop(feed, None)
         self._unflushed.pop(feed, None)
-        self._with_news.pop(feed, None)
-        self._end_rest(feed)
+        self._changed.pop(feed, None)
+        self._end_idle(feed)
         if feed.gate.lane is not None:
             del self._lanes[feed.gate.lane.native][ticker]
 
     def due(self) -> list[Feed]:
         """Return the feeds whose timer has to be called."""
-        for (proof, doubt), feeds in self._resting.items():
-            if proof.doubt != doubt:
+        for (freshness, stale_reason), feeds in self._idle.items():
+            if freshness.stale_reason != stale_reason:
                 self._active.update(feeds)
         self._unflushed.update(self._active)
         for feed in tuple(self._active):
-            if feed.rests_while == feed.proof.doubt:
+            if feed.idle_while == feed.freshness.stale_reason:
                 del self._active[feed]
-                self._rest(feed)
+                self._set_idle(feed)
         return list(self._active)
 
     def flush(self, *, are_many: bool) -> int:
         """Flush the feeds whose log records are urgent; return how many had any."""
-        self._gather()
+        self._collect_changed()
         flushed = 0
-        for feed in _in_log_order(feed for feed in self._unflushed if not feed.may_hold_back(are_many=are_many)):
+        for feed in _in_log_order(feed for feed in self._unflushed if not feed.may_defer_flush(are_many=are_many)):
             flushed += feed.flush()
             del self._unflushed[feed]
         return flushed
 
-    def flush_held_back(self, *, are_many: bool) -> None:
+    def flush_deferred(self, *, are_many: bool) -> None:
         """Flush the feeds that :meth:`flush` skips. Call this once a second."""
-        self._gather()
-        for feed in _in_log_order(feed for feed in self._unflushed if feed.may_hold_back(are_many=are_many)):
+        self._collect_changed()
+        for feed in _in_log_order(feed for feed in self._unflushed if feed.may_defer_flush(are_many=are_many)):
             feed.flush()
             del self._unflushed[feed]
 
-    def take_news(self) -> list[str]:
+    def take_changed(self) -> list[str]:
         """Return the names of the feeds that were activated, or may have had a message, since the last call."""
-        self._gather()
-        names = [feed.output.feed_name for feed in self._with_news | self._active]
-        self._with_news = {}
+        self._collect_changed()
+        names = [feed.output.feed_name for feed in self._changed | self._active]
+        self._changed = {}
         return names
 
-    def _gather(self) -> None:
+    def _collect_changed(self) -> None:
         for native, feeds in self._lanes.items():
             self._unflushed.update((feeds[ticker], None) for ticker in native.undrained() if ticker in feeds)
-        self._with_news.update(self._unflushed)
+        self._changed.update(self._unflushed)
 
-    def _rest(self, feed: Feed) -> None:
-        rest = feed.proof, feed.proof.doubt
-        if self._rests.get(feed) != rest:
-            self._end_rest(feed)
-            self._rests[feed] = rest
-            self._resting.setdefault(rest, {})[feed] = None
+    def _set_idle(self, feed: Feed) -> None:
+        idle_key = feed.freshness, feed.freshness.stale_reason
+        if self._idle_keys.get(feed) != idle_key:
+            self._end_idle(feed)
+            self._idle_keys[feed] = idle_key
+            self._idle.setdefault(idle_key, {})[feed] = None
 
-    def _end_rest(self, feed: Feed) -> None:
-        if (rest := self._rests.pop(feed, None)) is not None:
-            del self._resting[rest][feed]
-            if not self._resting[rest]:
-                del self._resting[rest]
+    def _end_idle(self, feed: Feed) -> None:
+        if (idle_key := self._idle_keys.pop(feed, None)) is not None:
+            del self._idle[idle_key][feed]
+            if not self._idle[idle_key]:
+                del self._idle[idle_key]
 
 
 def _in_log_order(feeds: Iterable[Feed]) -> list[Feed]:

@@ -164,7 +164,7 @@ class LiveService:
     def has_unlogged(self) -> bool:
         """Whether records wait for the log."""
         forwarder = self._shared.forwarder
-        return not forwarder.is_straight or forwarder.outstanding > 0
+        return not forwarder.is_direct or forwarder.outstanding > 0
 
     def problem(self, request: work_pb2.DataRequest) -> str:
         """Return why a job's feed receives nothing; empty if it is connected."""
@@ -275,7 +275,9 @@ class LiveService:
                 attempt.on_subscription(topic, is_on=True)
             attempt.subscribe()
             attempt.heartbeat()
-            self._heartbeats.add(name, partial(self._heartbeat, name, attempt), attempt.awaited_from_ns, feed.rest_ns)
+            self._heartbeats.add(
+                name, partial(self._heartbeat, name, attempt), attempt.heartbeat_needed_ns, feed.idle_heartbeat_ns
+            )
             return await attempt.wait()
         finally:
             del self._by_key[key]
@@ -314,7 +316,7 @@ class LiveService:
                     _LOG.exception("live_turn_failed")
                     await self._clock.sleep_ns(_HEARTBEAT_NS)
                 await self._clock.sleep_ns(
-                    self._until_ns(_TURN_NS) if self._shared.forwarder.is_straight else _BUSY_TURN_NS
+                    self._until_ns(_TURN_NS) if self._shared.forwarder.is_direct else _BUSY_TURN_NS
                 )
         finally:
             preparing.cancel()
@@ -326,18 +328,18 @@ class LiveService:
             await asyncio.sleep(self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
             since_s = now_s
             now_s = self._clock.wall_ns() // _HEARTBEAT_NS
-            self._spread_news()
+            self._activate_changed()
             await self._heartbeats.send_due(since_s, now_s)
-            self._spread_news()
+            self._activate_changed()
             try:
-                await self._witnesses.look()
+                await self._witnesses.check_due()
             except Exception:  # noqa: BLE001 - ending this task would stop every heartbeat for good
                 self._shared.counters.add("live.turns.failed")
                 _LOG.exception("live_turn_failed")
             self._shared.counters.set("live.data_age_ms.max", max(self._ages_ms.values(), default=0))
 
-    def _spread_news(self) -> None:
-        for name in self._scheduler.take_news():
+    def _activate_changed(self) -> None:
+        for name in self._scheduler.take_changed():
             self._heartbeats.activate(name)
             self._witnesses.activate(name)
 
@@ -356,7 +358,7 @@ class LiveService:
         due = self._scheduler.due()
         for feed in due:
             feed.on_timer(now_ns)
-        if any(feed.is_in_doubt for feed in due):
+        if any(feed.is_stale for feed in due):
             for attempt in self._by_key.values():
                 attempt.check_standby()
         self._flush(now_ns)
@@ -372,7 +374,7 @@ class LiveService:
         if now_ns >= self._held_until_ns:
             # Flush together with the heartbeats, so that they share requests to the log.
             self._held_until_ns = now_ns + self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) - _EARLY_NS
-            self._scheduler.flush_held_back(are_many=are_many)
+            self._scheduler.flush_deferred(are_many=are_many)
 
     def _on_readers(self, topics: set[bytes]) -> None:
         """Notify the feeds whose topics may start with one of these prefixes that their subscribers have changed."""

@@ -17,7 +17,7 @@ from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.host_gate import needed_as
 from ingestors.exchanges.quotes import best_of
 from ingestors.feeds.engine.values import Connected, Messages, SocketEvent, Stalled
-from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, Best, ChannelWatch, Sighting
+from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, BestLevels, ChannelWatch, WitnessResult
 from ingestors.feeds.kinds.feed import Feed
 from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from relay.errors import RelayError
@@ -32,17 +32,17 @@ __all__ = ["WatchedChannel", "Witnesses"]
 _LOG = structlog.get_logger(__name__)
 _LATE_NS = 3 * 10**9
 _CLOCK_STEP_NS = SECOND_NS // 10
-_REST_MAX_NS = 10 * SECOND_NS
+_CHECK_INTERVAL_MAX_NS = 10 * SECOND_NS
 _AT_ONCE = 64
 _REQUESTS_AT_ONCE = 4
 """Concurrent polls where each market needs its own, so that the budget sets the pace and not the round trip."""
-_ALONG_MAX = 400
+_BULK_CHANNELS_MAX = 400
 """Above this many channels, a bulk poll compares only those due before the next poll, to save CPU."""
 _BOOK_DELAY_NS = 60 * 10**9
 """How long book polls yield to quote polls. Book polls only detect faults; quotes need theirs to be complete."""
 _BOOK_WAIT_NS = 6 * SECOND_NS
 """How long quotes after an unconfirmed silence wait for a book update to confirm it before they are stored."""
-_ONE_LOOK_NS = 3 * SECOND_NS // 2
+_ONE_CHECK_NS = 3 * SECOND_NS // 2
 """The tolerance between quotes and book, which may show the same change in successive checks."""
 
 
@@ -87,12 +87,12 @@ class _Watched:
     watch: ChannelWatch
     ticker: str
     sibling: str
-    looked_ns: int
+    checked_ns: int
     heard: int | None = None
     compared_ns: int = 0
     traded_ns: int = 0
     is_unproved: bool = False
-    best: Best | None = None
+    best: BestLevels | None = None
     chain: int | None = None
     unchanged_ns: int = 0
     ended_ns: int = 0
@@ -114,7 +114,7 @@ class Witnesses:
         self._asked_ns: dict[str, int] = {}
         self._timetable = Timetable()
         self._pauses = PauseWatch()
-        self._looked_ns = 0
+        self._checked_ns = 0
         self._offset_ns = 0
         self._is_unfinished = False
         """Whether the last round of checks did not finish, which leaves the remaining channels unscheduled."""
@@ -134,7 +134,7 @@ class Witnesses:
     def activate(self, name: str) -> None:
         """Schedule a check of the affected channels, because this feed may have had a message."""
         if (one := self._watched.get(name)) is not None:
-            one.looked_ns = max(one.looked_ns, self._looked_ns)
+            one.checked_ns = max(one.checked_ns, self._checked_ns)
             self._timetable.put(name)
             return
         ticker, _ = split_feed(name)
@@ -150,7 +150,7 @@ class Witnesses:
         for task in self._polls.values():
             task.cancel()
 
-    async def look(self) -> None:
+    async def check_due(self) -> None:
         """Check the channels that are due, and yield to the loop between batches. Call this once a second."""
         names = self._take_due()
         for start in range(0, len(names), _AT_ONCE):
@@ -159,8 +159,8 @@ class Witnesses:
             self._allow_for_pause(now_ns)
             for name in names[start : start + _AT_ONCE]:
                 if (one := self._watched.get(name)) is not None:
-                    self._look_at(one, now_ns, offset_ns)
-                    self._plan(one, now_ns)
+                    self._check(one, now_ns, offset_ns)
+                    self._schedule(one, now_ns)
             await asyncio.sleep(0)
         self._is_unfinished = False
 
@@ -175,7 +175,7 @@ class Witnesses:
         if has_stepped or is_late or self._is_unfinished:
             names = list(self._watched)
             self._offset_ns = offset_ns
-        self._looked_ns = now_ns
+        self._checked_ns = now_ns
         self._is_unfinished = True
         return names
 
@@ -185,28 +185,28 @@ class Witnesses:
             for one in self._watched.values():
                 one.watch.on_resumed(now_ns - paused_ns, now_ns)
 
-    def _plan(self, one: _Watched, now_ns: int) -> None:
+    def _schedule(self, one: _Watched, now_ns: int) -> None:
         """Schedule a channel's next check, and one of the market's other channel if there is new evidence for it."""
         other = self._watched.get(one.sibling)
         if other is not None and one.watch.proved_ns > other.compared_ns:
             self._timetable.put(other.name)
-        self._timetable.put(one.name, self._rest_end_ns(one, now_ns) // SECOND_NS)
+        self._timetable.put(one.name, self._next_check_ns(one, now_ns) // SECOND_NS)
 
-    def _rest_end_ns(self, one: _Watched, now_ns: int) -> int:
+    def _next_check_ns(self, one: _Watched, now_ns: int) -> int:
         watch = one.watch
         if one.ended_ns or watch.is_suspected or watch.is_mute or not watch.is_settled(now_ns):
             return now_ns
         if one.channel.prices is None:
-            return now_ns + _REST_MAX_NS
+            return now_ns + _CHECK_INTERVAL_MAX_NS
         poll_ns = self._due_ns(one)
         if poll_ns <= now_ns and one.channel.source in self._polls:
-            poll_ns = now_ns + _REST_MAX_NS
+            poll_ns = now_ns + _CHECK_INTERVAL_MAX_NS
         return poll_ns if one.is_unproved else min(poll_ns, watch.unproved_from_ns)
 
-    def _look_at(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
+    def _check(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
         """Check one channel against its witnesses. ``offset_ns`` is the wall clock minus the monotonic one."""
         channel = one.channel
-        if not self._hears(one, now_ns):
+        if not self._has_new_message(one, now_ns):
             if now_ns - self._asked_ns.get(channel.source, now_ns) >= _LATE_NS:
                 one.watch.on_answer_late()
             self._compare(one, now_ns)
@@ -216,14 +216,14 @@ class Witnesses:
                 self._polls[channel.source] = asyncio.create_task(self._poll(channel.source, channel.prices))
         if channel.prices is not None and channel.kind == QUOTE.name:
             self._settle(one, now_ns)
-            self._vouch(one, now_ns, offset_ns)
+            self._report_confirmed_silence(one, now_ns, offset_ns)
         if one.watch.is_mute and channel.feed.best is not None:
             one.watch.is_mute = False
             channel.deliver(Connected(one.ticker))
         elif one.watch.subscribes_again(now_ns):
             channel.resubscribe()
 
-    def _vouch(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
+    def _report_confirmed_silence(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
         """Report to a quote feed how much of its silence is confirmed. A book's sequence reveals a loss by itself."""
         is_unproved = one.watch.is_unproved(now_ns)
         witnessed_ns = one.watch.proved_ns + offset_ns
@@ -240,7 +240,7 @@ class Witnesses:
         if not one.ended_ns:
             return
         feed = one.channel.feed
-        is_proved = one.unchanged_ns >= one.ended_ns - _ONE_LOOK_NS
+        is_proved = one.unchanged_ns >= one.ended_ns - _ONE_CHECK_NS
         if is_proved or not feed.awaits_witness or now_ns - one.ended_ns >= _BOOK_WAIT_NS:
             feed.settle(is_proved=is_proved)
             one.ended_ns = 0
@@ -252,10 +252,10 @@ class Witnesses:
         other = self._watched.get(one.sibling)
         return other is not None and one.watch.agrees(one.best, other.best)
 
-    def _hears(self, one: _Watched, now_ns: int) -> bool:
+    def _has_new_message(self, one: _Watched, now_ns: int) -> bool:
         """Return whether a message has come since the last call, or none can be expected."""
-        since_ns = one.looked_ns
-        one.looked_ns = now_ns
+        since_ns = one.checked_ns
+        one.checked_ns = now_ns
         feed = one.channel.feed
         heard = feed.heard(one.heard)
         is_chained = one.chain is not None and one.chain == feed.chain
@@ -287,7 +287,7 @@ class Witnesses:
             watch.on_sibling(one.best, one.best, one.unchanged_ns, now_ns)
             one.unchanged_ns = 0
         other = self._watched.get(one.sibling)
-        if other is not None and other.watch.proved_ns > one.compared_ns and not other.channel.feed.is_in_doubt:
+        if other is not None and other.watch.proved_ns > one.compared_ns and not other.channel.feed.is_stale:
             one.compared_ns = other.watch.proved_ns
             seen_ns = one.compared_ns - other.channel.feed.lag.age_ms * 1_000_000
             if watch.is_settled(seen_ns) and _is_comparable(one) and (shown := other.channel.feed.best) is not None:
@@ -305,12 +305,12 @@ class Witnesses:
         one.channel.deliver(Stalled(one.ticker))
 
     def _is_due(self, one: _Watched, now_ns: int) -> bool:
-        return self._due_ns(one) <= now_ns and one.heard is not None and not one.channel.feed.is_in_doubt
+        return self._due_ns(one) <= now_ns and one.heard is not None and not one.channel.feed.is_stale
 
     def _due_ns(self, one: _Watched) -> int:
         return one.watch.poll_due_ns(is_waiting=one.channel.feed.is_waiting)
 
-    def _place_ns(self, one: _Watched) -> int:
+    def _poll_order_ns(self, one: _Watched) -> int:
         return self._due_ns(one) + (_BOOK_DELAY_NS if one.channel.kind == BOOK.name else 0)
 
     async def _poll(self, source: str, prices: BestPrices) -> None:
@@ -319,20 +319,20 @@ class Witnesses:
             while True:
                 now_ns = self._clock.monotonic_ns()
                 own = [one for one in self._watched.values() if one.channel.source == source]
-                due = sorted((one for one in own if self._is_due(one, now_ns)), key=self._place_ns)
+                due = sorted((one for one in own if self._is_due(one, now_ns)), key=self._poll_order_ns)
                 if not due:
                     return
                 self._asked_ns[source] = now_ns
                 groups = [[one for one in own if one.ticker in group] for group in _groups(prices, due, own, now_ns)]
                 with needed_as(Need.WITNESS):
-                    await asyncio.gather(*(self._ask(prices, group, now_ns) for group in groups))
+                    await asyncio.gather(*(self._fetch_prices(prices, group, now_ns) for group in groups))
                 del self._asked_ns[source]
                 await self._clock.sleep_ns(prices.pause_ns)
         finally:
             del self._polls[source]
             self._asked_ns.pop(source, None)
 
-    async def _ask(self, prices: BestPrices, asked: Sequence[_Watched], asked_ns: int) -> None:
+    async def _fetch_prices(self, prices: BestPrices, asked: Sequence[_Watched], asked_ns: int) -> None:
         for one in asked:
             one.watch.on_polled(asked_ns)
         listings = {one.ticker: one.channel.listing for one in asked}
@@ -348,8 +348,8 @@ class Witnesses:
             self._timetable.put(one.name)
             if not self._is_unfinished:
                 # The channel was silent until the last round of checks, or a message would have activated it.
-                one.looked_ns = max(one.looked_ns, self._looked_ns)
-            if self._watched.get(one.name) is one and not self._hears(one, now_ns):
+                one.checked_ns = max(one.checked_ns, self._checked_ns)
+            if self._watched.get(one.name) is one and not self._has_new_message(one, now_ns):
                 self._on_answer(one, quotes.get(one.ticker), asked_ns, now_ns)
 
     def _on_answer(self, one: _Watched, quote: Quote | None, asked_ns: int, now_ns: int) -> None:
@@ -358,9 +358,9 @@ class Witnesses:
             one.watch.on_unanswered(now_ns)
             return
         other = self._watched.get(one.sibling)
-        sibling = None if other is None or other.channel.feed.is_in_doubt else other.channel.feed.best
+        sibling = None if other is None or other.channel.feed.is_stale else other.channel.feed.best
         sighting = one.watch.on_answer(channel.feed.best, best_of(quote), asked_ns, now_ns, sibling=sibling)
-        if sighting is Sighting.PRESENT_STATE and channel.begins_empty and not channel.feed.is_in_doubt:
+        if sighting is WitnessResult.PRESENT_STATE and channel.begins_empty and not channel.feed.is_stale:
             channel.note({"quote": quote.SerializeToString()})
             channel.deliver(Messages(one.ticker, [quote]))
 
@@ -370,7 +370,7 @@ def _groups(prices: BestPrices, due: Sequence[_Watched], own: Sequence[_Watched]
     tickers = list(dict.fromkeys(one.ticker for one in due))
     if (size := prices.markets_max) is None:
         # One request returns all markets, so check the others too. They are then due together.
-        if len(own) > _ALONG_MAX:
+        if len(own) > _BULK_CHANNELS_MAX:
             until_ns = now_ns + prices.pause_ns
             own = [one for one in own if one.watch.poll_due_ns(is_waiting=False) <= until_ns]
         return [{*tickers, *(one.ticker for one in own if one.watch.is_settled(now_ns))}]

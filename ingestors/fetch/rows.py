@@ -31,7 +31,7 @@ class PastFetch(FetchAttempt):
         self._covered = list(from_wire(self.request.covered))
         self._rows = 0
         self._records = 0
-        self._awaited: Lack | None = None
+        self._earliest_expected: Lack | None = None
 
     async def run(self) -> JobResult:
         """Run the job and return its result, which a fetch also writes in its last record.
@@ -45,8 +45,8 @@ class PastFetch(FetchAttempt):
             result = await (self._estimate(sources, task) if is_estimate else self._fetch(sources, task))
         except PeerError as error:
             result = JobResult(False, self._rows, error.code, str(error))
-        if self._awaited is not None and self._missing():
-            result = replace(result, expected_ns=self._awaited.expected_ns)
+        if self._earliest_expected is not None and self._missing():
+            result = replace(result, expected_ns=self._earliest_expected.expected_ns)
         if not is_estimate:
             last = PastRows(is_last=True, total_rows=self._rows, error_code=result.code)
             last.error_message = result.message[:500]
@@ -114,15 +114,17 @@ class PastFetch(FetchAttempt):
             if lack is None:
                 continue
             lacks.append(lack)
-            if lack.expected_ns and (self._awaited is None or lack.expected_ns < self._awaited.expected_ns):
-                self._awaited = lack
+            if lack.expected_ns and (
+                self._earliest_expected is None or lack.expected_ns < self._earliest_expected.expected_ns
+            ):
+                self._earliest_expected = lack
         if not lacks or not self._missing():
             return JobResult(True, self._rows)
         reasons = "; ".join(dict.fromkeys(lack.text for lack in lacks))
         # A source that failed may have what the others lack, so the fetch is worth repeating.
         if failure is not None:
             return JobResult(False, self._rows, failure.code, reasons)
-        code = (self._awaited or lacks[0]).code
+        code = (self._earliest_expected or lacks[0]).code
         return JobResult(True, self._rows, ErrorCode.NO_DATA if code in OUT_OF_REACH else code, reasons)
 
     async def _emit(self, record: PastRows) -> None:

@@ -23,7 +23,7 @@ from ingestors.slots.engine.job_state import (
     JobResult,
     Release,
     SendToBroker,
-    SetAwaited,
+    SetInUse,
     SetRateLimit,
     SetStandby,
     SlotCommand,
@@ -56,12 +56,12 @@ _ROUNDS_UNSENT_MAX = 2
 """The most unsent heartbeats per job, so that a returning broker need not read hours of them first."""
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
-_ORDERS_AT_ONCE = 64
+_COMMANDS_AT_ONCE = 64
 """How many broker commands, such as takeovers, are handled before yielding to the exchanges' connections.
 
 Without yielding, the connections would become stale. Yielding after each command would delay the lease renewals.
 """
-_FAREWELL_MS = 1_000
+_LINGER_MS = 1_000
 _FIRST_CHECK_SECONDS = 2
 _SILENCE_NS = 15_000_000_000
 _PROGRESS_NS = 5_000_000_000
@@ -147,18 +147,18 @@ class Worker:
                 for pump in pumps:
                     if pump.done():
                         pump.result()
-                await self._turn()
+                await self._run_once()
                 self._watch_broker(sockets, endpoints)
             await self._cancel_jobs()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._outbox.join(), _FAREWELL_MS / 1_000)
+                await asyncio.wait_for(self._outbox.join(), _LINGER_MS / 1_000)
             await self._empty_spill()
         finally:
             for pump in pumps:
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)
             for socket in sockets:
-                socket.close(_FAREWELL_MS)
+                socket.close(_LINGER_MS)
 
     def status(self) -> Mapping[str, object]:
         """Return what ``/status`` shows; called from another thread."""
@@ -193,7 +193,7 @@ class Worker:
         while self._live.has_unlogged and not self._is_hurried and self._clock.monotonic_ns() < until_ns:  # noqa: ASYNC110
             await asyncio.sleep(_TICK_SECONDS)
 
-    async def _turn(self) -> None:
+    async def _run_once(self) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_TICK_SECONDS):
                 await self._changed.wait()
@@ -220,7 +220,7 @@ class Worker:
                 task.add_done_callback(partial(self._on_job_done, command.key, command.request.ticker))
             elif isinstance(command, CancelJob):
                 self._cancel(command)
-            elif isinstance(command, Release | SetStandby | SetAwaited | Abandon):
+            elif isinstance(command, Release | SetStandby | SetInUse | Abandon):
                 self._steer_attempt(command)
             elif isinstance(command, TakeOver) and self._live is not None:
                 self._live.take_over(command.key, command.feed, command.cut)
@@ -229,7 +229,7 @@ class Worker:
             elif isinstance(command, Exit):
                 self._is_over = True
 
-    def _steer_attempt(self, command: Release | SetStandby | SetAwaited | Abandon) -> None:
+    def _steer_attempt(self, command: Release | SetStandby | SetInUse | Abandon) -> None:
         attempt = None if self._live is None else self._live.attempt_of(command.key)
         if attempt is None:
             return
@@ -237,8 +237,8 @@ class Worker:
             attempt.release(command.successor, command.from_ns)
         elif isinstance(command, SetStandby):
             attempt.set_standby(command.attempt, command.from_ns)
-        elif isinstance(command, SetAwaited):
-            attempt.set_awaited(is_awaited=command.is_awaited)
+        elif isinstance(command, SetInUse):
+            attempt.set_in_use(is_in_use=command.is_in_use)
         else:
             attempt.abandon(reads_on=command.reads_on)
 
@@ -253,7 +253,7 @@ class Worker:
                 if (attempt := self._live.attempt_of(key)) is not None:
                     self._report_role(key, attempt.role)
                     # Repeat the flag, because the broker may have sent it before the feed started.
-                    attempt.set_awaited(is_awaited=self._engine.is_awaited(key))
+                    attempt.set_in_use(is_in_use=self._engine.is_in_use(key))
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
             exchange.learn_from(request)
@@ -369,7 +369,7 @@ class Worker:
                 if not isinstance(message, work_pb2.BrokerPing):
                     self._changed.set()
                     orders += 1
-                    if orders % _ORDERS_AT_ONCE == 0:
+                    if orders % _COMMANDS_AT_ONCE == 0:
                         await asyncio.sleep(0)
 
     async def _send(self, sockets: list[AsyncSocket]) -> None:

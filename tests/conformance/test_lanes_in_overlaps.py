@@ -96,7 +96,7 @@ def replaced(name, *, old_ms, new_ms, pong_ms=600, cut_ms=None, is_native=True):
         links.play(MESSAGES - (cut_ms or 0))
         links.play(1_000, is_silent=True)
         assert links.connections._plan.has_ended(old)
-        assert not links.connections._trails
+        assert not links.connections._delayed_reads
         return data_of(ingestor.logged), links.parsed
 
     return after_calm(name, scenario, is_native=is_native)

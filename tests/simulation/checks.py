@@ -27,7 +27,7 @@ _STALE_MAX = 3 * SECOND
 _MUTE_BOOK = 50 * SECOND
 """The manual's 40 s, and the slowest answer of REST."""
 _QUEUE_MAX = 200
-_CACHES = {"LocalNumbering._seen": 5_000, "SlotEngine._ended": 1_000, "_HeldBook._rows": 400}
+_CACHES = {"LocalNumbering._seen": 5_000, "SlotEngine._ended": 1_000, "_BufferedBook._rows": 400}
 _PRODUCT = ("relay.", "ingestors.")
 
 

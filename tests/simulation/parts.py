@@ -411,7 +411,7 @@ class Ingestor:
             jitter=self._world.random.randrange,
             fetch_latest=newest,
             rules=PlanRules(
-                needs_proof=KINDS[kind].has_state,
+                tracks_freshness=KINDS[kind].has_state,
                 has_local_numbers=isinstance(ordering, LocalNumbers),
                 has_books=kind == "book",
             ),

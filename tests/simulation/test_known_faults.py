@@ -6,7 +6,7 @@ import pytest
 
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.feeds.engine.connections.reconnect import ConnectGate
-from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.trades import TradeEngine
 from ingestors.feeds.service import LiveService
 from relay.eventlog import TICK_TOPIC
@@ -146,7 +146,7 @@ def _sockets_are_half_open(world):
 
 
 def _a_silent_connection_keeps_its_books(monkeypatch):
-    monkeypatch.setattr(ConnectionProof, "check", lambda *_: "")
+    monkeypatch.setattr(ConnectionFreshness, "check", lambda *_: "")
 
 
 CASES = [

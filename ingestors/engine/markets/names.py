@@ -52,16 +52,16 @@ class MarketNames:
     """The names of one exchange's markets."""
 
     def __init__(self) -> None:
-        self._known: dict[str, StoredName] = {}
+        self._by_ticker: dict[str, StoredName] = {}
         self._stored: set[str] = set()
 
     def learn(self, names: Iterable[StoredName]) -> bool:
         """Add stored names, which override those assigned here. Return whether anything has changed."""
         is_new = False
         for name in names:
-            is_new = is_new or self._known.get(name.ticker) != name
+            is_new = is_new or self._by_ticker.get(name.ticker) != name
             self._stored.add(name.ticker)
-            self._known[name.ticker] = name
+            self._by_ticker[name.ticker] = name
         return is_new
 
     def assign(self, markets: Sequence[Listing], *, with_aliases: bool) -> NamedMarkets:
@@ -74,34 +74,34 @@ class MarketNames:
         by_key = {_key_of(market): market for market in markets}
         self._forget_outdated(by_key)
         names: dict[_Key, list[StoredName]] = {key: [] for key in by_key}
-        for name in self._known.values():
+        for name in self._by_ticker.values():
             names.get(_key_of_name(name), []).append(name)
         for key, market in by_key.items():
             if with_aliases or not names[key]:
-                self._give(market.ticker, market, names[key])
+                self._assign_if_free(market.ticker, market, names[key])
         named = NamedMarkets()
         for key, market in by_key.items():
             if market.released_as is not None and with_aliases:
-                self._give(market.released_as, market, names[key])
+                self._assign_if_free(market.released_as, market, names[key])
             if not names[key] and (ticker := _with_id(market)) is not None:
-                self._give(ticker, market, names[key])
+                self._assign_if_free(ticker, market, names[key])
             self._add(market, names[key], named, with_aliases=with_aliases)
         return named
 
     def _forget_outdated(self, markets: dict[_Key, Listing]) -> None:
         """Free the names whose stored id identifies no market, or is the old spelling of a listed market's id."""
         for market in markets.values():
-            name = self._known.get(str(market.ticker))
+            name = self._by_ticker.get(str(market.ticker))
             if name is None or _key_of_name(name) in markets:
                 continue
             old = name.exchange_id
             if not identifies_market(old, name.ticker) or is_respelling(old, market.exchange_id, name.ticker):
-                del self._known[name.ticker]
+                del self._by_ticker[name.ticker]
 
-    def _give(self, ticker: Ticker, market: Listing, names: list[StoredName]) -> None:
-        if str(ticker) not in self._known:
+    def _assign_if_free(self, ticker: Ticker, market: Listing, names: list[StoredName]) -> None:
+        if str(ticker) not in self._by_ticker:
             name = StoredName(str(ticker), market.exchange_id, is_alias=bool(names))
-            self._known[name.ticker] = name
+            self._by_ticker[name.ticker] = name
             names.append(name)
 
     def _add(self, market: Listing, names: list[StoredName], named: NamedMarkets, *, with_aliases: bool) -> None:
@@ -117,7 +117,7 @@ class MarketNames:
             named.listings.append(market)
             return
         named.listings.append(replace(market, ticker=parse_ticker(main.ticker)))
-        owner = self._known.get(asked)
+        owner = self._by_ticker.get(asked)
         if owner is not None and owner.exchange_id != market.exchange_id:
             note = f"is named {main.ticker}, because {asked} means {owner.exchange_id}"
         else:

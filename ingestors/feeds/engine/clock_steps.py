@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-__all__ = ["ForwardSteps"]
+__all__ = ["ForwardClockSteps"]
 
 _STEP_MIN_NS = 500_000_000
 """The smallest change that is a clock step. Smaller ones arise because the clocks are read one after the other."""
 
 
-class ForwardSteps:
+class ForwardClockSteps:
     """Compares the wall clock with the monotonic one.
 
     Attributes:

@@ -20,7 +20,7 @@ class TradeGap:
         failures, failing_ns: failed fetches since a missing trade last came, and when the first of them failed.
         earliest_ns: trades before this time are rejected, because their ids predate a restart of the ids.
         previous_until_ns: after an interruption, the latest time that the trade before the gap can have.
-        is_severed: the ids have restarted, so the first missing trade does not follow the last emitted one.
+        has_restarted_ids: the ids have restarted, so the first missing trade does not follow the last emitted one.
     """
 
     first: int
@@ -36,7 +36,7 @@ class TradeGap:
     retry_ns: int = 0
     earliest_ns: int = 0
     previous_until_ns: int = 0
-    is_severed: bool = False
+    has_restarted_ids: bool = False
 
     def __post_init__(self) -> None:
         self.missing = IntervalSet([(self.first, self.last)])
@@ -49,13 +49,13 @@ class TradeGap:
         too late to renumber them. The first id is left missing, or the time since the last old trade would look
         complete.
         """
-        was_severed = self.is_severed
-        self.is_severed |= is_restart((trade.number, self.previous_until_ns), (trade.number, trade.time_ns))
-        return self.is_severed and not was_severed
+        had_restarted_ids = self.has_restarted_ids
+        self.has_restarted_ids |= is_restart((trade.number, self.previous_until_ns), (trade.number, trade.time_ns))
+        return self.has_restarted_ids and not had_restarted_ids
 
     def take(self, trade: LiveTrade) -> bool:
         """Remove a trade from the missing ids; return whether it was missing."""
-        if trade.time_ns < self.earliest_ns or (self.is_severed and trade.number == self.first):
+        if trade.time_ns < self.earliest_ns or (self.has_restarted_ids and trade.number == self.first):
             return False
         if not self.missing.remove(trade.number):
             return False

@@ -12,14 +12,14 @@ from typing import Generic, TypeVar
 from ingestors.feeds.engine.values import BadMessage, Disconnected, SocketEvent, Stalled, Trades
 from relay.protocol.deadlines import HOLD_NS
 
-__all__ = ["Held", "JoinPoint", "TradeJoiner"]
+__all__ = ["JoinPoint", "RecentMessages", "TradeJoiner"]
 
 _ITEMS_MAX = 50_000
 
 T = TypeVar("T")
 
 
-class Held(Generic[T]):
+class RecentMessages(Generic[T]):
     """A bounded buffer of the recent messages of one uninterrupted subscription.
 
     Attributes:
@@ -106,7 +106,7 @@ class TradeJoiner:
     """Buffers a shadow's trades in arrival order. The trade engine later finds the cut by their ids."""
 
     def __init__(self) -> None:
-        self._held: Held[Trades] | None = None
+        self._held: RecentMessages[Trades] | None = None
 
     @property
     def interruptions(self) -> int:
@@ -115,7 +115,7 @@ class TradeJoiner:
 
     def hold(self) -> None:
         """Hold trades from now on."""
-        self._held = Held()
+        self._held = RecentMessages()
 
     def takes(self, event: SocketEvent, now_ns: int) -> bool:
         """Buffer a shadow's trades; return False for an event that the caller must pass to the engine."""
@@ -138,6 +138,6 @@ class TradeJoiner:
 
     def release(self) -> list[Trades]:
         """Stop buffering, and return the buffered trades."""
-        held = self._held or Held()
+        held = self._held or RecentMessages()
         self._held = None
         return held.take()

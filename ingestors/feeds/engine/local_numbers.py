@@ -76,7 +76,9 @@ class LocalNumbering:
             return []
         return [*islice(reversed(self._seen), _PASSED_ON_MAX), self._last.native_id]
 
-    def succeed(self, number: int, time_ns: int, until_ns: int, ids: Sequence[str], *, has_all: bool = False) -> None:
+    def continue_after(
+        self, number: int, time_ns: int, until_ns: int, ids: Sequence[str], *, has_all: bool = False
+    ) -> None:
         """Continue after another attempt's last trade. Call this before the first trade.
 
         The numbers stay consecutive only if that trade is found, in this attempt's stream or in REST's recent trades.
@@ -106,7 +108,7 @@ class LocalNumbering:
         return []
 
     def advance(self, ids: Sequence[str], last_ns: int) -> None:
-        """Record the trades that a lane has numbered from :attr:`next_number` on; ``last_ns`` is the last one's time."""
+        """Record trades that a lane has numbered from :attr:`next_number` on; ``last_ns`` is the last one's time."""
         if self._last is None:
             raise ValueError("expected a run to continue")
         self._number += len(ids)
@@ -176,15 +178,15 @@ class LocalNumbering:
         held = {trade.native_id for trade in self._held}
         return any(trade.native_id in held or trade.native_id in self._seen for trade in trades)
 
-    def _after_join_point(self, seam: JoinPoint, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+    def _after_join_point(self, join_point: JoinPoint, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
         new: list[LiveTrade] = []
         for trade in trades:
-            is_behind = not seam.is_passed and seam.is_behind(trade.time_ns, trade.native_id)
+            is_behind = not join_point.is_passed and join_point.is_behind(trade.time_ns, trade.native_id)
             (self._behind if is_behind else new).append(trade)
-        if seam.is_matched:
+        if join_point.is_matched:
             self._remember(self._behind)
             self.is_interrupted = False
-        if seam.is_passed:
+        if join_point.is_passed:
             self._join_point = None
             self._behind = []
         return new

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Sequence
 from itertools import pairwise
 
-from relay.protocol.deadlines import DOUBT_NS
+from relay.protocol.deadlines import STALE_NS
 from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["PositionCounter", "Positioned", "is_shared"]
@@ -68,7 +68,7 @@ class Positioned:
         # A new connection's first state may be old, so measure from the time at which each state was replaced.
         replaced = pairwise(self._recent)
         return is_forgotten or any(
-            one == levels and quote.received_at - until_ns < DOUBT_NS for (one, _), (_, until_ns) in replaced
+            one == levels and quote.received_at - until_ns < STALE_NS for (one, _), (_, until_ns) in replaced
         )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingestors.feeds.engine.clock_steps import ForwardSteps
+from ingestors.feeds.engine.clock_steps import ForwardClockSteps
 
 __all__ = ["QuietTime"]
 
@@ -20,7 +20,7 @@ class QuietTime:
 
     def __init__(self) -> None:
         self._live_ns = self._behind_ns = self.until_ns = 0
-        self._steps = ForwardSteps()
+        self._steps = ForwardClockSteps()
         self._is_measured = False
 
     @property

@@ -51,7 +51,7 @@ def local_resumption(asked: RealtimeParams, published: TradeMark | None) -> tupl
         return start, LocalNumbering(start.number, start.time_ns)
     # The numbers continue from the cut if REST's recent trades reach back to it.
     numbering = LocalNumbering()
-    numbering.succeed(cut.number, cut.time, cut.until, last_ids_of(cut))
+    numbering.continue_after(cut.number, cut.time, cut.until, last_ids_of(cut))
     return Resumption(cut.number, cut.time, cut.until), numbering
 
 

@@ -126,7 +126,7 @@ class Shadow(AttemptRole):
         elif self.holds_from is None:
             self.holds_from = feed.holds_from
             self._interruptions = feed.interruptions
-        elif feed.interruptions != self._interruptions or feed.is_in_doubt:
+        elif feed.interruptions != self._interruptions or feed.is_stale:
             # Report the shadow as not ready, but keep it running, because the predecessor may have ended already.
             self._broken_ns = now_ns
             self.holds_from = None

@@ -21,7 +21,7 @@ class TransferableFeed(Protocol):
         """A counter that changes whenever the feed may have missed a message; for trades, only in a shadow."""
 
     @property
-    def is_in_doubt(self) -> bool:
+    def is_stale(self) -> bool:
         """Whether the feed's connection is known to be silent or late."""
 
     @property
@@ -62,7 +62,7 @@ class LogProgress(Protocol):
         """How many records were sent to the log."""
 
     @property
-    def is_straight(self) -> bool:
+    def is_direct(self) -> bool:
         """Whether records go directly to the log, with none queued."""
 
     def has_logged(self, appended: int) -> bool:
@@ -94,7 +94,7 @@ class Standby:
         """Return whether the feed may have missed a message that the standby has."""
         if not self.is_relied_on:
             return feed.is_interrupted
-        return feed.is_in_doubt or feed.interruptions != self._interruptions
+        return feed.is_stale or feed.interruptions != self._interruptions
 
     def advance(self, feed: TransferableFeed, log: LogProgress) -> None:
         """Advance the last logged position, once the feed has passed the standby's start."""
@@ -103,12 +103,12 @@ class Standby:
         if self._unlogged is not None and log.has_logged(self._unlogged[1]):
             self.mark = self._unlogged[0]
             self._unlogged = None
-        if feed.is_interrupted or feed.is_in_doubt or not feed.has_reached(self._from_ns):
+        if feed.is_interrupted or feed.is_stale or not feed.has_reached(self._from_ns):
             return
         if not self.is_relied_on:
             self.is_relied_on = True
             self._interruptions = feed.interruptions
-        if self._unlogged is None and (place := feed.place()) is not None and log.is_straight:
+        if self._unlogged is None and (place := feed.place()) is not None and log.is_direct:
             place.successor = self.attempt
             place.is_mark = True
             self._unlogged = place, log.appended

@@ -78,11 +78,11 @@ class TradeEngine:
         self._newest_ns = resumed_ns
         self._until_ns = until_ns
         self._base = series_base(resume_after or 0)
-        self._doubted: int | None = None
-        self._checked: int | None = None
+        self._restart_polled_at: int | None = None
+        self._restart_checked_at: int | None = None
         self._check_until_ns = 0
         self._reached_ns = 0
-        self._trusted: tuple[int, int] | None = None
+        self._last_clocks: tuple[int, int] | None = None
         self._quiet = QuietTime()
         self.gap_count = 0
         self.state = FeedPhase.CONNECTING
@@ -148,7 +148,9 @@ class TradeEngine:
         """Start the feed. After an earlier attempt, open a gap until it is known what was missed."""
         return self._interrupt(LostCause.DISCONNECT) if self._has_started else []
 
-    def succeed(self, number: int, time_ns: int, until_ns: int, now_ns: int, *, is_whole: bool) -> list[FeedCommand]:
+    def continue_after(
+        self, number: int, time_ns: int, until_ns: int, now_ns: int, *, is_whole: bool
+    ) -> list[FeedCommand]:
         """Continue after another attempt, with a gap unless ``is_whole``. Call this before the first trade."""
         self._has_started = True
         self._next = number + 1
@@ -181,12 +183,12 @@ class TradeEngine:
                 commands += [*self._emit(ready, is_backfill=is_snapshot), *self._restart(sent, now_ns)]
                 ready = []
                 trade = self._numbered(sent)
-            commands += self._take(trade, ready, now_ns)
+            commands += self._sequence_trade(trade, ready, now_ns)
         commands += self._emit(ready, is_backfill=is_snapshot)
         if is_snapshot and not self._buffered:
-            commands += self._resume(self._next - 1, self._newest_ns)
+            commands += self._end_interruption(self._next - 1, self._newest_ns)
         if len(self._buffered) > self._rules.buffered_max:
-            commands += self._declare(now_ns, everything=True)
+            commands += self._declare_gaps(now_ns, everything=True)
         return commands
 
     def on_latest(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
@@ -196,10 +198,10 @@ class TradeEngine:
         if latest.last_number < SERIES_STEP:
             latest = replace(latest, last_number=self._base + latest.last_number)
         if latest.last_number < self._next - 1:
-            return self._doubt(latest, now_ns)
+            return self._on_lower_latest(latest, now_ns)
         if latest.last_number < self._next:
             self._reached_ns = max(self._reached_ns, latest.time_ns)
-            return self._resume(self._next - 1, latest.time_ns) if self.state is FeedPhase.UP else []
+            return self._end_interruption(self._next - 1, latest.time_ns) if self.state is FeedPhase.UP else []
         if self._latest is None:
             self._latest = latest, now_ns
         return []
@@ -215,10 +217,10 @@ class TradeEngine:
         """
         if wall_ns <= 0 or self.state is not FeedPhase.UP or self._interrupted is not None or self._buffered:
             return
-        if self._trusted is not None:
-            trusted_ns, at_ns = self._trusted
+        if self._last_clocks is not None:
+            trusted_ns, at_ns = self._last_clocks
             wall_ns = min(wall_ns, trusted_ns + 2 * (now_ns - at_ns) + _CLOCK_STEP_NS)
-        self._trusted = wall_ns, now_ns
+        self._last_clocks = wall_ns, now_ns
         if self._latest is None:
             self._quiet.on_alive(wall_ns, margin_ns=self._rules.quiet_ns, newest_ns=self._newest_ns)
         self._reached_ns = max(self._reached_ns, wall_ns - self._quiet.offset_ns - self._rules.quiet_ns)
@@ -233,7 +235,7 @@ class TradeEngine:
     def on_interrupted(self, cause: LostCause, now_ns: int) -> list[FeedCommand]:
         """Open a gap without an end, because the connection is lost or the channel is mute."""
         # Declare the pending gaps first, because declaring one later would end this interruption.
-        commands = self._declare(now_ns, everything=True)
+        commands = self._declare_gaps(now_ns, everything=True)
         self._quiet.on_interrupted()
         self.state = FeedPhase.MUTE if cause is LostCause.SILENCE else FeedPhase.CONNECTING
         self._poll_due_ns = now_ns if cause is LostCause.SILENCE else None
@@ -244,7 +246,7 @@ class TradeEngine:
     def on_dropped(self, first: TradeMark, last: TradeMark) -> list[FeedCommand]:
         """Open a gap to refetch published trades that neither the log nor the spill could take."""
         gap = TradeGap(first[0], last[0], first[1], last[1], LostCause.DROPPED)
-        return self._open(gap)
+        return self._open_gap(gap)
 
     def on_lost(self, first: TradeMark, last: TradeMark) -> list[FeedCommand]:
         """Fetch trades again that a job found missing in the log. Repeated reports of an open gap are ignored."""
@@ -271,12 +273,12 @@ class TradeEngine:
         trades = [one for one in map(self._numbered, trades) if not self._is_of_ended_series(one)]
         for trade in trades:
             if trade.number < self._next:
-                commands += self._late(trade)
+                commands += self._on_late_trade(trade)
             elif trade.number == self._next and self._is_polling:
                 ready.append(trade)
                 self._next += 1
                 if self._buffered:
-                    self._release(ready)
+                    self._release_buffered(ready)
         if trades and trades[-1].number >= self._next and self.state is not FeedPhase.CONNECTING:
             # A poll lacks an id. The next tick declares one gap from there to the page's end, which is then filled.
             self._latest = LatestTrade("", trades[-1].number, trades[-1].time_ns), 0
@@ -294,7 +296,7 @@ class TradeEngine:
             # Another poll is due if the ticker was subscribed anew while this one ran.
             if self.state is FeedPhase.CONNECTING or self._poll_due_ns is not None or is_behind:
                 return []
-            return self._resume(self._next - 1, self.exchange_time_reached_ns)
+            return self._end_interruption(self._next - 1, self.exchange_time_reached_ns)
         return [] if fill.gap not in self._gaps else self._give_up(fill.gap)
 
     def on_fill_failed(self, fill: Fill, now_ns: int, *, is_final: bool) -> list[FeedCommand]:
@@ -322,7 +324,7 @@ class TradeEngine:
         """Do what is due: declare gaps, fetch again, poll after a silent reconnect."""
         commands: list[FeedCommand] = []
         if self._buffered or self._latest is not None:
-            commands += self._declare(now_ns)
+            commands += self._declare_gaps(now_ns)
         for gap in self._gaps:
             if not gap.is_filling and gap.retry_ns <= now_ns:
                 gap.is_filling = True
@@ -336,7 +338,7 @@ class TradeEngine:
 
     def stop(self, now_ns: int) -> list[FeedCommand]:
         """Emit the buffered trades and open a final gap. Unfilled gaps stay open for the next attempt."""
-        commands = self._declare(now_ns, everything=True)
+        commands = self._declare_gaps(now_ns, everything=True)
         self.state = FeedPhase.DOWN
         commands = [c for c in commands if not isinstance(c, Fill)]
         if self._has_started and self._interrupted is None:
@@ -351,15 +353,15 @@ class TradeEngine:
         before = (LostCause.DISCONNECT, None, first.number - 1, day_ns, first.time_ns)
         return [EmitGap(GapPhase.OPEN, *before), EmitGap(GapPhase.UNFILLABLE, *before)]
 
-    def _take(self, trade: LiveTrade, ready: list[LiveTrade], now_ns: int) -> list[FeedCommand]:
+    def _sequence_trade(self, trade: LiveTrade, ready: list[LiveTrade], now_ns: int) -> list[FeedCommand]:
         """Append a socket trade to ``ready`` if it is next, buffer it if it is early, or handle it as late."""
         if trade.number < self._next:
-            return self._late(trade)
+            return self._on_late_trade(trade)
         if trade.number == self._next:
             ready.append(trade)
             self._next += 1
             if self._buffered:
-                self._release(ready)
+                self._release_buffered(ready)
         elif trade.number in self._buffered or self._is_of_ended_series(trade):
             self._count("feed.repeats", 1)
         else:
@@ -394,7 +396,7 @@ class TradeEngine:
         for trade, _ in later:
             del self._buffered[trade.number]
         self._latest = None
-        declared = self._declare(now_ns, everything=True)
+        declared = self._declare_gaps(now_ns, everything=True)
         commands: list[FeedCommand] = [command for command in declared if not isinstance(command, Fill)]
         for gap in tuple(self._gaps):
             # Give up the gap, because its ids now belong to other trades.
@@ -404,12 +406,12 @@ class TradeEngine:
         jump = (LostCause.SEQUENCE, self._next, self._base + min(0, first.number - 1), old_ns, first.time_ns)
         self.gap_count += 1
         commands += [EmitGap(GapPhase.OPEN, *jump), EmitGap(GapPhase.UNFILLABLE, *jump)]
-        commands += self._resume(self._next - 1, first.time_ns)
+        commands += self._end_interruption(self._next - 1, first.time_ns)
         self._next = self._base + first.number
         if first.number > 1:
             head = TradeGap(self._base + 1, self._next - 1, old_ns, first.time_ns, LostCause.SEQUENCE)
             head.earliest_ns = old_ns + 1
-            commands += self._open(head)
+            commands += self._open_gap(head)
         self._newest_ns = first.time_ns
         self._until_ns = 0
         self._check_until_ns = 0
@@ -421,26 +423,26 @@ class TradeEngine:
 
     def _needs_check(self, trade: LiveTrade) -> bool:
         """Return whether the ids may have restarted during an interruption and overtaken the old ones."""
-        if not self._rules.check_ns or self._interrupted is None or self._checked == self._next:
+        if not self._rules.check_ns or self._interrupted is None or self._restart_checked_at == self._next:
             return False
         is_long = trade.time_ns - self._newest_ns >= _RELISTING_MIN_NS
         return is_long and 1 < self._next - self._base <= _PASSABLE_ID_MAX
 
     def _on_checked(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
         """Check the fetched trade with the last emitted id for a restart. Once a gap is declared, its fetch checks."""
-        if not trades or self._checked != self._next or not self._is_restart(self._numbered(trades[0]), ()):
+        if not trades or self._restart_checked_at != self._next or not self._is_restart(self._numbered(trades[0]), ()):
             return []
         commands = self._restart(trades[0], 0)
         ready: list[LiveTrade] = []
-        self._take(self._numbered(trades[0]), ready, 0)
+        self._sequence_trade(self._numbered(trades[0]), ready, 0)
         return [*commands, *self._emit(ready[:1], is_backfill=True), *self._emit(ready[1:])]
 
-    def _doubt(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
+    def _on_lower_latest(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
         """Handle a reported newest id below ours: if its time suggests that the ids have restarted, poll by REST."""
         ours = self._next - 1, max(self._newest_ns, self._until_ns)
-        if not is_restart(ours, (latest.last_number, latest.time_ns)) or self._doubted == self._next:
+        if not is_restart(ours, (latest.last_number, latest.time_ns)) or self._restart_polled_at == self._next:
             return []
-        self._doubted = self._next
+        self._restart_polled_at = self._next
         self._poll_due_ns = now_ns
         return [] if self._interrupted is not None else self._interrupt(LostCause.SEQUENCE)
 
@@ -448,7 +450,7 @@ class TradeEngine:
         self._interrupted = _Interruption(cause, self._next, self._newest_ns)
         return [EmitGap(GapPhase.OPEN, cause, self._next, None, self._newest_ns, 0)]
 
-    def _resume(self, last: int, to_ns: int) -> list[FeedCommand]:
+    def _end_interruption(self, last: int, to_ns: int) -> list[FeedCommand]:
         """Close the open-ended gap: every trade up to ``last`` has come, or has a gap of its own."""
         broken = self._interrupted
         self._interrupted = None
@@ -461,7 +463,7 @@ class TradeEngine:
     def _emit(self, ready: list[LiveTrade], *, is_backfill: bool = False) -> list[FeedCommand]:
         if not ready:
             return []
-        commands = self._resume(ready[0].number - 1, ready[0].time_ns)
+        commands = self._end_interruption(ready[0].number - 1, ready[0].time_ns)
         self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
         self._until_ns = 0
         if is_backfill:
@@ -474,21 +476,21 @@ class TradeEngine:
     def _emit_polled(self, ready: list[LiveTrade]) -> list[FeedCommand]:
         if not ready:
             return []
-        if self._checked == ready[0].number:
+        if self._restart_checked_at == ready[0].number:
             # Otherwise each page of a long poll would start another check, and hold live trades up again.
-            self._checked = self._next
+            self._restart_checked_at = self._next
         self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
         self._until_ns = 0
         self._quiet.on_past()
         return [Emit(ready, is_backfill=True)]
 
-    def _release(self, ready: list[LiveTrade]) -> None:
+    def _release_buffered(self, ready: list[LiveTrade]) -> None:
         """Append what was buffered directly behind the newest trade."""
         while (buffered := self._buffered.pop(self._next, None)) is not None:
             ready.append(buffered[0])
             self._next += 1
 
-    def _late(self, trade: LiveTrade) -> list[FeedCommand]:
+    def _on_late_trade(self, trade: LiveTrade) -> list[FeedCommand]:
         waiting = [gap for gap in self._gaps if gap.take(trade)]
         if not waiting:
             self._count("feed.repeats", 1)
@@ -501,7 +503,7 @@ class TradeEngine:
                 commands.append(_gap_command(gap, GapPhase.FILLED, gap.first, gap.last))
         return commands
 
-    def _declare(self, now_ns: int, *, everything: bool = False) -> list[FeedCommand]:
+    def _declare_gaps(self, now_ns: int, *, everything: bool = False) -> list[FeedCommand]:
         """Declare the gaps whose wait has expired, and emit the trades buffered after them."""
         commands: list[FeedCommand] = []
         while self._buffered:
@@ -510,12 +512,12 @@ class TradeEngine:
             if not everything and (now_ns - since_ns < self._rules.hold_ns or now_ns < self._check_until_ns):
                 return commands
             if not everything and self._needs_check(self._buffered[lowest][0]):
-                self._checked = self._next
+                self._restart_checked_at = self._next
                 self._check_until_ns = now_ns + self._rules.check_ns
                 return [*commands, Fill(self._next - 1, self._next - 1, self._newest_ns, is_check=True)]
             commands += self._declare_until(lowest, self._buffered[lowest][0].time_ns)
             ready: list[LiveTrade] = []
-            self._release(ready)
+            self._release_buffered(ready)
             commands += self._emit(ready)
         if self._latest is not None:
             latest, since_ns = self._latest
@@ -531,13 +533,13 @@ class TradeEngine:
         gap = TradeGap(self._next, number - 1, self._newest_ns, to_ns, cause)
         if self._interrupted is not None and self._next > self._base + 1:
             gap.previous_until_ns = max(self._newest_ns, self._until_ns)
-        commands = [*self._open(gap), *self._resume(self._next - 1, to_ns)]
+        commands = [*self._open_gap(gap), *self._end_interruption(self._next - 1, to_ns)]
         self._next = number
         self._until_ns = max(self._until_ns, to_ns)
         self._quiet.on_past()
         return commands
 
-    def _open(self, gap: TradeGap) -> list[FeedCommand]:
+    def _open_gap(self, gap: TradeGap) -> list[FeedCommand]:
         self._count("feed.gaps", 1)
         self.gap_count += 1
         opened = _gap_command(gap, GapPhase.OPEN, gap.first, gap.last)

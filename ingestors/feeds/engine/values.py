@@ -9,14 +9,14 @@ from typing import Any
 
 import msgspec
 
-from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from relay.model.books.levels import PriceLevels
 
 __all__ = [
     "BadMessage",
     "BookChange",
-    "Carried",
     "Connected",
+    "ConnectionAssigned",
     "Disconnected",
     "FeedEvent",
     "LatestTrade",
@@ -203,7 +203,7 @@ class Connected:
 
 
 @dataclass(frozen=True, slots=True)
-class Carried:
+class ConnectionAssigned:
     """Names the connection whose freshness decides from now on whether a ticker's state is published.
 
     Attributes:
@@ -211,7 +211,7 @@ class Carried:
     """
 
     ticker: str
-    proof: ConnectionProof
+    freshness: ConnectionFreshness
     is_continued: bool = False
 
 
@@ -237,7 +237,7 @@ class Replaced:
     ticker: str
 
 
-_LinkEvent = Connected | Carried | Replaced | Disconnected | Stalled
+_LinkEvent = Connected | ConnectionAssigned | Replaced | Disconnected | Stalled
 SocketEvent = Trades | BookChange | Messages | LatestTrade | Refused | BadMessage | _LinkEvent
 """Events for a ticker's feed."""
 

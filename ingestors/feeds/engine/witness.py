@@ -20,7 +20,7 @@ from typing import NamedTuple
 from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
 
-__all__ = ["BOOK_RULES", "QUOTE_RULES", "Best", "ChannelWatch", "Sighting", "WatchRules"]
+__all__ = ["BOOK_RULES", "QUOTE_RULES", "BestLevels", "ChannelWatch", "WatchRules", "WitnessResult"]
 
 _DECIMALS = 18
 _SETTLE_NS = SECOND_NS
@@ -40,13 +40,13 @@ _FIRST_POLL_NS = SECOND_NS
 """How long to wait for a subscription's first state before polling REST for it."""
 _UNPROVED_NS = 30 * SECOND_NS
 """How long a silence may last without a witness: twice the usual time between polls."""
-_AGAIN_NS = 5 * SECOND_NS
-_AGAIN_MAX_NS = 300 * SECOND_NS
-_CURED_NS = 20 * SECOND_NS
+_RESUBSCRIBE_NS = 5 * SECOND_NS
+_RESUBSCRIBE_MAX_NS = 300 * SECOND_NS
+_BACKOFF_RESET_NS = 20 * SECOND_NS
 """How long a new subscription must work before the resubscription back-off is reset."""
 
 
-class Best(NamedTuple):
+class BestLevels(NamedTuple):
     """The best levels, in units of 10^-18. An empty side is 0."""
 
     bid_price: int
@@ -55,7 +55,7 @@ class Best(NamedTuple):
     ask_amount: int
 
     @classmethod
-    def of(cls, levels: tuple[int, int, int, int], decimals: tuple[int, int]) -> Best:
+    def of(cls, levels: tuple[int, int, int, int], decimals: tuple[int, int]) -> BestLevels:
         """Convert a bid's price and amount and an ask's, and the decimals of prices and amounts."""
         bid_price, bid_amount, ask_price, ask_amount = levels
         price = 10 ** (_DECIMALS - decimals[0])
@@ -70,12 +70,12 @@ class WatchRules(NamedTuple):
     Attributes:
         silence_ns: the time without a message before the first REST poll.
         poll_ns: the interval of further polls.
-        patience_ns: how long the channel may take to send a change that a witness has shown.
+        timeout_ns: how long the channel may take to send a change that a witness has shown.
     """
 
     silence_ns: int
     poll_ns: int
-    patience_ns: int
+    timeout_ns: int
 
 
 QUOTE_RULES = WatchRules(2 * SECOND_NS, 10 * SECOND_NS, 2 * SECOND_NS)
@@ -83,7 +83,7 @@ BOOK_RULES = WatchRules(10 * SECOND_NS, 20 * SECOND_NS, 12 * SECOND_NS)
 """Books get longer timeouts: Hyperliquid sends one only every five seconds, and a false alarm costs a snapshot."""
 
 
-class Sighting(Enum):
+class WitnessResult(Enum):
     """Whether a witness's best levels may be used as the feed's first state."""
 
     NOTHING = "nothing"
@@ -96,7 +96,7 @@ class _Suspicion:
     """A witness has shown a change that the channel has not sent."""
 
     since_ns: int
-    shown: Best | None
+    shown: BestLevels | None
     is_confirmed: bool
     is_overdue: bool = False
 
@@ -110,7 +110,7 @@ class _Answer:
         may_be_old: the answer differs from the channel's last message, but may predate it.
     """
 
-    shown: Best
+    shown: BestLevels
     since_ns: int
     is_newer: bool
     may_be_old: bool = False
@@ -122,7 +122,7 @@ class _Silence:
 
     since_ns: int
     suspicion: _Suspicion | None = None
-    first_seen: Best | None = None
+    first_seen: BestLevels | None = None
     trading_seconds: int = 0
     traded_ns: int = 0
     is_unanswered: bool = False
@@ -150,7 +150,7 @@ class ChannelWatch:
         self._silence = _Silence(now_ns)
         self._polled_ns = 0
         self._lag_ns = _LAG_NS
-        self._accusing: Best | None = None
+        self._levels_at_mute: BestLevels | None = None
         self._answer: _Answer | None = None
         self._mutes = 0
         self._resubscribed_ns = 0
@@ -216,8 +216,14 @@ class ChannelWatch:
         self._silence.is_unanswered = True
 
     def on_answer(
-        self, own: Best | None, shown: Best, asked_ns: int, now_ns: int, *, sibling: Best | None = None
-    ) -> Sighting:
+        self,
+        own: BestLevels | None,
+        shown: BestLevels,
+        asked_ns: int,
+        now_ns: int,
+        *,
+        sibling: BestLevels | None = None,
+    ) -> WitnessResult:
         """Compare REST's best levels with the channel's (``own``, None at first) and the other channel's."""
         self._silence.is_unanswered = False
         if (answer := self._answer) is None or not self._agree(answer.shown, shown):
@@ -226,18 +232,18 @@ class ChannelWatch:
         if own is None:
             self._polled_ns = asked_ns
             is_refuted = not self._agree(sibling, shown) if sibling is not None else answer.may_be_old
-            return Sighting.NOTHING if is_refuted else self._while_waiting(shown, asked_ns, now_ns)
+            return WitnessResult.NOTHING if is_refuted else self._before_first_message(shown, asked_ns, now_ns)
         answer.may_be_old = not self._agree(own, shown) and answer.since_ns < self._silence.since_ns
         seen_ns = asked_ns - self._lag_ns
         # Ignore a REST answer that is not clearly newer than the channel's last confirmation.
         if seen_ns > self.proved_ns + _SETTLE_NS:
             self._compare(own, shown, seen_ns, now_ns, is_prompt=False)
-        return Sighting.NOTHING
+        return WitnessResult.NOTHING
 
-    def on_sibling(self, own: Best | None, shown: Best, seen_ns: int, now_ns: int) -> None:
+    def on_sibling(self, own: BestLevels | None, shown: BestLevels, seen_ns: int, now_ns: int) -> None:
         """Compare with the best levels that the market's other channel had at ``seen_ns`` or later."""
         if own is None:
-            self._while_waiting(shown, seen_ns, now_ns)
+            self._before_first_message(shown, seen_ns, now_ns)
         else:
             self._compare(own, shown, seen_ns, now_ns, is_prompt=True)
 
@@ -258,23 +264,23 @@ class ChannelWatch:
             self._suspect(None, now_ns, is_confirmed=True)
         elif silence.trading_seconds >= _TRADING_SECONDS:
             waited_ns = 0 if silence.suspicion is None else now_ns - silence.suspicion.since_ns
-            self._suspect(None, now_ns, is_confirmed=waited_ns >= self._rules.patience_ns + _CONFIRM_NS)
+            self._suspect(None, now_ns, is_confirmed=waited_ns >= self._rules.timeout_ns + _CONFIRM_NS)
 
     def falls_mute(self, passed_ns: int, now_ns: int) -> bool:
         """Return True once if the channel has omitted a change, though its connection is read up to ``passed_ns``."""
         if (suspicion := self._silence.suspicion) is None:
             return False
         suspicion.is_overdue = passed_ns - suspicion.since_ns >= _SETTLE_NS // 2
-        if not suspicion.is_confirmed or passed_ns - suspicion.since_ns < self._rules.patience_ns:
+        if not suspicion.is_confirmed or passed_ns - suspicion.since_ns < self._rules.timeout_ns:
             return False
-        self._accusing = suspicion.shown
+        self._levels_at_mute = suspicion.shown
         answer = self._answer
         if answer is not None and answer.shown == suspicion.shown and answer.since_ns <= suspicion.since_ns:
             # REST has shown nothing else since, so it may have frozen before the last message.
             answer.may_be_old |= not answer.is_newer
         self.on_heard(0, now_ns)
         self.is_mute = True
-        if self.proved_ns - self._resubscribed_ns >= _CURED_NS:
+        if self.proved_ns - self._resubscribed_ns >= _BACKOFF_RESET_NS:
             self._mutes = 0
         return True
 
@@ -288,9 +294,9 @@ class ChannelWatch:
         return True
 
     def _pause_ns(self) -> int:
-        return backoff_ns(_AGAIN_NS, self._mutes, max_ns=_AGAIN_MAX_NS)
+        return backoff_ns(_RESUBSCRIBE_NS, self._mutes, max_ns=_RESUBSCRIBE_MAX_NS)
 
-    def _compare(self, own: Best, shown: Best, seen_ns: int, now_ns: int, *, is_prompt: bool) -> None:
+    def _compare(self, own: BestLevels, shown: BestLevels, seen_ns: int, now_ns: int, *, is_prompt: bool) -> None:
         silence = self._silence
         suspicion = silence.suspicion
         if not self.is_settled(seen_ns) or (suspicion is not None and suspicion.is_confirmed):
@@ -298,7 +304,7 @@ class ChannelWatch:
         if not self._agree(own, shown):
             # If resubscribing has not removed the difference, the sources merely disagree, and the silence stays
             # unconfirmed.
-            if shown != self._accusing:
+            if shown != self._levels_at_mute:
                 is_repeated = suspicion is not None and now_ns - suspicion.since_ns >= _CONFIRM_NS
                 may_be_old = self._answer is not None and self._answer.may_be_old
                 self._suspect(shown, now_ns, is_confirmed=is_prompt or (is_repeated and not may_be_old))
@@ -308,33 +314,33 @@ class ChannelWatch:
         if suspicion is not None and suspicion.shown is not None:
             self._lag_ns = min(max(self._lag_ns, now_ns - silence.since_ns), _LAG_MAX_NS)
         silence.suspicion = None
-        self._accusing = None
+        self._levels_at_mute = None
         if silence.is_quiet(now_ns):
             self.proved_ns = max(self.proved_ns, seen_ns)
 
-    def _suspect(self, shown: Best | None, now_ns: int, *, is_confirmed: bool) -> None:
+    def _suspect(self, shown: BestLevels | None, now_ns: int, *, is_confirmed: bool) -> None:
         suspicion = self._silence.suspicion or _Suspicion(now_ns, shown, is_confirmed)
         suspicion.shown = shown or suspicion.shown
         suspicion.is_confirmed |= is_confirmed
         self._silence.suspicion = suspicion
 
-    def _while_waiting(self, shown: Best, seen_ns: int, now_ns: int) -> Sighting:
+    def _before_first_message(self, shown: BestLevels, seen_ns: int, now_ns: int) -> WitnessResult:
         silence = self._silence
         if seen_ns <= silence.since_ns or silence.suspicion is not None:
-            return Sighting.NOTHING
+            return WitnessResult.NOTHING
         first = silence.first_seen
         silence.first_seen = first or shown
         if first is not None and not self._agree(first, shown):
             self._suspect(None, now_ns, is_confirmed=True)
-            return Sighting.NOTHING
+            return WitnessResult.NOTHING
         # A channel that was mute a moment ago may still be, so the market must first show that it is quiet.
         was_mute = self._mutes > 0 and now_ns - self._resubscribed_ns < _UNPROVED_NS
         is_quiet = silence.is_quiet(now_ns) and not (first is None and was_mute)
-        return Sighting.PRESENT_STATE if is_quiet else Sighting.NOTHING
+        return WitnessResult.PRESENT_STATE if is_quiet else WitnessResult.NOTHING
 
-    def agrees(self, one: Best | None, other: Best | None) -> bool:
+    def agrees(self, one: BestLevels | None, other: BestLevels | None) -> bool:
         """Return whether two states are known, and equal as far as this channel follows them."""
         return one is not None and other is not None and self._agree(one, other)
 
-    def _agree(self, one: Best, other: Best) -> bool:
+    def _agree(self, one: BestLevels, other: BestLevels) -> bool:
         return one == other or (not self._has_amounts and one[:2] == other[:2])

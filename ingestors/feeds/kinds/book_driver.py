@@ -16,7 +16,15 @@ from ingestors.exchanges.trade_parsing import Scale
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.books.engine import BookEngine
 from ingestors.feeds.engine.books.schedule import BookAction
-from ingestors.feeds.engine.values import BadMessage, BookChange, Carried, Connected, Disconnected, SocketEvent, Stalled
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    BookChange,
+    Connected,
+    ConnectionAssigned,
+    Disconnected,
+    SocketEvent,
+    Stalled,
+)
 from relay.errors import RelayError
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import UNBOUNDED
@@ -94,8 +102,8 @@ class BookDriver:
         match event:
             case Connected():
                 engine.on_connected(now_ns)
-            case Carried(_, proof, is_continued):
-                engine.on_carried(proof, is_continued=is_continued)
+            case ConnectionAssigned(_, freshness, is_continued):
+                engine.on_connection_assigned(freshness, is_continued=is_continued)
             case Disconnected(_, cause):
                 engine.on_disconnected(f"the connection to the exchange ended ({cause.value.lower()})", now_ns)
             case Stalled():
@@ -132,7 +140,7 @@ class BookDriver:
     def _meet_deadline(self, status: ListingStatus) -> None:
         now_ns = self._shared.wall_ns()
         if not self._is_requesting:
-            self.engine.on_unrequested(now_ns)
+            self.engine.drop_stale_deltas(now_ns)
         action = self.engine.on_timer(now_ns, is_trading=status is ListingStatus.ACTIVE)
         if action is BookAction.RESUBSCRIBE:
             self._resubscribe()

@@ -12,7 +12,7 @@ from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.ordering import InOrder
 from ingestors.feeds.engine.records import FeedRecords
-from ingestors.feeds.engine.values import Carried, Messages, SocketEvent
+from ingestors.feeds.engine.values import ConnectionAssigned, Messages, SocketEvent
 from ingestors.feeds.kinds.book_driver import BookDriver
 from ingestors.feeds.kinds.messages import MessageFeed
 from relay.model.books.journal import BookJournal
@@ -39,7 +39,7 @@ class BookQuoteFeed(MessageFeed):
         self._quotes = BookQuotes(records.ticker, self._journal)
 
     def on_event(self, event: SocketEvent) -> None:
-        if type(event) is Carried:
+        if type(event) is ConnectionAssigned:
             super().on_event(event)
         self._driver.on_event(event)
         self._follow()
@@ -56,7 +56,7 @@ class BookQuoteFeed(MessageFeed):
         self._driver.stop()
         super().stop()
 
-    def _heard(self) -> int | None:
+    def _message_counter(self) -> int | None:
         """Any update of the book shows that the channel works."""
         return None if self._engine.heard is None else self._journal.received_ns
 

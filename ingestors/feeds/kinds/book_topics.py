@@ -72,7 +72,7 @@ class BookTopics:
     def send_depths(self, now_ns: int) -> None:
         """Send the best levels where they have changed, and repeat them once a second."""
         journal = self._journal
-        levels = None if journal.doubt else journal.levels
+        levels = None if journal.stale_reason else journal.levels
         version = journal.published, levels is None
         for topic, depth in self._depths.items():
             waited_ns = now_ns - depth.sent_ns

@@ -22,8 +22,8 @@ from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.books.joiner import BookJoiner, state_name
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.records import FeedRecords
-from ingestors.feeds.engine.values import Carried, SocketEvent
-from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.engine.values import ConnectionAssigned, SocketEvent
+from ingestors.feeds.engine.witness import BestLevels
 from ingestors.feeds.kinds.book_driver import BookDriver
 from ingestors.feeds.kinds.book_topics import BookTopics
 from ingestors.feeds.kinds.witnessed import WitnessedFeed
@@ -79,8 +79,8 @@ class BookFeed(WitnessedFeed):
 
     def on_event(self, event: SocketEvent) -> None:
         with self.gate.closed():
-            if type(event) is Carried:
-                self.proof = event.proof
+            if type(event) is ConnectionAssigned:
+                self.freshness = event.freshness
             self._driver.on_event(event)
             self._follow_cut()
             if self._topics.has_depths:
@@ -95,7 +95,7 @@ class BookFeed(WitnessedFeed):
             self._topics.on_timer(now_ns)
         # A book that waits for a fetch needs no timer: there may be thousands, and the heartbeat checks them.
         is_due = (engine.has_deadline and not engine.is_fetching) or self._topics.has_deadline
-        self.rests_while = None if is_due else self.proof.doubt
+        self.idle_while = None if is_due else self.freshness.stale_reason
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         with self.gate.closed():
@@ -113,7 +113,7 @@ class BookFeed(WitnessedFeed):
         with self.gate.closed():
             self._follow_cut()
             output.batch.flush()
-            if (not self._shared.forwarder.is_crowded and output.count_dropped()) or output.take_recovery():
+            if (not self._shared.forwarder.is_spill_half_full and output.count_dropped()) or output.take_recovery():
                 # Store a full book after dropped rows, or no later row could be read.
                 journal.checkpoint()
         self._shared.counters.add("live.book.messages", output.emitted - self._counted)
@@ -134,9 +134,9 @@ class BookFeed(WitnessedFeed):
         self._topics.send_depths(self._shared.monotonic_ns())
         self.heartbeat()
 
-    def awaited_from_ns(self) -> int:
+    def heartbeat_needed_ns(self) -> int:
         """Request a heartbeat at once after records were dropped, because it stores the full book again."""
-        return 0 if self.output.batch.dropped else super().awaited_from_ns()
+        return 0 if self.output.batch.dropped else super().heartbeat_needed_ns()
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
         with self.gate.closed():
@@ -147,7 +147,7 @@ class BookFeed(WitnessedFeed):
         self.gate.collect()
         return self.output.batch.flush()
 
-    def may_hold_back(self, *, are_many: bool) -> bool:  # noqa: ARG002 - only the sink reads them
+    def may_defer_flush(self, *, are_many: bool) -> bool:  # noqa: ARG002 - only the sink reads them
         return True
 
     @property
@@ -156,18 +156,18 @@ class BookFeed(WitnessedFeed):
             return FeedPhase.DOWN
         if self._journal.levels is None:
             return FeedPhase.CONNECTING
-        return FeedPhase.MUTE if self._journal.doubt else FeedPhase.UP
+        return FeedPhase.MUTE if self._journal.stale_reason else FeedPhase.UP
 
     def reason(self, phase: FeedPhase) -> str:
-        return "" if phase is FeedPhase.UP else self.fault or self._journal.reason or self._journal.doubt
+        return "" if phase is FeedPhase.UP else self.fault or self._journal.reason or self._journal.stale_reason
 
     @property
-    def best(self) -> Best | None:
+    def best(self) -> BestLevels | None:
         if (levels := self._journal.levels) is None:
             return None
         best = levels.best()
         is_known = is_within(best, self._journal.bounds) and not is_crossed(best)
-        return Best.of(best, levels.decimals) if is_known else None
+        return BestLevels.of(best, levels.decimals) if is_known else None
 
     @property
     def chain(self) -> int | None:
@@ -186,8 +186,8 @@ class BookFeed(WitnessedFeed):
         return self._journal.runs + (self._journal.levels is None)
 
     @property
-    def is_in_doubt(self) -> bool:
-        return bool(self._journal.doubt)
+    def is_stale(self) -> bool:
+        return bool(self._journal.stale_reason)
 
     def has_reached(self, from_ns: int) -> bool:
         return not self._joiner.is_holding and self._journal.is_settled and self._journal.last_row[1] >= from_ns
@@ -225,9 +225,11 @@ class BookFeed(WitnessedFeed):
             return False
         if (expected := engine.expected) is None:
             return False
-        terms = self._terms(is_withheld=bool(self._journal.doubt))
+        terms = self._lane_terms(is_suppressed=bool(self._journal.stale_reason))
         stamp = self.output.next_stamp
-        return lane.native.open_book(lane.symbol, self._records.ticker, levels, engine.safe, stamp, terms, expected)
+        return lane.native.open_book(
+            lane.symbol, self._records.ticker, levels, engine.refresh_prices, stamp, terms, expected
+        )
 
     def _drain(self, lane: Lane) -> bool:
         if (run := lane.native.drain_book(lane.symbol)) is None:
@@ -241,13 +243,13 @@ class BookFeed(WitnessedFeed):
         self._driver.engine.advance(RunState._make(state), received_ns)
         if self._driver.engine.has_deadline:
             self._wake()
-        if not self._journal.doubt:
+        if not self._journal.stale_reason:
             self._shared.stamper.skip(self.output.topic, taken)
             self._shared.counters.add("live.book.native", taken)
             self.output.emitted += taken
         return True
 
-    def _heard(self) -> int | None:
+    def _message_counter(self) -> int | None:
         return None if self._journal.levels is None else self._journal.received_ns
 
     def _check(self, now_ns: int) -> None:
@@ -263,6 +265,6 @@ class BookFeed(WitnessedFeed):
         output.publish(output.topic, _TYPE_ID + body)
         if self._journal.levels is None:
             _LOG.warning("book_invalidated", ticker=self._records.ticker, reason=self._journal.reason)
-        elif self._journal.doubt:
+        elif self._journal.stale_reason:
             self._shared.counters.add("live.book.withheld")
-            self._shared.warnings.warn("book_withheld", ticker=self._records.ticker, reason=self._journal.doubt)
+            self._shared.warnings.warn("book_withheld", ticker=self._records.ticker, reason=self._journal.stale_reason)

@@ -20,25 +20,25 @@ import structlog
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.feeds.dependencies import FeedDependencies, for_ever
 from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.lag import FeedLag
 from ingestors.feeds.engine.market_end import MarketWatch
-from ingestors.feeds.engine.proof import ConnectionProof
 from ingestors.feeds.engine.records import FeedRecords
 from ingestors.feeds.engine.values import BadMessage, SocketEvent
 from ingestors.feeds.kinds.lane_gate import LaneGate
 from ingestors.feeds.kinds.output import Output
-from ingestors.feeds.lanes import Lane, Terms
+from ingestors.feeds.lanes import Lane, LaneTerms
 from ingestors.feeds.spill import LogEntry
 from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged
 from relay.model.contracts import is_contract
 from relay.model.scaled import INT64_MAX
-from relay.protocol.deadlines import REST_NS, SKEW_NS
+from relay.protocol.deadlines import IDLE_HEARTBEAT_NS, SKEW_NS
 from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["Feed"]
 
 _LOG = structlog.get_logger(__name__)
-_NO_PROOF = ConnectionProof(0)
+_ALWAYS_FRESH = ConnectionFreshness(0)
 
 
 class Feed(ABC):
@@ -50,13 +50,13 @@ class Feed(ABC):
         lease_end_ns: returns when the attempt's lease ends by the monotonic clock, for a feed that must end with it.
 
     Attributes:
-        proof: tracks whether the feed's connection is stale. Only kinds with a state use it.
-        rests_while: :meth:`on_timer` is skipped while ``proof.doubt`` equals this; None to always call it.
+        freshness: tracks whether the feed's connection is stale. Only kinds with a state use it.
+        idle_while: :meth:`on_timer` is skipped while ``freshness.stale_reason`` equals this; None to always call it.
         on_activated: tells the scheduler that a timer, a heartbeat or a flush of this feed may be due.
         passed_ns: returns the wall time up to which the feed's connection has delivered everything.
-        is_log_awaited: whether bars, triggers or repairs may wait for its log records, and not only the sink.
+        has_live_readers: whether bars, triggers or repairs may wait for its log records, and not only the sink.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
-        is_connection_in_doubt: replaces ``proof`` for kinds without a state. It is updated only during a handover.
+        is_connection_stale: replaces ``freshness`` for kinds without a state. It is updated only during a handover.
         is_overtaken: another attempt has the feed, and this one only reads what has waited in its connection.
         witnessed_ns: the wall time until which its channel is known not to have been mute.
     """
@@ -78,13 +78,13 @@ class Feed(ABC):
         self.gate = LaneGate(lane, open_lane=self._open_if_active, drain=self._drain, on_drained=self._activate)
         self.market = MarketWatch(listing, shared.wall_ns())
         self.lag = FeedLag(shared.lagging_after_ns, shared.monotonic_ns())
-        self.proof = _NO_PROOF
-        self.rests_while: str | None = None
+        self.freshness = _ALWAYS_FRESH
+        self.idle_while: str | None = None
         self.on_activated: Callable[[], None] = lambda: None
         self.passed_ns: Callable[[], int] = int
-        self.is_log_awaited = True
+        self.has_live_readers = True
         self.fault = ""
-        self.is_connection_in_doubt = False
+        self.is_connection_stale = False
         self.is_overtaken = False
         self.witnessed_ns = INT64_MAX
 
@@ -119,16 +119,16 @@ class Feed(ABC):
 
     # Subscribers and the event log
 
-    def awaited_from_ns(self) -> int:
+    def heartbeat_needed_ns(self) -> int:
         """Return the wall time from which a reader waits for the next heartbeat; 0 if one waits now.
 
         The result holds until the feed calls ``on_activated``.
         """
         return 0 if self._shared.sink.is_read(self.output.heartbeat_topic) else INT64_MAX
 
-    def rest_ns(self) -> int:
+    def idle_heartbeat_ns(self) -> int:
         """Return the longest time between two heartbeats."""
-        return REST_NS
+        return IDLE_HEARTBEAT_NS
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
         """Handle the first subscriber of a depth or snapshot topic, or the loss of the last one."""
@@ -142,9 +142,9 @@ class Feed(ABC):
     def flush(self) -> bool:
         """Append the published messages that wait for the log; return whether there were any."""
 
-    def may_hold_back(self, *, are_many: bool) -> bool:
+    def may_defer_flush(self, *, are_many: bool) -> bool:
         """Return whether one :meth:`flush` a second is enough. ``are_many`` says that the process has many feeds."""
-        return are_many and not self.is_log_awaited
+        return are_many and not self.has_live_readers
 
     def on_acknowledged(self, entry: LogEntry) -> None:  # noqa: B027
         """Note that the event log has acknowledged a record of this feed."""
@@ -197,8 +197,8 @@ class Feed(ABC):
     def interruptions(self) -> int: ...
 
     @property
-    def is_in_doubt(self) -> bool:
-        return self.is_connection_in_doubt
+    def is_stale(self) -> bool:
+        return self.is_connection_stale
 
     @property
     def is_interrupted(self) -> bool:
@@ -268,7 +268,7 @@ class Feed(ABC):
         self.on_activated()
 
     def _wake(self) -> None:
-        self.rests_while = None
+        self.idle_while = None
         self.on_activated()
 
     def _is_leased(self) -> bool:
@@ -278,9 +278,9 @@ class Feed(ABC):
         """Open the lane only while the output is open, because a lane publishes without going through the output."""
         return self.output.is_open and self._open(lane)
 
-    def _terms(self, *, is_withheld: bool = False) -> Terms:
+    def _lane_terms(self, *, is_suppressed: bool = False) -> LaneTerms:
         is_read = self._shared.sink.is_read(self.output.topic)
-        return Terms(is_read, self.proof.connection, self._lease_end_ns(), is_withheld)
+        return LaneTerms(is_read, self.freshness.connection, self._lease_end_ns(), is_suppressed)
 
     def _amount_unit(self) -> str:
         """Return the unit as messages name it; empty for a spot market."""

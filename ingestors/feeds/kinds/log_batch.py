@@ -57,7 +57,7 @@ class LogBatch:
         if not self._parts:
             return False
         entry = LogEntry(self._topic, self._key, self._to_record(b"".join([self._head, *self._parts])), 0, -1)
-        if self._forwarder.is_crowded or not self._forwarder.append(entry):
+        if self._forwarder.is_spill_half_full or not self._forwarder.append(entry):
             self.dropped += self._count
         self._parts = []
         self._count = 0

@@ -15,8 +15,16 @@ from ingestors.feeds.dependencies import FeedDependencies, for_ever
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.records import FeedRecords
-from ingestors.feeds.engine.values import BadMessage, Carried, Connected, Disconnected, Messages, SocketEvent, Stalled
-from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    Connected,
+    ConnectionAssigned,
+    Disconnected,
+    Messages,
+    SocketEvent,
+    Stalled,
+)
+from ingestors.feeds.engine.witness import BestLevels
 from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.lanes import Lane
 from relay.model.kinds.registry import KINDS, QUOTE
@@ -55,7 +63,7 @@ class MessageFeed(WitnessedFeed):
         self._unit = self._amount_unit() if self._kind is QUOTE else ""
         self._current = b""
         """The present state with its stamp, for a new subscriber."""
-        self._told = engine.state
+        self._reported_phase = engine.state
         self._is_resubscribing = False
         if self._kind.has_state:
             engine.follow_state()
@@ -69,9 +77,9 @@ class MessageFeed(WitnessedFeed):
                     self._on_messages(event)
                 case Connected():
                     self._on_connected()
-                case Carried(_, proof, is_continued):
-                    self.proof = proof
-                    if self._engine.on_carried(proof, is_continued=is_continued):
+                case ConnectionAssigned(_, freshness, is_continued):
+                    self.freshness = freshness
+                    if self._engine.on_connection_assigned(freshness, is_continued=is_continued):
                         self._send(())
                         self._current = b""
                 case Disconnected():
@@ -87,7 +95,7 @@ class MessageFeed(WitnessedFeed):
 
     def on_timer(self, now_ns: int) -> None:
         self._check(now_ns)
-        self.rests_while = None if self._may_be_overtaken(now_ns) else self.proof.doubt
+        self.idle_while = None if self._may_be_overtaken(now_ns) else self.freshness.stale_reason
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self._check(self._shared.monotonic_ns())
@@ -97,9 +105,9 @@ class MessageFeed(WitnessedFeed):
     def heartbeat(self) -> None:
         self.flush()
         engine = self._engine
-        self._told = engine.state
+        self._reported_phase = engine.state
         stamped = self._publish_heartbeat(
-            self._told,
+            self._reported_phase,
             last_number=engine.numbering.last_number,
             reached_ns=max(engine.numbering.newest_ns, engine.quiet_until_ns),
             quiet_until_ns=engine.quiet_until_ns,
@@ -113,17 +121,17 @@ class MessageFeed(WitnessedFeed):
         self._interrupt(FeedPhase.DOWN)
         self.heartbeat()
 
-    def awaited_from_ns(self) -> int:
+    def heartbeat_needed_ns(self) -> int:
         """Request every heartbeat of a state in use, since triggers evaluate it only after a later UP heartbeat."""
-        if self.is_log_awaited and self._kind.has_state and self._engine.state is FeedPhase.UP:
+        if self.has_live_readers and self._kind.has_state and self._engine.state is FeedPhase.UP:
             return 0
-        return super().awaited_from_ns()
+        return super().heartbeat_needed_ns()
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
         if not is_on or SNAPSHOT_MARK not in topic:
             return
         self._check(self._shared.monotonic_ns())
-        if self._current and not self._engine.doubt.reason:
+        if self._current and not self._engine.staleness.reason:
             self.output.repeat(topic, self._current)
 
     def flush(self) -> bool:
@@ -141,7 +149,7 @@ class MessageFeed(WitnessedFeed):
         return super().reason(phase) or (self._engine.reason if phase is FeedPhase.MUTE else "")
 
     @property
-    def best(self) -> Best | None:
+    def best(self) -> BestLevels | None:
         return None if (state := self._engine.present) is None else best_of(state)
 
     @property
@@ -184,11 +192,11 @@ class MessageFeed(WitnessedFeed):
         return self._engine.numbering.breaks if held is None else held.interruptions
 
     @property
-    def is_in_doubt(self) -> bool:
-        return bool(self._engine.doubt.reason) or self.is_connection_in_doubt
+    def is_stale(self) -> bool:
+        return bool(self._engine.staleness.reason) or self.is_connection_stale
 
     def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the last message
-        return not self._engine.numbering.is_undecided and not self._engine.doubt.reason
+        return not self._engine.numbering.is_undecided and not self._engine.staleness.reason
 
     def can_repeat(self, mark: FeedCut) -> bool:
         return self._engine.joiner.holds_all_after(self._kind.message.FromString(mark.last), mark.until)
@@ -208,7 +216,7 @@ class MessageFeed(WitnessedFeed):
 
     def _join(self, cut: FeedCut) -> None:
         last = self._kind.message.FromString(cut.last) if cut.last else None
-        ready = self._engine.succeed(last, cut.until, self._shared.wall_ns(), is_whole=cut.is_whole)
+        ready = self._engine.continue_after(last, cut.until, self._shared.wall_ns(), is_whole=cut.is_whole)
         # After a failover, publish only the newest state: subscribers may have seen states beyond the last logged
         # position.
         is_outdated = cut.is_mark and self._kind.has_state and not self._kind.is_repaired
@@ -236,11 +244,11 @@ class MessageFeed(WitnessedFeed):
         ticker = self._records.ticker
         if (expected := self._engine.expected) is None:
             return False
-        if self.proof.connection and str(self.market.listing.ticker) not in self.proof.begun:
+        if self.freshness.connection and str(self.market.listing.ticker) not in self.freshness.begun:
             # The freshness tracker must see the first state, or it would mistake a later one for it and ignore its
             # delay.
             return False
-        terms = self._terms(is_withheld=bool(self._engine.doubt.reason))
+        terms = self._lane_terms(is_suppressed=bool(self._engine.staleness.reason))
         stamp = self.output.next_stamp
         return lane.native.open_quotes(lane.symbol, ticker, lane.decimals, self._unit, stamp, terms, expected)
 
@@ -265,7 +273,7 @@ class MessageFeed(WitnessedFeed):
             output.emitted += published
         return True
 
-    def _heard(self) -> int | None:
+    def _message_counter(self) -> int | None:
         return self._engine.heard
 
     def _check(self, now_ns: int) -> None:
@@ -273,13 +281,13 @@ class MessageFeed(WitnessedFeed):
         engine = self._engine
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
             return
-        if engine.doubt.reason and self._may_be_overtaken(now_ns):
+        if engine.staleness.reason and self._may_be_overtaken(now_ns):
             # Stay stale, because recovering could begin a run that displaces the other attempt's.
             return
         with self.gate.closed():
             wall_ns = self._shared.wall_ns()
             self._send(engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns)))
-        if engine.state is not self._told:
+        if engine.state is not self._reported_phase:
             self.heartbeat()
 
     def _may_be_overtaken(self, now_ns: int) -> bool:

@@ -96,7 +96,9 @@ class NumberedTradeFeed(TradeFeed):
         return self._joiner.holds_all_after(mark.time, last_ids_of(mark))
 
     def _join(self, cut: FeedCut) -> None:
-        self._numbering.succeed(cut.number, cut.time, cut.until, last_ids_of(cut), has_all=cut.is_mark and cut.is_whole)
+        self._numbering.continue_after(
+            cut.number, cut.time, cut.until, last_ids_of(cut), has_all=cut.is_mark and cut.is_whole
+        )
         super()._join(cut)
 
     def _position(self, *, is_proved: bool) -> FeedCut:

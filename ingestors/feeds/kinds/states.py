@@ -65,7 +65,7 @@ class StateFeed(MessageFeed):
     def on_timer(self, now_ns: int) -> None:
         super().on_timer(now_ns)
         self._wake()
-        if self._engine.doubt.reason:
+        if self._engine.staleness.reason:
             # Silence does not indicate a mute channel while the connection is stale or the market has ended.
             self._heard_ns = now_ns
         is_waiting = self._engine.is_subscribed or self._is_silent

@@ -20,7 +20,7 @@ from relay.protocol.envelope import VERSION_FRAME
 __all__ = ["TradeOutput"]
 
 _LOG = structlog.get_logger(__name__)
-_AWAITED_NS = 2_000_000_000
+_AFTER_CHANGE_NS = 2_000_000_000
 
 
 class TradeOutput(Output):
@@ -30,7 +30,7 @@ class TradeOutput(Output):
         watermark: begins where the engine resumed; without a number for a first attempt.
         dropped: the first and last trade that neither the log nor the spill could take. The caller resets it.
         on_dropped: called when trades are dropped.
-        awaited_until_ns: bars and triggers wait for the heartbeats until this monotonic time, after a change.
+        heartbeats_needed_until_ns: bars and triggers wait for the heartbeats until this monotonic time, after a change.
     """
 
     def __init__(self, records: FeedRecords, shared: FeedDependencies, watermark: LogWatermark) -> None:
@@ -40,11 +40,11 @@ class TradeOutput(Output):
         self.watermark = watermark
         self.dropped: tuple[TradeMark, TradeMark] | None = None
         self.on_dropped: Callable[[], None] = lambda: None
-        self.awaited_until_ns = 0
+        self.heartbeats_needed_until_ns = 0
 
     def note_change(self) -> None:
         """Send every heartbeat for a while, because bars and triggers need them after a change."""
-        self.awaited_until_ns = self._shared.monotonic_ns() + _AWAITED_NS
+        self.heartbeats_needed_until_ns = self._shared.monotonic_ns() + _AFTER_CHANGE_NS
 
     def emit(self, command: Emit, last_number: int | None) -> None:
         """Publish and log trades. ``last_number`` is the feed's highest."""

@@ -33,7 +33,7 @@ from ingestors.feeds.lanes import Lane
 from ingestors.feeds.spill import LogEntry
 from ingestors.slots.engine.log_watermark import Logged, LogWatermark
 from relay.model.scaled import INT64_MAX
-from relay.protocol.deadlines import AWAITED_REST_NS
+from relay.protocol.deadlines import IN_USE_HEARTBEAT_NS
 from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["TradeFeed"]
@@ -72,7 +72,7 @@ class TradeFeed(Feed):
         if filler is not None:
             self._fills = TradeFills(filler, engine, shared, apply=self._apply, settling_ns=settling_ns)
         self._contract = None if records.unit is None else (*records.unit.scaled_size, records.unit.is_inverse)
-        self._told_ns = 0
+        self._reported_ns = 0
 
     def start(self) -> None:
         self._apply(self._engine.start)
@@ -84,9 +84,9 @@ class TradeFeed(Feed):
     def on_timer(self, now_ns: int) -> None:
         output = self.output
         if not (self._engine.has_deadline or output.dropped) or self._engine.state is FeedPhase.DOWN:
-            self.rests_while = ""
+            self.idle_while = ""
             return
-        if (dropped := output.dropped) is not None and self._shared.forwarder.is_straight:
+        if (dropped := output.dropped) is not None and self._shared.forwarder.is_direct:
             # The log accepts records again, so declare a gap for the dropped trades.
             output.dropped = None
             self._apply(partial(self._engine.on_dropped, *dropped))
@@ -103,11 +103,11 @@ class TradeFeed(Feed):
         """Publish a heartbeat, and log it unless the log lacks trades for which no gap is declared yet."""
         self.flush()
         engine = self._engine
-        self._told_ns = engine.exchange_time_reached_ns
+        self._reported_ns = engine.exchange_time_reached_ns
         stamped = self._publish_heartbeat(
             engine.state,
             last_number=engine.last_number,
-            reached_ns=self._told_ns,
+            reached_ns=self._reported_ns,
             quiet_until_ns=engine.quiet_until_ns,
             gap_count=engine.gap_count,
             gap_sequence=self._shared.stamper.sequence(self.output.gap_topic),
@@ -131,18 +131,20 @@ class TradeFeed(Feed):
         expected = self._engine.expected
         return None if expected is None else self._engine.exchange_id(expected - 1)
 
-    def awaited_from_ns(self) -> int:
+    def heartbeat_needed_ns(self) -> int:
         """Bars and triggers also wait for heartbeats that follow a change or end a bar."""
-        if self._shared.monotonic_ns() < self.output.awaited_until_ns or not super().awaited_from_ns():
+        if self._shared.monotonic_ns() < self.output.heartbeats_needed_until_ns or not super().heartbeat_needed_ns():
             return 0
-        if not self.is_log_awaited:
+        if not self.has_live_readers:
             return INT64_MAX
         wall_ns = self._shared.wall_ns()
-        wait_ns = bar_wait_ns(wall_ns - self._engine.silence_ns, told_ns=self._told_ns, traded_ns=self.output.newest_ns)
+        wait_ns = bar_wait_ns(
+            wall_ns - self._engine.silence_ns, reported_ns=self._reported_ns, traded_ns=self.output.newest_ns
+        )
         return wall_ns + wait_ns if wait_ns else 0
 
-    def rest_ns(self) -> int:
-        return AWAITED_REST_NS if self.is_log_awaited else super().rest_ns()
+    def idle_heartbeat_ns(self) -> int:
+        return IN_USE_HEARTBEAT_NS if self.has_live_readers else super().idle_heartbeat_ns()
 
     def flush(self) -> bool:
         return self.gate.collect() or self.output.flush()
@@ -185,7 +187,9 @@ class TradeFeed(Feed):
         if cut.HasField("number"):
             self.output.watermark = LogWatermark(cut.number, cut.time, cut.until)
             now_ns = self._shared.monotonic_ns()
-            self._apply(partial(self._engine.succeed, cut.number, cut.time, cut.until, now_ns, is_whole=cut.is_whole))
+            self._apply(
+                partial(self._engine.continue_after, cut.number, cut.time, cut.until, now_ns, is_whole=cut.is_whole)
+            )
         for event in held:
             self._order(event)
 
@@ -209,13 +213,13 @@ class TradeFeed(Feed):
         if self._contract is not None and self._contract[0] > INT64_MAX:
             return False
         start = lane.symbol, self._records.ticker, lane.decimals, number, self.output.next_stamp
-        return lane.native.open(*start, self._terms(), seen_until_ns, self._contract)
+        return lane.native.open(*start, self._lane_terms(), seen_until_ns, self._contract)
 
     def _drain(self, lane: Lane) -> bool:
         if not (drained := lane.native.drain(lane.symbol, self._shared.is_batched)):
             return False
         records = list(map(TradeRecord._make, drained))
-        received_ns = 0 if self.is_log_awaited else records[-1].received_ns
+        received_ns = 0 if self.has_live_readers else records[-1].received_ns
         for record in records:
             self._engine.advance(record.last[0], record.newest_ns, received_ns)
         self.output.log_published(records)

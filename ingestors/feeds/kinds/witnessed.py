@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 
-from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.engine.witness import BestLevels
 from ingestors.feeds.kinds.feed import Feed
 
 __all__ = ["WitnessedFeed"]
@@ -15,7 +15,7 @@ class WitnessedFeed(Feed):
 
     @property
     @abstractmethod
-    def best(self) -> Best | None:
+    def best(self) -> BestLevels | None:
         """The best levels that the channel of a book or of quotes has sent; None if they are not known."""
 
     @property
@@ -29,9 +29,9 @@ class WitnessedFeed(Feed):
         Args:
             before: the last result. The lane is only asked if the engine has nothing newer.
         """
-        if self._heard() == before and self.gate.collect():
+        if self._message_counter() == before and self.gate.collect():
             self.on_activated()
-        return self._heard()
+        return self._message_counter()
 
     def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:
         """Note that the channel worked until ``wall_ns``. The local clock is at most ``lead_ns`` ahead."""
@@ -53,5 +53,5 @@ class WitnessedFeed(Feed):
         """Note that a witness has seen a change which the channel did not send. A ``Stalled`` event follows."""
 
     @abstractmethod
-    def _heard(self) -> int | None:
+    def _message_counter(self) -> int | None:
         """Return the result of :meth:`heard` without asking the lane."""

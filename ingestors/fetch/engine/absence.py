@@ -80,7 +80,7 @@ class AbsenceCounter:
 
     def __init__(self, *, is_dense: bool) -> None:
         self._levels: list[list[Range]] = [[] for _ in range(_DENSE_ANSWERS if is_dense else _ANSWERS)]
-        self._denials: list[list[Range]] = []
+        self._empty_answers: list[list[Range]] = []
         self._rows_ns: list[int] = []
         self._longer: dict[int, list[Range]] = {}
 
@@ -90,8 +90,7 @@ class AbsenceCounter:
         return self._levels[-1]
 
     def proven(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
-        """Return the confirmed empty ranges that lie between rows of this period, or of a longer one also empty there.
-        """
+        """Return the confirmed empty ranges between rows of this period, or of a longer one also empty there."""
         longer = (part for period, empties in self._longer.items() for part in intersect(bounds.of(period), empties))
         return [
             part for between in union([bounds.of(period_seconds), *longer]) for part in intersect(between, self.denied)
@@ -106,7 +105,7 @@ class AbsenceCounter:
         """Count one answer that held rows, but none in these ranges."""
         if not (empties := [empty for empty in empties if not self._has_row(empty)]):
             return
-        self._denials.append(empties)
+        self._empty_answers.append(empties)
         for level in range(len(self._levels) - 1, 0, -1):
             again = [part for empty in empties for part in intersect(empty, self._levels[level - 1])]
             self._levels[level] = union([*self._levels[level], *again])
@@ -116,8 +115,8 @@ class AbsenceCounter:
         """Record an answer's rows, and discard the earlier empty ranges that contain one."""
         self._rows_ns = sorted({*self._rows_ns, *starts_ns})
         if any(self._has_row(empty) for empty in self._levels[0]):
-            denials = self._denials
-            self._denials = []
+            denials = self._empty_answers
+            self._empty_answers = []
             self._levels = [[] for _ in self._levels]
             for empties in denials:
                 self.deny(empties)
@@ -126,7 +125,7 @@ class AbsenceCounter:
         """Drop the state before a time, except the last row, which can still refute an empty range that spans it."""
         rest = Range(time_ns, 2**63)
         self._levels = [intersect(rest, level) for level in self._levels]
-        self._denials = [kept for empties in self._denials if (kept := intersect(rest, empties))]
+        self._empty_answers = [kept for empties in self._empty_answers if (kept := intersect(rest, empties))]
         self._longer = {period: intersect(rest, empties) for period, empties in self._longer.items()}
         del self._rows_ns[: max(0, bisect_left(self._rows_ns, time_ns) - 1)]
 

@@ -356,7 +356,7 @@ class HistoryEngine:
         batch = market_pb2.OHLCBatch
         is_unproven = writer.problems == self.counts.unproven and not writer.rows
         if is_unproven and (writer.problems or self._unknown_from_ns is not None):
-            text = f"no bars in the range, and no answer that proves it: {writer.first_problem or self._too_new()}"
+            text = f"no bars in the range, and no answer that proves it: {writer.first_problem or self._too_new_text()}"
             if self._market.status in (market_pb2.Market.HALTED, market_pb2.Market.DELISTED):
                 state = market_pb2.Market.Status.Name(self._market.status).lower()
                 text = f"no bars in the range: {self._job.ticker} is {state}; ask for a time when it was traded"
@@ -376,15 +376,18 @@ class HistoryEngine:
             return ErrorCode.BAD_ANSWER, text
         if self._before_listing and self._listed_ns is not None:
             text = f"the exchange has data since {format_ns(self._listed_ns)}; ask from there on"
-            return ErrorCode.BEFORE_LISTING, text if self._unknown_from_ns is None else f"{text}; {self._too_new()}"
+            return (
+                ErrorCode.BEFORE_LISTING,
+                text if self._unknown_from_ns is None else f"{text}; {self._too_new_text()}",
+            )
         if self._unknown_from_ns is not None:
-            return ErrorCode.NO_DATA, self._too_new()
+            return ErrorCode.NO_DATA, self._too_new_text()
         if self._unclosed and not self._is_full():
             text = f"bars are closed up to the exchange's time {format_ns(self._server_ns)}; ask for the rest later"
             return ErrorCode.NOT_CLOSED_YET, text
         return None
 
-    def _too_new(self) -> str:
+    def _too_new_text(self) -> str:
         return (
             f"the exchange has no bar from {format_ns(self._unknown_from_ns or 0)} on; the market may be quiet or "
             "the exchange late, so that time is missing until a later bar exists"

@@ -87,7 +87,7 @@ class BarsReader:
         self._questions: deque[CandleQuery] = deque()
         self._stretch: _Stretch | None = None
         self._pause_ns = 0
-        self._is_lost = False
+        self._needs_probe = False
         self._probe: CandleQuery | None = None
         self._probes = 0
         self._bounds = bounds
@@ -135,7 +135,7 @@ class BarsReader:
         rows_max = self._capabilities.page_rows_max
         if self._later is not None:
             return BarsWanted(self._later[1].period_seconds, self._later[1].window, rows_max)
-        if self._is_lost and self._search.longest is not None:
+        if self._needs_probe and self._search.longest is not None:
             self._probe = probe_question(self._cursor_ns, self._search.longest, self._capabilities)
             return BarsWanted(self._probe.period_seconds, self._probe.window, rows_max)
         if self._stretch is None:
@@ -313,7 +313,7 @@ class BarsReader:
         if first_ns is None and self._probes == 1:
             return None
         self._probes = 0
-        self._is_lost = first_ns is None
+        self._needs_probe = first_ns is None
         until_ns = probe.window.end_ns if first_ns is None else align_down_ns(first_ns, self._period_seconds)
         span = Range(self._cursor_ns, min(until_ns, self._end_ns))
         if not span:
@@ -332,7 +332,7 @@ class BarsReader:
             reasons = self._reasons(gaps)
         covered = subtract(span, [*gaps, *(Range(b, b + self._period_ns) for b in bad)])
         self._count_proven_gaps(covered, stretch)
-        self._is_lost = bool(gaps and self._search.longest) and (self._is_past_newest or not stretch.answered)
+        self._needs_probe = bool(gaps and self._search.longest) and (self._is_past_newest or not stretch.answered)
         self._cursor_ns = span.end_ns
         self._stretch = None
         self._absence.forget_before(self._cursor_ns)

@@ -62,7 +62,7 @@ def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows
     """
     placed = PlacedRows(raw=len(page.rows) + len(page.bad))
     starts_ns = [row.start_ns for row in page.rows]
-    if starts_ns and not page.bad and _are_placed(starts_ns, window, period_seconds) and _are_sound(page.rows):
+    if starts_ns and not page.bad and _are_placed(starts_ns, window, period_seconds) and _are_valid(page.rows):
         placed.bars = dict(zip(starts_ns, page.rows, strict=True))
         placed.seen = starts_ns
         return placed
@@ -144,7 +144,7 @@ def _are_placed(starts_ns: Sequence[int], window: Range, period_seconds: int) ->
     )
 
 
-def _are_sound(bars: Sequence[FetchedBar]) -> bool:
+def _are_valid(bars: Sequence[FetchedBar]) -> bool:
     """Return True only if :func:`bar_problem` would find nothing in any bar, at a fifth of its cost."""
     opens, highs, lows, closes = (column(bars, name) for name in PRICES)
     volumes = [volume for name in VOLUMES for volume in column(bars, name)]

@@ -111,7 +111,7 @@ class TradesReader:
         trades = {trade.trade_id: trade for trade in page.trades}
         fresh = [trade for trade in trades.values() if not self._is_known(trade)]
         self._counts.doubled += len(page.trades) - len(trades)
-        if self._is_echo_wanted(trades):
+        if self._needs_confirmation(trades):
             return None
         gaps = self._gaps(fresh, len(page.bad))
         if not self._is_joined(trades.values(), len(page.bad)):
@@ -139,7 +139,7 @@ class TradesReader:
             return number <= last
         return trade.trade_id in self._seen
 
-    def _is_echo_wanted(self, trades: Iterable[str]) -> bool:
+    def _needs_confirmation(self, trades: Iterable[str]) -> bool:
         """Return whether trades without ids must be asked for once more, and remember them."""
         ids = frozenset(trades)
         if all(map(_is_number, ids)) or ids == self._unconfirmed:

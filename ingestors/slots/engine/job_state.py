@@ -21,7 +21,7 @@ __all__ = [
     "Release",
     "RunningJob",
     "SendToBroker",
-    "SetAwaited",
+    "SetInUse",
     "SetRateLimit",
     "SetStandby",
     "SlotCommand",
@@ -97,13 +97,13 @@ class RunningJob:
         rows, covered: what the log has acknowledged.
         logged: a realtime job's position up to which all trades are logged or declared unfillable.
         notice: why a job is slow, or why a feed receives nothing.
-        faults_told: how many notices were sent early since the feed last worked.
+        faults_reported: how many notices were sent early since the feed last worked.
         log_error: why the event log refuses a feed's records.
         has_changed: its next heartbeat differs from the last one in more than its progress.
         has_advanced: its progress differs.
         is_confirmed: the broker has answered a heartbeat of it. The request alone may have been late.
         feed: a realtime job's feed name.
-        is_awaited: False while the broker reports that no subscriber or trigger uses the feed.
+        is_in_use: False while the broker reports that no subscriber or trigger uses the feed.
         is_leaving: the attempt runs only until another ingestor has the feed.
         is_shadow, holds_from: it waits to take the feed over; ``holds_from`` is set once it receives messages.
         standby, mark: the standby's attempt number, and the last logged position, from which it can continue.
@@ -122,13 +122,13 @@ class RunningJob:
     is_realtime: bool = False
     logged: Logged = NOT_LOGGED
     notice: str = ""
-    faults_told: int = 0
+    faults_reported: int = 0
     log_error: str = ""
     has_changed: bool = True
     has_advanced: bool = False
     is_confirmed: bool = True
     feed: str = ""
-    is_awaited: bool = True
+    is_in_use: bool = True
     is_leaving: bool = False
     is_shadow: bool = False
     holds_from: int | None = None
@@ -186,11 +186,11 @@ class SetStandby:
 
 
 @dataclass(frozen=True, slots=True)
-class SetAwaited:
+class SetInUse:
     """Set whether a subscriber or a trigger uses a feed."""
 
     key: JobKey
-    is_awaited: bool
+    is_in_use: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,5 +224,5 @@ class Exit:
 
 
 SlotCommand = (
-    SendToBroker | StartJob | CancelJob | Release | SetStandby | SetAwaited | Abandon | TakeOver | SetRateLimit | Exit
+    SendToBroker | StartJob | CancelJob | Release | SetStandby | SetInUse | Abandon | TakeOver | SetRateLimit | Exit
 )

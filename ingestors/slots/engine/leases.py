@@ -25,7 +25,7 @@ from ingestors.slots.engine.job_state import (
     Release,
     RunningJob,
     SendToBroker,
-    SetAwaited,
+    SetInUse,
     SetRateLimit,
     SetStandby,
     SlotCommand,
@@ -41,7 +41,7 @@ from relay.model.periods import MILLISECOND_NS, SECOND_NS
 from relay.model.ranges import Range, to_wire
 from relay.model.scaled import INT64_MAX
 from relay.protocol.codes import ErrorCode
-from relay.protocol.deadlines import LEASE_NS, PULSE_NS, RELEASE_NS, WORK_HEARTBEAT_NS
+from relay.protocol.deadlines import KEEPALIVE_NS, LEASE_NS, RELEASE_NS, WORK_HEARTBEAT_NS
 from relay.protocol.reasons import says_waiting
 from relay.protocol.recordings import FEED_STARTING
 from relay.protocol.topics import feed_name
@@ -54,10 +54,10 @@ LIVE_TYPES = (work_pb2.DataRequest.REALTIME_TICKS, work_pb2.DataRequest.REALTIME
 OFFER_INTERVAL_NS = 5 * SECOND_NS
 _ENDED_JOBS_MAX = 1_000
 _URGENT_FAULTS = 2
-"""How many fault notices are sent at once: the disconnect, and the reason from the next handshake."""
-_ANSWER_NS = 5 * SECOND_NS
+"""How many fault notices are sent without delay: the disconnect, and the reason from the next handshake."""
+_HANDOVER_ANSWER_NS = 5 * SECOND_NS
 """How long a shutdown waits for the manager's answer before it skips the handover."""
-_AWAY_NS = SECOND_NS
+_BROKER_SILENT_NS = SECOND_NS
 """The manager's silence after which feeds stop relying on standbys, since a takeover needs the manager."""
 _Control = work_pb2.IngestorControl
 
@@ -76,7 +76,7 @@ class SlotCounts:
 
 
 @dataclass(slots=True)
-class _Drain:
+class _Shutdown:
     """A shutdown in progress."""
 
     until_ns: int | None = None
@@ -117,7 +117,7 @@ class SlotEngine:
         self._reports = ReportSchedule()
         self._expiring: dict[JobKey, RunningJob] = {}
         """The jobs that end with their lease. The others are feeds that the broker has confirmed."""
-        self._watched: dict[JobKey, RunningJob] = {}
+        self._standby_jobs: dict[JobKey, RunningJob] = {}
         """The feeds that have a standby, and the shadows that are ready."""
         self._unanswered: dict[JobKey, RunningJob] = {}
         self._ended: dict[JobKey, Message] = {}
@@ -125,14 +125,14 @@ class SlotEngine:
         self._names_leases = False
         self._hands_over = False
         self._renews_many = False
-        self._awaited_ns: int | None = None
+        self._unanswered_since_ns: int | None = None
         """When the oldest unanswered heartbeat was sent."""
-        self._at_cuts: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
+        self._ended_for_standby: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
         """The feeds that have ended for their standbys since the broker's last answer."""
-        self._drain: _Drain | None = None
+        self._shutdown: _Shutdown | None = None
         self._leaving: _Leaving | None = None
         self._pauses = PauseWatch()
-        self._pulse_ns = 0
+        self._keepalive_ns = 0
         self.counts = SlotCounts()
 
     @property
@@ -153,11 +153,11 @@ class SlotEngine:
     @property
     def is_draining(self) -> bool:
         """Whether the ingestor is shutting down, and accepts no new jobs."""
-        return self._drain is not None
+        return self._shutdown is not None
 
     def is_broker_away(self, now_ns: int) -> bool:
         """Return whether the broker has left heartbeats unanswered for the length of a lease."""
-        return self._awaited_ns is not None and now_ns - self._awaited_ns >= LEASE_NS
+        return self._unanswered_since_ns is not None and now_ns - self._unanswered_since_ns >= LEASE_NS
 
     def handover(self, now_ns: int) -> tuple[int, int] | None:
         """Return how many feeds wait for a successor and for how long at most; None if none does."""
@@ -174,21 +174,21 @@ class SlotEngine:
         """Return whether the broker has confirmed an attempt's lease, so that it ends no sooner there than here."""
         return (job := self._jobs.get(key)) is not None and job.is_confirmed
 
-    def is_awaited(self, key: JobKey) -> bool:
+    def is_in_use(self, key: JobKey) -> bool:
         """Return whether a subscriber or a trigger may wait for an attempt's feed."""
-        return (job := self._jobs.get(key)) is None or job.is_awaited
+        return (job := self._jobs.get(key)) is None or job.is_in_use
 
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Expire leases, send the heartbeats and offers that are due, and advance a shutdown."""
         self._pauses.on_running(now_ns)
         commands = self._lose_leases(now_ns)
-        if self._awaited_ns is not None and now_ns - self._awaited_ns >= _AWAY_NS:
+        if self._unanswered_since_ns is not None and now_ns - self._unanswered_since_ns >= _BROKER_SILENT_NS:
             commands += self._without_standbys(now_ns)
         commands += self._check_leaving(now_ns)
-        self._pulse(now_ns)
+        self._send_keepalive(now_ns)
         commands += self._due_reports(now_ns)
         commands += self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
-        return commands + self._drained(now_ns)
+        return commands + self._advance_shutdown(now_ns)
 
     def on_message(self, message: Message, now_ns: int) -> list[SlotCommand]:
         """Handle a message from the broker."""
@@ -209,7 +209,7 @@ class SlotEngine:
         # Report at once: the manager shows a feed as starting until then, and needs even a brief fault to explain
         # missing data.
         if job.is_realtime and job.notice != text and _is_urgent(job, text):
-            job.faults_told = job.faults_told + 1 if text else 0
+            job.faults_reported = job.faults_reported + 1 if text else 0
             self._reports.hurry(job)
         job.has_changed |= (job.notice, job.log_error) != (text, log_error)
         job.notice = text
@@ -220,7 +220,7 @@ class SlotEngine:
         if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
             job.holds_from = from_ns
             self._reports.hurry(job)
-            self._watch(job)
+            self._update_standby_jobs(job)
 
     def on_standby(self, key: JobKey, attempt: int, mark: work_pb2.FeedCut | None) -> None:
         """Record a feed's standby and last logged position for the next heartbeat."""
@@ -229,7 +229,7 @@ class SlotEngine:
         if job.standby != attempt or (job.mark is None and mark is not None):
             self._reports.hurry(job)
             job.standby = attempt
-            self._watch(job)
+            self._update_standby_jobs(job)
         job.mark = mark
 
     def on_progress(
@@ -250,14 +250,14 @@ class SlotEngine:
     def on_finished(self, key: JobKey, result: JobResult, now_ns: int) -> list[SlotCommand]:
         """Report a job that has ended, with all its records acknowledged or its writing stopped."""
         job = self._jobs.get(key)
-        if (self._drain is not None or result.cut is not None) and job is not None and job.is_realtime:
+        if (self._shutdown is not None or result.cut is not None) and job is not None and job.is_realtime:
             # Return the feed to the broker. It resumes elsewhere from the logged position in this last heartbeat.
             heartbeat = self._heartbeats([job], now_ns)
             reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
             if result.cut is not None:
                 reject.cut.CopyFrom(result.cut)
                 self.counts.handed_over += 1
-                self._at_cuts[key] = job, result.cut
+                self._ended_for_standby[key] = job, result.cut
             return [*heartbeat, *self._end(key, reject, now_ns)]
         message = work_pb2.WorkComplete(
             job_id=key.job_id,
@@ -284,7 +284,7 @@ class SlotEngine:
         kept = [job for job in self._jobs.values() if job.is_realtime and not job.is_shadow]
         if not (kept and handover_ns and self._hands_over):
             return self.drain(now_ns, within_ns=within_ns)
-        self._drain = _Drain(now_ns + within_ns)
+        self._shutdown = _Shutdown(now_ns + within_ns)
         self._leaving = _Leaving(now_ns + handover_ns, within_ns, may_stay, now_ns)
         for job in kept:
             job.is_leaving = True
@@ -294,50 +294,50 @@ class SlotEngine:
     def drain(self, now_ns: int, *, within_ns: int | None) -> list[SlotCommand]:
         """Take no more jobs. Stop live jobs now, and give back any other that still runs after ``within_ns``."""
         self._end_leaving()
-        self._drain = _Drain(None if within_ns is None else now_ns + within_ns)
+        self._shutdown = _Shutdown(None if within_ns is None else now_ns + within_ns)
         live = [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_realtime]
-        return [*live, *self._drained(now_ns)]
+        return [*live, *self._advance_shutdown(now_ns)]
 
     def _check_leaving(self, now_ns: int) -> list[SlotCommand]:
         leaving = self._leaving
         if leaving is None:
             return []
-        is_unanswered = leaving.unanswered_ns is not None and now_ns - leaving.unanswered_ns >= _ANSWER_NS
+        is_unanswered = leaving.unanswered_ns is not None and now_ns - leaving.unanswered_ns >= _HANDOVER_ANSWER_NS
         if now_ns < leaving.until_ns and (leaving.may_stay or not is_unanswered):
             return []
         if not (leaving.may_stay and any(job.is_leaving for job in self._jobs.values())):
             return self.drain(now_ns, within_ns=leaving.within_ns)
         self.counts.handovers_given_up += 1
-        self._drain = None
+        self._shutdown = None
         self._slots.forget_offers()
         return [Release(key) for key in self._end_leaving()]
 
-    def _pulse(self, now_ns: int) -> None:
+    def _send_keepalive(self, now_ns: int) -> None:
         """While a standby is involved, send one job's heartbeat early as a keepalive for the whole process."""
-        if 0 <= now_ns - self._pulse_ns < PULSE_NS:
+        if 0 <= now_ns - self._keepalive_ns < KEEPALIVE_NS:
             return
-        self._pulse_ns = now_ns
-        if self._watched:
-            self._reports.hurry(min(self._watched.values(), key=lambda job: job.heartbeat_ns))
+        self._keepalive_ns = now_ns
+        if self._standby_jobs:
+            self._reports.hurry(min(self._standby_jobs.values(), key=lambda job: job.heartbeat_ns))
 
-    def _watch(self, job: RunningJob) -> None:
+    def _update_standby_jobs(self, job: RunningJob) -> None:
         if job.standby or job.holds_from is not None:
-            self._watched[job.key] = job
+            self._standby_jobs[job.key] = job
         else:
-            self._watched.pop(job.key, None)
+            self._standby_jobs.pop(job.key, None)
 
     def _without_standbys(self, now_ns: int) -> list[SlotCommand]:
         """Let feeds recover from interruptions by themselves, also those that have just ended for their standbys."""
-        commands: list[SlotCommand] = [SetStandby(key) for key, job in self._watched.items() if job.standby]
-        for key, (job, cut) in self._at_cuts.items():
+        commands: list[SlotCommand] = [SetStandby(key) for key, job in self._standby_jobs.items() if job.standby]
+        for key, (job, cut) in self._ended_for_standby.items():
             slot = self._slots.get(job.slot_id)
-            if self._drain is None and job.request is not None and slot is not None and slot.job is None:
+            if self._shutdown is None and job.request is not None and slot is not None and slot.job is None:
                 self._ended.pop(key, None)
                 commands += self._start(key, _resumed(job.request, job.logged, cut), slot, now_ns)
                 self._jobs[key].lease_until_ns = now_ns
                 self._jobs[key].is_confirmed = True
                 del self._expiring[key]
-        self._at_cuts.clear()
+        self._ended_for_standby.clear()
         return commands
 
     def _end_leaving(self) -> list[JobKey]:
@@ -366,7 +366,7 @@ class SlotEngine:
         job.is_shadow = False
         job.holds_from = None
         self._reports.hurry(job)
-        self._watch(job)
+        self._update_standby_jobs(job)
         return [TakeOver(key, job.feed, control.cut)]
 
     def _on_stop(self, stop: work_pb2.WorkStop, now_ns: int) -> list[SlotCommand]:
@@ -451,7 +451,7 @@ class SlotEngine:
     def _refusal(
         self, request: work_pb2.DataRequest, slot: WorkerSlot | None, now_ns: int
     ) -> tuple[work_pb2.WorkReject.Reason | None, int]:
-        if self._drain is not None:
+        if self._shutdown is not None:
             return work_pb2.WorkReject.SHUTTING_DOWN, 0
         is_realtime = request.type in LIVE_TYPES
         if slot is None or slot.is_realtime != is_realtime:
@@ -467,8 +467,8 @@ class SlotEngine:
         self._names_leases = ping.names_leases
         self._hands_over = ping.hands_over
         self._renews_many = ping.renews_many
-        self._awaited_ns = None
-        self._at_cuts.clear()
+        self._unanswered_since_ns = None
+        self._ended_for_standby.clear()
         if self._leaving is not None:
             self._leaving.unanswered_ns = None
         commands: list[SlotCommand] = []
@@ -476,7 +476,7 @@ class SlotEngine:
             self._unanswered.clear()
             if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
                 self._renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
-                commands += _set_awaited(job, is_awaited=not ping.renewed.is_unawaited)
+                commands += _set_in_use(job, is_in_use=not ping.renewed.is_unawaited)
         if ping.HasField("renewal"):
             commands += self._on_renewal(ping, now_ns)
         while self._unanswered:
@@ -490,7 +490,7 @@ class SlotEngine:
         self._slots.forget_offers()
         # The new manager does not know the successors.
         kept: list[SlotCommand] = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
-        kept += [SetStandby(key) for key, job in self._watched.items() if job.standby]
+        kept += [SetStandby(key) for key, job in self._standby_jobs.items() if job.standby]
         return [
             *commands,
             *kept,
@@ -500,13 +500,13 @@ class SlotEngine:
 
     def _on_renewal(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
         commands: list[SlotCommand] = []
-        unawaited = set(ping.unawaited_slots)
+        unused = set(ping.unawaited_slots)
         renewal = ping.renewal
         sent_ns = min(renewal.sent_at, now_ns)
         for slot_id, offer_sequence in zip(renewal.slot_ids, renewal.offer_sequences, strict=False):
             if (job := self._job_on(slot_id)) is not None and job.offer_sequence == offer_sequence:
                 self._renew(job, sent_ns, now_ns)
-                commands += _set_awaited(job, is_awaited=slot_id not in unawaited)
+                commands += _set_in_use(job, is_in_use=slot_id not in unused)
         for job in filter(None, map(self._job_on, ping.declined_slots)):
             self._reports.hurry(job)
         return commands
@@ -530,7 +530,7 @@ class SlotEngine:
             return self._on_handover(control)
         if action == _Control.AWAIT:
             job = self._jobs.get(JobKey(control.request_id, control.attempt))
-            return [] if job is None else _set_awaited(job, is_awaited=True)
+            return [] if job is None else _set_in_use(job, is_in_use=True)
         if action == work_pb2.IngestorControl.CANCEL:
             return self._cancel(control.request_id)
         if action == work_pb2.IngestorControl.SHUTDOWN:
@@ -554,14 +554,18 @@ class SlotEngine:
             return []
         self._remember(key, message)
         self._remove(key)
-        return [SendToBroker(message), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS), *self._drained(now_ns)]
+        return [
+            SendToBroker(message),
+            *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS),
+            *self._advance_shutdown(now_ns),
+        ]
 
     def _remove(self, key: JobKey) -> None:
         job = self._jobs.pop(key)
         self._slots.release(job.slot_id)
         self._reports.remove(job)
         self._expiring.pop(key, None)
-        self._watched.pop(key, None)
+        self._standby_jobs.pop(key, None)
         self._unanswered.pop(key, None)
         if self._newest.get(key.job_id) == key:
             del self._newest[key.job_id]
@@ -608,11 +612,11 @@ class SlotEngine:
 
     def _await_answer(self, jobs: Sequence[RunningJob], now_ns: int) -> None:
         self._reports.sent(jobs, now_ns)
-        if jobs and self._awaited_ns is None:
-            self._awaited_ns = now_ns
+        if jobs and self._unanswered_since_ns is None:
+            self._unanswered_since_ns = now_ns
 
     def _offers(self, now_ns: int, *, every_ns: int) -> list[SlotCommand]:
-        if self._drain is not None:
+        if self._shutdown is not None:
             return []
         return [SendToBroker(self._offer(slot)) for slot in self._slots.due_offers(now_ns, every_ns=every_ns)]
 
@@ -639,8 +643,8 @@ class SlotEngine:
             covered=to_wire(covered),
         )
 
-    def _drained(self, now_ns: int) -> list[SlotCommand]:
-        drain = self._drain
+    def _advance_shutdown(self, now_ns: int) -> list[SlotCommand]:
+        drain = self._shutdown
         if drain is None:
             return []
         commands: list[SlotCommand] = []
@@ -653,11 +657,11 @@ class SlotEngine:
         return commands if self._jobs else [*commands, Exit()]
 
 
-def _set_awaited(job: RunningJob, *, is_awaited: bool) -> list[SlotCommand]:
-    if job.is_awaited == is_awaited:
+def _set_in_use(job: RunningJob, *, is_in_use: bool) -> list[SlotCommand]:
+    if job.is_in_use == is_in_use:
         return []
-    job.is_awaited = is_awaited
-    return [SetAwaited(job.key, is_awaited)]
+    job.is_in_use = is_in_use
+    return [SetInUse(job.key, is_in_use)]
 
 
 def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCut) -> work_pb2.DataRequest:
@@ -680,4 +684,4 @@ def _is_urgent(job: RunningJob, notice: str) -> bool:
     """Return whether a feed's new notice says that it works again, or is among the first to name a fault."""
     if not notice:
         return True
-    return not says_waiting(notice) and (job.faults_told < _URGENT_FAULTS or says_waiting(job.notice))
+    return not says_waiting(notice) and (job.faults_reported < _URGENT_FAULTS or says_waiting(job.notice))

@@ -77,7 +77,7 @@ class LogWatermark:
         """Set the initial watermark, unless there is one already."""
         if self._base is None:
             self._base = base
-            self._absorb()
+            self._advance_over_spans()
 
     def settle(self, first: int, last: int) -> None:
         """Record that the ids ``first`` to ``last`` are acknowledged or given up. Calls may repeat, in any order."""
@@ -88,9 +88,9 @@ class LogWatermark:
             first = max(first, self._base + 1)
         self._spans.add_span(first, last)
         if self._base is not None and first == self._base + 1:
-            self._absorb()
+            self._advance_over_spans()
 
-    def _absorb(self) -> None:
+    def _advance_over_spans(self) -> None:
         for first, last in self._spans.spans:
             if self._base is None or first > self._base + 1:
                 return

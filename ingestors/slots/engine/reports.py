@@ -20,7 +20,7 @@ class ReportSchedule:
 
     def __init__(self) -> None:
         self._by_age: dict[JobKey, RunningJob] = {}
-        self._with_news: dict[JobKey, RunningJob] = {}
+        self._urgent: dict[JobKey, RunningJob] = {}
 
     def add(self, job: RunningJob) -> None:
         """Add a job that has started."""
@@ -29,17 +29,17 @@ class ReportSchedule:
     def remove(self, job: RunningJob) -> None:
         """Forget a job that has ended."""
         del self._by_age[job.key]
-        self._with_news.pop(job.key, None)
+        self._urgent.pop(job.key, None)
 
     def hurry(self, job: RunningJob) -> None:
         """Make a job's heartbeat due at once."""
         job.has_changed = True
-        self._with_news[job.key] = job
+        self._urgent[job.key] = job
 
     def due(self, until_ns: int) -> list[RunningJob]:
         """Return the jobs with an urgent change, or whose last heartbeat was at or before ``until_ns``."""
         old = takewhile(lambda job: job.heartbeat_ns <= until_ns, self._by_age.values())
-        return [*self._with_news.values(), *(job for job in old if job.key not in self._with_news)]
+        return [*self._urgent.values(), *(job for job in old if job.key not in self._urgent)]
 
     def sent(self, jobs: Iterable[RunningJob], now_ns: int) -> None:
         """Record that these jobs' heartbeats were sent."""
@@ -48,7 +48,7 @@ class ReportSchedule:
             job.has_advanced = False
             job.previous_heartbeat_ns = job.heartbeat_ns
             job.heartbeat_ns = now_ns
-            self._with_news.pop(job.key, None)
+            self._urgent.pop(job.key, None)
             self._by_age[job.key] = self._by_age.pop(job.key)
 
 

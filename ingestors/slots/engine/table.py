@@ -16,7 +16,7 @@ LIVE_OFFERS_MAX = 8
 
 
 @dataclass(slots=True)
-class _Alike:
+class _SlotGroup:
     """The slots of one exchange and type, by number."""
 
     wanted: int = 0
@@ -35,7 +35,7 @@ class SlotTable:
 
     def __init__(self, slots: Iterable[ExchangeSlots]) -> None:
         self._slots: dict[int, WorkerSlot] = {}
-        self._kinds: dict[tuple[str, bool], _Alike] = {}
+        self._kinds: dict[tuple[str, bool], _SlotGroup] = {}
         self._released: dict[int, WorkerSlot] = {}
         self._next_slot_id = 0
         self._parked_until_ns: dict[str, int] = {}
@@ -45,11 +45,11 @@ class SlotTable:
     @property
     def free(self) -> int:
         """The number of slots without a job."""
-        return sum(alike.wanted - len(alike.busy) for alike in self._kinds.values())
+        return sum(group.wanted - len(group.busy) for group in self._kinds.values())
 
     def count_like(self, slot: WorkerSlot) -> int:
         """Return how many slots of this one's exchange and type there are, busy or free."""
-        return self._alike(slot).wanted
+        return self._group_of(slot).wanted
 
     def get(self, slot_id: int) -> WorkerSlot | None:
         """Return a slot by its number."""
@@ -65,8 +65,8 @@ class SlotTable:
     def take(self, slot: WorkerSlot, job: JobKey) -> None:
         """Give a job to a free slot."""
         slot.job = job
-        alike = self._alike(slot)
-        alike.busy[slot.slot_id] = alike.free.pop(slot.slot_id)
+        group = self._group_of(slot)
+        group.busy[slot.slot_id] = group.free.pop(slot.slot_id)
         self._released.pop(slot.slot_id, None)
 
     def release(self, slot_id: int) -> None:
@@ -78,9 +78,9 @@ class SlotTable:
             del self._slots[slot_id]
             return
         slot.renew()
-        alike = self._alike(slot)
-        alike.busy.pop(slot_id, None)
-        alike.free[slot_id] = slot
+        group = self._group_of(slot)
+        group.busy.pop(slot_id, None)
+        group.free[slot_id] = slot
         self._released[slot_id] = slot
 
     def park(self, exchange: str, until_ns: int) -> None:
@@ -108,9 +108,9 @@ class SlotTable:
                 if slot.exchange == exchange and slot.job is None:
                     slot.renew()
         offered = dict(self._released)
-        for (exchange, is_realtime), alike in self._kinds.items():
+        for (exchange, is_realtime), group in self._kinds.items():
             self._make_slots(exchange, is_realtime=is_realtime)
-            offered.update(islice(alike.free.items(), LIVE_OFFERS_MAX if is_realtime else None))
+            offered.update(islice(group.free.items(), LIVE_OFFERS_MAX if is_realtime else None))
         due = [
             slot
             for slot in offered.values()
@@ -130,28 +130,28 @@ class SlotTable:
         self._resize(wanted.exchange, wanted.historical_slots, is_realtime=False)
         self._resize(wanted.exchange, wanted.realtime_slots, is_realtime=True)
 
-    def _alike(self, slot: WorkerSlot) -> _Alike:
+    def _group_of(self, slot: WorkerSlot) -> _SlotGroup:
         return self._kinds[slot.exchange, slot.is_realtime]
 
     def _resize(self, exchange: str, count: int, *, is_realtime: bool) -> None:
-        alike = self._kinds.setdefault((exchange, is_realtime), _Alike())
-        alike.wanted = count
+        group = self._kinds.setdefault((exchange, is_realtime), _SlotGroup())
+        group.wanted = count
         self._make_slots(exchange, is_realtime=is_realtime)
-        slots = [*alike.free.values(), *alike.busy.values()]
+        slots = [*group.free.values(), *group.busy.values()]
         for slot in slots[: max(0, len(slots) - count)]:
             if slot.job is None:
-                del alike.free[slot.slot_id]
+                del group.free[slot.slot_id]
                 del self._slots[slot.slot_id]
                 self._released.pop(slot.slot_id, None)
             else:
-                del alike.busy[slot.slot_id]
+                del group.busy[slot.slot_id]
                 slot.is_retired = True
 
     def _make_slots(self, exchange: str, *, is_realtime: bool) -> None:
-        alike = self._kinds[exchange, is_realtime]
-        free = alike.wanted - len(alike.busy)
-        for _ in range((min(free, LIVE_OFFERS_MAX) if is_realtime else free) - len(alike.free)):
+        group = self._kinds[exchange, is_realtime]
+        free = group.wanted - len(group.busy)
+        for _ in range((min(free, LIVE_OFFERS_MAX) if is_realtime else free) - len(group.free)):
             slot = WorkerSlot(self._next_slot_id, exchange, is_realtime)
             self._slots[slot.slot_id] = slot
-            alike.free[slot.slot_id] = slot
+            group.free[slot.slot_id] = slot
             self._next_slot_id += 1

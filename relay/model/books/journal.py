@@ -63,7 +63,7 @@ class BookJournal:
     Attributes:
         levels: None while the book is unavailable, for ``reason``.
         bounds, depth: the ends of a snapshot that was cut short, and the depth to which the whole feed is cut.
-        doubt: why the book is not published although it is updated and stored; see :meth:`withhold`.
+        stale_reason: why the book is not published although it is updated and stored; see :meth:`set_stale`.
         may_cross: a crossed book is accepted, because the market is not trading.
         crossed_ns: since when, by the local clock, the book has been crossed; 0 if it is not.
         published: the number of the last published message.
@@ -88,7 +88,7 @@ class BookJournal:
         self._send = publish
         self._amount_unit = amount_unit
         self.depth = 0
-        self.doubt = ""
+        self.stale_reason = ""
         self.may_cross = False
         self.crossed_ns = 0
         self._crossed_second = 0
@@ -258,15 +258,15 @@ class BookJournal:
         """Return whether the book has been crossed for too long, and must be invalidated without a new message."""
         return self.levels is not None and self._stays_crossed(self.levels, now_ns)
 
-    def withhold(self, doubt: str) -> None:
-        """Hide the book from subscribers while it may be outdated. An empty ``doubt`` shows it again.
+    def set_stale(self, stale_reason: str) -> None:
+        """Hide the book from subscribers while it may be outdated. An empty ``stale_reason`` shows it again.
 
         Its rows are still stored: a late update is right for its own time.
         """
-        has_changed = bool(doubt) != bool(self.doubt)
+        has_changed = bool(stale_reason) != bool(self.stale_reason)
         if not has_changed:
             return
-        self.doubt = doubt
+        self.stale_reason = stale_reason
         if self.levels is not None:
             for body in self.state():
                 self._send(body)
@@ -305,13 +305,13 @@ class BookJournal:
 
     def state(self, depth: int = 0) -> list[bytes]:
         """Return the messages that give a new subscriber a snapshot, or the reason why the book is unavailable."""
-        levels = None if self.doubt else self.levels
+        levels = None if self.stale_reason else self.levels
         head = self._header(
             BookUpdate.INVALID if levels is None else BookUpdate.SNAPSHOT, self.time_ns or self.received_ns
         )
         head.number = self.published
         if levels is None:
-            head.reason = self.reason or self.doubt
+            head.reason = self.reason or self.stale_reason
             return list(_serialize_parts(head, [b""], step=0))
         if depth:
             low, high = narrowed(levels, self.bounds, self.depth)
@@ -398,7 +398,7 @@ class BookJournal:
         self.checkpoint(time_ns)
 
     def _publish(self, body: bytes) -> None:
-        if not self.doubt:
+        if not self.stale_reason:
             self._send(body)
 
     def _store(self, body: bytes) -> None:

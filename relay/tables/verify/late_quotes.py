@@ -7,11 +7,11 @@ from decimal import Decimal
 
 import pyarrow as pa
 
-from relay.protocol.deadlines import DOUBT_NS
+from relay.protocol.deadlines import STALE_NS
 
 __all__ = ["LATE_NS_MAX", "arrives_later"]
 
-LATE_NS_MAX = 2 * DOUBT_NS
+LATE_NS_MAX = 2 * STALE_NS
 """A feed drops quotes that it knows to be later than half of this."""
 
 

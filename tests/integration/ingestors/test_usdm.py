@@ -88,7 +88,7 @@ def test_a_silent_channel_is_mute_until_it_sends_and_a_polled_value_expires():
             return make_derivative(TICKER, time_ns=0, received_ns=0, open_interest="7")
 
         sink = SimpleNamespace(publish=lambda topic, body: b"|state:" in topic or sent.append(body))
-        log = SimpleNamespace(append=lambda *_, **__: True, is_crowded=False)
+        log = SimpleNamespace(append=lambda *_, **__: True, is_spill_half_full=False)
         shared = FeedDependencies(sink, Stamper(1), log, "", lambda: MS * 10**6, lambda: now.ns, Counters())
         state, records = SteadyState(poll), FeedRecords(TICKER, "a", 1, 1, "derivative")
         feed = StateFeed(BTC, MessageEngine(state, quiet_ns=0), records, shared, lambda: again.append(1), state=state)

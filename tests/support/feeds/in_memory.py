@@ -98,8 +98,8 @@ class NullSink:
 class NullForwarder:
     """A forwarder to an event log that accepts every record and discards it. Override ``append`` to see them."""
 
-    is_straight = True
-    is_crowded = False
+    is_direct = True
+    is_spill_half_full = False
     outstanding = 0
 
     def __init__(self):

@@ -99,7 +99,7 @@ class Ingestor(NullSink, NullForwarder):
             clock=self,
             counters=self.counters,
             jitter=lambda _: 0,
-            rules=PlanRules(needs_proof=KINDS[kind].has_state),
+            rules=PlanRules(tracks_freshness=KINDS[kind].has_state),
             lanes=lanes if is_native else None,
         )
         self.connections.ping = self.connections.owes_ack = None
@@ -172,7 +172,7 @@ class Ingestor(NullSink, NullForwarder):
             # The service does this less often, so it notices a little later that a lane's book needs a snapshot.
             self.flush()
         due = self.agenda.due()
-        assert bool(due) == (self.feed.rests_while != self.feed.proof.doubt)
+        assert bool(due) == (self.feed.idle_while != self.feed.freshness.stale_reason)
         for feed in due:
             feed.on_timer(self.now_ns)
 
@@ -180,7 +180,7 @@ class Ingestor(NullSink, NullForwarder):
         """Flush by the agenda, and check that it has overlooked nothing."""
         self.agenda.due()
         self.agenda.flush(are_many=False)
-        self.agenda.flush_held_back(are_many=False)
+        self.agenda.flush_deferred(are_many=False)
         logged = len(self.records)
         self.feed.flush()
         assert len(self.records) == logged

@@ -15,8 +15,8 @@ from collections.abc import Callable, Sequence
 from ingestors.feeds.engine.books.buffer import DeltaBuffer
 from ingestors.feeds.engine.books.replacement import ReplacementMessages
 from ingestors.feeds.engine.books.schedule import SNAPSHOT_NS, BookAction, SnapshotSchedule
-from ingestors.feeds.engine.clock_steps import ForwardSteps
-from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.clock_steps import ForwardClockSteps
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import BookChange
 from relay.model.books.journal import BookJournal, RunState
 from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrowed
@@ -27,10 +27,10 @@ from relay.protocol.deadlines import QUIET_MARGIN_NS, REPLACED_NS
 
 __all__ = ["BookEngine"]
 
-_STALE_NS = 2 * SECOND_NS
+_SNAPSHOT_AGE_MAX_NS = 2 * SECOND_NS
 """How much older than its request a snapshot may be."""
-_JOIN_NS = SECOND_NS
-_UNASKED_NS = 10 * SECOND_NS
+_FIRST_DELTA_WAIT_NS = SECOND_NS
+_UNREQUESTED_AGE_MAX_NS = 10 * SECOND_NS
 """The maximum age on arrival of a snapshot that the engine has not requested."""
 
 
@@ -44,7 +44,7 @@ class BookEngine:
         count: called with the name of a counter.
 
     Attributes:
-        safe: the lowest best bid and the highest best ask that need no new snapshot.
+        refresh_prices: the lowest best bid and the highest best ask that need no new snapshot.
         limit: the most levels that the last snapshot could have on a side.
         breaks: a counter that rises while the connection is stale, and with each message that may follow a loss.
     """
@@ -70,12 +70,12 @@ class BookEngine:
         self._schedule = SnapshotSchedule(is_fetched=is_fetched)
         self._fetched: BookChange | None = None
         self._connection = 0
-        self._proof: ConnectionProof | None = None
+        self._freshness: ConnectionFreshness | None = None
         self._ended = ""
-        self._steps = ForwardSteps()
+        self._steps = ForwardClockSteps()
         journal.may_cross = False
         self._first_sequence: int | None = None
-        self.safe = 0, INT64_MAX
+        self.refresh_prices = 0, INT64_MAX
 
     @property
     def has_deadline(self) -> bool:
@@ -90,29 +90,34 @@ class BookEngine:
     @property
     def exchange_ns(self) -> int:
         """The exchange's current time, estimated from the connection; 0 if unknown."""
-        return 0 if self._proof is None else self._proof.exchange_ns
+        return 0 if self._freshness is None else self._freshness.exchange_ns
 
     @property
     def expected(self) -> RunState | None:
         """The state from which a lane may apply deltas; None if the engine must handle the next one."""
         if self.has_deadline or self._schedule.is_fetching or self._fetched is not None or self._first_sequence is None:
             return None
-        if self._proof is None or self._proof.connection != self._connection or self._replacement:
+        if self._freshness is None or self._freshness.connection != self._connection or self._replacement:
             return None
         return self.journal.run_state
 
     def advance(self, state: RunState, received_ns: int) -> None:
-        """Record the deltas that a lane has applied. Only the last may have crossed the book or left :attr:`safe`."""
+        """Record a lane's deltas. Only the last may have crossed the book or left :attr:`refresh_prices`."""
         self.journal.follow(state, received_ns)
         if self.journal.levels is not None:
-            self._watch(self.journal.levels, was_crossed=False)
+            self._check_best_levels(self.journal.levels, was_crossed=False)
 
-    def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> None:
+    def on_connection_assigned(self, freshness: ConnectionFreshness, *, is_continued: bool = False) -> None:
         """Judge the book's freshness by this connection from now on."""
-        if self.journal.doubt and self.journal.levels is not None and proof is not self._proof and not is_continued:
-            self.fail(self.journal.doubt, self.journal.received_ns)
-        self._proof = proof
-        self.journal.withhold(proof.doubt)
+        if (
+            self.journal.stale_reason
+            and self.journal.levels is not None
+            and freshness is not self._freshness
+            and not is_continued
+        ):
+            self.fail(self.journal.stale_reason, self.journal.received_ns)
+        self._freshness = freshness
+        self.journal.set_stale(freshness.stale_reason)
 
     def check(self, monotonic_ns: int, now_ns: int, ended: str = "") -> None:
         """Suppress or resume publishing, by whether the connection is stale. Call often, and before publishing.
@@ -125,17 +130,17 @@ class BookEngine:
             self.fail(ended, now_ns)
         self._ended = ended
         self._steps.take(monotonic_ns, now_ns)
-        if self._proof is not None:
-            self.journal.withhold(self._proof.check(monotonic_ns))
-            self.breaks += bool(self.journal.doubt)
-            self.journal.on_lead(self._proof.lead_ns(monotonic_ns, now_ns))
+        if self._freshness is not None:
+            self.journal.set_stale(self._freshness.check(monotonic_ns))
+            self.breaks += bool(self.journal.stale_reason)
+            self.journal.on_lead(self._freshness.lead_ns(monotonic_ns, now_ns))
 
     def prove_quiet(self, now_ns: int) -> None:
         """Store the time up to which the book is known to be unchanged, if the exchange's time is known."""
-        if self._proof is None or not (exchange_ns := self._proof.exchange_ns):
+        if self._freshness is None or not (exchange_ns := self._freshness.exchange_ns):
             return
         age_ns = now_ns - self._steps.total_ns - self.journal.received_ns - QUIET_MARGIN_NS
-        self.journal.quiet(exchange_ns - QUIET_MARGIN_NS, age_ns=age_ns - self._proof.uncertainty_ns)
+        self.journal.quiet(exchange_ns - QUIET_MARGIN_NS, age_ns=age_ns - self._freshness.uncertainty_ns)
 
     def on_connected(self, now_ns: int) -> None:
         """Schedule the first snapshot, now that the ticker is subscribed."""
@@ -158,26 +163,26 @@ class BookEngine:
         """Apply or buffer a snapshot or delta from the stream."""
         if self._ended:
             return
-        if self._proof is not None and self._proof.doubt:
-            self.journal.withhold(self._proof.doubt)
+        if self._freshness is not None and self._freshness.stale_reason:
+            self.journal.set_stale(self._freshness.stale_reason)
             self.breaks += 1
-        if self._trails(change):
+        if self._buffer_if_behind(change):
             return
         if change.is_snapshot:
             # While a connection is replaced, the book follows the newer one from its snapshot on.
             if change.connection >= self._connection or self.journal.levels is None:
                 self._steps.reset()
-                self._start(change)
+                self._apply_snapshot(change)
             return
         journal = self.journal
         if journal.levels is not None and (self._is_fetched or change.connection == self._connection):
             self._on_delta(journal.levels, change)
             self._catch_up(change.received_ns)
         if self._is_fetched and (self._schedule.wants_refresh or journal.levels is None):
-            self._keep(change)
+            self._buffer_delta(change)
         elif self._is_fetched and self._is_recorded:
-            self._keep(change)
-            self._buffer.drop_older(change.received_ns - _UNASKED_NS)
+            self._buffer_delta(change)
+            self._buffer.drop_older(change.received_ns - _UNREQUESTED_AGE_MAX_NS)
 
     def begin_refresh(self) -> bool:
         """Start an optional snapshot fetch for a valid book; return False if that is not possible now."""
@@ -194,7 +199,7 @@ class BookEngine:
             return
         self._steps.reset()
         self._fetched = snapshot
-        self._join(snapshot)
+        self._join_snapshot(snapshot)
 
     def restore(
         self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds, *, depth: int
@@ -203,16 +208,16 @@ class BookEngine:
         self._forget_deltas()
         self._first_sequence = None
         self.journal.snapshot(levels, time_ns, received_ns, sequence, bounds, depth=depth)
-        self._set_safe(levels)
+        self._set_refresh_prices(levels)
 
     def on_fetch_failed(self, reason: str, now_ns: int) -> None:
         """Schedule a retry after a failed snapshot request. A valid book stays valid."""
         self._schedule.is_fetching = False
-        self._reject(reason, now_ns)
+        self._reject_snapshot(reason, now_ns)
 
-    def on_unrequested(self, now_ns: int) -> None:
+    def drop_stale_deltas(self, now_ns: int) -> None:
         """Drop stale buffered deltas while no snapshot request runs."""
-        self._buffer.drop_older(now_ns - _STALE_NS)
+        self._buffer.drop_older(now_ns - _SNAPSHOT_AGE_MAX_NS)
 
     def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
         """Check the deadlines, and return the snapshot request that is due. A halted market's book may be crossed."""
@@ -232,13 +237,13 @@ class BookEngine:
         if fetched is not None:
             # The stream has sent nothing newer for a while, so the snapshot is current, unless it may be older than the
             # subscription. Another one is fetched then.
-            if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
+            if not is_valid and now_ns - fetched.received_ns >= _FIRST_DELTA_WAIT_NS:
                 self._fetched = None
                 if not self._schedule.is_fetch_interrupted:
                     # Set the connection, or missing updates before the first delta would look like a second connection
                     # that is ahead.
-                    fetched.connection = 0 if self._proof is None else self._proof.connection
-                    self._start(fetched)
+                    fetched.connection = 0 if self._freshness is None else self._freshness.connection
+                    self._apply_snapshot(fetched)
             return None
         return self._schedule.take_action(now_ns, is_valid=is_valid)
 
@@ -249,17 +254,17 @@ class BookEngine:
         self._fetched = None
         self._schedule.on_invalid(now_ns, was_valid=was_valid)
 
-    def _keep(self, change: BookChange) -> None:
+    def _buffer_delta(self, change: BookChange) -> None:
         self._buffer.add(change)
         if self._fetched is not None and (change.sequence or 0) >= (self._fetched.sequence or 0):
-            self._join(self._fetched)
+            self._join_snapshot(self._fetched)
 
     def _on_delta(self, levels: PriceLevels, change: BookChange) -> None:
         journal = self.journal
         if change.previous is not None and change.previous != journal.sequence and not self._overlaps(change):
             return
         journal.advance(change.time_ns, change.received_ns)
-        if fault := _applied(levels, change):
+        if fault := _apply_change(levels, change):
             self.fail(fault, change.received_ns)
             return
         self._connection = change.connection
@@ -274,18 +279,18 @@ class BookEngine:
             self._on_invalid(change.received_ns, was_valid=True)
             return
         if journal.bounds is not bounds:
-            self._set_safe(levels)
-        self._watch(levels, was_crossed=was_crossed)
+            self._set_refresh_prices(levels)
+        self._check_best_levels(levels, was_crossed=was_crossed)
 
-    def _trails(self, change: BookChange) -> bool:
+    def _buffer_if_behind(self, change: BookChange) -> bool:
         """Buffer an update from a replacement connection that is behind the book. Return whether it was consumed."""
         journal = self.journal
         if journal.levels is None or change.connection <= self._connection or self._is_fetched:
             return False
-        is_taken, book = self._replacement.trail(change, journal)
+        is_consumed, book = self._replacement.buffer_if_behind(change, journal)
         if book:
-            self._start(book[0], book[1:])
-        return is_taken
+            self._apply_snapshot(book[0], book[1:])
+        return is_consumed
 
     def _catch_up(self, received_ns: int) -> None:
         """Apply the buffered deltas of a connection that is ahead, or they would be lost when the old one closes."""
@@ -315,7 +320,7 @@ class BookEngine:
             self._replacement.add_ahead(change)
         return False
 
-    def _join(self, snapshot: BookChange) -> None:
+    def _join_snapshot(self, snapshot: BookChange) -> None:
         journal = self.journal
         number = snapshot.sequence or 0
         later = self._buffer.after(number)
@@ -323,11 +328,11 @@ class BookEngine:
             if number <= (journal.sequence or 0):
                 self._refresh(snapshot, later)
         elif later and min(change.previous or 0 for change in later) > number:
-            self._reject("the exchange's snapshot is older than its stream", snapshot.received_ns)
+            self._reject_snapshot("the exchange's snapshot is older than its stream", snapshot.received_ns)
         elif later:
             self._forget_deltas()
             snapshot.connection = later[0].connection
-            self._start(snapshot)
+            self._apply_snapshot(snapshot)
             for change in later:
                 self.on_change(change)
 
@@ -336,24 +341,24 @@ class BookEngine:
         journal = self.journal
         levels = PriceLevels(*self._decimals)
         number = snapshot.sequence or 0
-        fault = _applied(levels, snapshot)
+        fault = _apply_change(levels, snapshot)
         bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
         decimals = levels.decimals
         for change in later:
             if (change.previous or 0) <= number < (change.sequence or 0) <= (journal.sequence or 0):
-                fault = fault or _applied(levels, change)
+                fault = fault or _apply_change(levels, change)
                 number = change.sequence or 0
         if fault or number != journal.sequence or levels.decimals[0] != decimals[0]:
-            self._reject(fault, snapshot.received_ns)
+            self._reject_snapshot(fault, snapshot.received_ns)
             return
         self._count("refreshed")
         self.limit = snapshot.limit
         self._forget_deltas()
         journal.snapshot(levels, journal.time_ns if journal.is_dated else 0, journal.received_ns, number, bounds)
         self._schedule.on_refreshed(snapshot.received_ns)
-        self._set_safe(levels)
+        self._set_refresh_prices(levels)
 
-    def _reject(self, reason: str, now_ns: int) -> None:
+    def _reject_snapshot(self, reason: str, now_ns: int) -> None:
         self._count("snapshots.failed")
         self._fetched = None
         if self.journal.levels is None:
@@ -362,12 +367,12 @@ class BookEngine:
         else:
             self._schedule.on_refresh_failed(now_ns)
 
-    def _start(self, snapshot: BookChange, deltas: Sequence[BookChange] = ()) -> None:
+    def _apply_snapshot(self, snapshot: BookChange, deltas: Sequence[BookChange] = ()) -> None:
         levels = PriceLevels(*self._decimals)
         journal = self.journal
-        fault = _applied(levels, snapshot)
+        fault = _apply_change(levels, snapshot)
         bounds = UNBOUNDED if fault else narrowed(levels, UNBOUNDED, snapshot.limit)
-        if fault := fault or _followed(levels, snapshot, deltas):
+        if fault := fault or _apply_deltas(levels, snapshot, deltas):
             if journal.levels is None:
                 self._schedule.on_failed()
             self.fail(fault, snapshot.received_ns)
@@ -389,22 +394,25 @@ class BookEngine:
             return
         if not was_valid:
             self._schedule.on_valid(snapshot.received_ns)
-        self._set_safe(levels)
-        self._watch(levels, was_crossed=was_crossed)
+        self._set_refresh_prices(levels)
+        self._check_best_levels(levels, was_crossed=was_crossed)
 
-    def _set_safe(self, levels: PriceLevels) -> None:
+    def _set_refresh_prices(self, levels: PriceLevels) -> None:
         """Set the prices at which a new snapshot is due: halfway from the best levels to the snapshot's edges."""
         (bid, _, ask, _) = levels.best()
         (low, high) = self.journal.bounds
-        self.safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
+        self.refresh_prices = (
+            0 if low is None else (bid + low) // 2,
+            INT64_MAX if high is None else (ask + high + 1) // 2,
+        )
 
-    def _watch(self, levels: PriceLevels, *, was_crossed: bool) -> None:
+    def _check_best_levels(self, levels: PriceLevels, *, was_crossed: bool) -> None:
         bid, _, ask, ask_amount = levels.best()
         if not ask_amount:
             ask = INT64_MAX
         if self.journal.crossed_ns and not was_crossed:
             self._count("crossed")
-        if bid < self.safe[0] or ask > self.safe[1]:
+        if bid < self.refresh_prices[0] or ask > self.refresh_prices[1]:
             self._schedule.wants_refresh = self._is_fetched
 
     def _forget_deltas(self) -> None:
@@ -412,21 +420,21 @@ class BookEngine:
         self._fetched = None
 
 
-def _followed(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[BookChange]) -> str:
+def _apply_deltas(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[BookChange]) -> str:
     """Apply the deltas that came after a snapshot; return what is wrong with them, or an empty text."""
     sequence = snapshot.sequence
     decimals = levels.decimals[0]
     for change in deltas:
         if change.previous not in (None, sequence):
             return f"updates are missing between sequence {sequence} and {change.sequence}"
-        if fault := _applied(levels, change):
+        if fault := _apply_change(levels, change):
             return fault
         sequence = change.sequence
     # A truncated snapshot's bounds are scaled prices, so they are invalid once the decimals change.
     return "the prices' decimals have changed" if snapshot.limit and levels.decimals[0] != decimals else ""
 
 
-def _applied(levels: PriceLevels, change: BookChange) -> str:
+def _apply_change(levels: PriceLevels, change: BookChange) -> str:
     """Apply a change; return what is wrong with it, or an empty text."""
     try:
         levels.apply_json(change.bids, change.asks, change.depth)

@@ -25,8 +25,8 @@ from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["BookJoiner", "state_name"]
 
-_WHOLE = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
-_ROWS_AFTER_MARK_MAX = 1_000_000
+_FULL_BOOK_KINDS = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
+_UNREPORTED_ROWS_MAX = 1_000_000
 """The row numbers to skip after a dead predecessor's last logged position: more than fit in one lease."""
 
 
@@ -49,7 +49,7 @@ class BookJoiner:
 
     def __init__(self, store: Callable[[bytes], None]) -> None:
         self._store = store
-        self._held: _HeldBook | None = None
+        self._held: _BufferedBook | None = None
         self.cut: FeedCut | None = None
 
     @property
@@ -64,7 +64,7 @@ class BookJoiner:
 
     def hold(self, *, attempt: int, amount_unit: str) -> None:
         """Start buffering rows. The arguments are written into the snapshot at the cut."""
-        self._held = _HeldBook(attempt=attempt, amount_unit=amount_unit)
+        self._held = _BufferedBook(attempt=attempt, amount_unit=amount_unit)
 
     def add(self, body: bytes) -> None:
         """Store or buffer a serialized row of the journal."""
@@ -78,7 +78,7 @@ class BookJoiner:
         if cut.is_mark:
             # The predecessor may have stored rows after its last reported position, so skip the numbers that it may
             # have used.
-            cut.number = max(cut.number + _ROWS_AFTER_MARK_MAX, wall_ns // 1000)
+            cut.number = max(cut.number + _UNREPORTED_ROWS_MAX, wall_ns // 1000)
         self.cut = cut
         if self._held is not None and journal.is_settled:
             journal.renumber(self._held.align(cut))
@@ -99,7 +99,7 @@ class BookJoiner:
         return True
 
 
-class _HeldBook:
+class _BufferedBook:
     """Buffers a journal's rows, back to a full book that is at least :data:`HOLD_NS` old.
 
     Args:
@@ -113,7 +113,7 @@ class _HeldBook:
         self._attempt = attempt
         self._amount_unit = amount_unit
         self._rows: deque[BookUpdate] = deque()
-        self._wholes: deque[BookUpdate] = deque()
+        self._full_books: deque[BookUpdate] = deque()
         self.from_ns: int | None = None
 
     def add(self, body: bytes) -> None:
@@ -122,13 +122,13 @@ class _HeldBook:
         if row.kind == BookUpdate.INVALID or not self._rows or row.number != self._rows[-1].number + 1:
             self.from_ns = None
         self._rows.append(row)
-        if not _begins_whole(row):
+        if not _begins_full_book(row):
             return
         self.from_ns = self.from_ns or row.timestamp
-        self._wholes.append(row)
-        while len(self._wholes) > 1 and row.timestamp - self._wholes[1].timestamp > HOLD_NS:
-            self._wholes.popleft()
-        while self._rows[0] is not self._wholes[0]:
+        self._full_books.append(row)
+        while len(self._full_books) > 1 and row.timestamp - self._full_books[1].timestamp > HOLD_NS:
+            self._full_books.popleft()
+        while self._rows[0] is not self._full_books[0]:
             self._rows.popleft()
 
     def align(self, cut: FeedCut) -> int:
@@ -152,7 +152,7 @@ class _HeldBook:
             return None
         held = list(self._rows)
         start = next(index for index, row in enumerate(held) if row.timestamp > cut.time)
-        whole = self._whole_at(held[:start], held[start], cut.time) if start else self._unchanged_since(cut, held)
+        whole = self._full_book_at(held[:start], held[start], cut.time) if start else self._unchanged_since(cut, held)
         rows = [*whole, *held[start:]]
         offset = cut.number + 1 - rows[0].number
         if not (whole and cut.is_whole):
@@ -161,9 +161,9 @@ class _HeldBook:
             row.number += offset
         return [row.SerializeToString() for row in rows], offset
 
-    def _whole_at(self, before: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
+    def _full_book_at(self, before: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
         """Return the book after ``before`` as snapshot rows that precede ``following``; empty if the run is broken."""
-        first = max((index for index, row in enumerate(before) if _begins_whole(row)), default=None)
+        first = max((index for index, row in enumerate(before) if _begins_full_book(row)), default=None)
         if first is None:
             return []
         run = before[first:]
@@ -174,7 +174,7 @@ class _HeldBook:
     def _unchanged_since(self, cut: FeedCut, held: Sequence[BookUpdate]) -> list[BookUpdate]:
         """Return the first held book as of an earlier cut, if the predecessor had that very state then."""
         first = held[0]
-        if not _begins_whole(first) or not first.HasField("sequence") or first.timestamp - cut.time > CHECKPOINT_NS:
+        if not _begins_full_book(first) or not first.HasField("sequence") or first.timestamp - cut.time > CHECKPOINT_NS:
             return []
         last = next(index for index, row in enumerate(held) if not row.more)
         parts = held[: last + 1]
@@ -214,5 +214,5 @@ def _levels_after(run: Sequence[BookUpdate]) -> PriceLevels:
     return levels
 
 
-def _begins_whole(row: BookUpdate) -> bool:
-    return row.kind in _WHOLE and not row.part
+def _begins_full_book(row: BookUpdate) -> bool:
+    return row.kind in _FULL_BOOK_KINDS and not row.part

@@ -10,18 +10,18 @@ from ingestors.feeds.engine.values import BookChange
 from relay.model.books.journal import BookJournal
 from relay.protocol.deadlines import REPLACED_NS
 
-__all__ = ["ReplacementMessages", "Trailed"]
+__all__ = ["BufferResult", "ReplacementMessages"]
 
 
-class Trailed(NamedTuple):
+class BufferResult(NamedTuple):
     """The result of offering a replacement connection's message to the buffer.
 
     Attributes:
-        is_taken: the message needs no more handling.
+        is_consumed: the message needs no more handling.
         book: a snapshot and its deltas, which replace the book now; else empty.
     """
 
-    is_taken: bool
+    is_consumed: bool
     book: tuple[BookChange, ...] = ()
 
 
@@ -54,7 +54,7 @@ class ReplacementMessages:
             return None
         return self._waiting.popleft()
 
-    def trail(self, change: BookChange, journal: BookJournal) -> Trailed:
+    def buffer_if_behind(self, change: BookChange, journal: BookJournal) -> BufferResult:
         """Buffer a replacement connection's snapshot and deltas until they have caught up with the book."""
         waiting = self._waiting
         waited_ns = max(0, journal.received_ns - change.received_ns)
@@ -64,16 +64,16 @@ class ReplacementMessages:
             waiting.clear()
             if is_late:
                 waiting.append(change)
-            return Trailed(is_late)
+            return BufferResult(is_late)
         if not waiting or change.connection != waiting[0].connection:
-            return Trailed(is_taken=False)
-        is_taken = change.time_ns <= journal.time_ns
-        if is_taken:
+            return BufferResult(is_consumed=False)
+        is_consumed = change.time_ns <= journal.time_ns
+        if is_consumed:
             waiting.append(change)
         if is_late and len(waiting) <= BUFFERED_MAX:
-            return Trailed(is_taken)
+            return BufferResult(is_consumed)
         book = tuple(waiting)
         waiting.clear()
         book[0].time_ns = journal.time_ns
         book[0].received_ns = journal.received_ns
-        return Trailed(is_taken, book)
+        return BufferResult(is_consumed, book)

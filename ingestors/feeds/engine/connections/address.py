@@ -124,7 +124,7 @@ class AddressBudget:
         room = self._connection_room()
         if self._limits.subscribe_within_ns is not None and self._limits.is_rate_shared:
             # Open only as many connections as can subscribe within half of the exchange's deadline.
-            in_time = _larger_part(self._rate()) * self._limits.subscribe_within_ns // (2 * SECOND_NS)
+            in_time = _three_quarters(self._rate()) * self._limits.subscribe_within_ns // (2 * SECOND_NS)
             room = min(room, max(1, in_time) - len(self._starting))
         if not self.gate.admits(key, rank, now_ns, room=room, endpoint=endpoint):
             return False
@@ -212,15 +212,15 @@ class AddressBudget:
                 sent.popleft()
         most = self._rate()
         room = most - len(self._texts) - len(self._pings)
-        if room <= 0 or not self._has_minute(now_ns, is_ping=is_ping):
+        if room <= 0 or not self._has_minute_room(now_ns, is_ping=is_ping):
             return False
         waiting = self._unsubscribed
         if is_ping:
-            return len(self._pings) < (most // 4 if waiting else _larger_part(most))
+            return len(self._pings) < (most // 4 if waiting else _three_quarters(most))
         ahead = waiting.index(key) if key in waiting else len(waiting)
-        return ahead < min(room, _larger_part(most) - len(self._texts))
+        return ahead < min(room, _three_quarters(most) - len(self._texts))
 
-    def _has_minute(self, now_ns: int, *, is_ping: bool) -> bool:
+    def _has_minute_room(self, now_ns: int, *, is_ping: bool) -> bool:
         if (most := self._limits.messages_per_minute_max) is None:
             return True
         since_ns = now_ns - MINUTE_NS
@@ -228,9 +228,9 @@ class AddressBudget:
         own = sum(self._by_second.values())
         others = sum(count for end_ns, count in self._others.messages if end_ns > since_ns)
         # Reserve a quarter for pings. That is enough, because exchanges with this limit allow few connections.
-        allowed = most if is_ping else _larger_part(most)
+        allowed = most if is_ping else _three_quarters(most)
         return own + others < allowed and own < allowed // self._sharers
 
 
-def _larger_part(count: int) -> int:
+def _three_quarters(count: int) -> int:
     return count - count // 4

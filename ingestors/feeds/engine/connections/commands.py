@@ -66,7 +66,7 @@ class PlanRules:
         stall_ns: silence of a ticker after evidence of newer trades that makes it stalled.
         poll_ns, poll_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
         sweep_ns: how often tickers are checked.
-        needs_proof: the connections carry states, such as books, which are published only while they are fresh.
+        tracks_freshness: the connections carry states, such as books, which are published only while they are fresh.
         has_local_numbers: the connections carry trades without consecutive ids, so no id reveals a loss.
         has_books: the connections carry the kind "book".
     """
@@ -84,7 +84,7 @@ class PlanRules:
     poll_ns: int = 60 * SECOND_NS
     poll_max_ns: int = 600 * SECOND_NS
     sweep_ns: int = SECOND_NS // 2
-    needs_proof: bool = False
+    tracks_freshness: bool = False
     has_local_numbers: bool = False
     has_books: bool = False
 

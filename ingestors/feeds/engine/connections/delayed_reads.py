@@ -10,11 +10,11 @@ from collections import deque
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from relay.protocol.deadlines import TRAIL_NS
+from relay.protocol.deadlines import READ_DELAY_NS
 
 __all__ = ["DelayedReads", "WaitingRead"]
 
-_PASSED_MESSAGES = 200
+_UNDELAYED_MESSAGES = 200
 """The number of first messages that are not delayed. They are cheap, so a quiet connection never waits."""
 
 
@@ -36,11 +36,11 @@ class DelayedReads:
     def keeps(self, read: WaitingRead) -> bool:
         """Return whether a read has to wait, and keep it if so."""
         self._messages += len(read.messages)
-        if is_busy := self._messages > _PASSED_MESSAGES:
+        if is_busy := self._messages > _UNDELAYED_MESSAGES:
             self._reads.append(read)
         return is_busy
 
     def due(self, processed_ns: int) -> Iterator[WaitingRead]:
         """Pop the reads whose delay is over. Other connections are processed up to ``processed_ns`` (monotonic)."""
-        while self._reads and self._reads[0].read_ns + TRAIL_NS <= processed_ns:
+        while self._reads and self._reads[0].read_ns + READ_DELAY_NS <= processed_ns:
             yield self._reads.popleft()

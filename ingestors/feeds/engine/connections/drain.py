@@ -11,7 +11,15 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from ingestors.feeds.engine.connections.commands import PlanCommand
-from ingestors.feeds.engine.values import BadMessage, BookChange, Carried, LatestTrade, Messages, Replaced, Trades
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    BookChange,
+    ConnectionAssigned,
+    LatestTrade,
+    Messages,
+    Replaced,
+    Trades,
+)
 from relay.protocol.deadlines import DRAIN_MAX_NS, REPLACED_NS
 
 __all__ = ["Drain"]
@@ -19,7 +27,7 @@ __all__ = ["Drain"]
 _HELD_MAX = 100_000
 _LEVEL_BYTES = 1_000
 """The bytes of book levels that count as one event towards the buffer's limit."""
-_HELD = (Trades, BookChange, Messages, LatestTrade, BadMessage, Replaced, Carried)
+_BUFFERED_EVENTS = (Trades, BookChange, Messages, LatestTrade, BadMessage, Replaced, ConnectionAssigned)
 
 
 class Drain:
@@ -27,14 +35,14 @@ class Drain:
 
     Attributes:
         joined_ns: the tickers that wait, and when the successor confirmed each.
-        owed: by ticker, the sequence of the successor's first state, until the old connection has reached it.
+        target_sequences: by ticker, the sequence of the successor's first state, until the old connection reaches it.
         late_ns: when the old connection has last delivered late frames; None if it never has.
     """
 
     def __init__(self) -> None:
         self.joined_ns: dict[str, int] = {}
         self._held: dict[str, list[PlanCommand]] = {}
-        self.owed: dict[str, int] = {}
+        self.target_sequences: dict[str, int] = {}
         self._reached: set[str] = set()
         self._sizes: Counter[str] = Counter()
         self.late_ns: int | None = None
@@ -66,11 +74,11 @@ class Drain:
         """Keep the successor's events of waiting tickers; return the other commands."""
         passed: list[PlanCommand] = []
         for command in commands:
-            if isinstance(command, _HELD) and command.ticker in self.joined_ns:
+            if isinstance(command, _BUFFERED_EVENTS) and command.ticker in self.joined_ns:
                 self._held.setdefault(command.ticker, []).append(_as_held(command, are_timely=are_timely))
                 self._sizes[command.ticker] += _size(command)
                 if isinstance(command, Messages) and command.ticker not in self._reached:
-                    self._owe(command)
+                    self._set_target_sequence(command)
             else:
                 passed.append(command)
         return passed
@@ -80,10 +88,10 @@ class Drain:
 
         Pongs would not reveal a mute or late channel.
         """
-        for ticker, first in tuple(self.owed.items()):
+        for ticker, first in tuple(self.target_sequences.items()):
             sequence = sequence_of(ticker)
             if sequence is None or sequence >= first:
-                del self.owed[ticker]
+                del self.target_sequences[ticker]
                 self._reached.add(ticker)
                 self._reached_ns = max(self._reached_ns, self.joined_ns[ticker])
 
@@ -94,10 +102,12 @@ class Drain:
             lag_ns: how much later trades come than they should. A pong can overtake them in the exchange's queue.
         """
         until_ns = min(self._answered_ns, now_ns - lag_ns)
-        if self.owed:
+        if self.target_sequences:
             # Tickers without a message on the successor may be just as late, so they wait too.
             until_ns = min(until_ns, self._reached_ns)
-        return [ticker for ticker, ns in self.joined_ns.items() if ns <= until_ns and ticker not in self.owed]
+        return [
+            ticker for ticker, ns in self.joined_ns.items() if ns <= until_ns and ticker not in self.target_sequences
+        ]
 
     def overdue(self, now_ns: int) -> list[str]:
         """Return the tickers that have waited too long."""
@@ -108,23 +118,23 @@ class Drain:
     def release(self, ticker: str) -> list[PlanCommand]:
         """End a ticker's wait, and return its events."""
         self.joined_ns.pop(ticker, None)
-        self.owed.pop(ticker, None)
+        self.target_sequences.pop(ticker, None)
         self._reached.discard(ticker)
         del self._sizes[ticker]
         events = self._held.pop(ticker, [])
         if self.late_ns is None:
             return events
         # The buffered events are stale by now, so switch to the successor's freshness only after them.
-        carried = [replace(event, is_continued=True) for event in events if isinstance(event, Carried)]
-        return [*(event for event in events if not isinstance(event, Carried)), *carried]
+        carried = [replace(event, is_continued=True) for event in events if isinstance(event, ConnectionAssigned)]
+        return [*(event for event in events if not isinstance(event, ConnectionAssigned)), *carried]
 
-    def _owe(self, event: Messages) -> None:
+    def _set_target_sequence(self, event: Messages) -> None:
         if self.late_ns is not None and self.late_ns - self.joined_ns[event.ticker] > REPLACED_NS:
             # A late connection need only reach its successor's start, which this message is far beyond.
             return
         for message in event.messages:
             if sequence := getattr(message, "sequence", 0):
-                self.owed.setdefault(event.ticker, sequence)
+                self.target_sequences.setdefault(event.ticker, sequence)
 
 
 def _as_held(event: PlanCommand, *, are_timely: bool) -> PlanCommand:

@@ -56,10 +56,10 @@ class IsolatedBooks:
         events = self._protocol.on_message(data, received_ns)
         for event in events:
             if type(event) is BadMessage:
-                return [charged for one in events for charged in self._charged(one, too_large)]
+                return [charged for one in events for charged in self._per_ticker(one, too_large)]
         return events
 
-    def _charged(self, event: FeedEvent, too_large: str) -> Sequence[FeedEvent]:
+    def _per_ticker(self, event: FeedEvent, too_large: str) -> Sequence[FeedEvent]:
         if type(event) is not BadMessage:
             return (event,)
         return [BadMessage(one, too_large or event.text) for one in ([event.ticker] if event.ticker else self._tickers)]

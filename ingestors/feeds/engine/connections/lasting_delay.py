@@ -10,7 +10,7 @@ __all__ = ["LastingDelay"]
 
 _WATCHED_NS = 10 * SECOND_NS
 _WATCHED_MAX_NS = 900 * SECOND_NS
-_CURED_NS = 60 * SECOND_NS
+_BACKOFF_RESET_NS = 60 * SECOND_NS
 
 
 class LastingDelay:
@@ -44,7 +44,7 @@ class LastingDelay:
             self._behind_ns = now_ns
         if delay_ns < FAR_BEHIND_NS:
             self._since_ns = None
-            if now_ns - self._behind_ns >= _CURED_NS:
+            if now_ns - self._behind_ns >= _BACKOFF_RESET_NS:
                 self._replacements = 0
             return False
         if self._since_ns is None or delay_ns < self._first_delay_ns // 2:

@@ -8,7 +8,7 @@ from ingestors.feeds.engine.connections.commands import PlanCommand, PlanRules
 from ingestors.feeds.engine.connections.state import ConnectionState
 from ingestors.feeds.engine.connections.ticker_watch import TickerWatch
 from ingestors.feeds.engine.values import Connected, Disconnected, LostCause
-from relay.protocol.deadlines import DOUBT_NS, SKEW_NS
+from relay.protocol.deadlines import SKEW_NS, STALE_NS
 
 __all__ = ["ConnectionOverlaps"]
 
@@ -31,10 +31,10 @@ class ConnectionOverlaps:
         """Decide whether to buffer a ticker's events, now that a successor has confirmed its subscription."""
         if self._note_backlog(old, now_ns):
             old.drain.joined_ns[ticker] = now_ns
-        elif self._rules.needs_proof and old.proof is not None and old.proof.check(now_ns):
+        elif self._rules.tracks_freshness and old.freshness is not None and old.freshness.check(now_ns):
             # The feed now judges delays by the successor, so a late state of the old connection would look current.
             old.confirmed.discard(ticker)
-        elif old.has_states or not self._rules.needs_proof:
+        elif old.has_states or not self._rules.tracks_freshness:
             # Books need no wait: their sequence numbers or snapshots show what is missing.
             old.drain.joined_ns[ticker] = now_ns
 
@@ -62,13 +62,13 @@ class ConnectionOverlaps:
             given_up = list(old.drain.joined_ns)
         elif is_behind:
             return commands
-        elif self._rules.needs_proof and old.proof is not None and old.drain.late_ns is None:
-            if old.proof.doubt:
+        elif self._rules.tracks_freshness and old.freshness is not None and old.drain.late_ns is None:
+            if old.freshness.stale_reason:
                 given_up = list(old.drain.joined_ns)
             else:
                 # If a timestamped state of that age were still in transit, the old connection would be stale by now.
-                caught_up = [ticker for ticker in given_up if ticker not in old.drain.owed]
-                given_up = [ticker for ticker in given_up if ticker in old.drain.owed]
+                caught_up = [ticker for ticker in given_up if ticker not in old.drain.target_sequences]
+                given_up = [ticker for ticker in given_up if ticker in old.drain.target_sequences]
                 commands += [event for ticker in caught_up for event in old.drain.release(ticker)]
         for ticker in given_up:
             commands += self.abandon(old, ticker, LostCause.SILENCE)
@@ -89,7 +89,7 @@ class ConnectionOverlaps:
 
     def _note_backlog(self, old: ConnectionState, now_ns: int) -> bool:
         """Return whether a replaced connection is late and still delivers, which is worth waiting for."""
-        if old.backlog_ns(now_ns) < DOUBT_NS:
+        if old.backlog_ns(now_ns) < STALE_NS:
             return False
         old.drain.late_ns = now_ns
         return True

@@ -35,12 +35,12 @@ from ingestors.feeds.engine.connections.splitting import SplitPolicy
 from ingestors.feeds.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.feeds.engine.connections.ticker_watch import TickerWatch
 from ingestors.feeds.engine.connections.traffic import BUSY_MESSAGES
-from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import (
     BadMessage,
     BookChange,
-    Carried,
     Connected,
+    ConnectionAssigned,
     Disconnected,
     FeedEvent,
     LatestTrade,
@@ -55,7 +55,7 @@ from ingestors.feeds.engine.values import (
     Trades,
 )
 from relay.model.scaled import INT64_MAX
-from relay.protocol.deadlines import DOUBT_NS
+from relay.protocol.deadlines import STALE_NS
 
 __all__ = ["ConnectionPlan"]
 
@@ -92,7 +92,7 @@ class ConnectionPlan:
         self._watches: dict[str, TickerWatch] = {}
         self._address = address or AddressBudget(self._limits)
         self._shared_window = self._new_window()
-        self._made = 0
+        self._last_number = 0
         self._swept_ns = 0
         self._now_ns = 0
         self._overlaps = ConnectionOverlaps(self._connections, self._watches, rules)
@@ -134,14 +134,14 @@ class ConnectionPlan:
             delay_ns = max(delay_ns, connection.delay_ns(now_ns))
         return delay_ns
 
-    def is_in_doubt(self, ticker: str, now_ns: int) -> bool:
+    def is_stale(self, ticker: str, now_ns: int) -> bool:
         """Return whether all of a ticker's connections are silent or late."""
-        doubts = [proof.check(now_ns) for proof in self._proofs(ticker, now_ns)]
-        return bool(doubts) and all(doubts)
+        stale_reasons = [freshness.check(now_ns) for freshness in self._freshness_of(ticker, now_ns)]
+        return bool(stale_reasons) and all(stale_reasons)
 
     def lateness_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late a ticker's frames may be. Unlike :meth:`delay_ns`, it needs no timestamps."""
-        return max((proof.lateness_ns(now_ns) for proof in self._proofs(ticker, now_ns)), default=0)
+        return max((freshness.lateness_ns(now_ns) for freshness in self._freshness_of(ticker, now_ns)), default=0)
 
     def has_ended(self, number: int) -> bool:
         """Return whether a connection has ended, so that its remaining messages are ignored."""
@@ -153,7 +153,7 @@ class ConnectionPlan:
         if connection is None or connection.replaces is None:
             return False
         # Trades are accepted even before their subscription is confirmed, but states are not.
-        return not self._rules.needs_proof or bool(self._connections[connection.replaces].drain.joined_ns)
+        return not self._rules.tracks_freshness or bool(self._connections[connection.replaces].drain.joined_ns)
 
     def is_repeating(self, number: int) -> bool:
         """Return whether a connection repeats the one that it replaces, and its feeds have no use for repeats."""
@@ -162,13 +162,15 @@ class ConnectionPlan:
             return False
         return connection.is_complete and not (self._rules.has_books or self._rules.has_local_numbers)
 
-    def speaks_for_successors(self, number: int) -> bool:
+    def is_valid_for_successors(self, number: int) -> bool:
         """Return whether a replaced connection's states are still valid for feeds that have moved to its successors."""
         old = self._connections.get(number)
         if old is None or not (old.successors and old.has_states and old.is_complete):
             return False
-        is_doubted = any(one.proof is not None and one.proof.doubt for one in self._overlaps.successors(old))
-        return not is_doubted and self._watches.keys().isdisjoint(old.unsubscribed)
+        is_successor_stale = any(
+            one.freshness is not None and one.freshness.stale_reason for one in self._overlaps.successors(old)
+        )
+        return not is_successor_stale and self._watches.keys().isdisjoint(old.unsubscribed)
 
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
@@ -220,10 +222,10 @@ class ConnectionPlan:
         if connection is None:
             return []
         self._address.opened(connection.key, now_ns)
-        connection.opened(now_ns, needs_proof=self._rules.needs_proof)
+        connection.opened(now_ns, tracks_freshness=self._rules.tracks_freshness)
         old = self._connections.get(connection.replaces or 0)
-        if connection.proof is not None and old is not None and old.proof is not None and old.delay.is_replaced:
-            connection.proof.inherit(old.proof)
+        if connection.freshness is not None and old is not None and old.freshness is not None and old.delay.is_replaced:
+            connection.freshness.inherit(old.freshness)
         connection.on_frame(received_ns, now_ns)
         life_ns = self._address.lifetime.ns
         if life_ns is not None:
@@ -252,10 +254,10 @@ class ConnectionPlan:
         if connection is None:
             return False
         connection.traffic.messages += messages
-        if connection.proof is None:
+        if connection.freshness is None:
             return False
-        connection.proof.on_read(read_ns)
-        return connection.proof.is_read_promptly
+        connection.freshness.on_read(read_ns)
+        return connection.freshness.is_read_promptly
 
     def on_alive(self, number: int, received_ns: int, now_ns: int) -> int:
         """Note a frame. Return the earliest exchange time that is not late in it; 0 if delays are not measured."""
@@ -263,7 +265,7 @@ class ConnectionPlan:
         if connection is None:
             return INT64_MAX
         connection.on_frame(received_ns, now_ns)
-        return 0 if connection.proof is None else connection.proof.current_from_ns(now_ns)
+        return 0 if connection.freshness is None else connection.freshness.current_from_ns(now_ns)
 
     def on_taken(self, number: int, time_ns: int, received_ns: int, now_ns: int) -> None:
         """Record messages that lanes handled after :meth:`on_alive`.
@@ -273,8 +275,8 @@ class ConnectionPlan:
         connection = self._connections.get(number)
         if connection is None:
             return
-        if connection.proof is not None:
-            connection.proof.on_data(time_ns, received_ns, now_ns)
+        if connection.freshness is not None:
+            connection.freshness.on_data(time_ns, received_ns, now_ns)
         if time_ns and not connection.has_states:
             connection.on_trade(time_ns, received_ns, now_ns)
 
@@ -284,8 +286,8 @@ class ConnectionPlan:
         if connection is None:
             return
         connection.drain.on_pong(ping_number)
-        if connection.proof is not None:
-            connection.proof.on_pong(ping_number, now_ns)
+        if connection.freshness is not None:
+            connection.freshness.on_pong(ping_number, now_ns)
         self.on_alive(number, received_ns, now_ns)
 
     def on_delivered(self, ticker: str, last_number: int, now_ns: int) -> None:
@@ -313,7 +315,7 @@ class ConnectionPlan:
             elif event.ticker in connection.listings:
                 commands += self._on_trades(connection, event, received_ns, now_ns)
             if connection.replaces is not None and (old := self._connections.get(connection.replaces)):
-                is_current = connection.proof is not None and not connection.proof.doubt
+                is_current = connection.freshness is not None and not connection.freshness.stale_reason
                 commands = old.drain.hold(commands, are_timely=is_current)
         return commands
 
@@ -351,9 +353,9 @@ class ConnectionPlan:
         for connection in tuple(self._connections.values()):
             if connection.number not in self._connections:
                 continue
-            if connection.proof is not None:
-                # Idle feeds read ``proof.doubt`` without updating it.
-                connection.proof.check(now_ns)
+            if connection.freshness is not None:
+                # Idle feeds read ``freshness.stale_reason`` without updating it.
+                connection.freshness.check(now_ns)
             if connection.drain.joined_ns:
                 commands += self._overlaps.release_due(connection, now_ns, is_behind=is_behind)
             # Close it even while the ingestor is behind, because the overlap's load could keep the ingestor behind.
@@ -384,16 +386,16 @@ class ConnectionPlan:
         watch = self._watches.get(ticker)
         return [] if watch is None else [self._connections[number] for number in watch.serving]
 
-    def _proofs(self, ticker: str, now_ns: int) -> list[ConnectionProof]:
+    def _freshness_of(self, ticker: str, now_ns: int) -> list[ConnectionFreshness]:
         """Return the freshness of a ticker's connections.
 
         For kinds without a state, the first call starts the pings.
         """
-        proofs = []
+        trackers = []
         for connection in self._serving(ticker):
-            connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
-            proofs.append(connection.proof)
-        return proofs
+            connection.freshness = connection.freshness or ConnectionFreshness(now_ns, connection.number)
+            trackers.append(connection.freshness)
+        return trackers
 
     def _connect(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         """Open a connection that is due, or give up one that has timed out while opening."""
@@ -437,7 +439,7 @@ class ConnectionPlan:
         """Return the tickers of which a deadline may have passed, each with its open connections."""
         connections = [one for one in self._connections.values() if one.phase is ConnectionPhase.OPEN]
         awaiting = {ticker for one in connections for ticker in one.awaiting}
-        due = [ticker for ticker, watch in self._watches.items() if watch.rests_ns <= now_ns or ticker in awaiting]
+        due = [ticker for ticker, watch in self._watches.items() if watch.next_check_ns <= now_ns or ticker in awaiting]
         return {ticker: [one for one in connections if ticker in one.listings] for ticker in due}
 
     def _sweep(self, ticker: str, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
@@ -446,13 +448,13 @@ class ConnectionPlan:
         watch = self._watches[ticker]
         rules = self._rules
         since_ns = connections[-1].awaiting.get(ticker)
-        is_unconfirmed = since_ns is not None and now_ns - since_ns >= watch.patience_ns(rules.confirm_ns)
+        is_unconfirmed = since_ns is not None and now_ns - since_ns >= watch.timeout_ns(rules.confirm_ns)
         if is_unconfirmed := is_unconfirmed and not watch.serving:
             watch.fault = watch.fault or "the exchange does not confirm the subscription"
         if is_unconfirmed or watch.is_stalled(now_ns, rules):
             return self._stall(watch, connections, now_ns)
         poll_ns = watch.next_poll_ns(rules)
-        watch.rests_ns = poll_ns if watch.behind_ns is None else 0
+        watch.next_check_ns = poll_ns if watch.behind_ns is None else 0
         if watch.serving and poll_ns <= now_ns:
             watch.polled(now_ns)
             is_urgent = watch.is_busy and watch.polls == 1
@@ -548,8 +550,8 @@ class ConnectionPlan:
         watch.serving.add(connection.number)
         watch.fault = ""
         commands: list[PlanCommand] = []
-        if self._rules.needs_proof and is_new and connection.proof is not None:
-            commands.append(Carried(ticker, connection.proof))
+        if self._rules.tracks_freshness and is_new and connection.freshness is not None:
+            commands.append(ConnectionAssigned(ticker, connection.freshness))
         if not watch.is_connected:
             watch.is_connected = True
             commands.append(Connected(ticker))
@@ -592,7 +594,7 @@ class ConnectionPlan:
     ) -> list[PlanCommand]:
         """Handle a lost connection: its tickers use another one, or get a new one after the retry wait."""
         old = self._forget(connection, now_ns)
-        followed = connection.books | connection.confirmed if self._rules.needs_proof else connection.books
+        followed = connection.books | connection.confirmed if self._rules.tracks_freshness else connection.books
         commands: list[PlanCommand] = []
         for ticker in connection.listings:
             watch = self._watches[ticker]
@@ -634,15 +636,15 @@ class ConnectionPlan:
                 old.drain = Drain()
         for successor in self._overlaps.successors(connection):
             successor.replaces = None
-            successor.repeats_until_ns = now_ns + DOUBT_NS
+            successor.repeats_until_ns = now_ns + STALE_NS
             self._address.end_overlap(successor.key)
         return old
 
     def _new_connection(self, listings: dict[str, Listing], *, due_ns: int) -> ConnectionState:
-        self._made += 1
+        self._last_number += 1
         window = self._shared_window if self._limits.is_rate_shared else self._new_window()
-        connection = self._connections[self._made] = ConnectionState(
-            self._made, self._make_protocol(), listings, window, (self, self._made), due_ns=due_ns
+        connection = self._connections[self._last_number] = ConnectionState(
+            self._last_number, self._make_protocol(), listings, window, (self, self._last_number), due_ns=due_ns
         )
         return connection
 

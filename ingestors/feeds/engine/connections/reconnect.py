@@ -34,7 +34,7 @@ def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
     """Return the wait before the next attempt: almost none at first, then doubling, with half of it random."""
     if failures <= 1:
         return jitter(rules.retry_first_ns + 1)
-    return _drawn(backoff_ns(rules.retry_ns, failures - 2, max_ns=rules.retry_max_ns), jitter)
+    return _with_jitter(backoff_ns(rules.retry_ns, failures - 2, max_ns=rules.retry_max_ns), jitter)
 
 
 class Rank(NamedTuple):
@@ -51,27 +51,27 @@ class Rank(NamedTuple):
     activity: int = 0
 
 
-class _Asking(NamedTuple):
+class _WaitingConnection(NamedTuple):
     endpoint: Hashable
     rank: Rank
     asked_ns: int
 
 
 @dataclass(slots=True)
-class _Failing:
+class _FailingEndpoint:
     """An endpoint whose last attempt has failed.
 
     Attributes:
         is_alone: only this endpoint fails: another one has connected between its failures.
         closed_until_ns: the end of the maintenance that it has announced.
-        resting_until_ns: the end of our own wait, after a maintenance without an announced end.
+        backoff_until_ns: the end of our own wait, after a maintenance without an announced end.
     """
 
     first_ns: int
     last_ns: int
     is_alone: bool = False
     closed_until_ns: int = 0
-    resting_until_ns: int = 0
+    backoff_until_ns: int = 0
 
 
 class ConnectGate:
@@ -88,10 +88,10 @@ class ConnectGate:
         self._limits = limits
         self._reached: deque[int] = deque()
         self._trying: dict[Hashable, int] = {}
-        self._asking: dict[Hashable, _Asking] = {}
+        self._asking: dict[Hashable, _WaitingConnection] = {}
         self._endpoints: dict[Hashable, Hashable] = {}
         """The endpoint of each pending connection attempt."""
-        self._failing: dict[Hashable, _Failing] = {}
+        self._failing: dict[Hashable, _FailingEndpoint] = {}
         self._others_ns: Sequence[int] = ()
         self._sharers = 1
         self._failures = 0
@@ -99,7 +99,7 @@ class ConnectGate:
         self._failed_ns: int | None = None
         self._succeeded_ns = 0
         self._probe_ns = 0
-        self._patience_ns = _PROBE_NS
+        self._probe_timeout_ns = _PROBE_NS
         self.failure = ""
         self.paused_until_ns = 0
 
@@ -122,18 +122,18 @@ class ConnectGate:
             endpoint: the same for the connections of one kind and segment.
         """
         failing = self._failing.get(endpoint)
-        if failing is not None and now_ns < max(failing.closed_until_ns, failing.resting_until_ns):
+        if failing is not None and now_ns < max(failing.closed_until_ns, failing.backoff_until_ns):
             return False
-        self._asking[key] = _Asking(endpoint, rank, now_ns)
+        self._asking[key] = _WaitingConnection(endpoint, rank, now_ns)
         room = min(room, self.window_room(now_ns))
         if self._failures:
-            is_probing = any(now_ns - began_ns < self._patience_ns for began_ns in self._trying.values())
+            is_probing = any(now_ns - began_ns < self._probe_timeout_ns for began_ns in self._trying.values())
             room = min(room, 0 if is_probing or now_ns < self._probe_ns else 1)
         if room <= 0 or now_ns < self.paused_until_ns:
             return False
-        place = self._place(self._asking[key])
+        place = self._priority(self._asking[key])
         ahead = sum(
-            now_ns - other.asked_ns < _ASKING_NS and self._place(other) > place for other in self._asking.values()
+            now_ns - other.asked_ns < _ASKING_NS and self._priority(other) > place for other in self._asking.values()
         )
         if ahead >= room:
             return False
@@ -165,7 +165,7 @@ class ConnectGate:
         self._failing.pop(self._endpoints.get(key), None)
         for other in self._failing.values():
             if not other.is_alone:
-                other.resting_until_ns = 0
+                other.backoff_until_ns = 0
         self.finished(key, now_ns)
         self._failures = 0
         self._refusals = 0
@@ -181,7 +181,7 @@ class ConnectGate:
             # Ignore the failure, because another attempt has succeeded since this one began.
             return
         self.failure = outcome.message
-        failing = self._failing.setdefault(self._endpoints.get(key), _Failing(now_ns, now_ns))
+        failing = self._failing.setdefault(self._endpoints.get(key), _FailingEndpoint(now_ns, now_ns))
         failing.last_ns = now_ns
         failing.is_alone = failing.first_ns < self._succeeded_ns
         # Attempts that were under way together are one failure, not many.
@@ -191,23 +191,23 @@ class ConnectGate:
         if outcome.kind in _REFUSALS:
             self._refusals += is_new or not self._refusals
             longest_ns = backoff_ns(rules.refused_ns, self._refusals - 1, max_ns=rules.retry_max_ns)
-            wait_ns = _drawn(longest_ns, jitter) if outcome.wait_ns is None else outcome.wait_ns
+            wait_ns = _with_jitter(longest_ns, jitter) if outcome.wait_ns is None else outcome.wait_ns
             if outcome.kind is not OutcomeKind.MAINTENANCE:
                 self.paused_until_ns = max(self.paused_until_ns, now_ns + wait_ns)
             elif outcome.wait_ns is None:
-                failing.resting_until_ns = now_ns + wait_ns
+                failing.backoff_until_ns = now_ns + wait_ns
             else:
                 failing.closed_until_ns = now_ns + wait_ns
         retry_ns = retry_wait_ns(self._failures, rules, jitter)
         if outcome.is_unreachable:
-            self._patience_ns = _LOST_PROBE_NS
+            self._probe_timeout_ns = _LOST_PROBE_NS
             self._probe_ns = began_ns + min(retry_ns, rules.retry_ns)
         else:
             sustained_ns = _PROBE_SHARE * self._limits.connects_window_ns // self._limits.connects_max
-            self._patience_ns = _PROBE_NS
+            self._probe_timeout_ns = _PROBE_NS
             self._probe_ns = now_ns + min(retry_ns, sustained_ns)
 
-    def _place(self, asking: _Asking) -> tuple[int, Rank]:
+    def _priority(self, asking: _WaitingConnection) -> tuple[int, Rank]:
         """Return a waiting connection's sort key; the highest goes first."""
         failing = self._failing.get(asking.endpoint)
         if failing is not None and (failing.is_alone or self._failures):
@@ -215,6 +215,6 @@ class ConnectGate:
         return 0, asking.rank
 
 
-def _drawn(wait_ns: int, jitter: Jitter) -> int:
+def _with_jitter(wait_ns: int, jitter: Jitter) -> int:
     half = wait_ns // 2
     return half + jitter(half + 1)

@@ -50,7 +50,7 @@ class SplitPolicy:
         """Measure a connection's traffic. Return two groups if it should be split now, and otherwise none."""
         traffic = connection.traffic
         traffic.measure({ticker: self._watches[ticker].count() for ticker in connection.listings}, now_ns)
-        if traffic.may_be_parted and self._can_split(connection) and self._is_safe(connection, now_ns):
+        if traffic.may_be_split and self._can_split(connection) and self._is_safe(connection, now_ns):
             return traffic.halves(list(connection.listings))
         return []
 

@@ -13,18 +13,18 @@ from ingestors.feeds.engine.connections.commands import LiveProtocol, PlanComman
 from ingestors.feeds.engine.connections.drain import Drain
 from ingestors.feeds.engine.connections.lasting_delay import LastingDelay
 from ingestors.feeds.engine.connections.traffic import Traffic
-from ingestors.feeds.engine.proof import ConnectionProof, Transits
+from ingestors.feeds.engine.freshness import ConnectionFreshness, Transits
 from ingestors.feeds.engine.values import BookChange, Messages
 from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.deadlines import DOUBT_NS
+from relay.protocol.deadlines import STALE_NS
 
 __all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
 
 
 _PAUSE_MAX_NS = 30 * SECOND_NS
 _MEASURED_NS = 10 * SECOND_NS
-_DRAINED_NS = 2 * SECOND_NS
+_DELAY_EXPIRY_NS = 2 * SECOND_NS
 """A connection without a trade for this long has no backlog on the way."""
 _LAG_KEPT_NS = 30 * SECOND_NS
 """How long a connection is presumed to lag after a late event."""
@@ -104,7 +104,7 @@ class ConnectionState:
         end_ns: when to start replacing the connection.
         retire_ns: when to close the replaced connection.
         drain: the successors' events that are buffered while this connection is replaced.
-        proof: tracks whether the connection is stale, if it carries states.
+        freshness: tracks whether the connection is stale, if it carries states.
         has_states: the connection has delivered states such as quotes, whose timestamps may be old.
         delay: decides whether to replace the connection for staying far behind.
         repeats_until_ns: until when messages may duplicate those of the closed predecessor.
@@ -136,7 +136,7 @@ class ConnectionState:
     end_ns: int | None = None
     retire_ns: int | None = None
     drain: Drain = field(default_factory=Drain)
-    proof: ConnectionProof | None = None
+    freshness: ConnectionFreshness | None = None
     has_states: bool = False
     delay: LastingDelay = field(default_factory=LastingDelay)
     repeats_until_ns: int = 0
@@ -165,39 +165,39 @@ class ConnectionState:
         """Return whether the replaced connection may close, given that reads up to ``processed_ns`` are processed."""
         return self.retire_ns is not None and self.retire_ns <= processed_ns and not self.drain.joined_ns
 
-    def opened(self, now_ns: int, *, needs_proof: bool = False) -> None:
+    def opened(self, now_ns: int, *, tracks_freshness: bool = False) -> None:
         """Mark the connection as open, and queue all its subscriptions."""
         self.phase = ConnectionPhase.OPEN
         self.opened_ns = self.active_ns = now_ns
         self.fresh = list(self.listings.values())
-        self.proof = ConnectionProof(now_ns, self.number) if needs_proof else None
+        self.freshness = ConnectionFreshness(now_ns, self.number) if tracks_freshness else None
 
     def on_frame(self, received_ns: int, now_ns: int) -> None:
         """Record the arrival of a frame."""
         self.active_ns = now_ns
         self.alive_wall_ns = received_ns
         self._is_pinged = False
-        if self.proof is not None:
-            self.proof.on_frame(now_ns)
+        if self.freshness is not None:
+            self.freshness.on_frame(now_ns)
 
     def delay_ns(self, now_ns: int) -> int:
         """Return how late the connection's messages arrive, judged by the newest trade."""
-        is_recent = now_ns - self.trade_ns < _DRAINED_NS
+        is_recent = now_ns - self.trade_ns < _DELAY_EXPIRY_NS
         return self.transit_ns if is_recent and 0 < self.transit_ns < _REPLAY_NS else 0
 
     def lag_ns(self, now_ns: int) -> int:
         """Return how much later than usual events arrive. Unlike :meth:`delay_ns`, this ignores clock offsets."""
-        if self.has_states and self.proof is not None:
-            return self.proof.lateness_ns(now_ns)
+        if self.has_states and self.freshness is not None:
+            return self.freshness.lateness_ns(now_ns)
         is_recent = now_ns - (self._transits.measured_ns or 0) < _LAG_KEPT_NS
         return self._transits.delay_ns if is_recent else 0
 
     def backlog_ns(self, now_ns: int) -> int:
         """Return the delay of the frames that are arriving now; 0 if the connection is silent."""
-        if now_ns - self.active_ns >= DOUBT_NS:
+        if now_ns - self.active_ns >= STALE_NS:
             return 0
-        of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < DOUBT_NS else 0
-        return of_trades_ns if self.proof is None else self.proof.delay_ns
+        of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < STALE_NS else 0
+        return of_trades_ns if self.freshness is None else self.freshness.delay_ns
 
     def may_repeat(self, now_ns: int) -> bool:
         """Return whether another connection may have delivered its next message."""
@@ -212,11 +212,11 @@ class ConnectionState:
     def on_book(self, change: BookChange, now_ns: int) -> BookChange:
         """Measure a book message's transit time, and return the message with this connection's number."""
         change.connection = self.number
-        if self.proof is not None:
-            is_first = change.is_snapshot and change.ticker not in self.proof.begun
-            self.proof.on_data(change.time_ns, change.received_ns, now_ns, is_first=is_first)
+        if self.freshness is not None:
+            is_first = change.is_snapshot and change.ticker not in self.freshness.begun
+            self.freshness.on_data(change.time_ns, change.received_ns, now_ns, is_first=is_first)
             if is_first:
-                self.proof.begun.add(change.ticker)
+                self.freshness.begun.add(change.ticker)
         if change.is_snapshot:
             self.books.add(change.ticker)
         else:
@@ -229,7 +229,7 @@ class ConnectionState:
 
         One without an exchange time has its time of receipt.
         """
-        if self.proof is None:
+        if self.freshness is None:
             for message in event.messages:
                 is_live = message.received_at - message.timestamp < _REPLAY_NS
                 self._transits.take(message.timestamp, now_ns, is_fresh=is_live)
@@ -237,8 +237,10 @@ class ConnectionState:
         self.has_states = True
         for message in event.messages:
             time_ns = 0 if message.timestamp == message.received_at else message.timestamp
-            self.proof.on_data(time_ns, message.received_at, now_ns, is_first=event.ticker not in self.proof.begun)
-            self.proof.begun.add(event.ticker)
+            self.freshness.on_data(
+                time_ns, message.received_at, now_ns, is_first=event.ticker not in self.freshness.begun
+            )
+            self.freshness.begun.add(event.ticker)
 
     def on_rejected(self, now_ns: int) -> None:
         """A message was rejected: pause, then ask again for whatever is still unconfirmed."""
@@ -263,8 +265,8 @@ class ConnectionState:
         listing = self.listings.pop(ticker, None)
         self.confirmed.discard(ticker)
         self.drain.release(ticker)
-        if self.proof is not None:
-            self.proof.begun.discard(ticker)
+        if self.freshness is not None:
+            self.freshness.begun.discard(ticker)
         self.awaiting.pop(ticker, None)
         if listing is None or self.phase is not ConnectionPhase.OPEN:
             return
@@ -278,8 +280,8 @@ class ConnectionState:
         """End a subscription and begin it again."""
         listings = [self.listings[ticker]]
         self.confirmed.discard(ticker)
-        if self.proof is not None:
-            self.proof.begun.discard(ticker)
+        if self.freshness is not None:
+            self.freshness.begun.discard(ticker)
         self.awaiting[ticker] = now_ns
         self.unsubscribed.add(ticker)
         self._outbox.extend([*self.protocol.unsubscribe(listings), *self.protocol.subscribe(listings)])
@@ -299,8 +301,8 @@ class ConnectionState:
             self._outbox.extend(self.protocol.subscribe(fresh))
         self._outbox.extend(self.protocol.on_timer(now_ns))
         commands: list[PlanCommand] = []
-        if self.proof is not None and self.proof.is_ping_due(now_ns) and self._may_ping(now_ns):
-            commands.append(SendPing(self.number, self.proof.on_ping(now_ns)))
+        if self.freshness is not None and self.freshness.is_ping_due(now_ns) and self._may_ping(now_ns):
+            commands.append(SendPing(self.number, self.freshness.on_ping(now_ns)))
         if self.drain.joined_ns and self.drain.is_ping_due and self._may_ping(now_ns):
             commands.append(SendPing(self.number, self.drain.on_ping(now_ns)))
         while self._outbox and self.window.take(self.key, now_ns):
@@ -321,7 +323,7 @@ class ConnectionState:
 
     def is_silent(self, now_ns: int) -> bool:
         """Return whether no frame of any kind has come for too long."""
-        if self.proof is not None and self.proof.is_dead(now_ns):
+        if self.freshness is not None and self.freshness.is_dead(now_ns):
             return True
         return now_ns - self.active_ns >= self.protocol.limits.silence_ns
 

@@ -12,7 +12,7 @@ from relay.protocol.backoff import backoff_ns
 
 __all__ = ["TickerWatch"]
 
-_PATIENCE_FACTOR_MAX = 32
+_TIMEOUT_FACTOR_MAX = 32
 _FAULT_CHARACTERS_MAX = 500
 _BUSY_NS = 5 * 10**9
 
@@ -35,7 +35,7 @@ class TickerWatch:
         stalls: how often it was stalled since the last new trade.
         polls, polled_ns: REST polls since its last trade, and when the last one was.
         is_unanswered: the last poll has failed.
-        rests_ns: the earliest time at which the ticker needs another check.
+        next_check_ns: the earliest time at which the ticker needs another check.
         is_assumed: ``newest`` came from a poll while the feed had no trade id of its own, as in a standby.
     """
 
@@ -55,7 +55,7 @@ class TickerWatch:
     polls: int = 0
     polled_ns: int = 0
     is_unanswered: bool = False
-    rests_ns: int = 0
+    next_check_ns: int = 0
     is_assumed: bool = False
 
     @property
@@ -67,7 +67,7 @@ class TickerWatch:
         """Record that the socket has delivered trades up to this id."""
         self.active_ns = now_ns
         self.polls = 0
-        self.rests_ns = 0
+        self.next_check_ns = 0
         if self.newest is not None and number <= self.newest:
             return
         if self.newest is not None and self.trade_ns:
@@ -107,12 +107,12 @@ class TickerWatch:
     def on_poll_failed(self) -> None:
         """Record a failed poll, so that the next one is sooner."""
         self.is_unanswered = True
-        self.rests_ns = 0
+        self.next_check_ns = 0
 
     def on_evidence(self, number: int, now_ns: int) -> None:
         """Record that the exchange has a trade with this number."""
         self.evidence = max(self.evidence, number)
-        self.rests_ns = 0
+        self.next_check_ns = 0
         if self.newest is None:
             self.newest = number
         elif number > self.newest and self.behind_ns is None:
@@ -122,7 +122,7 @@ class TickerWatch:
         """Return whether the socket has failed for too long to deliver trades that are known to exist."""
         if self.behind_ns is None:
             return False
-        return now_ns - max(self.behind_ns, self.trade_ns) >= self.patience_ns(rules.stall_ns)
+        return now_ns - max(self.behind_ns, self.trade_ns) >= self.timeout_ns(rules.stall_ns)
 
     def next_poll_ns(self, rules: PlanRules) -> int:
         """Return when to poll the exchange if the ticker stays silent."""
@@ -153,6 +153,6 @@ class TickerWatch:
             self.newest = self.evidence
             self.behind_ns = None
 
-    def patience_ns(self, wait_ns: int) -> int:
+    def timeout_ns(self, wait_ns: int) -> int:
         """Return a wait that grows with each stall since the last trade."""
-        return backoff_ns(wait_ns, self.stalls, max_ns=wait_ns * _PATIENCE_FACTOR_MAX)
+        return backoff_ns(wait_ns, self.stalls, max_ns=wait_ns * _TIMEOUT_FACTOR_MAX)

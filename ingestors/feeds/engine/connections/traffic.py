@@ -37,7 +37,7 @@ class Traffic:
         return self._rate >= BUSY_MESSAGES
 
     @property
-    def may_be_parted(self) -> bool:
+    def may_be_split(self) -> bool:
         """Whether several markets have made the connection busy, and its rate is now low enough for a split."""
         return bool(self._busy_counts) and self._rate <= _MOVABLE_MESSAGES
 

@@ -3,7 +3,7 @@
 ::
 
     message ─► MessageOrder ─► MessageJoiner ─► Numbering ─► rows to store
-                                                    └─► StateDoubt ─► messages to publish
+                                                    └─► StateStaleness ─► messages to publish
 
 A state, such as a quote, is published only while its connection is fresh. A late state stays in its run of consecutive
 numbers if it has an exchange time, or if only the ingestor's backlog delayed it. Any other ends the run, and is stored
@@ -18,19 +18,19 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from ingestors.feeds.engine.commands import FeedPhase
-from ingestors.feeds.engine.messages.doubt import StateDoubt
+from ingestors.feeds.engine.freshness import SILENT, ConnectionFreshness
 from ingestors.feeds.engine.messages.joiner import MessageJoiner
 from ingestors.feeds.engine.messages.numbering import Numbering
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
+from ingestors.feeds.engine.messages.staleness import StateStaleness
 from ingestors.feeds.engine.ordering import OutOfSequence, Sequencer
-from ingestors.feeds.engine.proof import SILENT, ConnectionProof
 from ingestors.feeds.engine.quiet import QuietTime
 from relay.model.books.validity import TimestampCheck
 from relay.model.scaled import INT64_MAX
 
 __all__ = ["MessageEngine", "NextState"]
 
-_STALE_NS = 10**9
+_WITNESS_AGE_MAX_NS = 10**9
 """How much older than its request a witness's answer may be."""
 _WAITING = "waiting for the exchange's first message since the subscription"
 
@@ -70,9 +70,9 @@ class MessageEngine:
         self.order = MessageOrder(make_sequencer)
         self.joiner = MessageJoiner(self.order)
         self.numbering = Numbering(self.order, self._quiet)
-        self.doubt = StateDoubt()
+        self.staleness = StateStaleness()
         self._phase = FeedPhase.CONNECTING
-        self._heard = 0
+        self._message_counter = 0
         self._witnessed_ns = INT64_MAX
         self._is_unproved = False
         self._may_be_proved = False
@@ -87,7 +87,7 @@ class MessageEngine:
     @property
     def health(self) -> FeedPhase:
         """The phase on the status page. A feed that only waits for its market's next change counts as working."""
-        return self._phase if self._sends_changes_only and not self.doubt.reason else self.state
+        return self._phase if self._sends_changes_only and not self.staleness.reason else self.state
 
     @property
     def is_subscribed(self) -> bool:
@@ -97,12 +97,12 @@ class MessageEngine:
     @property
     def heard(self) -> int | None:
         """A count that rises with the channel's messages, repeats included; None if none can be expected."""
-        return self._heard if self._phase is FeedPhase.UP and not self.doubt.ended else None
+        return self._message_counter if self._phase is FeedPhase.UP and not self.staleness.ended else None
 
     @property
     def reason(self) -> str:
         """Why a subscribed feed has no present state. Some exchanges send none until it changes."""
-        return self.doubt.reason or (_WAITING if self.joiner.is_waiting else "")
+        return self.staleness.reason or (_WAITING if self.joiner.is_waiting else "")
 
     @property
     def gap_count(self) -> int:
@@ -117,7 +117,7 @@ class MessageEngine:
     @property
     def exchange_ns(self) -> int:
         """The exchange's current time, estimated from the connection; 0 if unknown."""
-        return 0 if self.doubt.proof is None else self.doubt.proof.exchange_ns
+        return 0 if self.staleness.freshness is None else self.staleness.freshness.exchange_ns
 
     @property
     def expected(self) -> NextState | None:
@@ -140,9 +140,9 @@ class MessageEngine:
             late: earlier states that arrived late and have no number.
         """
         for state in late:
-            self._withhold(state)
+            self._suppress(state)
         self.order.follow(last, leads)
-        self._heard += 1
+        self._message_counter += 1
         self._is_at_first_state = False
         self.present = last
         if last.number:
@@ -150,8 +150,8 @@ class MessageEngine:
             self._quiet.on_live(last.timestamp, last.received_at)
         else:
             self.numbering.break_run()
-        if self.doubt.reason:
-            self._withhold(last)
+        if self.staleness.reason:
+            self._suppress(last)
 
     def follow_state(self) -> None:
         """Treat messages as states: each replaces the one before, so their timestamps must be in order."""
@@ -166,8 +166,8 @@ class MessageEngine:
         Args:
             are_new, are_timely: see :class:`~ingestors.feeds.engine.values.Messages`.
         """
-        self.doubt.notice()
-        self._heard += 1
+        self.staleness.notice()
+        self._message_counter += 1
         silent_state = self.present if self._is_unproved else None
         if self._is_unproved:
             self._end_unproved_silence()
@@ -181,7 +181,7 @@ class MessageEngine:
                 return ready, str(error) or "a message was out of sequence"
             if self.joiner.held is not None:
                 self._hold(ordered)
-            elif self.joiner.is_at_join_point and not self.order.is_of_states:
+            elif self.joiner.is_at_join_point and not self.order.carries_states:
                 frame += ordered
             else:
                 ready += self._accepted(ordered, wall_ns, are_timely=are_timely)
@@ -199,7 +199,7 @@ class MessageEngine:
             return False
         return order.after is not None and order.position(message) < order.position(last)
 
-    def succeed(self, last: Any, until_ns: int, wall_ns: int, *, is_whole: bool) -> list[Any]:
+    def continue_after(self, last: Any, until_ns: int, wall_ns: int, *, is_whole: bool) -> list[Any]:
         """Continue after another attempt's last message, which may be None. Return the buffered messages after it.
 
         Args:
@@ -218,7 +218,7 @@ class MessageEngine:
             self.present = self.present or last
             newest = held[-1] if held else last
             self._quiet.on_live(newest.timestamp, newest.received_at)
-        if self.order.is_of_states:
+        if self.order.carries_states:
             return self._states_after(last, held, wall_ns)
         frames = groupby(held, key=attrgetter("received_at"))
         return [one for _, frame in frames for one in self._accepted_events(list(frame), wall_ns)]
@@ -231,22 +231,22 @@ class MessageEngine:
         """Record that the ticker is subscribed."""
         self._phase = FeedPhase.UP
 
-    def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> bool:
+    def on_connection_assigned(self, freshness: ConnectionFreshness, *, is_continued: bool = False) -> bool:
         """Judge freshness by this connection from now on. Return whether that discards a stale last state."""
-        self.doubt.notice()
-        if is_continued and self.doubt.reason:
+        self.staleness.notice()
+        if is_continued and self.staleness.reason:
             # The next check finds the feed fresh, and publishes the suppressed state.
-            self.doubt.proof = proof
+            self.staleness.freshness = freshness
             return False
-        is_lost = bool(self.doubt.reason) and proof is not self.doubt.proof
+        is_lost = bool(self.staleness.reason) and freshness is not self.staleness.freshness
         if is_lost:
             self.on_interrupted(self._phase)
-        self.doubt.follow(proof)
+        self.staleness.follow(freshness)
         return is_lost
 
     def on_stalled(self) -> None:
         """Treat states as late until the next :meth:`check`. This is for captures, which have no freshness tracker."""
-        self.doubt.reason = SILENT
+        self.staleness.reason = SILENT
 
     def check(self, monotonic_ns: int, wall_ns: int, ended: str = "") -> list[Any]:
         """Update the feed's staleness. Once it is fresh again, return the newest suppressed state.
@@ -255,9 +255,9 @@ class MessageEngine:
             ended: why the market no longer exists, if so.
         """
         self._quiet.on_clocks(monotonic_ns, wall_ns)
-        state = self.doubt.check(monotonic_ns, ended)
-        if self.doubt.proof is not None and self.order.timestamps is not None:
-            self.order.timestamps.shown_lead_ns = self.doubt.proof.lead_ns(monotonic_ns, wall_ns)
+        state = self.staleness.check(monotonic_ns, ended)
+        if self.staleness.freshness is not None and self.order.timestamps is not None:
+            self.order.timestamps.shown_lead_ns = self.staleness.freshness.lead_ns(monotonic_ns, wall_ns)
         if state is None:
             return []
         if not state.number:
@@ -270,15 +270,15 @@ class MessageEngine:
         self.present = None
         self.order.restart(has_passed_on=self.joiner.held is None)
         self.joiner.discard()
-        self.joiner.is_waiting = self.order.is_of_states
-        self._withhold(None)
+        self.joiner.is_waiting = self.order.carries_states
+        self._suppress(None)
         self.numbering.on_interrupted()
         self._quiet.on_interrupted()
 
     def end_late(self) -> None:
         """Store the newest late state too, because this attempt will begin no run with it."""
-        if self.doubt.withheld is not None and not self.doubt.withheld.number:
-            self._withhold(None)
+        if self.staleness.suppressed is not None and not self.staleness.suppressed.number:
+            self._suppress(None)
 
     def break_run(self) -> None:
         """See :meth:`Numbering.break_run`."""
@@ -286,8 +286,8 @@ class MessageEngine:
 
     def on_alive(self, wall_ns: int) -> None:
         """Extend the quiet time, given that all messages sent before this local time have arrived."""
-        if wall_ns > 0 and self.numbering.is_unbroken and not self.doubt.reason:
-            wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _STALE_NS)
+        if wall_ns > 0 and self.numbering.is_unbroken and not self.staleness.reason:
+            wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _WITNESS_AGE_MAX_NS)
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.numbering.newest_ns)
 
     def on_witnessed(
@@ -316,12 +316,12 @@ class MessageEngine:
         else:
             numbering.is_unbroken = False
 
-    def _withhold(self, state: Any) -> None:
+    def _suppress(self, state: Any) -> None:
         """Replace the suppressed state. Store the old one as late only now, since the newest begins the next run."""
-        replaced = self.doubt.withheld
+        replaced = self.staleness.suppressed
         if replaced is not None and not replaced.number:
             self.numbering.keep_late(replaced)
-        self.doubt.withheld = state
+        self.staleness.suppressed = state
 
     def _ordered(self, message: Any, *, is_new: bool) -> Sequence[Any]:
         if (is_confirmed := self.order.check_time(message)) is not None:
@@ -335,7 +335,7 @@ class MessageEngine:
     def _hold(self, ordered: Sequence[Any]) -> None:
         for message in ordered:
             self.joiner.is_waiting = False
-            has_wrong_time = self.order.is_suspect if is_dated(message) else bool(self.doubt.reason)
+            has_wrong_time = self.order.is_suspect if is_dated(message) else bool(self.staleness.reason)
             if has_wrong_time:
                 self.joiner.discard()
             else:
@@ -345,17 +345,17 @@ class MessageEngine:
     def _accepted(self, ordered: Sequence[Any], wall_ns: int, *, are_timely: bool = False) -> list[Any]:
         """Pass messages through the joiner and the numbering; return those to publish."""
         numbering = self.numbering
-        doubt = self.doubt
+        staleness = self.staleness
         ready = []
         for message in ordered:
             if not self.joiner.admits(message, numbering.last, is_unbroken=numbering.is_unbroken):
                 continue
-            if not doubt.reason:
+            if not staleness.reason:
                 numbering.number(message, wall_ns)
                 ready.append(message)
                 continue
-            self._withhold(message)
-            if is_dated(message) or are_timely or (numbering.is_unbroken and doubt.is_only_backlog):
+            self._suppress(message)
+            if is_dated(message) or are_timely or (numbering.is_unbroken and staleness.is_only_backlog):
                 numbering.number(message, wall_ns)
             else:
                 numbering.break_run()

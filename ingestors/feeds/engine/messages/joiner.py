@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from ingestors.feeds.engine.joining import Held, JoinPoint
+from ingestors.feeds.engine.joining import JoinPoint, RecentMessages
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.positions import is_shared
 from relay.model.periods import SECOND_NS
@@ -33,7 +33,7 @@ class MessageJoiner:
     def __init__(self, order: MessageOrder) -> None:
         self._order = order
         self._join_point: JoinPoint | None = None
-        self.held: Held[Any] | None = None
+        self.held: RecentMessages[Any] | None = None
         self.is_waiting = False
 
     @property
@@ -43,7 +43,7 @@ class MessageJoiner:
 
     def hold(self) -> None:
         """Hold messages from now on."""
-        self.held = Held()
+        self.held = RecentMessages()
 
     def add(self, message: Any) -> None:
         """Hold a message."""
@@ -65,7 +65,7 @@ class MessageJoiner:
 
     def release(self, last: Any, newest_ns: int) -> list[Any]:
         """Return the held messages. From now on, skip those up to the predecessor's last one, which may be None."""
-        held = self.held or Held()
+        held = self.held or RecentMessages()
         self.held = None
         if last is not None:
             self._join_point = JoinPoint(self._order.highest_position(last, newest_ns), _identity(last))

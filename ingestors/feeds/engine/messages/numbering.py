@@ -72,7 +72,7 @@ class Numbering:
         self.is_unbroken = True
         if self._unwitnessed is not None:
             self._unwitnessed.append(message)
-        if not self._order.is_of_states:
+        if not self._order.carries_states:
             self._keep(message)
         elif self._order.is_suspect and is_dated(message):
             self._suspects.append(message)

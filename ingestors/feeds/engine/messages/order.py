@@ -33,7 +33,7 @@ class MessageOrder:
         self.timestamps: TimestampCheck | None = None
 
     @property
-    def is_of_states(self) -> bool:
+    def carries_states(self) -> bool:
         """Whether the messages are states, and not events."""
         return self.timestamps is not None
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from relay.model.periods import SECOND_NS
-from relay.protocol.deadlines import GONE_NS, PRESENT_NS, PULSE_NS
+from relay.protocol.deadlines import GONE_NS, KEEPALIVE_NS, PRESENT_NS
 
 __all__ = ["HeartbeatTimers"]
 
@@ -31,7 +31,7 @@ class HeartbeatTimers:
 
     def should_poll(self, ingestor_id: str) -> bool:
         """Return whether to request a heartbeat from a silent ingestor. True only once until it is heard again."""
-        if ingestor_id in self._asked or self._silent_ns.get(ingestor_id, 0) < 2 * PULSE_NS:
+        if ingestor_id in self._asked or self._silent_ns.get(ingestor_id, 0) < 2 * KEEPALIVE_NS:
             return False
         self._asked.add(ingestor_id)
         return True

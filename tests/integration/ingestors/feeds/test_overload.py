@@ -119,7 +119,7 @@ class Recorder:
             clock=system_clock(),
             counters=self.counters,
             jitter=no_jitter,
-            rules=PlanRules(needs_proof=kind.has_state),
+            rules=PlanRules(tracks_freshness=kind.has_state),
             bounds=SocketBounds(backlog_bytes_max=BOUND_BYTES),
             lanes=ExchangeLanes(
                 dialect, lambda one: one.socket_symbol, epoch=1, sink=self.sink, counters=self.counters

@@ -3,7 +3,7 @@
 import pytest
 
 from ingestors.engine.pauses import PauseWatch
-from ingestors.feeds.engine.proof import LATE, ConnectionProof
+from ingestors.feeds.engine.freshness import LATE, ConnectionFreshness
 from relay.model.ranges import Range
 
 S = 10**9
@@ -21,7 +21,7 @@ def test_a_pause_is_known_before_and_after_the_timer_has_fired():
 
 @pytest.mark.parametrize("is_timer_first", [False, True])
 def test_a_backlog_without_timestamps_is_late_until_a_pong_has_followed_it(is_timer_first):
-    proof = ConnectionProof(0)
+    proof = ConnectionFreshness(0)
     proof.on_pong(proof.on_ping(0), 1)
     proof.on_frame(1)
     if not is_timer_first:

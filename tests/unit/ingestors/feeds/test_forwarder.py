@@ -100,7 +100,7 @@ def test_while_the_log_is_away_records_wait_and_then_come_in_order(world: World)
     world.log.is_away = True
     world.put([2, 3])
     world.forwarder.turn()
-    assert not world.forwarder.is_straight
+    assert not world.forwarder.is_direct
     world.log.is_away = False
     world.put([4])
     assert world.logged() == [0, 1]
@@ -110,7 +110,7 @@ def test_while_the_log_is_away_records_wait_and_then_come_in_order(world: World)
     assert world.logged() == list(range(6))
     world.forwarder.turn()
     assert world.acknowledged == list(range(6))
-    assert world.forwarder.is_straight
+    assert world.forwarder.is_direct
 
 
 def test_before_the_topic_is_known_nothing_is_asked_of_the_log(tmp_path: Path) -> None:
@@ -220,11 +220,11 @@ def test_a_crash_during_a_silence_of_the_log_loses_only_its_first_seconds(world,
 def test_one_silent_partition_does_not_hold_up_the_others(world):
     world.log.late = []
     _put_one_a_second(world, range(7))
-    assert not world.forwarder.is_straight
+    assert not world.forwarder.is_direct
     world.log.late = None
     _put_one_a_second(world, range(7, 20))
     assert world.logged() == list(range(20))
-    assert world.forwarder.is_straight
+    assert world.forwarder.is_direct
 
 
 def test_records_wait_in_memory_when_the_disk_is_full_and_the_log_silent(world, monkeypatch):
@@ -253,7 +253,7 @@ def test_a_spilled_quote_that_the_log_refuses_stays_for_the_next_start(world, tm
     world.log.refusals = 1
     for _ in range(3):
         world.forwarder.turn()
-    assert (world.logged(), world.forwarder.is_straight) == ([], True)
+    assert (world.logged(), world.forwarder.is_direct) == ([], True)
     world.forwarder.close()
     successor = World(tmp_path)
     for _ in range(3):

@@ -27,10 +27,10 @@ def beats(feeds, seconds, *, is_trades, awaited=()):
     heartbeats = Heartbeats(SimpleNamespace(sink=SimpleNamespace(batched=nullcontext), counters=Counters()))
     sent = []
     for number in range(feeds):
-        awaited_from_ns = partial(int, 0 if number in awaited else INT64_MAX)
+        heartbeat_needed_ns = partial(int, 0 if number in awaited else INT64_MAX)
         name = str(number) if is_trades else f"{number}|quote"
         heartbeats.add(
-            name, partial(sent.append, number), awaited_from_ns, lambda: (5 if is_trades else 10) * SECOND_NS
+            name, partial(sent.append, number), heartbeat_needed_ns, lambda: (5 if is_trades else 10) * SECOND_NS
         )
     found = {number: [] for number in range(feeds)}
     for since_s, now_s in zip([seconds[0] - 1, *seconds], seconds, strict=False):
@@ -69,7 +69,7 @@ async def logged_heartbeats(feeds, happen, kind="tick", *, is_native=False):
     await asyncio.sleep(0)
     heartbeats = Heartbeats(SimpleNamespace(sink=ingestor, counters=Counters()))
     feed = ingestor.feed
-    heartbeats.add(feed.output.feed_name, ingestor.heartbeat, feed.awaited_from_ns, feed.rest_ns)
+    heartbeats.add(feed.output.feed_name, ingestor.heartbeat, feed.heartbeat_needed_ns, feed.idle_heartbeat_ns)
     for number in range(feeds):
         heartbeats.add(str(number), lambda: None, lambda: INT64_MAX, lambda: 5 * SECOND_NS)
     for second in range(110):
@@ -78,7 +78,7 @@ async def logged_heartbeats(feeds, happen, kind="tick", *, is_native=False):
         happen(ingestor, second)
         ingestor.turn()
         ingestor.flush()
-        for name in ingestor.agenda.take_news():
+        for name in ingestor.agenda.take_changed():
             heartbeats.activate(name)
         ingestor.now_ns += 400_000_000
         now_s = ingestor.wall_ns() // SECOND_NS
@@ -98,7 +98,7 @@ async def test_busy_trades_that_nobody_awaits_rest_too_and_prove_the_same_quiet_
     pytest.importorskip("relay_accel")
 
     def trade(ingestor, second):
-        ingestor.feed.is_log_awaited = False
+        ingestor.feed.has_live_readers = False
         if 1 <= second <= 42:
             send_trade(ingestor, second)
 
@@ -145,7 +145,7 @@ async def test_the_bar_of_a_resting_feed_ends_when_it_would_without_rest(period_
 async def test_trades_that_nobody_awaits_rest_for_ten_seconds_until_somebody_does():
     def change(ingestor, second):
         if second in (0, 61):
-            ingestor.feed.is_log_awaited = second > 0
+            ingestor.feed.has_live_readers = second > 0
             ingestor.feed.on_activated()
 
     sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change)]
@@ -156,7 +156,7 @@ async def test_trades_that_nobody_awaits_rest_for_ten_seconds_until_somebody_doe
 async def test_quotes_do_not_rest_while_a_trigger_awaits_them():
     def change(ingestor, second):
         send_book(ingestor, second + 1)
-        ingestor.feed.is_log_awaited = second >= 60
+        ingestor.feed.has_live_readers = second >= 60
 
     sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change, "quote")]
     assert len([second for second in sent_s if 20 < second <= 60]) == 4
@@ -210,12 +210,12 @@ async def test_a_resting_feed_is_not_visited_until_its_turn_or_until_it_is_stirr
     asked = set()
     sent = []
 
-    def awaited_from_ns(name):
+    def heartbeat_needed_ns(name):
         asked.add(name)
         return 0 if name in awaited else INT64_MAX
 
     for name in map(str, range(300)):
-        heartbeats.add(name, partial(sent.append, name), partial(awaited_from_ns, name), lambda: 5 * SECOND_NS)
+        heartbeats.add(name, partial(sent.append, name), partial(heartbeat_needed_ns, name), lambda: 5 * SECOND_NS)
     await heartbeats.send_due(50, 51)
     asked.clear()
     awaited.add("7")
@@ -231,10 +231,10 @@ async def test_a_first_subscriber_stirs_a_resting_feed():
     for _ in range(3):
         ingestor.turn()
         ingestor.flush()
-        ingestor.agenda.take_news()
-    assert ingestor.agenda.take_news() == []
+        ingestor.agenda.take_changed()
+    assert ingestor.agenda.take_changed() == []
     ingestor.feed.on_readers()
-    assert ingestor.agenda.take_news() == [ingestor.ticker]
+    assert ingestor.agenda.take_changed() == [ingestor.ticker]
 
 
 async def running_book():
@@ -252,7 +252,7 @@ def send_book(ingestor, sequence, **options):
 
 
 @pytest.mark.parametrize(
-    ("kind", "is_awaited", "are_many", "is_held"),
+    ("kind", "is_in_use", "are_many", "is_held"),
     [
         ("book", True, False, True),
         ("quote", True, True, False),
@@ -264,15 +264,15 @@ def send_book(ingestor, sequence, **options):
     ],
 )
 @in_loop
-async def test_records_that_only_the_sink_reads_wait_for_the_second(kind, is_awaited, are_many, is_held, monkeypatch):
+async def test_records_that_only_the_sink_reads_wait_for_the_second(kind, is_in_use, are_many, is_held, monkeypatch):
     ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=False)
-    ingestor.feed.is_log_awaited = is_awaited
+    ingestor.feed.has_live_readers = is_in_use
     flushes = []
     monkeypatch.setattr(ingestor.feed, "flush", lambda: flushes.append(kind) or True)
     ingestor.agenda.due()
     assert ingestor.agenda.flush(are_many=are_many) == len(flushes) == (not is_held)
     for _ in range(2):
-        ingestor.agenda.flush_held_back(are_many=are_many)
+        ingestor.agenda.flush_deferred(are_many=are_many)
         assert flushes == [kind]
 
 
@@ -288,7 +288,7 @@ async def test_a_silent_channel_is_looked_at_every_ten_seconds_and_when_it_is_st
         ingestor.now_ns = second * SECOND_NS
         if second == 37:
             witnesses.activate(ingestor.feed.output.feed_name)
-        await witnesses.look()
+        await witnesses.check_due()
     assert [second for second in looked_s if second >= 37] == [37, 47, 57]
 
 

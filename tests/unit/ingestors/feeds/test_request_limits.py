@@ -10,7 +10,7 @@ from ingestors.exchanges.coinbase.errors import DEFAULT_LIMITS
 from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.feeds.engine.roles import Active
-from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.engine.witness import BestLevels
 from ingestors.feeds.witnesses import WatchedChannel, Witnesses
 from relay.observability import Counters
 from relay.protocol.recordings import planned_wait_seconds, snapshot_wait_notice
@@ -107,11 +107,11 @@ async def test_where_each_market_needs_a_request_150_silent_ones_stay_proved_bes
             await gate.admit(1)
             pages.append(now())
 
-    best = Best.of((1, 1, 2, 1), (0, 0))
+    best = BestLevels.of((1, 1, 2, 1), (0, 0))
     feed = SimpleNamespace(
         heard=lambda _: 1,
         best=best,
-        is_in_doubt=False,
+        is_stale=False,
         is_waiting=False,
         chain=None,
         awaits_witness=False,
@@ -126,7 +126,7 @@ async def test_where_each_market_needs_a_request_150_silent_ones_stay_proved_bes
         )
     history = asyncio.create_task(fetch_history())
     for _ in range(120):
-        await witnesses.look()
+        await witnesses.check_due()
         await elapse(1)
     history.cancel()
     witnesses.close()

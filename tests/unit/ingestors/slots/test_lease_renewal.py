@@ -3,7 +3,7 @@
 import pytest
 from google.protobuf.message import Message
 
-from ingestors.slots.engine.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker, SetAwaited
+from ingestors.slots.engine.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker, SetInUse
 from ingestors.slots.engine.leases import SlotEngine
 from ingestors.slots.engine.log_watermark import Logged
 from relay.protocol.v1 import work_pb2
@@ -46,8 +46,8 @@ class Link(LiveWorld):
         for command in commands:
             if isinstance(command, CancelJob):
                 self.cancelled.append(command.key)
-            elif isinstance(command, SetAwaited):
-                (self.unawaited.remove if command.is_awaited else self.unawaited.add)(command.key)
+            elif isinstance(command, SetInUse):
+                (self.unawaited.remove if command.is_in_use else self.unawaited.add)(command.key)
             elif isinstance(command, SendToBroker) and not isinstance(command.message, self.drops):
                 self.told.append(command.message)
                 self.tell(command.message)
@@ -109,7 +109,7 @@ def test_a_feed_stays_unawaited_through_heartbeats_of_its_own():
     for second in range(12):
         link.engine.on_notice(key, f"problem {second}")
         link.seconds(1)
-        assert not link.engine.is_awaited(key)
+        assert not link.engine.is_in_use(key)
 
 
 def test_a_problem_and_its_end_are_reported():

@@ -43,7 +43,9 @@ def test_all_kinds_together_stay_within_the_rate_of_the_address():
 
 
 def test_many_subscriptions_of_one_kind_leave_room_for_the_pings_of_another():
-    found = sent([(HyperliquidTrades, 200, PlanRules()), (HyperliquidBooks, 1, PlanRules(needs_proof=True))], seconds=6)
+    found = sent(
+        [(HyperliquidTrades, 200, PlanRules()), (HyperliquidBooks, 1, PlanRules(tracks_freshness=True))], seconds=6
+    )
     assert sum(index == 1 and isinstance(command, SendPing) for _, index, command in found) >= 5
 
 

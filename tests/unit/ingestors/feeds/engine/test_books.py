@@ -10,7 +10,7 @@ from ingestors.feeds.engine.books import buffer
 from ingestors.feeds.engine.books.engine import BookEngine
 from ingestors.feeds.engine.books.schedule import BookAction
 from ingestors.feeds.engine.connections.isolation import IsolatedBooks
-from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, LostCause
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import is_within
@@ -194,9 +194,9 @@ def test_until_a_snapshot_is_requested_only_recent_deltas_wait_and_the_last_stil
     kept.engine.on_connected(START_NS)
     for second in range(10):
         kept.engine.on_change(delta(second + 1, second, seconds=second))
-    kept.engine.on_unrequested(START_NS + 9 * S)
+    kept.engine.drop_stale_deltas(START_NS + 9 * S)
     assert [change.sequence for change in kept.engine._buffer.after(0)] == [8, 9, 10]
-    kept.engine.on_unrequested(now_ns := START_NS + 60 * S)
+    kept.engine.drop_stale_deltas(now_ns := START_NS + 60 * S)
     kept.engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, now_ns, True, 8))
     assert kept.journal.reason == "the exchange's snapshot is older than its stream"
     kept.engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, now_ns, True, 9))
@@ -291,7 +291,7 @@ def test_a_snapshot_that_was_requested_before_a_reconnect_counts_only_if_the_str
 
 def test_a_hole_before_the_first_delta_ends_a_quiet_book_at_once():
     kept = started(is_fetched=True)
-    kept.engine.on_carried(ConnectionProof(0, connection=2))
+    kept.engine.on_connection_assigned(ConnectionFreshness(0, connection=2))
     kept.engine.on_timer(START_NS + S)
     change = delta(52, 51, seconds=1.2)
     change.connection = 2

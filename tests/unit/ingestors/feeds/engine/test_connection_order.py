@@ -93,7 +93,7 @@ def test_a_feed_of_kraken_is_handed_over_within_its_run(overlap, held):
         shadow = engine_of(Positioned)
         shadow.joiner.hold()
         shadow.on_messages(quotes[:held], T0)
-        shadow.succeed(rows[-1], rows[-1].timestamp, T0, is_whole=True)
+        shadow.continue_after(rows[-1], rows[-1].timestamp, T0, is_whole=True)
         shadow.on_messages(quotes[held:], T0)
         assert amounts_of_one_run(rows + shadow.take_rows()) == amounts
 
@@ -108,7 +108,7 @@ def test_a_standby_continues_the_run_of_a_connection_that_was_seconds_late():
     shadow = engine_of(Positioned)
     shadow.joiner.hold()
     shadow.on_messages(kraken_quotes(stamps, amounts), T0)
-    shadow.succeed(last, last.timestamp, T0 + 6_000 * MS, is_whole=True)
+    shadow.continue_after(last, last.timestamp, T0 + 6_000 * MS, is_whole=True)
     assert amounts_of_one_run([last, *shadow.take_rows()]) == amounts[20:]
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.ordering import DistinctEvents
-from ingestors.feeds.engine.proof import ConnectionProof
 from relay.model.evidence import Run, Span, proved
 from relay.model.ranges import Range
 from relay.protocol.v1.contract_pb2 import Liquidation
@@ -28,7 +28,7 @@ def stored(before, held, later):
     new.joiner.hold()
     feed(old, before)
     feed(new, held)
-    new.succeed(old.numbering.last, old.numbering.newest_ns, T0 + 100 * S, is_whole=True)
+    new.continue_after(old.numbering.last, old.numbering.newest_ns, T0 + 100 * S, is_whole=True)
     feed(new, later, first=len(held))
     rows = old.take_rows() + new.take_rows()
     return [int(row.amount) for row in rows], len({row.number - index for index, row in enumerate(rows)})
@@ -46,7 +46,7 @@ def test_an_event_that_may_be_old_or_new_ends_the_run():
 
 
 def test_a_connection_is_as_late_as_its_pong():
-    proof = ConnectionProof(0)
+    proof = ConnectionFreshness(0)
     number = proof.on_ping(0)
     proof.on_frame(S)
     assert proof.lateness_ns(S) == 5 * S

@@ -2,14 +2,14 @@
 
 from ingestors.feeds.engine.books.replacement import ReplacementMessages
 from ingestors.feeds.engine.books.schedule import BookAction, SnapshotSchedule
+from ingestors.feeds.engine.freshness import SILENT, ConnectionFreshness
 from ingestors.feeds.engine.joining import TradeJoiner
 from ingestors.feeds.engine.lag import FeedLag
-from ingestors.feeds.engine.messages.doubt import StateDoubt
 from ingestors.feeds.engine.messages.joiner import MessageJoiner
 from ingestors.feeds.engine.messages.numbering import Numbering
 from ingestors.feeds.engine.messages.order import MessageOrder
+from ingestors.feeds.engine.messages.staleness import StateStaleness
 from ingestors.feeds.engine.ordering import Latest, Rising
-from ingestors.feeds.engine.proof import SILENT, ConnectionProof
 from ingestors.feeds.engine.quiet import QuietTime
 from ingestors.feeds.engine.resumption import local_resumption
 from ingestors.feeds.engine.values import BookChange, Connected, LiveTrade, Stalled, Trades
@@ -72,14 +72,14 @@ def test_held_trades_begin_anew_at_an_interruption():
 
 
 def test_a_withheld_state_comes_once_when_the_doubt_has_ended():
-    proof = ConnectionProof(0)
-    doubt = StateDoubt()
-    doubt.follow(proof)
-    doubt.withheld = state = quote(1)
-    assert (doubt.check(3 * S, ""), doubt.reason) == (None, SILENT)
-    proof.on_frame(3 * S)
-    assert [doubt.check(4 * S, ""), doubt.check(4 * S, "")] == [state, None]
-    assert (doubt.check(4 * S, "delisted"), doubt.reason) == (None, "delisted")
+    freshness = ConnectionFreshness(0)
+    staleness = StateStaleness()
+    staleness.follow(freshness)
+    staleness.suppressed = state = quote(1)
+    assert (staleness.check(3 * S, ""), staleness.reason) == (None, SILENT)
+    freshness.on_frame(3 * S)
+    assert [staleness.check(4 * S, ""), staleness.check(4 * S, "")] == [state, None]
+    assert (staleness.check(4 * S, "delisted"), staleness.reason) == (None, "delisted")
 
 
 def test_after_three_failed_fetches_a_book_subscribes_again():

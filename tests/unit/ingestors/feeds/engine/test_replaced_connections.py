@@ -4,13 +4,13 @@ import pytest
 from msgspec.structs import replace
 
 from ingestors.feeds.engine.connections.commands import PlanRules
+from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.ordering import DistinctEvents, Latest, Rising
-from ingestors.feeds.engine.proof import ConnectionProof
 from ingestors.feeds.engine.values import (
     BadMessage,
-    Carried,
     Connected,
+    ConnectionAssigned,
     Disconnected,
     Leave,
     LostCause,
@@ -108,7 +108,7 @@ def test_the_end_of_the_successor_leaves_the_feed_to_the_old_connection():
 
 @pytest.mark.parametrize(("silent_seconds", "count"), [(1, 1), (4, 0)])
 def test_a_state_of_a_connection_in_doubt_is_dropped_once_the_successor_has_joined(silent_seconds, count):
-    exchange, old, _ = replacing(silent_seconds=silent_seconds, rules=PlanRules(needs_proof=True))
+    exchange, old, _ = replacing(silent_seconds=silent_seconds, rules=PlanRules(tracks_freshness=True))
     exchange.say(old, message(1, 1))
     assert len(exchange.told) == count
 
@@ -132,7 +132,7 @@ def replacing_quotes():
         exchange.tick()
         exchange.say(old, message(1, exchange.now_ns))
 
-    return replacing(before=before, rules=PlanRules(needs_proof=True))
+    return replacing(before=before, rules=PlanRules(tracks_freshness=True))
 
 
 @pytest.mark.parametrize(("answers", "gap"), [(True, []), (False, [Disconnected, Connected])])
@@ -141,28 +141,28 @@ def test_quotes_wait_for_the_old_connection_until_it_is_in_doubt(answers, gap):
     exchange.say(new, message(9, exchange.now_ns))
     assert exchange.told == []
     exchange.tick(2, alive=answers)
-    assert list(map(type, exchange.told)) == [*gap, Carried, Messages]
+    assert list(map(type, exchange.told)) == [*gap, ConnectionAssigned, Messages]
 
 
 def test_prompt_quotes_prove_a_connection_that_answers_no_pings():
     def quote(exchange, old):
         exchange.say(old, message(1, exchange.now_ns))
 
-    exchange, old, _ = replacing(before=quote, rules=PlanRules(needs_proof=True))
+    exchange, old, _ = replacing(before=quote, rules=PlanRules(tracks_freshness=True))
     for _ in range(3):
         quote(exchange, old)
         exchange.tick(1, alive=False)
-    assert list(map(type, exchange.told)) == [Messages, Messages, Messages, Carried]
+    assert list(map(type, exchange.told)) == [Messages, Messages, Messages, ConnectionAssigned]
 
 
 def test_quotes_return_to_the_old_connection_when_the_successor_ends():
     exchange, old, new = replacing_quotes()
     exchange.tick(1.5)
     exchange.lose(new)
-    assert list(map(type, exchange.told)) == [Carried, BadMessage]
+    assert list(map(type, exchange.told)) == [ConnectionAssigned, BadMessage]
     exchange.do(exchange.plan.resubscribe(A0, exchange.now_ns))
     exchange.say(old, Subscribed(A0))
-    assert exchange.told[-2].proof.connection == old
+    assert exchange.told[-2].freshness.connection == old
 
 
 def test_a_liquidation_that_the_successor_repeats_after_a_gap_is_published_once():
@@ -206,7 +206,7 @@ def test_a_feed_hears_of_a_replacement_before_its_socket_has_had_a_trade():
 def following_quotes(ordering, proof):
     engine = MessageEngine(ordering, quiet_ns=SECOND_NS)
     engine.follow_state()
-    engine.on_carried(proof)
+    engine.on_connection_assigned(proof)
     engine.on_connected()
     return engine
 
@@ -218,17 +218,17 @@ def published(engine, *sequences):
 
 
 def test_a_doubt_that_begins_as_the_successor_joins_ends_the_run():
-    old = ConnectionProof(0, 1)
+    old = ConnectionFreshness(0, 1)
     engine = following_quotes(Rising, old)
     published(engine, 1)
     assert old.check(3 * SECOND_NS)
-    assert engine.on_carried(ConnectionProof(3 * SECOND_NS, 2))
+    assert engine.on_connection_assigned(ConnectionFreshness(3 * SECOND_NS, 2))
     assert (published(engine, 9), engine.gap_count) == ([9], 1)
 
 
 @pytest.mark.parametrize("ordering", [Rising, Latest])
 def test_held_quotes_do_not_step_back_behind_the_last_one_of_the_old_connection(ordering):
-    engine = following_quotes(ordering, ConnectionProof(0, 1))
+    engine = following_quotes(ordering, ConnectionFreshness(0, 1))
     published(engine, 1, 2, 3)
     engine.on_interrupted()
     engine.on_connected()

@@ -13,9 +13,9 @@ class Stage:
 
     holds_from = None
     interruptions = 0
-    is_in_doubt = False
+    is_stale = False
     is_interrupted = False
-    is_straight = True
+    is_direct = True
 
     def __init__(self, role):
         self.now_ns = S
@@ -86,7 +86,7 @@ class Stage:
             case ["log", "has", number]:
                 self.logged = int(number)
             case ["doubt"]:
-                self.is_in_doubt = True
+                self.is_stale = True
                 self.role = self.role.on_change()
             case ["out", "of", "sequence"]:
                 self.interruptions += 1

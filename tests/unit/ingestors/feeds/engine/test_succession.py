@@ -35,7 +35,7 @@ def test_each_message_comes_once_with_the_next_number(strategy, cut, held):
     new.joiner.hold()
     published = _receive(old, range(cut), delay_ns=5)
     assert _receive(new, range(held), delay_ns=9) == []
-    published += new.succeed(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=True)
+    published += new.continue_after(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=True)
     published += _receive(new, range(held, len(TIMES_MS)), delay_ns=9)
     assert [one.bid_price for one in published] == [1, 2, 3, 4, 5, 6]
     assert [one.number - published[0].number for one in published] == [0, 1, 2, 3, 4, 5]
@@ -47,7 +47,7 @@ def test_without_evidence_a_new_run_begins(is_whole, is_dated):
     new.joiner.hold()
     _receive(old, [0], delay_ns=5, is_dated=is_dated)
     _receive(new, [4], delay_ns=9, is_dated=is_dated)
-    [first] = new.succeed(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=is_whole)
+    [first] = new.continue_after(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=is_whole)
     assert first.number > old.numbering.last_number + 1
 
 
@@ -56,7 +56,7 @@ def test_an_unchanged_state_begins_a_run_when_the_shadow_has_subscribed_again(is
     old, new = _engine(Latest), _engine(Latest)
     new.joiner.hold()
     _receive(old, [0], delay_ns=5)
-    new.succeed(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=is_whole)
+    new.continue_after(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=is_whole)
     new.on_interrupted()
     new.on_connected()
     [first] = _receive(new, [0], delay_ns=10**9)
@@ -69,7 +69,7 @@ def test_a_shadow_whose_new_connection_is_late_does_not_go_back_behind_its_prede
     new.joiner.hold()
     _receive(old, [0, 1, 4], delay_ns=5)
     _receive(new, [0] * is_held, delay_ns=10**9)
-    ready = new.succeed(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=False)
+    ready = new.continue_after(old.numbering.last, old.numbering.newest_ns, NOW_NS, is_whole=False)
     for index in (0, 1, 4, 5):
         ready += _receive(new, [index], delay_ns=10**9)
     assert [one.bid_price for one in ready] == [5, 6]

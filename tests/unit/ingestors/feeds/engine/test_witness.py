@@ -2,12 +2,12 @@
 
 import pytest
 
-from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, Best, ChannelWatch, Sighting
+from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, BestLevels, ChannelWatch, WitnessResult
 
 S = 10**9
-OWN = Best.of((100, 5, 101, 5), (0, 0))
-MORE = Best.of((100, 6, 101, 5), (0, 0))
-HIGHER = Best.of((101, 5, 102, 5), (0, 0))
+OWN = BestLevels.of((100, 5, 101, 5), (0, 0))
+MORE = BestLevels.of((100, 6, 101, 5), (0, 0))
+HIGHER = BestLevels.of((101, 5, 102, 5), (0, 0))
 
 
 def watch(**options):
@@ -20,8 +20,8 @@ def falls_mute_at(channel, shown, now_s):
 
 
 def test_levels_are_compared_by_value_and_an_empty_side_has_no_price():
-    assert Best.of((10_000, 50, 10_100, 50), (2, 1)) == OWN
-    assert Best.of((100, 5, 999, 0), (0, 0)) == Best.of((100, 5, 0, 0), (0, 0))
+    assert BestLevels.of((10_000, 50, 10_100, 50), (2, 1)) == OWN
+    assert BestLevels.of((100, 5, 999, 0), (0, 0)) == BestLevels.of((100, 5, 0, 0), (0, 0))
 
 
 def test_only_a_witness_that_agrees_proves_quiet_time():
@@ -70,7 +70,7 @@ def test_a_channel_that_stays_mute_is_subscribed_ever_less_often():
     channel = watch()
     times = []
     for now_s in range(3, 3_000):
-        channel.on_sibling(OWN, Best(now_s, 0, 1, 0), now_s * S, now_s * S)
+        channel.on_sibling(OWN, BestLevels(now_s, 0, 1, 0), now_s * S, now_s * S)
         channel.falls_mute(now_s * S, now_s * S)
         if channel.subscribes_again(now_s * S):
             times.append(now_s)
@@ -80,11 +80,11 @@ def test_a_channel_that_stays_mute_is_subscribed_ever_less_often():
 
 def test_after_a_mute_channel_a_run_begins_by_rest_only_if_the_market_is_quiet():
     channel = watch()
-    assert channel.on_answer(None, OWN, S, S) is Sighting.PRESENT_STATE
+    assert channel.on_answer(None, OWN, S, S) is WitnessResult.PRESENT_STATE
     assert falls_mute_at(channel, MORE, 5)
     assert channel.subscribes_again(7 * S)
-    assert channel.on_answer(None, MORE, 9 * S, 9 * S) is Sighting.NOTHING
-    assert channel.on_answer(None, MORE, 19 * S, 19 * S) is Sighting.PRESENT_STATE
+    assert channel.on_answer(None, MORE, 9 * S, 9 * S) is WitnessResult.NOTHING
+    assert channel.on_answer(None, MORE, 19 * S, 19 * S) is WitnessResult.PRESENT_STATE
 
 
 def test_rest_must_differ_twice_and_the_time_is_unproved_meanwhile():
@@ -120,7 +120,7 @@ def test_frozen_rest_proves_nothing_while_the_market_trades():
     assert channel.proved_ns < 2 * S
     for now_s in (50, 51):
         channel.on_trade(now_s * S)
-    assert channel.on_answer(None, OWN, 51 * S, 51 * S) is Sighting.NOTHING
+    assert channel.on_answer(None, OWN, 51 * S, 51 * S) is WitnessResult.NOTHING
 
 
 def test_a_hidden_order_that_trades_now_and_then_raises_no_suspicion():
@@ -148,11 +148,11 @@ def test_rest_that_still_shows_what_the_channel_has_replaced_raises_no_alarm_and
         assert not channel.falls_mute((now_s + 1) * S, (now_s + 1) * S)
     assert channel.is_unproved(120 * S)
     channel.on_heard(0, 121 * S)
-    assert channel.on_answer(None, OWN, 125 * S, 125 * S) is Sighting.NOTHING
-    assert channel.on_answer(None, MORE, 135 * S, 135 * S) is Sighting.PRESENT_STATE
+    assert channel.on_answer(None, OWN, 125 * S, 125 * S) is WitnessResult.NOTHING
+    assert channel.on_answer(None, MORE, 135 * S, 135 * S) is WitnessResult.PRESENT_STATE
 
 
-@pytest.mark.parametrize(("first", "sighting"), [(OWN, Sighting.PRESENT_STATE), (MORE, Sighting.NOTHING)])
+@pytest.mark.parametrize(("first", "sighting"), [(OWN, WitnessResult.PRESENT_STATE), (MORE, WitnessResult.NOTHING)])
 def test_what_rest_has_accused_a_channel_with_begins_a_run_only_if_rest_had_reached_the_channel(first, sighting):
     channel = watch()
     for now_s, shown in ((4, first), (14, MORE), (18, MORE)):
@@ -163,8 +163,8 @@ def test_what_rest_has_accused_a_channel_with_begins_a_run_only_if_rest_had_reac
 
 def test_no_run_begins_with_a_quote_that_the_book_contradicts():
     channel = watch()
-    assert channel.on_answer(None, OWN, S, S, sibling=MORE) is Sighting.NOTHING
-    assert channel.on_answer(None, MORE, 11 * S, 11 * S, sibling=MORE) is Sighting.PRESENT_STATE
+    assert channel.on_answer(None, OWN, S, S, sibling=MORE) is WitnessResult.NOTHING
+    assert channel.on_answer(None, MORE, 11 * S, 11 * S, sibling=MORE) is WitnessResult.PRESENT_STATE
 
 
 @pytest.mark.parametrize("rules", [QUOTE_RULES, BOOK_RULES])
@@ -199,7 +199,7 @@ def test_a_channel_that_each_subscription_cures_for_a_while_never_waits_for_the_
     channel = watch()
     for now_s in range(40, 2_000, 40):
         channel.on_heard((now_s - 6) * S, (now_s - 5) * S)
-        assert falls_mute_at(channel, Best(now_s, 0, 1, 0), now_s)
+        assert falls_mute_at(channel, BestLevels(now_s, 0, 1, 0), now_s)
         assert channel.subscribes_again((now_s + 2) * S)
 
 

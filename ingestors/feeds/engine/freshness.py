@@ -2,7 +2,7 @@
 
 ::
 
-    current ──(no frame for 2.75 s, or one that late)──► in doubt ──(prompt frames for 0.3 s)──► current
+    fresh ──(no frame for 2.75 s, or one that late)──► stale ──(prompt frames for 0.3 s)──► fresh
 
 A frame's delay is the longest of three: how much later than usual the exchange's timestamps arrive, the round trip of
 the last ping, and the wait for a ping that is still unanswered. Times are monotonic and taken when a frame is
@@ -15,20 +15,20 @@ from collections import deque
 
 from relay.model.periods import SECOND_NS
 from relay.model.scaled import INT64_MAX
-from relay.protocol.deadlines import DOUBT_NS, PING_AFTER_NS, PROMPT_NS
+from relay.protocol.deadlines import PING_AFTER_NS, PROMPT_NS, STALE_NS
 from relay.protocol.reasons import LATE
 
-__all__ = ["LATE", "SETTLE_NS", "SILENT", "ConnectionProof", "Transits"]
+__all__ = ["LATE", "SETTLE_NS", "SILENT", "ConnectionFreshness", "Transits"]
 
 SETTLE_NS = 300_000_000
 """How long frames must be on time before a connection is fresh again, since a pong can overtake queued data."""
-_UNWATCHED_NS = 2 * SECOND_NS
+_PROCESS_PAUSE_NS = 2 * SECOND_NS
 _PINGS_MAX = 3
 """The most pings in a row without a frame. After a stall they arrive together; Binance allows five a second."""
 _FIRST_PONG_NS = 5 * SECOND_NS
 """The wait for the first pong, after which the server is assumed not to answer pings."""
 _DEAD_NS = 9 * SECOND_NS
-_DRAINED_NS = 2 * SECOND_NS
+_DELAY_EXPIRY_NS = 2 * SECOND_NS
 _NEW_CLOCK_NS = 600 * SECOND_NS
 """A delay that lasts this long, although pings are answered at once, is treated as a clock offset."""
 _STEPPED_BACK_COUNT = 5
@@ -75,7 +75,7 @@ class Transits:
         if time_ns <= self._newest_ns:
             # An older timestamp is not from a backlog, which keeps its order, but from a slower channel, an error, or a
             # clock that was set back.
-            self._older_count += has_risen and self._newest_ns - time_ns > DOUBT_NS
+            self._older_count += has_risen and self._newest_ns - time_ns > STALE_NS
             if self._older_count < _STEPPED_BACK_COUNT:
                 return
             self.forget()
@@ -102,11 +102,11 @@ class Transits:
         self.delay_ns = 0
 
 
-class ConnectionProof:
+class ConnectionFreshness:
     """Decides from pings and timestamps whether one connection is stale. Its tickers' feeds read the result.
 
     Attributes:
-        doubt: why the connection is stale; empty while it is fresh.
+        stale_reason: why the connection is stale; empty while it is fresh.
         connection: the connection's number.
         begun: the tickers whose subscription has sent its first state, which may be that of a change long ago.
         is_read_promptly: the frames were read on time, so only the ingestor's own backlog can make them stale.
@@ -115,7 +115,7 @@ class ConnectionProof:
     def __init__(self, now_ns: int, connection: int = 0) -> None:
         self.connection = connection
         self.begun: set[str] = set()
-        self.doubt = ""
+        self.stale_reason = ""
         self._transits = Transits()
         self._began_ns = now_ns
         self._frame_ns = now_ns
@@ -136,7 +136,7 @@ class ConnectionProof:
     def exchange_ns(self) -> int:
         """The exchange time up to which everything has arrived; 0 while stale, and before the first timestamp."""
         transit_ns = self._transits.recent_ns
-        if self.doubt or transit_ns is None:
+        if self.stale_reason or transit_ns is None:
             return 0
         return self._frame_ns - self._delay_ns - transit_ns
 
@@ -157,12 +157,12 @@ class ConnectionProof:
 
     def current_from_ns(self, now_ns: int) -> int:
         """Return the earliest exchange time that is not late now; ``INT64_MAX`` while the connection is stale."""
-        if self.doubt:
+        if self.stale_reason:
             return INT64_MAX
         usual_ns = self._transits.usual_ns
-        return 0 if usual_ns is None else now_ns - usual_ns - DOUBT_NS + 1
+        return 0 if usual_ns is None else now_ns - usual_ns - STALE_NS + 1
 
-    def inherit(self, other: ConnectionProof) -> None:
+    def inherit(self, other: ConnectionFreshness) -> None:
         """Copy the transit baseline of the late connection that this one replaces."""
         self._transits.inherit(other._transits)
         self._late_since_ns = other._late_since_ns
@@ -170,9 +170,9 @@ class ConnectionProof:
     def on_read(self, read_ns: int) -> None:
         """Record whether a socket read was on time, given that its frames were sent after the last answered ping."""
         since_ns = min(self._read_ns, self._answered_ping_ns) if self._answered_ping_ns is not None else None
-        is_prompt = since_ns is not None and read_ns - since_ns < DOUBT_NS
+        is_prompt = since_ns is not None and read_ns - since_ns < STALE_NS
         # After late frames a pong may overtake data, so the flag is set again only once the connection is fresh.
-        self.is_read_promptly = is_prompt and (self.is_read_promptly or not self.doubt)
+        self.is_read_promptly = is_prompt and (self.is_read_promptly or not self.stale_reason)
         self._read_ns = read_ns
 
     def on_frame(self, now_ns: int) -> None:
@@ -181,14 +181,14 @@ class ConnectionProof:
         self.check(now_ns)
         self._frame_ns = now_ns
         self._pings_in_silence = 0
-        self._judge(now_ns)
+        self._update_delay(now_ns)
 
     def on_data(self, time_ns: int, received_ns: int, now_ns: int, *, is_first: bool = False) -> None:
         """Measure the delay of market data. ``time_ns`` is the exchange's time or 0; ``received_ns`` is wall time."""
         self._has_data = True
         if time_ns:
             self._transits.take(time_ns, now_ns, is_fresh=not is_first and received_ns - time_ns < _REPLAY_NS)
-            self._judge(now_ns)
+            self._update_delay(now_ns)
 
     def on_pong(self, number: int, now_ns: int) -> None:
         """Record the answer to this ping and all earlier ones. Call this before :meth:`on_frame`."""
@@ -197,13 +197,13 @@ class ConnectionProof:
             self._round_trip_ns = now_ns - self._answered_ping_ns
 
     def check(self, now_ns: int) -> str:
-        """Return :attr:`doubt` as of now."""
-        if now_ns - self._frame_ns >= DOUBT_NS:
-            self.doubt = SILENT
+        """Return :attr:`stale_reason` as of now."""
+        if now_ns - self._frame_ns >= STALE_NS:
+            self.stale_reason = SILENT
             self._prompt_since_ns = None
-        elif self.doubt and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= SETTLE_NS:
-            self.doubt = ""
-        return self.doubt
+        elif self.stale_reason and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= SETTLE_NS:
+            self.stale_reason = ""
+        return self.stale_reason
 
     def lateness_ns(self, now_ns: int) -> int:
         """Return how late the connection's frames may be. Before the first pong, a long delay is assumed."""
@@ -239,14 +239,14 @@ class ConnectionProof:
 
     def _allow_for_pause(self, now_ns: int) -> None:
         """Treat a process pause as an unanswered ping, since frames before the next pong may have waited that long."""
-        if now_ns - self._frame_ns > _UNWATCHED_NS and not self._unanswered:
+        if now_ns - self._frame_ns > _PROCESS_PAUSE_NS and not self._unanswered:
             self._ping_number += 1
             self._unanswered.append((self._ping_number, self._frame_ns))
 
-    def _judge(self, now_ns: int) -> None:
+    def _update_delay(self, now_ns: int) -> None:
         delay_ns = self._delay_ns = max(self._ping_delay_ns(now_ns), self._timestamp_delay_ns(now_ns))
-        if delay_ns >= DOUBT_NS:
-            self.doubt = LATE
+        if delay_ns >= STALE_NS:
+            self.stale_reason = LATE
         if delay_ns >= PROMPT_NS:
             self._prompt_since_ns = None
         elif self._prompt_since_ns is None:
@@ -268,4 +268,4 @@ class ConnectionProof:
             self._late_since_ns = now_ns
         if now_ns - self._late_since_ns >= _NEW_CLOCK_NS and self._ping_delay_ns(now_ns) < SECOND_NS:
             transits.forget()
-        return transits.delay_ns if now_ns - (transits.measured_ns or 0) < _DRAINED_NS else 0
+        return transits.delay_ns if now_ns - (transits.measured_ns or 0) < _DELAY_EXPIRY_NS else 0
