@@ -37,12 +37,12 @@ _Count = Callable[[str], None]
 """Counts an occurrence under a name, for the import's report."""
 
 
-def _uncounted(_name: str) -> None:
+def _ignore_count(_name: str) -> None:
     pass
 
 
 class SeenTrades:
-    """The recent trade ids that are not consecutive. The importer cannot deduplicate by these, so the driver does."""
+    """Remembers recent non-consecutive trade ids to drop duplicates, which the importer cannot detect by such ids."""
 
     def __init__(self) -> None:
         self._ids: OrderedDict[tuple[str, str], None] = OrderedDict()
@@ -58,11 +58,12 @@ class SeenTrades:
 
 
 class OfflineTrades:
-    """Passes on trades. For those without consecutive ids, it reports each unbroken subscription as complete.
+    """Passes trades to the sink. If they lack consecutive ids, it reports each unbroken subscription as complete.
 
     Args:
-        within: the only time to pass on; None for all.
-        may_overlap: connections overlap, so a repeated trade is normal, and is evidence for its own connection.
+        within: only trades in this range are passed on; None for all.
+        may_overlap: connections may overlap, so a duplicate trade is normal, and still extends its own connection's
+            complete range.
     """
 
     def __init__(
@@ -82,13 +83,13 @@ class OfflineTrades:
         self._run = TradeRun()
 
     def on_trades(self, event: Trades, unit: AmountUnit | None, *, has_ids: bool = True) -> None:
-        """Take the trades of a message. ``has_ids`` is false for an old format that has no trade ids."""
+        """Pass a message's trades to the sink. ``has_ids`` is false for an old format that has no trade ids."""
         if event.is_snapshot:
-            # Only a new subscription gets a snapshot.
+            # A snapshot means a new subscription, so trades before it may be missing.
             self.interrupt()
         for trade in event.trades:
             has_id = has_ids and not trade.native_id
-            if self._is_wanted(trade.time_ns):
+            if self._is_in_range(trade.time_ns):
                 if not trade.native_id or self._seen.add(self._ticker, trade.native_id):
                     self._sink.on_tick(self._ticker, captured_tick(trade, unit, has_id=has_id))
                 elif not self._may_overlap:
@@ -98,18 +99,18 @@ class OfflineTrades:
                 self._run.add(trade.time_ns)
 
     def break_run(self, reason: str) -> None:
-        """End the run because trades may be missing, and count the reason."""
+        """End the unbroken run of trades because some may be missing, and add the reason to the import's report."""
         if self._run.has_begun:
             self._sink.on_count(self._ticker, f"{TICK.name} {reason}")
         self.interrupt()
 
     def interrupt(self) -> None:
-        """End the run because the subscription has ended, and report the time that it proves."""
+        """End the unbroken run of trades, as when the subscription ends, and report its time range as complete."""
         if run := self._run.end():
             for proved in [run] if self._within is None else intersect(self._within, [run]):
                 self._sink.on_proved(self._ticker, TICK.name, proved)
 
-    def _is_wanted(self, time_ns: int) -> bool:
+    def _is_in_range(self, time_ns: int) -> bool:
         return self._within is None or self._within.start_ns <= time_ns < self._within.end_ns
 
 
@@ -121,7 +122,7 @@ class OfflineBook:
         is_fetched: snapshots are REST answers.
         is_trading: false for a halted market, whose book may be crossed.
         count: counts snapshots, checksums and the engine's other events.
-        count_loss: counts why a message has made the book invalid.
+        count_loss: called with the reason whenever a message makes the book invalid.
     """
 
     def __init__(
@@ -132,8 +133,8 @@ class OfflineBook:
         *,
         is_fetched: bool,
         is_trading: bool = True,
-        count: _Count = _uncounted,
-        count_loss: _Count = _uncounted,
+        count: _Count = _ignore_count,
+        count_loss: _Count = _ignore_count,
     ) -> None:
         self.journal = journal
         self._engine = BookEngine(
@@ -150,7 +151,7 @@ class OfflineBook:
 
     @property
     def is_valid(self) -> bool:
-        """Whether the book is known."""
+        """Whether the book has been built from a snapshot and has not been invalidated since."""
         return self.journal.levels is not None
 
     def derive_quotes(self, ticker: str, on_quote: Callable[[Quote], None], on_unknown: Callable[[], None]) -> None:
@@ -179,7 +180,7 @@ class OfflineBook:
         self._report(change, was_valid=was_valid)
 
     def on_fetched(self, snapshot: BookChange) -> None:
-        """Take a snapshot from REST."""
+        """Apply a snapshot that was fetched by REST."""
         was_valid = self.is_valid
         self._engine.on_fetched(snapshot)
         self._report(snapshot, was_valid=was_valid)
@@ -190,13 +191,13 @@ class OfflineBook:
         self._report_quote()
 
     def flush(self, now_ns: int) -> None:
-        """Store a snapshot that still waits for its first delta. It is the book of its moment even if none follows."""
+        """Store a snapshot that still waits for its first delta, since it is valid even if no delta follows."""
         self._engine.on_timer(now_ns + SECOND_NS, is_trading=False)
         if self.is_valid and not self.journal.is_dated:
             self.journal.advance(self.journal.received_ns)
 
     def _is_in_restored_book(self, change: BookChange) -> bool:
-        """One socket read can hold several updates, and the stored book may already include some of them."""
+        """Return whether the restored book already includes an update, as it may if one socket read had several."""
         book = self._restored
         if book is None or change.received_ns != book.received_ns:
             return False
@@ -228,7 +229,7 @@ class OfflineMessages:
 
     Args:
         store: gets each numbered message, serialized.
-        count: counts why a run has ended.
+        count: called with the reason whenever an unbroken run of messages ends.
 
     Attributes:
         polled: the fields from REST that are added to each message.
@@ -240,7 +241,7 @@ class OfflineMessages:
         make_sequencer: Callable[[], Sequencer],
         store: Callable[[bytes], None],
         *,
-        count: _Count = _uncounted,
+        count: _Count = _ignore_count,
     ) -> None:
         self._kind = KINDS[kind]
         self._store = store
@@ -249,16 +250,17 @@ class OfflineMessages:
         self.restart(make_sequencer)
 
     def restart(self, make_sequencer: Callable[[], Sequencer]) -> None:
-        """Begin with a new engine, for a connection that may repeat the time of earlier ones."""
+        """Start a new engine, for a connection that may overlap earlier ones in time."""
         self._engine = MessageEngine(make_sequencer, quiet_ns=0)
         if self._kind.has_state:
             self._engine.follow_state()
         self._is_in_run = False
 
     def on_messages(self, messages: Sequence[Any], now_ns: int, silence: RecordedSilence = NO_SILENCE) -> None:
-        """Take the messages of one frame. ``silence`` is the last one of their connection."""
+        """Order and store the messages of one frame. ``silence`` is the connection's most recent long silence."""
         engine = self._engine
-        # Imports do not write the table of late states, so these are kept here, each as a run that proves no time.
+        # Messages without an exchange time may be delayed after a silence. Imports do not write the table of late
+        # states, so each is stored here as a separate run, which records no time as complete.
         if silence.may_be_late(now_ns) and not all(map(is_dated, messages)):
             self.break_run("messages without an exchange time after a silence, stored with gaps")
         self.polled.add_to(messages, now_ns)
@@ -271,18 +273,18 @@ class OfflineMessages:
         self._store_rows()
 
     def on_witnessed(self, now_ns: int, *, is_recent: bool) -> None:
-        """Repeat the live feed's finding on whether a quiet channel was still working."""
+        """Apply the live feed's recorded check of whether a quiet channel was still working."""
         self._engine.on_witnessed(now_ns, is_recent=is_recent)
 
     def break_run(self, reason: str) -> None:
-        """End the run because messages may be missing, and count the reason."""
+        """End the unbroken run of messages because some may be missing, and add the reason to the import's report."""
         self._engine.break_run()
         if self._is_in_run:
             self._count(f"{self._kind.name} {reason}")
         self._is_in_run = False
 
     def interrupt(self) -> None:
-        """End the run because the subscription has ended."""
+        """End the unbroken run of messages because the subscription has ended."""
         self._engine.on_interrupted()
         self._is_in_run = False
 

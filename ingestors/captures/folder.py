@@ -1,4 +1,4 @@
-"""Writes one ingestor's raw messages, and keeps the folder, which others may share, within its bounds."""
+"""Writes one ingestor's raw messages to a folder that ingestors may share, and enforces its age and size limits."""
 
 from __future__ import annotations
 
@@ -37,31 +37,31 @@ class RawFolder:
         hidden: secrets, which are masked if an exchange repeats one.
 
     Attributes:
-        size_bytes: of all files, at the last :meth:`sweep`.
+        size_bytes: the total size of all files at the last :meth:`sweep`.
     """
 
     def __init__(self, path: Path, bounds: RawBounds, hidden: Sequence[bytes]) -> None:
         self._path = path
         self._bounds = bounds
-        self._hidden = hidden
-        self._writer = secrets.token_hex(6)
+        self._secrets = hidden
+        self._writer_id = secrets.token_hex(6)
         self._file: FileIO | None = None
-        self._own: RawFile | None = None
+        self._current_file: RawFile | None = None
         self._written_bytes = 0
         self._bytes_max = 0
         self._room_bytes = 0
         self._markets: dict[str, tuple[bytes, ...]] = {}
-        self._closed: dict[Path, os.stat_result] = {}
+        self._finished_stats: dict[Path, os.stat_result] = {}
         self.size_bytes = 0
 
     def write(self, blocks: Sequence[RawBlock]) -> int:
-        """Append blocks, and return the bytes that they take.
+        """Append blocks to the current file, and return the number of bytes written.
 
         Raises:
-            OSError: they are lost. The next ones go into a new file.
+            OSError: the blocks were not written. Later blocks go into a new file.
         """
         now_ns = max(block.last_ns for block in blocks)
-        is_in_time = self._own is not None and 0 <= now_ns - self._own.start_ns < FILE_NS_MAX
+        is_in_time = self._current_file is not None and 0 <= now_ns - self._current_file.start_ns < FILE_NS_MAX
         if not is_in_time or self._written_bytes * _FILES_MIN > self._bytes_max:
             self.close()
         data = b"".join(part for block in blocks for part in self._packed(block))
@@ -81,7 +81,7 @@ class RawFolder:
         return len(data)
 
     def sweep(self, now_ns: int, *, wanted_bytes: int = 0) -> None:
-        """Delete the oldest files of any ingestor, for age, for size, and to leave a reserve on the disk.
+        """Delete the oldest files of any ingestor, to meet the age and size limits and to keep free disk space.
 
         Raises:
             OSError: the folder cannot be used.
@@ -105,7 +105,7 @@ class RawFolder:
                 raise OSError("the newest file had to be deleted for want of room")
 
     def close(self) -> None:
-        """End the present file."""
+        """Close the current file."""
         if self._file is not None:
             with suppress(OSError):
                 self._file.close()
@@ -114,7 +114,7 @@ class RawFolder:
         self._markets = {}
 
     def _within_budget(self, size_bytes: int) -> int:
-        """Only the folder that ``relay up`` measures has a share of its budget."""
+        """Cap a size limit at the raw messages' share of the disk budget, if ``relay up`` manages this folder."""
         if not self._path.match(str(RAW_FOLDER)):
             return size_bytes
         budget = read_budget(self._path.parent.parent)
@@ -123,9 +123,9 @@ class RawFolder:
         return min(size_bytes, budget.raw_bytes_max)
 
     def _open(self, now_ns: int) -> FileIO:
-        place = 0 if self._own is None else self._own.place + 1
-        path = self._path / file_name(now_ns, self._writer, place)
-        self._own = RawFile(path, now_ns - now_ns % 10**9, self._writer, place)
+        place = 0 if self._current_file is None else self._current_file.place + 1
+        path = self._path / file_name(now_ns, self._writer_id, place)
+        self._current_file = RawFile(path, now_ns - now_ns % 10**9, self._writer_id, place)
         self._file = FileIO(path, "x")
         return self._file
 
@@ -135,23 +135,23 @@ class RawFolder:
         closed: dict[Path, os.stat_result] = {}
         for one in raw_files(self._path):
             with suppress(FileNotFoundError):
-                files[one.path] = self._closed.get(one.path) or one.path.stat()
+                files[one.path] = self._finished_stats.get(one.path) or one.path.stat()
                 if now_ns - one.start_ns > 2 * FILE_NS_MAX:
                     closed[one.path] = files[one.path]
-        self._closed = closed
+        self._finished_stats = closed
         return dict(sorted(files.items(), key=lambda item: item[1].st_mtime_ns))
 
     def _packed(self, block: RawBlock) -> list[bytes]:
         head = block.stream, block.number, block.first_ns, block.last_ns
-        messages = packed(self._text(block.parts), *head)
+        messages = packed(self._masked_text(block.parts), *head)
         if self._markets.get(block.stream) is block.markets:
             return [messages]
         self._markets[block.stream] = block.markets
-        return [packed(self._text(block.markets), *head, has_markets=True), messages]
+        return [packed(self._masked_text(block.markets), *head, has_markets=True), messages]
 
-    def _text(self, parts: Sequence[bytes]) -> bytes:
+    def _masked_text(self, parts: Sequence[bytes]) -> bytes:
         text = b"".join(parts)
-        for secret in self._hidden:
+        for secret in self._secrets:
             # The mask keeps the length, because each section states its length.
             text = text.replace(secret, b"*" * len(secret))
         return text

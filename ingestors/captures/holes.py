@@ -18,10 +18,10 @@ from relay.model.periods import SECOND_NS
 
 __all__ = ["CaptureHoles"]
 
-_SUSPECT_NS = SECOND_NS
-_VERDICT_NS = 5 * SECOND_NS
-"""How long after a silence a stream may still show that it was a hole."""
-_SKIPPED = "silences in which numbered messages are missing, stored as gaps"
+_SILENCE_MIN_NS = SECOND_NS
+_DECISION_DELAY_NS = 5 * SECOND_NS
+"""How long after a silence a skipped sequence number can still classify the silence as a hole."""
+_SKIPPED_REASON = "silences in which numbered messages are missing, stored as gaps"
 
 
 @dataclass(slots=True)
@@ -32,13 +32,13 @@ class _Silence:
 
 
 class CaptureHoles:
-    """The silences of one connection.
+    """Classifies the silences of one captured connection as holes or as a quiet market.
 
     Args:
         on_hole: is called with the reason, between the queued calls from before the hole and those from after it.
 
     Attributes:
-        last_silence: the last silence that was long enough for a backlog to follow it.
+        last_silence: the latest silence that was long enough for the following messages to be a delayed backlog.
     """
 
     def __init__(self, on_hole: Callable[[str], None]) -> None:
@@ -50,29 +50,29 @@ class CaptureHoles:
         self.last_silence = NO_SILENCE
 
     def on_frame(self, received_ns: int) -> int:
-        """Take the time of a message, and return how long the connection was silent before it."""
-        self._release(self._frame_ns - _VERDICT_NS)
+        """Record a message's time of receipt, and return how long the connection was silent before it."""
+        self._release(self._frame_ns - _DECISION_DELAY_NS)
         silence_ns = received_ns - self._frame_ns if self._frame_ns else 0
         self._frame_ns = received_ns
-        if silence_ns > _SUSPECT_NS:
-            self._waiting.append(_Silence(received_ns, self._judge_length(silence_ns)))
+        if silence_ns > _SILENCE_MIN_NS:
+            self._waiting.append(_Silence(received_ns, self._reason_if_too_long(silence_ns)))
         if silence_ns > SILENCE_NS:
             self.last_silence = RecordedSilence(received_ns)
         return silence_ns
 
     def on_kind(self, kind: str) -> None:
-        """Note that the connection carries a kind. The limit on silences in that kind's files then applies here too."""
+        """Record that the connection carries a data kind, so that its file formats' silence limit applies."""
         self._kinds.add(kind)
 
     def on_numbered(self, stream: Hashable, *, previous: int, number: int) -> None:
-        """Take a message that has a number, and follows the one with the number ``previous``."""
+        """Record a message's sequence number. If ``previous`` was not seen, the intervening silences are holes."""
         last, heard_ns = self._streams.get(stream, (previous, 0))
         self._streams[stream] = max(last, number), self._frame_ns
         if previous <= last:
             return
         for one in self._waiting:
             if isinstance(one, _Silence) and one.end_ns > heard_ns:
-                one.reason = one.reason or _SKIPPED
+                one.reason = one.reason or _SKIPPED_REASON
 
     def in_turn(self, work: Callable[[], None]) -> None:
         """Call ``work`` now, or queue it if an earlier silence is still undecided."""
@@ -85,7 +85,7 @@ class CaptureHoles:
         """Make all queued calls, because the connection has ended."""
         self._release(2**63)
 
-    def _judge_length(self, silence_ns: int) -> str:
+    def _reason_if_too_long(self, silence_ns: int) -> str:
         limits_ns = (form.silence_ns for kind in self._kinds for form in forms_of(KINDS[kind]))
         limit_ns = min(filter(None, limits_ns), default=silence_ns)
         return f"silences of over {limit_ns // SECOND_NS} s, stored as gaps" if silence_ns > limit_ns else ""

@@ -24,7 +24,7 @@ __all__ = ["RawKeeper"]
 
 _LOG = structlog.get_logger(__name__)
 _BLOCK_NS = 2 * 10**9
-"""The flush interval, which a killed ingestor loses. Each flush takes the GIL from the feeds a few times."""
+"""The flush interval. A killed ingestor loses this much; each flush takes the GIL from the feeds a few times."""
 _SWEEP_NS = 30 * 10**9
 _QUEUED_BYTES_MAX = 64 * 2**20
 _CLOSE_SECONDS = 3
@@ -33,7 +33,7 @@ _TOO_SLOW = "the disk is slower than the feeds"
 
 
 class RawKeeper:
-    """The raw messages of one process. Make it on the event loop."""
+    """Collects one process's raw messages and writes them on a thread. It must be created on the event loop."""
 
     def __init__(
         self, settings: IngestorSettings, exchanges: Iterable[Exchange], *, clock: Clock, counters: Counters
@@ -43,12 +43,12 @@ class RawKeeper:
         self._counters = counters
         self._streams: list[RawStream] = []
         self._queue: queue.SimpleQueue[list[RawBlock] | None] = queue.SimpleQueue()
-        # Each total has one thread that writes it.
+        # These two totals need no lock, because each is written by only one thread.
         self._queued_bytes = 0
         self._done_bytes = 0
         self._fault = ""
         self._is_dropping = False
-        # Made here, so that the thread never makes a counter while the loop does.
+        # Create the counters now, so that the writer thread never creates one concurrently with the event loop.
         counters.add("raw.written.bytes", 0)
         counters.add("raw.failed.bytes", 0)
         counters.set("raw.disk.bytes", 0)
@@ -59,7 +59,7 @@ class RawKeeper:
             hidden += (one.get_secret_value().encode() for one in values if len(one) >= _SECRET_LENGTH_MIN)
         bounds = RawBounds(int(settings.kept_raw_days * DAY_NS), settings.raw_disk_percent / 100)
         self._folder = RawFolder(settings.raw_folder, bounds, hidden)
-        # A disk that hangs must not keep the process from ending.
+        # A daemon thread, so that a hanging disk cannot keep the process from exiting.
         self._thread = threading.Thread(target=self._write_all, name="raw-messages", daemon=True)
         self._thread.start()
         self._timer = asyncio.get_running_loop().create_task(self._flush_regularly())
@@ -113,7 +113,7 @@ class RawKeeper:
             self._queue.put(blocks)
 
     async def close(self) -> None:
-        """Write what is left."""
+        """Flush the remaining messages and stop the writer thread."""
         self._timer.cancel()
         self.flush()
         self._queue.put(None)

@@ -1,7 +1,7 @@
-"""Joins the rows that several connections give for one feed, so that each moment comes from one of them.
+"""Merges one feed's rows from overlapping connections, so that each moment's rows are from one connection only.
 
-The connections are given one after another. A later one adds only the time that the earlier ones lack, and continues
-their numbers where it proves that nothing lies between.
+The connections are processed one after another. A later one adds only the time that the earlier ones lack, and
+continues their row numbers where it proves that no row is missing in between.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from relay.protocol.v1.book_pb2 import BookUpdate
 
 __all__ = ["BookMerger", "MessageMerger"]
 
-_WHOLE = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
+_FULL_BOOK_KINDS = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
 _SAME_MESSAGE_NS = 5 * 10**9
 
 
@@ -26,9 +26,9 @@ class _Run:
     """Rows with consecutive numbers, up to ``number``.
 
     Attributes:
-        last: the last one, if others may follow it.
-        at_last_time: the messages that have its timestamp.
-        repeats_due: how often another connection will still show an equal of ``last`` before that row itself.
+        last: the run's last row; None if the run cannot be continued.
+        at_last_time: the messages with the same timestamp as ``last``.
+        repeats_due: how many messages identical to ``last`` another connection will deliver before ``last`` itself.
     """
 
     first_ns: int
@@ -46,16 +46,16 @@ class _Merger:
         self._store = store
         self._runs: list[_Run] = []
         self._run: _Run | None = None
-        self._taken = 0
+        self._previous_number = 0
 
     @property
     def proved(self) -> list[Range]:
-        """The time of each run."""
+        """The time ranges that are complete, one for each run of consecutive rows."""
         return [Range(run.first_ns, run.last_ns + 1) for run in self._runs]
 
-    def _is_linked(self, number: int) -> bool:
-        is_linked = number == self._taken + 1
-        self._taken = number
+    def _follows_previous(self, number: int) -> bool:
+        is_linked = number == self._previous_number + 1
+        self._previous_number = number
         return is_linked
 
     def _new_run(self, time_ns: int) -> _Run:
@@ -76,21 +76,21 @@ class BookMerger(_Merger):
 
     def __init__(self, within: Range, store: Callable[[bytes], None]) -> None:
         super().__init__(within, store)
-        self._free: list[Range] = []
+        self._unfilled: list[Range] = []
         self._levels: PriceLevels | None = None
-        self._whole = BookUpdate()
-        self._before = BookUpdate()
+        self._last_snapshot = BookUpdate()
+        self._previous_row = BookUpdate()
 
     def begin(self) -> None:
-        """The rows of another journal follow."""
-        self._free = list(subtract(self._within, self.proved))
+        """Prepare for the rows of the next connection's book journal."""
+        self._unfilled = list(subtract(self._within, self.proved))
         self._run = None
         self._levels = None
 
     def add(self, body: bytes) -> None:
-        """Take a journal's row."""
+        """Apply a serialized book row, and store it if no earlier connection covers its time."""
         row = BookUpdate.FromString(body)
-        if not self._is_linked(row.number) or row.kind == BookUpdate.INVALID:
+        if not self._follows_previous(row.number) or row.kind == BookUpdate.INVALID:
             if self._run is not None and shows_loss(row.reason):
                 self._write(self._run, row)
                 self._run.last = None
@@ -99,25 +99,25 @@ class BookMerger(_Merger):
         if row.kind == BookUpdate.INVALID:
             return
         if not row.part:
-            self._reach(row)
-        if row.kind in _WHOLE and not row.part:
+            self._fill_up_to(row)
+        if row.kind in _FULL_BOOK_KINDS and not row.part:
             self._levels = PriceLevels(row.price_decimals, row.amount_decimals)
-            self._whole = row
+            self._last_snapshot = row
         if self._levels is not None:
             self._levels.apply_message(body)
-        self._before = row
+        self._previous_row = row
         if self._run is not None:
             self._write(self._run, row)
 
-    def _reach(self, row: BookUpdate) -> None:
+    def _fill_up_to(self, row: BookUpdate) -> None:
         """Store the book for the time before this row that no earlier connection has covered."""
-        while self._free and row.timestamp >= self._free[0].start_ns:
-            free = self._free[0]
-            if self._run is None and self._levels is not None and self._before.timestamp < free.start_ns:
+        while self._unfilled and row.timestamp >= self._unfilled[0].start_ns:
+            free = self._unfilled[0]
+            if self._run is None and self._levels is not None and self._previous_row.timestamp < free.start_ns:
                 self._run = self._run_from(free.start_ns)
-                self._write_whole(self._run, self._levels, free.start_ns)
+                self._write_snapshot(self._run, self._levels, free.start_ns)
             if row.timestamp < free.end_ns:
-                if self._run is None and row.kind in _WHOLE:
+                if self._run is None and row.kind in _FULL_BOOK_KINDS:
                     self._run = self._run_from(row.timestamp)
                 return
             if self._run is not None and self._levels is not None and self._run.last_ns < free.end_ns - 1:
@@ -125,24 +125,24 @@ class BookMerger(_Merger):
                 quiet.price_decimals, quiet.amount_decimals = self._levels.decimals
                 self._write(self._run, quiet)
             self._run = None
-            del self._free[0]
+            del self._unfilled[0]
 
     def _run_from(self, time_ns: int) -> _Run:
         before = (run for run in self._runs if run.last_ns + 1 == time_ns and run.last is not None)
         return next(before, None) or self._new_run(time_ns)
 
     def _head(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
-        before = self._before
+        before = self._previous_row
         sequence = before.sequence if before.HasField("sequence") else None
         return BookUpdate(
             ticker=before.ticker, kind=kind, timestamp=time_ns, received_at=before.received_at, sequence=sequence
         )
 
-    def _write_whole(self, run: _Run, levels: PriceLevels, time_ns: int) -> None:
+    def _write_snapshot(self, run: _Run, levels: PriceLevels, time_ns: int) -> None:
         head = self._head(BookUpdate.SNAPSHOT, time_ns)
         for name in ("complete_from", "complete_to", "depth"):
-            if self._whole.HasField(name):
-                setattr(head, name, getattr(self._whole, name))
+            if self._last_snapshot.HasField(name):
+                setattr(head, name, getattr(self._last_snapshot, name))
         parts = levels.encode(0)
         for index, part in enumerate(parts):
             row = BookUpdate.FromString(head.SerializeToString() + part)
@@ -152,10 +152,10 @@ class BookMerger(_Merger):
 
 
 class MessageMerger(_Merger):
-    """For quotes and the other kinds whose rows each stand on their own.
+    """Merges overlapping connections for quotes and other data kinds whose rows are self-contained.
 
     Args:
-        has_sequence: the exchange's sequence tells messages apart. Their times may be only those of receipt.
+        has_sequence: identify messages by the exchange's sequence number, since they may have only a time of receipt.
     """
 
     def __init__(self, within: Range, store: Callable[[bytes], None], *, has_sequence: bool) -> None:
@@ -164,16 +164,16 @@ class MessageMerger(_Merger):
         self._earlier: list[tuple[_Run, Range, Any]] = []
 
     def begin(self) -> None:
-        """The rows of another connection follow."""
-        self._earlier = [(run, self._places(run), run.last) for run in self._runs]
+        """Prepare for the rows of the next connection."""
+        self._earlier = [(run, self._position_range(run), run.last) for run in self._runs]
         for run in self._runs:
             run.repeats_due = sum(self._is_same(one, run.last) for one in run.at_last_time) - 1
         self._run = None
-        self._taken = 0
+        self._previous_number = 0
 
     def add(self, row: Any) -> None:
-        """Take a numbered message."""
-        if not self._is_linked(row.number):
+        """Store a numbered message, unless an earlier connection covers it or it is out of range."""
+        if not self._follows_previous(row.number):
             self._run = None
         place = row.sequence if self._has_sequence else row.timestamp
         for run, places, last in self._earlier:
@@ -192,14 +192,14 @@ class MessageMerger(_Merger):
             self._run = self._new_run(row.timestamp)
             self._run.first_sequence = place
         if row.timestamp == row.received_at < self._run.last_ns:
-            # This connection was the faster one.
+            # This connection received messages sooner than the previous one. Keep the times from going backwards.
             row.timestamp = row.received_at = self._run.last_ns
         if row.timestamp != self._run.last_ns or row.timestamp == row.received_at:
             self._run.at_last_time.clear()
         self._run.at_last_time.append(row)
         self._write(self._run, row)
 
-    def _places(self, run: _Run) -> Range:
+    def _position_range(self, run: _Run) -> Range:
         if self._has_sequence:
             return Range(run.first_sequence, max(run.first_sequence, run.last.sequence) + 1)
         return Range(run.first_ns, run.last_ns + 1)

@@ -37,7 +37,7 @@ def connection_class(exchange: str) -> type[CapturedConnection] | None:
 
 
 class PlainFormat:
-    """Reads one connection after another. Each may carry many markets and kinds."""
+    """Parses another program's capture, one connection at a time. Each may carry many markets and data kinds."""
 
     def __init__(self, options: CaptureOptions, sink: CaptureSink) -> None:
         self._options = options

@@ -37,16 +37,16 @@ from relay.protocol.v1.book_pb2 import Quote
 __all__ = ["RawFormat"]
 
 _RESUBSCRIBE_NS = 2 * SECOND_NS
-"""For this long after a request, messages may still belong to the old subscription, so a gap may follow them."""
+"""For this long after a resubscription, messages may be from the old subscription, so a gap may follow them."""
 
 
 class RawFormat:
-    """Gives each part to the reader of its ticker and kind."""
+    """Parses raw messages: passes each unbroken part of a connection to the reader of its ticker and data kind."""
 
     def __init__(self, sink: CaptureSink) -> None:
         self._sink = sink
-        self._readers: dict[tuple[str, str], _Parts] = {}
-        self._current: _Parts | None = None
+        self._readers: dict[tuple[str, str], _FeedReader] = {}
+        self._current: _FeedReader | None = None
 
     def take(self, line: CaptureLine) -> bool:
         """Parse a line; return whether it is a note or belongs to a part of raw messages."""
@@ -58,7 +58,7 @@ class RawFormat:
         return self._current is not None or line.arrow == NOTE
 
     def end(self) -> None:
-        """Report the time that the parts have proved, and forget them."""
+        """Report the time ranges that the readers have proved complete, and discard the readers."""
         for reader in self._readers.values():
             reader.end()
         self._readers = {}
@@ -70,14 +70,14 @@ class RawFormat:
         kind = note["source"]["kind"]
         key = str(listing.ticker), kind
         if key not in self._readers:
-            make = _READERS.get(kind, _MessageParts)
+            make = _READERS.get(kind, _MessageReader)
             self._readers[key] = make(listing, kind, side, Range(note["start_ns"], note["end_ns"]), self._sink)
         self._current = self._readers[key]
         self._current.begin(listing, side, note["stream"], time_ns)
 
 
-class _Parts(ABC):
-    """Reads all parts of one ticker and kind."""
+class _FeedReader(ABC):
+    """The base reader of one ticker and data kind, across all unbroken parts of its connections."""
 
     def __init__(self, listing: Listing, kind: str, side: RecordedSide, within: Range, sink: CaptureSink) -> None:
         self._listing = listing
@@ -117,7 +117,7 @@ class _Parts(ABC):
 
     @abstractmethod
     def end(self) -> None:
-        """Report the proved time, after the last part."""
+        """Report the time ranges that are complete, after the last part has been read."""
 
     def _on_event(self, event: FeedEvent) -> None:
         if isinstance(event, BadMessage):
@@ -158,10 +158,10 @@ class _Parts(ABC):
     def _interrupt(self, reason: str) -> None: ...
 
     def _on_answer_or_note(self, line: CaptureLine, note: Mapping[str, Any]) -> None:  # noqa: B027
-        """Take a REST answer, or a note of the live feed."""
+        """Handle a recorded REST response, or a note that the live feed wrote."""
 
 
-class _TradeParts(_Parts):
+class _TradeReader(_FeedReader):
     def __init__(self, listing: Listing, kind: str, side: RecordedSide, within: Range, sink: CaptureSink) -> None:
         super().__init__(listing, kind, side, within, sink)
         self._trades = OfflineTrades(self._ticker, sink, SeenTrades(), within=within, may_overlap=True)
@@ -182,7 +182,7 @@ class _TradeParts(_Parts):
         self._trades.on_trades(event, None if self._listing.unit.is_base else self._listing.unit)
 
 
-class _BookParts(_Parts):
+class _BookReader(_FeedReader):
     def __init__(self, listing: Listing, kind: str, side: RecordedSide, within: Range, sink: CaptureSink) -> None:
         super().__init__(listing, kind, side, within, sink)
         self._merger = BookMerger(within, partial(sink.on_row, self._ticker, kind))
@@ -191,7 +191,8 @@ class _BookParts(_Parts):
 
     def begin(self, listing: Listing, side: RecordedSide, stream: str, time_ns: int) -> None:
         super().begin(listing, side, stream, time_ns)
-        # A live feed fetches no snapshot for a replacement connection, so the book continues; its sequence shows a gap.
+        # A live feed fetches no new REST snapshot for a replacement connection, so such a book is kept. Its sequence
+        # numbers reveal any gap.
         if stream != self._stream or self._sync.fetch is None:
             self._merger.begin()
             self._book = self._new_book()
@@ -221,7 +222,7 @@ class _BookParts(_Parts):
             self._book.restore(StoredBook.from_note(note, line.time_ns))
         elif line.arrow == ANSWER and (fetch := self._sync.fetch) is not None:
             if (shallow := self._sync.shallow) is not None and shallow.has_asked(line.url):
-                # The ordinary fetch would take the few levels of a shallow snapshot for the whole book.
+                # The ordinary fetch would mistake the few levels of a shallow snapshot for the whole book.
                 fetch = shallow.fetch
             if (snapshot := self._side.fetched(fetch, self._listing, line)) is None:
                 self._count("answers that are no snapshot")
@@ -229,7 +230,7 @@ class _BookParts(_Parts):
                 self._book.on_fetched(snapshot)
 
 
-class _MessageParts(_Parts):
+class _MessageReader(_FeedReader):
     """Reads derivative tickers, liquidations and quotes, including the quotes that are derived from a book."""
 
     def __init__(self, listing: Listing, kind: str, side: RecordedSide, within: Range, sink: CaptureSink) -> None:
@@ -286,4 +287,4 @@ class _MessageParts(_Parts):
             self._messages.polled.on_polled(polled, line.time_ns)
 
 
-_READERS: Mapping[str, type[_Parts]] = {TICK.name: _TradeParts, BOOK.name: _BookParts}
+_READERS: Mapping[str, type[_FeedReader]] = {TICK.name: _TradeReader, BOOK.name: _BookReader}

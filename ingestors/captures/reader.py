@@ -48,10 +48,12 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
 
 def _lines(path: Path) -> Iterable[bytes]:
     content = FileContent(path)
-    return as_capture(_own_lines(content), _collected_from) if is_collector_file(content.head) else _own_lines(content)
+    return (
+        as_capture(_file_lines(content), _collected_from) if is_collector_file(content.head) else _file_lines(content)
+    )
 
 
-def _own_lines(content: FileContent) -> Iterator[bytes]:
+def _file_lines(content: FileContent) -> Iterator[bytes]:
     with content.open() as file:
         while line := file.readline(_LINE_BYTES_MAX):
             if len(line) == _LINE_BYTES_MAX:
@@ -65,7 +67,7 @@ def _collected_from(head: bytes) -> Addresses | None:
 
 
 class _Reader:
-    """Gives each line to its format. One file may hold both."""
+    """Passes each line to ``RawFormat`` or ``PlainFormat``. One file may contain both formats."""
 
     def __init__(self, options: CaptureOptions, sink: CaptureSink) -> None:
         self._raw = RawFormat(sink)

@@ -1,4 +1,4 @@
-"""Today's adapter for a recorded stream, on a host that only repeats the recorded answers."""
+"""Runs the current adapter on a recorded stream, with a fake host that replays the recorded REST responses."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class RecordedSide:
             raise SettingsError(f"expected an adapter for {source['kind']} of {name}, found none; install its package")
         fields = definition.settings.model_fields
         values = {key: value for key, value in source["settings"].items() if key in fields}
-        # A channel that needs a key asks for one, although it is never sent.
+        # Supply dummy secrets: some channels require an API key, although nothing is sent here.
         values |= {key: "unused" for key, field in fields.items() if field.annotation is SecretStr}
         config = ExchangeConfig(name, definition.settings.model_validate(values))
         self._answers: dict[str, bytes] = {}
@@ -52,7 +52,7 @@ class RecordedSide:
         self.live = self._open()
 
     def polled(self, listing: Listing, answer: CaptureLine) -> Any:
-        """Return the fields of a state that only REST has, or None. A poll may need several answers."""
+        """Run the adapter's REST poll on a recorded response; return its fields, or None if it needs more responses."""
         # Use a new poll each time, because a poll remembers that an answer was missing.
         ordering = self._open().ordering
         if isinstance(ordering, SteadyState) and ordering.poll is not None:
@@ -72,7 +72,7 @@ class RecordedSide:
         raise SettingsError("expected an adapter whose requests wait only for their host, found one that waits")
 
     async def get(self, path: str, *_arguments: object, **_options: object) -> JsonResponse:
-        """Stands in for :meth:`HostClient.get`."""
+        """Return the latest recorded response for a path, in place of :meth:`HostClient.get`."""
         for known, body in reversed(self._answers.items()):
             if known.endswith(path):
                 return JsonResponse(decode_json(body), {})

@@ -1,4 +1,4 @@
-"""Collects raw messages on the event loop, as the lines of a capture. Nothing here waits, and nothing is per frame."""
+"""Collects raw messages on the event loop as capture lines. It never blocks, and works per read, not per frame."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ _T = TypeVar("_T")
 
 
 class RawBlock(NamedTuple):
-    """What a stream has collected.
+    """The capture lines that one ``RawStream`` has collected between two flushes.
 
     Attributes:
-        parts: of its text.
+        parts: the byte strings that make up the block's text.
         markets: the lines that describe the stream. It is the same object for as long as they do not change.
     """
 
@@ -44,12 +44,12 @@ class RawBlock(NamedTuple):
 
 
 class RawStream:
-    """The connections of one exchange, segment and kind.
+    """Collects the raw messages of all connections of one exchange, segment and data kind.
 
     Args:
         name: unique in the process.
-        url: of the socket. Only its host is kept, because a provider's path may be a key.
-        source: what a reader must know to make the same protocol; no secrets.
+        url: the socket's URL. Only its host is kept, because a provider's path may contain a key.
+        source: the settings from which a reader rebuilds the same protocol, without secrets.
         on_full: called when the block is full and :meth:`take` is due.
     """
 
@@ -78,25 +78,25 @@ class RawStream:
         self._markets: tuple[bytes, ...] = ()
 
     def add(self, listing: Listing) -> None:
-        """A market is subscribed."""
+        """Add a newly subscribed market to the stream's description."""
         ticker = str(listing.ticker)
         self._listed[ticker] = self._note({"market": ticker, "symbols": _symbols(listing), "listing": listing})
         self._removed.discard(ticker)
         self._markets = ()
 
     def remove(self, ticker: str) -> None:
-        """A market is unsubscribed."""
+        """Remove an unsubscribed market from the stream's description, after the next block."""
         self._removed.add(ticker)
 
     def opened(self, number: int, path: str) -> RawConnection:
         """Return the recorder of a new connection."""
-        connection = RawConnection(self, number, f"{self._origin}{_clean(path)}#{self._exchange}")
+        connection = RawConnection(self, number, f"{self._origin}{_mask_secrets(path)}#{self._exchange}")
         connection.put(line_of(connection.url, CONNECTED, self.wall_ns()))
         self._connections.append(connection)
         return connection
 
     def keeping(self, fetch: Callable[_P, Awaitable[_T]]) -> Callable[_P, Awaitable[_T]]:
-        """Return a function like the given one, whose REST answers are kept. A listing among its arguments is noted."""
+        """Wrap ``fetch`` so that its REST responses are recorded, under the ticker of its ``Listing`` argument."""
 
         async def fetch_and_keep(*arguments: _P.args, **options: _P.kwargs) -> _T:
             ticker = next((str(one.ticker) for one in arguments if isinstance(one, Listing)), "")
@@ -113,7 +113,7 @@ class RawStream:
         return fetch_and_keep
 
     def take(self) -> RawBlock | None:
-        """Return what has come since the last call, if anything has."""
+        """Return the lines collected since the last call as a block, or None if there are none."""
         now_ns = self.wall_ns()
         # The wall clock may have been set back.
         first_ns, last_ns = sorted((self._since_ns, now_ns))
@@ -145,23 +145,23 @@ class RawStream:
 class RawConnection:
     """The lines of one connection since the last block. Each begins with a line break."""
 
-    __slots__ = ("_heard_ns", "_parts", "_stream", "has_ended", "number", "opened_ns", "size_bytes", "url")
+    __slots__ = ("_last_frame_ns", "_parts", "_stream", "has_ended", "number", "opened_ns", "size_bytes", "url")
 
     def __init__(self, stream: RawStream, number: int, url: str) -> None:
         self._stream = stream
         self._parts: list[bytes] = []
-        self._heard_ns = stream.wall_ns()
-        self.opened_ns = self._heard_ns
+        self._last_frame_ns = stream.wall_ns()
+        self.opened_ns = self._last_frame_ns
         self.number = number
         self.url = url
         self.size_bytes = 0
         self.has_ended = False
 
     def received(self, messages: list[bytes], received_ns: int) -> None:
-        """Take the messages of one read."""
-        if received_ns - self._heard_ns > SILENCE_NS:
+        """Append the messages of one socket read."""
+        if received_ns - self._last_frame_ns > SILENCE_NS:
             self.heard(received_ns)
-        self._heard_ns = received_ns
+        self._last_frame_ns = received_ns
         whole = b"".join(messages)
         if _LINE_BREAK in whole or not (whole.isascii() or _is_text(whole)):
             messages = list(map(one_line, messages))
@@ -175,22 +175,22 @@ class RawConnection:
             stream.on_full()
 
     def heard(self, received_ns: int) -> None:
-        """A frame came, such as the answer to a ping."""
-        if (silent_ns := received_ns - self._heard_ns) > SILENCE_NS:
+        """Record the arrival of a frame, such as a pong, and add a note if it ends a long silence."""
+        if (silent_ns := received_ns - self._last_frame_ns) > SILENCE_NS:
             self.put(line_of(self.url, NOTE, received_ns, b'{"silent_ns":%d}' % silent_ns))
-        self._heard_ns = received_ns
+        self._last_frame_ns = received_ns
 
     def sent(self, data: bytes) -> None:
-        """A message goes out."""
+        """Append a message that was sent to the exchange."""
         self.put(line_of(self.url, SENT, self._stream.wall_ns(), one_line(data)))
 
     def ended(self, reason: str) -> None:
-        """Nothing more comes."""
+        """Record that the connection has ended, and why."""
         self.note({"ended": reason})
         self.has_ended = True
 
     def note(self, fields: Mapping[str, Any]) -> None:
-        """Add what the messages do not show."""
+        """Append a note about an event that the messages themselves do not show."""
         self.put(line_of(self.url, NOTE, self._stream.wall_ns(), msgspec.json.encode(fields)))
 
     def put(self, line: bytes) -> None:
@@ -200,7 +200,7 @@ class RawConnection:
         self._stream.room_bytes -= len(line) + 1
 
     def take(self) -> list[bytes]:
-        """Return the parts of its lines, and forget them."""
+        """Remove and return the buffered lines, as byte strings to be concatenated."""
         parts = self._parts
         self._parts = []
         self.size_bytes = 0
@@ -208,7 +208,10 @@ class RawConnection:
 
 
 def watch_answers(gate: HostGate) -> None:
-    """Pass a host's answers to :meth:`RawStream.keeping`. Those to other requests, such as candles, are not kept."""
+    """Keep the host's responses to requests made under :meth:`RawStream.keeping`.
+
+    Other responses, such as candles, are not kept.
+    """
 
     def on_answer(url: str, body: bytes) -> None:
         if (keep := _LISTENER.get()) is not None:
@@ -216,7 +219,7 @@ def watch_answers(gate: HostGate) -> None:
             address = without_credentials(url)
             if base_url and address.startswith(base_url):
                 address = _origin(base_url) + address.removeprefix(base_url)
-            keep(_clean(address), body)
+            keep(_mask_secrets(address), body)
 
     gate.on_answer = on_answer
 
@@ -226,12 +229,12 @@ def _origin(url: str) -> str:
     return f"{parts.scheme}://{parts.netloc}"
 
 
-def _clean(url: str) -> str:
+def _mask_secrets(url: str) -> str:
     return _SECRET_VALUE.sub(r"\1***", url).replace(" ", "%20")
 
 
 def _symbols(listing: Listing) -> list[str]:
-    """Return the names by which a message may mean a market."""
+    """Return the symbols under which a market may appear in the exchange's messages."""
     if listing.socket_symbol:
         return sorted({listing.socket_symbol, listing.exchange_id})
     return sorted({listing.native_symbol, listing.ticker.symbol})

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 __all__ = ["LONG_FETCH_REQUESTS", "ArchiveError", "ArchiveFile", "ArchivedBars", "FileArchive"]
 
 LONG_FETCH_REQUESTS = 100
-"""A fetch of so many requests mentions an archive that is switched off."""
+"""A fetch that needs this many requests advises the user to switch on the exchange's archive."""
 
 
 class ArchiveError(Exception):
@@ -23,7 +23,7 @@ class ArchiveError(Exception):
 
 
 class ArchiveFile(NamedTuple):
-    """A file, and the time that it should hold.
+    """An archive file and the time range that it should contain.
 
     Attributes:
         parts: smaller files with the same content, in case this one fails.
@@ -35,10 +35,10 @@ class ArchiveFile(NamedTuple):
 
 
 class ArchivedBars(Protocol):
-    """The candles of one job."""
+    """Reads the candles of one fetch job from archive files."""
 
     async def page(self, wanted: BarsWanted) -> BarsPage | None:
-        """Return what the API would answer; None where the files do not have every row of it."""
+        """Return the page that the API would return, or None if the files lack any of its rows."""
 
 
 class FileArchive(Protocol):
@@ -46,20 +46,20 @@ class FileArchive(Protocol):
 
     @property
     def source(self) -> str:
-        """What its rows are stored as coming from: ``archive:NAME``."""
+        """The source name that is stored with the archive's rows: ``archive:NAME``."""
 
     def trade_files(self, listing: Listing, within: Range, *, now_ns: int) -> Sequence[ArchiveFile]:
         """Return the files that are worth downloading for a range, ascending."""
 
     def trades(self, listing: Listing, file: ArchiveFile) -> AsyncGenerator[TradeColumns, None]:
-        """Yield a file's trades in its order.
+        """Yield a file's trades in file order.
 
         Raises:
-            ArchiveError: also after some trades.
+            ArchiveError: the file is absent or damaged. Some trades may already have been yielded.
         """
 
     def bars(self, listing: Listing, within: Range, *, now_ns: int) -> ArchivedBars:
         """Return the candles for a job that fetches a range."""
 
     async def check(self, listing: Listing, *, now_ns: int) -> str:
-        """Ask with one small request for a file that should exist; return its name, or raise ``PeerError``."""
+        """Probe a file that should exist with one small request; return its name, or raise ``PeerError``."""

@@ -1,4 +1,4 @@
-"""What an exchange's ``capture.py`` provides: how one recorded connection reaches the adapter's own parsers."""
+"""The base class for each exchange's ``capture.py``, which passes captured messages to the adapter's parsers."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from relay.model.tickers import parse_ticker
 __all__ = ["CapturedConnection", "captured_tick"]
 
 _CHANNEL_KEYS = (b"e", b"topic", b"channel", b"type")
-_WITHOUT_DATA = ("subscri", "heartbeat", "status", "pong", "error", "test_request")
-"""How the names of the channels begin that only concern the connection."""
+_CONTROL_CHANNEL_PREFIXES = ("subscri", "heartbeat", "status", "pong", "error", "test_request")
+"""Name prefixes of the channels that carry control messages rather than market data."""
 
 
 def captured_tick(trade: LiveTrade, unit: AmountUnit | None, *, has_id: bool) -> CapturedTick:
-    """Return a parsed trade with all that a feed stores of it."""
+    """Convert a parsed trade to a tick with all the fields that a live feed would store."""
     price = from_scaled(trade.price, trade.price_decimals)
     amount = from_scaled(trade.amount, trade.amount_decimals)
     return CapturedTick(
@@ -44,17 +44,17 @@ def captured_tick(trade: LiveTrade, unit: AmountUnit | None, *, has_id: bool) ->
 
 
 class CapturedConnection(ABC):
-    """One connection of a capture. The module names its class ``CONNECTION``.
+    """Parses one connection of a capture. An exchange's ``capture.py`` exports its subclass as ``CONNECTION``.
 
     Args:
         names: tickers by the exchange's symbols, shared by the capture's connections.
 
     Attributes:
-        is_fetched: its books' snapshots are REST answers.
+        is_fetched: whether book snapshots are fetched by REST.
         has_quotes_from_books: the exchange has no channel for quotes.
-        sequencers: of the kinds that come as ``Messages``.
-        has_trade_ids: false once a trade has come without one.
-        units: by ticker, as the capture's market lists state them.
+        sequencers: a sequencer factory for each data kind whose events are ``Messages``.
+        has_trade_ids: false once a trade without an id has been read.
+        units: the unit of amounts by ticker, from the capture's market lists.
         parsed_count: how often a message was given to a protocol.
     """
 
@@ -79,11 +79,11 @@ class CapturedConnection(ABC):
 
     @classmethod
     def collected_from(cls, head: bytes) -> Addresses | None:  # noqa: ARG003
-        """Return where the first messages in a file of hftbacktest's collector came from; None if from elsewhere."""
+        """Infer the source URLs from the start of an hftbacktest collector file; None if it is another exchange's."""
         return None
 
     def needs_unit(self, ticker: str) -> bool:  # noqa: ARG002
-        """Return whether only a market list tells what a ticker's amounts count."""
+        """Return whether the unit of a ticker's amounts is known only from a market list."""
         return False
 
     @abstractmethod
@@ -98,13 +98,13 @@ class CapturedConnection(ABC):
         """Return a ticker, which may be empty, and the name under which to count a message that no protocol reads.
 
         Returns:
-            None if it has no market data.
+            None if the message has no market data.
         """
         name = next(filter(None, (head_text(text, key) for key in _CHANNEL_KEYS)), "")
         is_answer = head_text(text, b"event") or head_text(text, b"method").endswith("subscribe")
-        if not name or is_answer or name.startswith(_WITHOUT_DATA):
+        if not name or is_answer or name.startswith(_CONTROL_CHANNEL_PREFIXES):
             return None
-        # The last part names the market.
+        # Drop the last part of the channel name, which is the market's symbol.
         return "", f"messages of the channel {(name.rpartition('.')[0] or name)[:40]}"
 
     @abstractmethod
@@ -114,7 +114,7 @@ class CapturedConnection(ABC):
     def parsed(
         self, kind: str, make: Callable[[], LiveProtocol], symbols: Iterable[str], text: bytes, received_ns: int
     ) -> Iterator[tuple[str, FeedEvent]]:
-        """Yield what a protocol reads in a message, once its markets are subscribed. Each ``make`` is called once."""
+        """Subscribe a protocol to ``symbols`` and yield its events for a message. Each ``make`` is called only once."""
         self.parsed_count += 1
         protocol = self._protocols.get(make) or self._protocols.setdefault(make, make())
         for symbol in symbols:

@@ -55,7 +55,7 @@ class ChannelProtocol(ABC):
             return (BadMessage(scale.ticker if scale else "", f"unreadable message: {error}; {excerpt(data)}"),)
         first = events[0] if self._silent and events else None
         if type(first) is Messages and first.ticker in self._silent:
-            # The state may come before the acknowledgement, and is not repeated.
+            # Treat the first data as the acknowledgement: the current state may precede that, and is not repeated.
             self._silent.discard(first.ticker)
             return [Subscribed(first.ticker), *events]
         return events
@@ -81,7 +81,7 @@ def side_of(text: str, buy: str, sell: str) -> bool:
     """Return whether a side is the word for buying.
 
     Raises:
-        ValueError: it is neither word.
+        ValueError: ``text`` equals neither ``buy`` nor ``sell``.
     """
     if text != buy and text != sell:  # noqa: PLR1714 - called for every trade
         raise ValueError(f"expected the side {buy} or {sell}, got {text[:20]!r}")

@@ -1,4 +1,4 @@
-"""What an exchange's folder provides to the registry, and what it is given."""
+"""The definition that each exchange's package provides, and the context from which its adapters are built."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ __all__ = [
 
 @dataclass(frozen=True)
 class AdapterContext(Generic[SettingsT]):
-    """What an adapter is built from; ``transport`` replaces the network in tests."""
+    """The settings and services from which an adapter is built; ``transport`` replaces the network in tests."""
 
     config: ExchangeConfig[SettingsT]
     clock: Clock
@@ -76,7 +76,7 @@ class AdapterContext(Generic[SettingsT]):
 
 
 class RestSide(NamedTuple):
-    """An exchange's REST adapter, its gate, and its HTTP client, which is None when the adapter brings its own."""
+    """An exchange's REST adapter, its ``HostGate``, and its HTTP client (None if the adapter has its own)."""
 
     adapter: ExchangeAdapter
     gate: HostGate
@@ -84,10 +84,10 @@ class RestSide(NamedTuple):
 
 
 class ConsecutiveIds(NamedTuple):
-    """The ordering of trades whose ids count up by one: a missing id is a gap, which ``filler`` fetches.
+    """The ordering of trades with consecutive ids: a missing id is a gap, which ``filler`` fetches.
 
     Attributes:
-        dialect, symbol_of: aliases of those of :class:`LiveSide`.
+        dialect, symbol_of: an alternative place to declare these fields of :class:`LiveSide`.
     """
 
     filler: LiveFiller
@@ -96,7 +96,7 @@ class ConsecutiveIds(NamedTuple):
 
 
 class LocalNumbers(NamedTuple):
-    """The ordering of trades whose ids do not count up: the feed numbers them.
+    """The ordering of trades whose ids are not consecutive: the feed numbers the trades itself.
 
     Attributes:
         recent: fetches the newest trades, oldest first and without a hole.
@@ -111,10 +111,10 @@ class LocalNumbers(NamedTuple):
 
 
 class ShallowSnapshots(NamedTuple):
-    """Cheap snapshots of few levels, from which quiet books start while many wait.
+    """Cheap snapshots with few levels, which quiet books use while many books are waiting for a snapshot.
 
     Attributes:
-        has_asked: returns whether a recorded URL is that of such a request.
+        has_asked: returns whether a recorded URL is a request for a shallow snapshot.
     """
 
     fetch: Callable[[Listing], Awaitable[BookChange]]
@@ -125,12 +125,12 @@ class ShallowSnapshots(NamedTuple):
 
 @dataclass(frozen=True)
 class BookSync:
-    """The ordering of a protocol that returns ``BookChange`` events. For the kind "quote", the book gives the quotes.
+    """The ordering of a protocol that returns ``BookChange`` events. A quote feed derives its quotes from the book.
 
     Attributes:
-        fetch: gets a snapshot by REST. Without it, one comes on the stream after each subscription.
-        weight: of that request.
-        turns: of all books that use this ordering.
+        fetch: gets a snapshot by REST; None if the stream sends a snapshot after each subscription.
+        weight: the rate limit weight of a snapshot request.
+        turns: schedules the snapshot requests of all books that use this ordering.
     """
 
     fetch: Callable[[Listing], Awaitable[BookChange]] | None = None
@@ -148,7 +148,7 @@ class SteadyState:
     """The ordering ``Merged``, for a channel that sends every few seconds: its silence is a fault.
 
     Attributes:
-        poll: gets the fields that only REST has. They go out with the channel's next message.
+        poll: gets the fields that only REST has. They are published with the channel's next message.
     """
 
     poll: Callable[[Listing], Awaitable[Any]] | None = None
@@ -158,13 +158,13 @@ class SteadyState:
 
 
 class BestPrices(NamedTuple):
-    """How REST gives the present best levels, by which a mute channel of quotes or books is told from a quiet market.
+    """A REST source of best bids and asks, used to distinguish a mute quote or book channel from a quiet market.
 
     Attributes:
         fetch: returns the quotes of those markets that the exchange has.
-        markets_max: of one request; None for any number.
-        pause_ns: between two requests, beside what the host's budget imposes.
-        has_amounts: REST and the channel of quotes both follow the exact amounts.
+        markets_max: the most markets in one request; None for any number.
+        pause_ns: the pause between two requests, in addition to the host's rate budget.
+        has_amounts: whether REST and the quote channel both report exact amounts, so that they can be compared.
     """
 
     fetch: Callable[[Sequence[Listing]], Awaitable[Sequence[Quote]]]
@@ -202,11 +202,11 @@ class LiveSide(NamedTuple):
         ordering: how the feed is ordered and repaired: :class:`ConsecutiveIds` or :class:`LocalNumbers` for ticks,
             :class:`BookSync` for books, and for other kinds the class of a sequencer, such as ``Latest``.
         feed: names the exchange's channel on the status page.
-        advice: what else helps if the host blocks this location.
+        advice: extra advice for the user if the host blocks this location.
         sends_changes_only: a new subscription gets no present state, so a quiet market sends nothing at all.
         dialect: the accelerator's parser for these messages, if it has one.
-        symbol_of: how those messages name a market.
-        is_sequenced: one sequence counts all messages of a connection, so one market's cannot be read alone.
+        symbol_of: returns a market's symbol in the socket's messages, for the accelerator's parser.
+        is_sequenced: all messages of a connection share one sequence, so one market's cannot be read separately.
     """
 
     url_setting: str
@@ -222,7 +222,7 @@ class LiveSide(NamedTuple):
 
     @property
     def native_parser(self) -> tuple[str, Callable[[Listing], str]]:
-        """``dialect`` and ``symbol_of``, wherever they are declared."""
+        """The accelerator's ``dialect`` and ``symbol_of``: the ordering's if it declares them, else this object's."""
         has_alias = isinstance(self.ordering, ConsecutiveIds) and self.ordering.dialect
         owner = cast("ConsecutiveIds", self.ordering) if has_alias else self
         return owner.dialect, owner.symbol_of
@@ -234,19 +234,20 @@ class ExchangeDefinition(Generic[SettingsT]):
 
     Attributes:
         settings: the model of ``[ingestor.exchange.NAME]``.
-        live: by data kind, such as "tick"; each is given the host that ``open_rest`` returned.
-        best_prices: is given that host and the adapter. Without it, their connection alone proves quotes quiet.
-        past: by data kind, its sources of past rows, the cheapest first. Those of ticks come before ``past_side``.
+        live: opens the live side of each data kind, such as "tick", given the host that ``open_rest`` returned.
+        best_prices: opens the REST source of best prices, given the host and the adapter. Without one, a working
+            connection is the only evidence that quotes are unchanged.
+        past: opens each data kind's sources of past rows, cheapest first. Tick sources are tried before ``past_side``.
         unlisted_past: further archives, for markets that are no longer listed.
-        historical_slots: history jobs at once, by default.
-        open_past: only for an exchange with an archive. Otherwise the filler of its ticks serves past trades, if it
-            is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
+        historical_slots: the default number of concurrent history jobs.
+        open_past: opens the source of past trades for an exchange with an archive. Without it the tick filler serves
+            past trades, if it is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
         busy_symbol: a market that trades all the time, for ``relay doctor --live``.
-        open_stream: serves trades where ``live`` does not; is given the adapter.
+        open_stream: opens a trade stream, given the adapter, if ``live`` does not serve trades.
         segments: parts of the exchange with other sockets or another host, by lower-case name. One whose ``open_rest``
             is the exchange's own function shares its adapter, market list and budget.
         segment_of: names the segment that serves a ticker; empty for this definition itself.
-        is_listed: of a segment with a host of its own: whether its markets are listed with these settings.
+        is_listed: for a segment with its own host, returns whether its markets are listed under these settings.
     """
 
     settings: type[SettingsT]

@@ -26,9 +26,9 @@ def make_derivative(
     A price or an open interest of zero is an exchange's placeholder, and removes the field too.
 
     Args:
-        time_ns: the exchange's, or 0.
-        funding_time_ns: the coming settlement.
-        open_interest: of one side, in the market's unit of amount.
+        time_ns: the exchange's timestamp, or 0 if it sends none.
+        funding_time_ns: the time of the next settlement.
+        open_interest: one side's open positions, in the market's unit of amount.
 
     Raises:
         ValueError: a number is invalid.

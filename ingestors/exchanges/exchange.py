@@ -32,13 +32,13 @@ class _Settings(Protocol):
 
 
 class Exchange:
-    """An adapter with what all jobs of the exchange share.
+    """An exchange's adapter, and the state that all jobs of that exchange share.
 
     Args:
-        host: its HTTP client; None when the adapter brings its own.
+        host: the exchange's HTTP client; None if the adapter has its own.
         settling: overrides the exchange's default settling times.
-        gate: of its host, for limits that the broker sets.
-        past: its past trades and its archive.
+        gate: the host's rate limiter, to which the broker's limits are applied.
+        past: the source of past trades, including the archive.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class Exchange:
         self.sources: dict[str, list[PastSource]] = {} if past is None else {TICK.name: [past]}
         """The sources of past rows by data kind, cheapest first."""
         self.unlisted_sources: dict[str, Sequence[PastSource]] = {}
-        """Those that serve only markets that are no longer listed."""
+        """Further sources of past rows by data kind, used only for markets that are no longer listed."""
         self.settling = settling or definition_of(adapter.capabilities.exchange).settling
         self.adapter = adapter
         self.host = host
@@ -66,7 +66,7 @@ class Exchange:
         """The budgets by socket host, which the connections of all kinds and segments share."""
         self.is_listed = True
         self.timeouts = 0
-        """How often it was too slow for :func:`~ingestors.fetch.segments.ask_segments`."""
+        """How often this exchange or segment has timed out in :func:`~ingestors.fetch.segments.ask_segments`."""
         self._server_ns = 0
 
     def of(self, ticker: str) -> Exchange:
@@ -74,7 +74,7 @@ class Exchange:
         return self.segments.get(segment_of(ticker), self) if self.segments else self
 
     def learn_from(self, request: DataRequest) -> None:
-        """Record the stored names that come with a job."""
+        """Record the mapping from stored tickers to native symbols that a job's request carries."""
         self.learn([StoredName(one.ticker, one.native_symbol, one.is_alias) for one in request.names])
 
     def learn(self, names: Sequence[StoredName]) -> None:

@@ -21,11 +21,11 @@ _NEED = ContextVar("need", default=Need.FETCH)
 
 
 class HostGate:
-    """Every request to a host passes :meth:`admit`, and every outcome :meth:`check`.
+    """A host's rate limiter. Call :meth:`admit` before every request, and :meth:`check` with its outcome.
 
     Args:
-        name: of the exchange; the prefix of its counters.
-        budget: shared by all slots.
+        name: the exchange's name, which prefixes its counters.
+        budget: the rate budget, shared by all slots.
         setting: the setting that holds the host's URL; empty when there is none.
     """
 
@@ -35,8 +35,8 @@ class HostGate:
         self._counters = counters
         self._setting = setting
         self.plan = RequestPlan(budget)
-        self._parked: dict[Ticket, asyncio.Event] = {}
-        self._unexplained = Counter[str]()
+        self._waiters: dict[Ticket, asyncio.Event] = {}
+        self._unexplained_403s = Counter[str]()
         self.budget = budget
         self.host = name
         self.url = ""
@@ -46,7 +46,7 @@ class HostGate:
         """Called with the URL and body of every answer."""
 
     async def admit(self, weight: int) -> None:
-        """Wait for the budget, in the class that :func:`needed_as` has set.
+        """Wait until the rate budget allows a request, in the priority class that :func:`needed_as` has set.
 
         Raises:
             ExchangeError: BANNED, without a request, for as long as a ban lasts.
@@ -57,31 +57,34 @@ class HostGate:
                 self._counters.add(f"{self._name}.waits")
             while wait_ns != 0:
                 if wait_ns is None:
-                    await self._parked.setdefault(ticket, asyncio.Event()).wait()
+                    await self._waiters.setdefault(ticket, asyncio.Event()).wait()
                 else:
                     await self._clock.sleep_ns(wait_ns)
                 wait_ns = self._wait_ns(ticket)
             self.plan.take(ticket, self._clock.monotonic_ns())
         finally:
-            self._parked.pop(ticket, None)
+            self._waiters.pop(ticket, None)
             self.plan.remove(ticket, self._clock.monotonic_ns())
-            self._wake_firsts()
+            self._wake_queue_heads()
 
     def check(self, outcome: CallOutcome, endpoint: str = "") -> None:
-        """Apply an outcome to the whole host.
+        """Update the host's back-off, ban and block state from a request's outcome.
 
         Raises:
             ExchangeError: unless the outcome is OK.
         """
         now_ns = self._clock.monotonic_ns()
-        # Counted for the host ("") and for the endpoint, which a firewall may refuse while the others answer.
+        # Unexplained 403s are counted for the host ("") and for the endpoint, because a firewall may block a single
+        # endpoint.
         scopes = {"", endpoint}
         if not outcome.is_unexplained_403:
             for scope in scopes:
-                del self._unexplained[scope]
+                del self._unexplained_403s[scope]
         elif not self.budget.is_paused(now_ns):
-            self._unexplained.update(scopes)
-        if outcome.kind is OutcomeKind.BLOCKED or any(self._unexplained[one] > UNEXPLAINED_403_MAX for one in scopes):
+            self._unexplained_403s.update(scopes)
+        if outcome.kind is OutcomeKind.BLOCKED or any(
+            self._unexplained_403s[one] > UNEXPLAINED_403_MAX for one in scopes
+        ):
             outcome = blocked(outcome, host=self.host, setting=self._setting, advice=self.advice)
         elif outcome.is_unreachable and self.advice:
             outcome = replace(outcome, message=f"{outcome.message}; {self.advice}")
@@ -102,15 +105,15 @@ class HostGate:
             raise ExchangeError(CallOutcome(OutcomeKind.BANNED, f"{self.host} has banned this address", banned_ns))
         return self.plan.wait_ns(ticket, now_ns)
 
-    def _wake_firsts(self) -> None:
+    def _wake_queue_heads(self) -> None:
         for first in self.plan.firsts:
-            if (event := self._parked.pop(first, None)) is not None:
+            if (event := self._waiters.pop(first, None)) is not None:
                 event.set()
 
 
 @contextlib.contextmanager
 def needed_as(need: Need) -> Iterator[None]:
-    """Give the requests that are made inside a class. The adapters between need not know of it."""
+    """Set the priority class of all requests inside the ``with`` block, so that adapters need not pass it on."""
     token = _NEED.set(need)
     try:
         yield

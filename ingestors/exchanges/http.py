@@ -35,7 +35,7 @@ _BODY_BYTES_MAX = 128 * 1024 * 1024
 _FALLBACK_NS = 3_600 * SECOND_NS
 """How long the fallback host is used before the main one is tried again."""
 _UNREACHABLE_NS = 300 * SECOND_NS
-"""The same after a failed connect. It is shorter, because such a failure is more often temporary than a block."""
+"""How long the fallback host is used after a failed connect, which is more often temporary than a block."""
 _LARGE_BYTES = 1024 * 1024
 _LOG = structlog.get_logger(__name__)
 
@@ -45,7 +45,7 @@ class Dialect:
     """The exchange-specific rules for reading HTTP answers.
 
     Attributes:
-        body_kind: classifies its error bodies.
+        body_kind: classifies the exchange's error bodies.
         ban_until_ns: reads the end of a ban out of a body; None when there is none.
         used_weight_header: header with the weight used in this minute.
         retry_at_ns: reads the end of a throttle out of a body; None when there is none.
@@ -59,7 +59,7 @@ class Dialect:
 
 @dataclass(frozen=True, slots=True)
 class JsonResponse:
-    """A good answer: decoded body and headers."""
+    """A successful response: its decoded body and its headers."""
 
     json: object
     headers: Mapping[str, str]
@@ -69,10 +69,10 @@ class HostClient:
     """Sends requests to one host.
 
     Args:
-        base_url: of the host, with or without a path.
+        base_url: the host's URL, with or without a path.
         name: prefix of its counters.
-        dialect: how the exchange says what went wrong.
-        budget: shared by all slots.
+        dialect: the rules for reading the exchange's error responses.
+        budget: the rate budget, shared by all slots.
         transport: replaces the network in tests.
         setting: the setting that holds ``base_url``, named when the host blocks us.
         fallback_url: asked instead when the host blocks us or cannot be reached; empty for none.
@@ -106,7 +106,7 @@ class HostClient:
         self._proxy_url = proxy_url
         self._dialect = dialect
         self._clock = clock
-        self._dated_ns: int | None = None
+        self._date_offset_ns: int | None = None
         """The monotonic clock minus the ``Date`` of the last answer."""
         self.fallback_reason = ""
         self.budget = budget
@@ -120,10 +120,10 @@ class HostClient:
         return self._clock.monotonic_ns() < self._fallback_until_ns
 
     def clock_lead_ns(self) -> int:
-        """Return by how much the wall clock is ahead of the host's at most, as the dates of its answers show."""
-        if self._dated_ns is None:
+        """Return an upper bound on how far the local wall clock is ahead of the host's, from its ``Date`` header."""
+        if self._date_offset_ns is None:
             return INT64_MAX
-        return self._clock.wall_ns() - self._clock.monotonic_ns() + self._dated_ns
+        return self._clock.wall_ns() - self._clock.monotonic_ns() + self._date_offset_ns
 
     async def get(
         self,
@@ -139,13 +139,13 @@ class HostClient:
 
         Args:
             path: below the base URL.
-            weight: of the endpoint as documented; the learned one wins.
-            endpoint: name under which its weight is learned and its refusals are counted, else the path.
-            headers: beside the usual ones.
+            weight: the endpoint's documented weight; a weight learned from responses overrides it.
+            endpoint: the name under which the weight is learned and refusals are counted; by default the path.
+            headers: sent in addition to the default headers.
             body: sent as JSON with POST, for an exchange that takes its queries that way.
 
         Raises:
-            ExchangeError: anything but a good answer, classified.
+            ExchangeError: the request failed; the error carries the classified outcome.
         """
         endpoint = endpoint or path
 
@@ -202,7 +202,7 @@ class HostClient:
             is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
             return CallOutcome(OutcomeKind.TRANSIENT, text, is_unreachable=is_unreachable), JsonResponse(None, {})
         if date_ns := http_date_ns(answer.date or ""):
-            self._dated_ns = self._clock.monotonic_ns() - date_ns
+            self._date_offset_ns = self._clock.monotonic_ns() - date_ns
         outcome = classify(
             answer,
             wall_ns=self._clock.wall_ns(),
@@ -259,7 +259,7 @@ class HostClient:
 
 
 def transport_for(url: str, proxy_url: str) -> httpx.AsyncHTTPTransport:
-    """Return the transport to a URL. httpx's own reading of the environment fails on entries for other URLs."""
+    """Return the transport for a URL. The proxy is chosen here, since httpx fails on unrelated proxy variables."""
     proxy = proxy_for(url, proxy_url)
     try:
         is_secure = proxy is not None and proxy.startswith("https")

@@ -1,4 +1,4 @@
-"""Finds a market's first bar at an exchange that answers by windows only: days first, then hours, then minutes."""
+"""Finds a market's first bar at an exchange that serves only time windows: by days, then hours, then minutes."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ class ListingSearch:
         return self._listed_ns.get(symbol)
 
     async def find(self, symbol: str, fetch: Fetch, *, before_ns: int, now: Callable[[], Awaitable[int]]) -> int | None:
-        """Return the first bar's time after ``before_ns``, or that of an earlier one when there is any before it.
+        """Return the time of some bar before ``before_ns`` or, if there is none, of the market's first bar.
 
         Args:
             symbol: native symbol.
             fetch: asks for one window of bars.
-            before_ns: where the empty stretch begins.
-            now: asks the exchange's clock.
+            before_ns: the start of the range in which no bars were found.
+            now: returns the exchange's time.
         """
         listed_ns = self._listed_ns.get(symbol)
         seen_ns = self._seen_ns.get(symbol)
@@ -50,7 +50,7 @@ class ListingSearch:
             return seen_ns
         window_ns = self._window_rows_max * DAY_SECONDS * SECOND_NS
         cursor_ns = align_down_ns(before_ns, DAY_SECONDS)
-        # All the way back, because a market may be suspended for years and listed again.
+        # Search all the way back, because a market may be suspended for years and listed again.
         for end_ns in range(cursor_ns, min(_OPENED_NS, cursor_ns - 1), -window_ns):
             earlier_ns = await _first_ns(fetch, DAY_SECONDS, Range(end_ns - window_ns, end_ns))
             if earlier_ns is not None:
@@ -76,7 +76,7 @@ async def _refine(fetch: Fetch, first_ns: int) -> int:
 async def _first_ns(fetch: Fetch, period_seconds: int, window: Range) -> int | None:
     rows = (window.end_ns - window.start_ns) // (period_seconds * SECOND_NS)
     for _ in range(2):
-        # An empty answer is accepted only when it comes twice.
+        # An empty response is accepted only if a second request confirms it.
         page = await fetch(BarsWanted(period_seconds, window, rows))
         inside = [row.start_ns for row in page.rows if window.start_ns <= row.start_ns < window.end_ns]
         if inside:

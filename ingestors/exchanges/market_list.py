@@ -25,22 +25,22 @@ REFRESH_FLOOR_NS = 60 * SECOND_NS
 """An unknown ticker triggers a new fetch of the list, but at most this often."""
 
 
-_NAMED_MAX = 3
+_NAMES_SHOWN_MAX = 3
 _NOTES_MAX = 2
 _NO_TICKER = "no valid ticker"
 
 
 class LeftOutError(Exception):
-    """A listed market is not offered. The text is the reason, in a word or a few."""
+    """Raised for a market that the exchange lists but the adapter does not support. The text is a brief reason."""
 
 
 class Listings(dict[str, Listing]):
     """Markets by ticker.
 
     Attributes:
-        reasons: by the exchange's name, why a market is listed but not offered.
-        twins: markets that ask for the ticker of an earlier one. :class:`MarketList` gives them another.
-        notes: a sentence for each market that has another name than it would usually get.
+        reasons: why each omitted market is not offered, by the exchange's symbol.
+        twins: markets whose ticker collides with an earlier market's. :class:`MarketList` renames them.
+        notes: an explanation for each market that did not get its usual ticker.
         with_aliases: two tickers of one market can be live at once.
     """
 
@@ -58,7 +58,7 @@ class Listings(dict[str, Listing]):
 
     @property
     def notice(self) -> str:
-        """What is left out and why, and what is renamed; empty when nothing is."""
+        """A summary for the user of the omitted and the renamed markets; empty if there are none."""
         by_reason: dict[str, list[str]] = {}
         for name, reason in self.reasons.items():
             by_reason.setdefault(reason, []).append(name)
@@ -67,12 +67,15 @@ class Listings(dict[str, Listing]):
             sentences.append(f"{len(self.notes) - _NOTES_MAX} more markets have another name than usual")
         if by_reason:
             total = len(self.reasons) + len({one.native_symbol for one in self.values()})
-            groups = ", ".join(f"{len(names)} {reason} ({_first(names)})" for reason, names in by_reason.items())
+            groups = ", ".join(f"{len(names)} {reason} ({_first_names(names)})" for reason, names in by_reason.items())
             sentences.insert(0, f"{len(self.reasons)} of {total} listed markets left out: {groups}")
         return "; ".join(sentences)
 
     def read(self, entries: Iterable[Any], read: Callable[[Any], Listing | None], *, name_key: str) -> None:
-        """Add the entries of an exchange's list; one that cannot be offered is noted under its ``name_key``."""
+        """Add the entries of a market list.
+
+        An unsupported one goes into ``reasons``, named by its field ``name_key``.
+        """
         for entry in entries:
             name = str(entry.get(name_key) if isinstance(entry, dict) else entry)
             try:
@@ -91,9 +94,9 @@ class Listings(dict[str, Listing]):
             self.twins.append(listing)
 
 
-def _first(names: Sequence[str]) -> str:
-    shown = ", ".join(repr(name[:40]) for name in names[:_NAMED_MAX])
-    return f"{shown}, ..." if len(names) > _NAMED_MAX else shown
+def _first_names(names: Sequence[str]) -> str:
+    shown = ", ".join(repr(name[:40]) for name in names[:_NAMES_SHOWN_MAX])
+    return f"{shown}, ..." if len(names) > _NAMES_SHOWN_MAX else shown
 
 
 def read_listings(entries: Sequence[Any], read: Callable[[Any], Listing | None], *, name_key: str) -> Listings:
@@ -115,16 +118,16 @@ class MarketList:
         self._clock = clock
         self._listings: Listings = Listings()
         self._fetched_ns: int | None = None
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._names = MarketNames()
         self._as_listed = Listings()
 
     def learn(self, names: Iterable[StoredName]) -> None:
         """Record which markets the stored tickers refer to."""
         if self._names.learn(names) and self._as_listed:
-            self._listings = self._named(self._as_listed)
+            self._listings = self._assign_tickers(self._as_listed)
 
-    def _named(self, listed: Listings) -> Listings:
+    def _assign_tickers(self, listed: Listings) -> Listings:
         named = self._names.assign([*listed.values(), *listed.twins], with_aliases=listed.with_aliases)
         listings = Listings()
         listings.update((str(listing.ticker), listing) for listing in named.listings)
@@ -133,13 +136,14 @@ class MarketList:
         return listings
 
     async def all(self) -> Listings:
-        """Fetch the list again and return it; callers that come during a fetch share it.
+        """Fetch the market list again and return it. Concurrent callers share one fetch.
 
         Raises:
-            ExchangeError: also for an empty list, which is what ccxt makes of an error page with status 200.
+            ExchangeError: the fetch failed or the list is empty, which is how ccxt reports an error page with status
+                200.
         """
         before = self._as_listed
-        async with self._turn:
+        async with self._lock:
             return await self._refresh() if self._as_listed is before else self._listings
 
     async def _refresh(self) -> Listings:
@@ -154,13 +158,13 @@ class MarketList:
         if not listings and not listings.left_out:
             raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "expected the exchange's markets, got none"))
         self._as_listed = listings
-        self._listings = self._named(listings)
+        self._listings = self._assign_tickers(listings)
         self._fetched_ns = self._clock.monotonic_ns()
         return self._listings
 
     async def recent(self) -> Listings:
         """Return the list, fetched again when it is old."""
-        async with self._turn:
+        async with self._lock:
             if self._fetched_ns is None or self._age_ns() > FRESH_NS:
                 await self._refresh()
             return self._listings
@@ -171,7 +175,7 @@ class MarketList:
         Raises:
             PeerError: UNKNOWN_SYMBOL; NOT_IMPLEMENTED if the exchange does not serve ``kind`` for the market.
         """
-        async with self._turn:
+        async with self._lock:
             # Jobs that start together share one fetch.
             is_old = self._fetched_ns is None or self._age_ns() > FRESH_NS
             if is_old or (ticker not in self._listings and self._age_ns() > REFRESH_FLOOR_NS):

@@ -18,9 +18,11 @@ __all__ = ["USER_AGENT", "describe_failure", "trust_store", "without_credentials
 
 USER_AGENT = "market-relay"
 _CAUSES_MAX = 8
-_TRUST = "if a proxy inspects TLS, add its authority to the system's store or name it in SSL_CERT_FILE; check the clock"
-_REACH = "check the URL and the firewall, or set ingestor.proxy_url (or HTTPS_PROXY)"
-_PROXY = "check the proxy's address and credentials in ingestor.proxy_url (or HTTPS_PROXY)"
+_CERTIFICATE_ADVICE = (
+    "if a proxy inspects TLS, add its authority to the system's store or name it in SSL_CERT_FILE; check the clock"
+)
+_FIREWALL_ADVICE = "check the URL and the firewall, or set ingestor.proxy_url (or HTTPS_PROXY)"
+_PROXY_ADVICE = "check the proxy's address and credentials in ingestor.proxy_url (or HTTPS_PROXY)"
 
 
 def trust_store() -> ssl.SSLContext:
@@ -54,10 +56,10 @@ def describe_failure(error: BaseException, url: str, proxy: str | None) -> str:
     if proxy:
         place += f" through the proxy {urlsplit(proxy).netloc.rpartition('@')[2]}"
     cause = f"{type(error).__name__} {error}".strip()[:200]
-    remedy = _PROXY if proxy else _REACH
+    remedy = _PROXY_ADVICE if proxy else _FIREWALL_ADVICE
     for one in _causes(error):
         if isinstance(one, ssl.SSLCertVerificationError):
-            return f"{place}: its certificate is not trusted ({one.verify_message}); {_TRUST}"
+            return f"{place}: its certificate is not trusted ({one.verify_message}); {_CERTIFICATE_ADVICE}"
         if isinstance(one, socket.gaierror):
             return f"{place}: the name cannot be resolved ({one.strerror}); {remedy}"
         if isinstance(one, TimeoutError):

@@ -49,7 +49,7 @@ def decode_json(text: str | bytes, *, object_hook: Callable[[Any], Any] | None =
 
 
 def decode_large_json(text: bytes) -> object:
-    """Decode JSON on a thread. The hook is needed because the C decoder lets other threads run only in Python calls."""
+    """Decode JSON for a worker thread. The no-op hook lets other threads run, since the C decoder holds the GIL."""
     return decode_json(text, object_hook=lambda entry: entry)
 
 
@@ -68,7 +68,7 @@ def optional_number(value: object) -> Decimal | None:
 
 
 def plain_numbers(texts: Sequence[str]) -> list[Decimal]:
-    """Return what :func:`number` would for a whole column of texts such as ``12.50``, at a fraction of its cost.
+    """Parse a column of plain decimals such as ``12.50``, like :func:`number` but much faster.
 
     Raises:
         ValueError, TypeError: a value has another form, and the column must be read value by value.
@@ -89,7 +89,7 @@ def increment(value: object) -> Decimal | None:
 
 
 def stated_time_ns(milliseconds: object) -> int | None:
-    """Return a time of a market list; None for its placeholders, which are empty, 0, or in the year 2100 or later."""
+    """Convert a market list's time to ns; None for placeholders, which are empty, 0, or in the year 2100 or later."""
     text = str(milliseconds)
     time_ns = int(text) * 10**6 if _WHOLE.fullmatch(text) else 0
     return time_ns if TIME_NS_MIN <= time_ns < TIME_NS_MAX else None
@@ -120,14 +120,14 @@ def as_list(value: object, what: str) -> list[Any]:
     """Return a JSON array, or raise :class:`ExchangeError` that says what was expected."""
     if isinstance(value, list):
         return value
-    raise _misshapen(f"expected {what} as an array", value)
+    raise _wrong_type_error(f"expected {what} as an array", value)
 
 
 def as_object(value: object, what: str) -> dict[str, Any]:
     """Return a JSON object, or raise :class:`ExchangeError` that says what was expected."""
     if isinstance(value, dict):
         return value
-    raise _misshapen(f"expected {what} as an object", value)
+    raise _wrong_type_error(f"expected {what} as an object", value)
 
 
 def read_bars(rows: Sequence[Any], read: Callable[[Any], FetchedBar], *, start_ns: Callable[[Any], int]) -> BarsPage:
@@ -163,5 +163,5 @@ def _time_or_none(row: object, read_ns: Callable[[Any], int]) -> int | None:
         return None
 
 
-def _misshapen(expected: str, value: object) -> ExchangeError:
+def _wrong_type_error(expected: str, value: object) -> ExchangeError:
     return ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, f"{expected}, got {str(value)[:120]!r}"))

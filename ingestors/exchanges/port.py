@@ -49,7 +49,7 @@ class ExchangeAdapter(Protocol):
 
         Args:
             listings: by ticker.
-            now_ns: time of rows that name none.
+            now_ns: returns the time for rows that have no timestamp.
         """
 
     async def close(self) -> None:

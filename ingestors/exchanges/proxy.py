@@ -1,4 +1,4 @@
-"""Which proxy a connection takes; one rule for REST, sockets and ccxt."""
+"""Chooses the proxy for a connection, by one rule for REST, sockets and ccxt."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _with_escaped_login(proxy: str) -> str:
 
 
 def unusable_proxy(proxy: str) -> SettingsError:
-    """Return the error for a proxy of the environment; it leaves the URL out, which may hold a password."""
+    """Return the error for an unusable proxy variable. It omits the URL, which may contain a password."""
     return SettingsError(
         f"expected http://HOST:PORT in HTTPS_PROXY, HTTP_PROXY or ALL_PROXY, got a {proxy.partition('://')[0]} proxy "
         "that cannot be used; set ingestor.proxy_url to an HTTP proxy, or add the exchange's host to NO_PROXY"

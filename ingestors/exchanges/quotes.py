@@ -26,7 +26,7 @@ def make_quote(
     received_ns: int,
     sequence: int | None = None,
 ) -> Quote:
-    """Return the quote of each side's price and amount, which are JSON strings or numbers. The amount 0 is no side.
+    """Build a quote from each side's price and amount, as JSON strings or numbers. An amount of 0 is an empty side.
 
     Raises:
         ValueError: a number is invalid.

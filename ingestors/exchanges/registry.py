@@ -15,7 +15,7 @@ __all__ = ["definition_of", "segment_name", "segment_of"]
 
 
 def definition_of(name: str) -> ExchangeDefinition[Any]:
-    """Return the definition that serves an exchange; ccxt takes every name that is not registered."""
+    """Return an exchange's definition, or the generic ccxt definition if the name is not registered."""
     package = registered_exchanges().get(name)
     return ccxt.DEFINITION if package is None else import_module(package).DEFINITION
 

@@ -26,7 +26,7 @@ class ExchangeSettings(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", use_attribute_docstrings=True)
 
     simulated_paths: ClassVar[Mapping[str, str]] = {}
-    """By URL setting: where the stand-in serves that host. A host without an entry has no stand-in."""
+    """The simulation's path for each URL setting. A host without an entry has no stand-in."""
 
     def with_public_data(self, names: Collection[str]) -> Self:  # noqa: ARG002 - for exchanges that have some
         """Return these settings with the hosts that ``ingestor.public_data`` switches on, where no URL is set."""
@@ -57,7 +57,8 @@ class ExchangeConfig(Generic[SettingsT]):
     def url(self, key: str) -> str:
         """Return the URL of a host by its setting. Adapters take every URL from here.
 
-        With a simulation, only a loopback address is used as it is set, so that no request reaches a real exchange.
+        With a simulation, every URL except a loopback one is redirected to it, so that no request reaches a real
+        exchange.
         """
         url: str = getattr(self.own, key) or ""
         if not self.simulation_url or _is_loopback(url):

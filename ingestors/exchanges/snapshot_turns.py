@@ -13,23 +13,23 @@ from relay.model.periods import MINUTE_NS, SECOND_NS
 
 __all__ = ["BookDemand", "SnapshotTurns"]
 
-_AT_ONCE = {Need.FEED: 4, Need.SPARE: 2}
+_CONCURRENT_FETCHES = {Need.FEED: 4, Need.SPARE: 2}
 _BACKLOG = 16
-"""While more books wait, only the busy ones get their full depth."""
+"""While at least this many books wait for a snapshot, quiet books get only a shallow one."""
 _BUSY_BOOKS = 56
-_OBSERVED_NS = 2 * SECOND_NS
+_OBSERVATION_MIN_NS = 2 * SECOND_NS
 
 
 @dataclass(slots=True, eq=False)
 class BookDemand:
-    """What the turns know of one book; times are monotonic.
+    """One book's state for scheduling its snapshot requests. Times are monotonic.
 
     Attributes:
-        is_shadow: returns whether another attempt has the book.
-        has_depth: it is valid, from a snapshot of the full depth.
-        is_deepening: it is valid, and only waits for the full depth.
-        size: bytes of its deltas since ``since_ns``. The busiest book loses the most while it waits.
-        asked_ns: when it began to wait.
+        is_shadow: returns whether this attempt is a shadow, so that another attempt publishes the book.
+        has_depth: the book is valid, and was built from a full-depth snapshot.
+        is_deepening: the book is valid but shallow, and waits for a full-depth snapshot.
+        size: the bytes of deltas since ``since_ns``. The busiest book loses the most while it waits.
+        asked_ns: when the book began to wait for a snapshot.
     """
 
     since_ns: int
@@ -40,23 +40,23 @@ class BookDemand:
     asked_ns: int = 0
 
     def activity(self, now_ns: int) -> int:
-        """Return the bytes a second."""
+        """Return the book's rate of deltas, in bytes a second."""
         return self.size * SECOND_NS // (now_ns - self.since_ns + SECOND_NS)
 
     def forget_old(self, now_ns: int) -> None:
-        """Let the last minute or two count."""
+        """Scale ``size`` down, so that the activity reflects mainly the last one or two minutes."""
         if now_ns - self.since_ns > 2 * MINUTE_NS:
             self.size = self.size * MINUTE_NS // (now_ns - self.since_ns)
             self.since_ns = now_ns - MINUTE_NS
 
 
 class SnapshotTurns:
-    """Admits a few fetches at a time, because a book keeps all its deltas while its fetch lasts.
+    """Schedules snapshot fetches, a few at a time, because a book buffers all its deltas during its fetch.
 
-    Books that lose data and those that do not take turns apart, each the busiest first.
+    Books that lose data while they wait have a separate queue from those that do not. Each serves the busiest first.
 
     Args:
-        weights: of a snapshot of the full depth, and of a shallow one.
+        weights: the request weights of a full-depth and of a shallow snapshot.
     """
 
     def __init__(self, weights: tuple[int, int] = (0, 0)) -> None:
@@ -64,37 +64,37 @@ class SnapshotTurns:
         self._books: dict[BookDemand, None] = {}
         self._busy: set[BookDemand] = set()
         self._waiting: dict[BookDemand, asyncio.Future[Need]] = {}
-        self._queues: dict[Need, list[BookDemand]] = {need: [] for need in _AT_ONCE}
-        """Of those that wait, the next last."""
+        self._queues: dict[Need, list[BookDemand]] = {need: [] for need in _CONCURRENT_FETCHES}
+        """The waiting books by priority class. The last one in each list is admitted next."""
         self._running: dict[BookDemand, Need] = {}
         self._ranked_ns: int | None = None
-        self._weights = dict.fromkeys(_AT_ONCE, 0)
-        """What the waiting books need, as of the last ranking."""
+        self._weights = dict.fromkeys(_CONCURRENT_FETCHES, 0)
+        """The total request weight of the waiting books by priority class, as of the last ranking."""
 
     def add(self, book: BookDemand) -> None:
-        """Count a book among those whose activity is compared."""
+        """Include a book in the ranking by activity."""
         self._books[book] = None
 
     def remove(self, book: BookDemand) -> None:
-        """A book has ended."""
+        """Remove a book from the ranking by activity."""
         self._books.pop(book, None)
         self._busy.discard(book)
 
     def is_full_depth(self, book: BookDemand) -> bool:
-        """Return whether a book whose turn has come should fetch its full depth."""
+        """Return whether an admitted book should fetch a full-depth snapshot rather than a shallow one."""
         if book.has_depth or book.is_deepening or book in self._busy or book.is_shadow():
             return True
         return len(self._waiting) < _BACKLOG
 
     def wait_ns(self, need: Need, per_minute: int, now_ns: int) -> int:
-        """Return how long the books of a class will take, if it gets so much weight a minute."""
-        # A shadow that has taken over meanwhile gets its turn by this.
+        """Estimate how long the queued snapshots of a priority class will take at ``per_minute`` weight a minute."""
+        # Rank and admit again, so that a shadow that has since taken over gets its higher priority.
         self._admit(now_ns)
         return self._weights[need] * MINUTE_NS // max(1, per_minute)
 
     @asynccontextmanager
     async def turn(self, book: BookDemand, monotonic_ns: Callable[[], int]) -> AsyncIterator[Need]:
-        """Wait for a turn, and yield the class of its request."""
+        """Wait until the book may fetch its snapshot, and yield the request's priority class."""
         admitted = self._waiting[book] = asyncio.get_running_loop().create_future()
         book.asked_ns = monotonic_ns()
         self._queues[self._need_of(book)].insert(0, book)
@@ -112,24 +112,24 @@ class SnapshotTurns:
         return Need.SPARE if is_spare else Need.FEED
 
     def _may_prove_busy(self, book: BookDemand, now_ns: int) -> bool:
-        """Return whether a book should stay in the queue, from which it can still move to the other class."""
+        """Return whether to keep a shallow book queued, since it may yet rank as busy and get the higher priority."""
         return book.is_deepening and bool(self._queues[Need.FEED]) and now_ns - book.asked_ns < MINUTE_NS
 
     def _weight_of(self, book: BookDemand) -> int:
         return self._full_weight if self.is_full_depth(book) else self._shallow_weight
 
     def _rank(self, now_ns: int) -> None:
-        """Order the books anew, at most once a second."""
+        """Rank the books by activity and rebuild the queues, at most once a second."""
         if self._ranked_ns is not None and now_ns - self._ranked_ns < SECOND_NS:
             return
         self._ranked_ns = now_ns
         for book in self._books:
             book.forget_old(now_ns)
-        observed = (one for one in self._books if one.size and now_ns - one.since_ns >= _OBSERVED_NS)
+        observed = (one for one in self._books if one.size and now_ns - one.since_ns >= _OBSERVATION_MIN_NS)
         own = (one for one in observed if not one.is_shadow())
         self._busy = set(nlargest(_BUSY_BOOKS, own, key=lambda one: one.activity(now_ns)))
-        self._queues = {need: [] for need in _AT_ONCE}
-        # Each second of its wait counts like a byte a second, so that a silent book gets its turn too.
+        self._queues = {need: [] for need in _CONCURRENT_FETCHES}
+        # Each second of waiting adds one byte a second to a book's score, so that a silent book does not starve.
         ranked = sorted(self._waiting, key=lambda one: -one.activity(now_ns) - (now_ns - one.asked_ns) // SECOND_NS)
         for book in reversed(ranked):
             self._queues[self._need_of(book)].append(book)
@@ -138,7 +138,7 @@ class SnapshotTurns:
     def _admit(self, now_ns: int) -> None:
         self._rank(now_ns)
         for need, queue in self._queues.items():
-            while queue and sum(one is need for one in self._running.values()) < _AT_ONCE[need]:
+            while queue and sum(one is need for one in self._running.values()) < _CONCURRENT_FETCHES[need]:
                 if need is Need.SPARE and self._may_prove_busy(queue[-1], now_ns):
                     break
                 book = queue.pop()

@@ -43,7 +43,7 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
                 rows.append(_checked(read(entry, listing)))
         except (PeerError, LookupError, TypeError, AttributeError, ArithmeticError):
             bad_count += 1
-    # Markets that have stopped trading stay in the answer with the numbers of their last day.
+    # Drop stale rows: markets that have stopped trading stay in the response with their last day's numbers.
     active = {listing.ticker for listing in listings.values() if listing.status is ListingStatus.ACTIVE}
     times = sorted(row.time_ns for row in rows if row.ticker in active)
     since_ns = times[len(times) // 2] - DAY_NS if times else 0

@@ -1,4 +1,4 @@
-"""What all fillers share: REST rows to live trades, and how a range of ids is paged upwards."""
+"""Shared code for gap fillers: converts REST rows to live trades, and pages upwards through a range of ids."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ __all__ = [
 
 PAGES_MAX = 2_000
 STEPS_BACK_NS: tuple[int, ...] = tuple(60 * 4**n * SECOND_NS for n in range(12))
-"""How far before the newest trade the first one is looked for: a minute, four, sixteen, … up to thirty years."""
+"""The steps of a search back in time for a trade id: 1, 4, 16, … minutes before the newest trade, up to 8 years."""
 
 _FIRST_STEP = 256
 
@@ -42,7 +42,7 @@ class LiveFiller(Protocol):
     def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
-        """Yield pages of the trades first to last (None: up to now), ascending; what the exchange lost is left out.
+        """Yield ascending pages of the ids ``first`` to ``last`` (None: up to now), without those that are lost.
 
         ``after_time_ns`` is the time of a trade before ``first``, 0 when none is known.
         """
@@ -61,10 +61,10 @@ class PastTradeSource(LiveFiller, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class IdPage:
-    """One answer, ascending.
+    """One page of trades, in ascending order of id.
 
     Attributes:
-        trades: in whatever range the exchange answered.
+        trades: as returned by the exchange, possibly beyond the requested range.
         is_end: nothing newer existed.
     """
 
@@ -82,7 +82,7 @@ async def page_by_id(
         first, last: ids, inclusive; None for everything up to now.
 
     Raises:
-        ExchangeError: the exchange does not show the last one (yet), or pages without end.
+        ExchangeError: the exchange does not (yet) serve the trade ``last``, or the pages do not end.
     """
     wanted = first
     for _ in range(PAGES_MAX):

@@ -57,7 +57,7 @@ class Scale(msgspec.Struct, frozen=True, gc=False):
 
     @classmethod
     def of(cls, listing: Listing) -> Scale:
-        """Return the scale that the listing's increments ask for."""
+        """Return the scale that the listing's price and amount increments require."""
         return cls(str(listing.ticker), _decimals(listing.price_increment), _decimals(listing.amount_increment))
 
 
@@ -91,7 +91,7 @@ def ticks_ns(value: int) -> int:
     """Return nanoseconds of a time in milliseconds or microseconds, recognised by its magnitude.
 
     Raises:
-        ValueError: it is a time of 1985 to 2100 in neither.
+        ValueError: the time is outside 1985 to 2100 in both units.
     """
     if TIME_NS_MIN <= (time_ns := value * 1_000_000) <= TIME_NS_MAX:
         return time_ns
@@ -101,14 +101,14 @@ def ticks_ns(value: int) -> int:
 
 
 def scaled(text: str, decimals_min: int) -> tuple[int, int]:
-    """Return units and decimals of a number above zero, exactly.
+    """Parse a positive number exactly into a scaled integer; return its units and its number of decimals.
 
     Args:
         text: plain (``0.10``) or with an exponent (``1e-7``).
-        decimals_min: decimals at least; more when the text needs more, zeros beyond it are cut.
+        decimals_min: the fewest decimals of the result. Trailing zeros beyond them are removed.
 
     Raises:
-        ValueError: no such number, not above zero, more than 18 decimals, or no int64.
+        ValueError: the text is not a positive number, has more than 18 decimals, or does not fit an int64.
     """
     whole, dot, fraction = text.partition(".")
     digits = whole + fraction
@@ -133,15 +133,15 @@ def scaled(text: str, decimals_min: int) -> tuple[int, int]:
 
 
 def rescaled(units: int, decimals: int, decimals_min: int) -> tuple[int, int]:
-    """Return units and decimals of ``units x 10^-decimals`` as :func:`scaled` does of the same number as text.
+    """Normalize ``units x 10^-decimals`` to the units and decimals that :func:`scaled` would return for its text.
 
     Args:
         units: above zero, 64 bits.
-        decimals: of the units; below zero for tens.
-        decimals_min: decimals at least; more when the number needs more.
+        decimals: the scale of ``units``; negative for multiples of ten.
+        decimals_min: the fewest decimals of the result.
 
     Raises:
-        ValueError: not above zero, more than 18 decimals, or no int64.
+        ValueError: the number is not positive, has more than 18 decimals, or does not fit an int64.
     """
     if units > 0 and decimals_min <= decimals <= _DECIMALS_SENT_MAX:
         found, rest = divmod(units, _POWERS[decimals - decimals_min])
@@ -171,7 +171,7 @@ def make_trade(
     sequence: int | None = None,
     is_block: bool | None = None,
 ) -> LiveTrade:
-    """Return a trade out of an exchange's texts.
+    """Build a trade from the price and amount strings that an exchange sent.
 
     Raises:
         ValueError: price, amount or id are invalid.
@@ -209,7 +209,7 @@ def make_unnumbered(
     exchange_id: str | None = None,
     is_block: bool | None = None,
 ) -> LiveTrade:
-    """Return a trade whose id does not count up.
+    """Build a trade for an exchange whose trade ids are not consecutive.
 
     Args:
         exchange_id: the id to store, if that is not ``native_id``; empty for none.
@@ -229,7 +229,7 @@ def make_unnumbered(
 def decoded_each(
     raws: Iterable[msgspec.Raw], decoder: msgspec.json.Decoder[T], *, ticker: str, bad: list[BadMessage]
 ) -> list[T]:
-    """Decode the rows of a message one by one, when it does not decode as a whole; the bad ones are noted."""
+    """Decode the rows of a message that failed as a whole one by one, and append the failures to ``bad``."""
     rows: list[T] = []
     for raw in raws:
         try:
@@ -245,7 +245,7 @@ def excerpt(data: bytes | msgspec.Raw) -> str:
 
 
 def head_text(data: bytes, key: bytes) -> str:
-    """Return the first value of a key near the start of a message that is no JSON; empty if there is none."""
+    """Find a key's first value near the start of a message without parsing the JSON; empty if there is none."""
     match = re.search(rb'"%b"\s*:\s*(?:"([^"]*)"|([0-9]{1,18}),)' % key, data[:1_024])
     return (match[1] or match[2] or b"").decode(errors="replace") if match else ""
 

@@ -14,7 +14,7 @@ __all__ = ["AddressGuard", "PublishedLimits", "Rate"]
 
 
 class Rate(NamedTuple):
-    """At most ``number`` in ``seconds``; with a ``burst``, a bucket of that size which fills at this rate."""
+    """At most ``number`` in ``seconds``; with ``burst``, a token bucket of that size that refills at this rate."""
 
     number: int
     seconds: int = 1
@@ -23,13 +23,13 @@ class Rate(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PublishedLimits:
-    """An exchange's limits; None where it has none. They are stated apart from the adapter's, which they check.
+    """An exchange's published limits; None where it has none. They are independent of the adapter's, to test those.
 
     Attributes:
-        ban_seconds: follow a handshake too many.
-        connections_max, subscriptions_max, address_messages: for an address.
-        streams_max, books_max, messages: for a connection.
-        counts_pings: pings are messages too: the frames, and the text ``ping``.
+        ban_seconds: the length of the ban for exceeding the handshake rate.
+        connections_max, subscriptions_max, address_messages: the limits per IP address.
+        streams_max, books_max, messages: the limits per connection.
+        counts_pings: whether ping frames and the text ``ping`` count towards the message rate.
         life_seconds: a connection is closed at this age.
         too_fast, too_many: the answers to a message beyond a rate, and to a subscription beyond a limit.
     """
@@ -49,7 +49,7 @@ class PublishedLimits:
     too_many: ToSend = field(default=CloseSession(ABRUPT))
 
 
-class _Meter:
+class _RateLimiter:
     def __init__(self, rate: Rate | None) -> None:
         self._window = None if rate is None else SlidingWindow(weight_max=rate.number, seconds=rate.seconds)
         self._bucket = None
@@ -65,28 +65,28 @@ class _Meter:
 @dataclass(slots=True)
 class _Connection:
     opened_ns: int
-    messages: _Meter
+    messages: _RateLimiter
     streams: int = 0
     has_subscribed: bool = False
 
 
 class AddressGuard:
-    """Counts one address. Each method returns the exchange's refusal, or None.
+    """Enforces the limits for one IP address. Each method returns the exchange's refusal, or None.
 
     Attributes:
-        refusals: how often each limit was passed, by its name.
+        refusals: how often each limit was exceeded, by its name.
     """
 
     def __init__(self, limits: PublishedLimits) -> None:
         self._limits = limits
-        self._handshakes = _Meter(limits.handshakes)
-        self._messages = _Meter(limits.address_messages)
+        self._handshakes = _RateLimiter(limits.handshakes)
+        self._messages = _RateLimiter(limits.address_messages)
         self._connections: dict[object, _Connection] = {}
         self._banned_until_ns = 0
         self.refusals = Counter[str]()
 
     def on_handshake(self, wall_ns: int) -> int | None:
-        """Count an attempt; a refusal is an HTTP status."""
+        """Apply the limits to a handshake; return the HTTP status of its refusal, or None."""
         limits = self._limits
         if wall_ns < self._banned_until_ns:
             name = "ban"
@@ -101,15 +101,15 @@ class AddressGuard:
         return 429
 
     def add(self, key: object, wall_ns: int) -> None:
-        """A connection is open."""
-        self._connections[key] = _Connection(wall_ns, _Meter(self._limits.messages))
+        """Start tracking a newly opened connection."""
+        self._connections[key] = _Connection(wall_ns, _RateLimiter(self._limits.messages))
 
     def remove(self, key: object) -> None:
-        """A connection has ended."""
+        """Stop tracking a closed connection."""
         self._connections.pop(key, None)
 
     def on_message(self, key: object, wall_ns: int, *, is_ping: bool = False) -> ToSend | None:
-        """Count a client's message."""
+        """Apply the message rate limits to a client's message; return the refusal, or None."""
         if is_ping and not self._limits.counts_pings:
             return None
         if self._connections[key].messages.take(wall_ns) and self._messages.take(wall_ns):
@@ -118,7 +118,7 @@ class AddressGuard:
         return self._limits.too_fast
 
     def on_subscriptions(self, key: object, *, streams: int, books: int) -> ToSend | None:
-        """Take how many subscriptions a connection is to have, and how many of them are books."""
+        """Check a connection's new totals of subscriptions and books; return the refusal, or None."""
         limits = self._limits
         connection = self._connections[key]
         total = streams + sum(one.streams for one in self._connections.values() if one is not connection)

@@ -34,11 +34,11 @@ class RestRequest:
     """One request.
 
     Attributes:
-        path: below the exchange's base.
+        path: relative to the exchange's base URL.
         parts: named parts of the path.
         headers: by lower-case name.
         now_ns: the exchange's time.
-        wall_ns: real time, by which rate limits run.
+        wall_ns: the real time, which rate limits use.
     """
 
     path: str
@@ -52,12 +52,12 @@ class RestRequest:
 
     @property
     def visible(self) -> Visible:
-        """What exists at the exchange's time, that nanosecond included."""
+        """The cutoff for the data that this request sees: up to and including the exchange's time, less any lag."""
         lag = self.fault(FaultKind.LAGGING)
         return Visible(self.now_ns + 1 - (lag.delay_ms * 1_000_000 if lag else 0))
 
     def fault(self, kind: FaultKind) -> HttpFault | None:
-        """Return the fault of a kind that happens to this call."""
+        """Return the injected fault of this kind for this request, or None."""
         return next((fault for fault in self.faults if fault.kind == kind), None)
 
     @property
@@ -95,7 +95,10 @@ class RestShape(Protocol):
         """The exchange's name, also the first part of its base path."""
 
     def routes(self) -> Mapping[str, Handler]:
-        """Return the handlers by path below the base; ``{product}`` names a part, and ``POST /path`` a method."""
+        """Return the handlers by relative path.
+
+        ``{product}`` is a path parameter, and ``POST /path`` sets the method.
+        """
 
     def admit(self, call: RestRequest) -> RestResponse | None:
         """Count the call against the rate limits; return the refusal when they are exceeded."""
@@ -118,15 +121,15 @@ def bent(rows: list[RowT], call: RestRequest) -> list[RowT]:
         if fault.kind == FaultKind.EMPTY:
             return []
         if fault.kind == FaultKind.HOLE:
-            rows = _without(rows, fault)
+            rows = _with_hole(rows, fault)
         elif fault.kind == FaultKind.OFF_GRID:
-            rows = [_shifted(row) for row in rows]
+            rows = [_shifted_off_grid(row) for row in rows]
         elif fault.kind == FaultKind.DUPLICATES:
             rows = [copy for n, row in enumerate(rows) for copy in ([row, row] if n % 10 == 0 else [row])]
     return rows
 
 
-def _without(rows: list[RowT], fault: HttpFault) -> list[RowT]:
+def _with_hole(rows: list[RowT], fault: HttpFault) -> list[RowT]:
     if fault.start_ns is None or fault.end_ns is None:
         third = max(len(rows) // 3, 1)
         return rows[:third] + rows[2 * third :]
@@ -137,5 +140,5 @@ def _time_ns(row: Candle | SimulatedTrade) -> int:
     return row.start_ns if isinstance(row, Candle) else row.time_ns
 
 
-def _shifted(row: RowT) -> RowT:
+def _shifted_off_grid(row: RowT) -> RowT:
     return replace(row, start_ns=row.start_ns + OFF_GRID_NS) if isinstance(row, Candle) else row

@@ -1,4 +1,4 @@
-"""What the stand-ins of public archives share: the days of files, their packing, and a day of books."""
+"""Shared code for simulated archives: the date ranges of files, zip packing, and a day's trades and books."""
 
 from __future__ import annotations
 
@@ -19,31 +19,34 @@ __all__ = ["ABSENT", "book_steps", "ended_day", "ended_month", "file_answer", "t
 
 ABSENT = RestResponse(404, b"Not Found", content_type="text/plain")
 _DETAILED_NS = 2 * MINUTE_NS
-"""Every step of a day would take minutes to render. Further from midnight, a message sums up five minutes."""
+"""Book files have every update only this close to midnight, since a full day would take minutes to render.
+
+Elsewhere, one message combines the updates of five minutes.
+"""
 _SUMMED_NS = 5 * MINUTE_NS
 _TRADES_MAX = 100_000
 
 
 def ended_day(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
     """Return the day in a file's name, in a time zone ``ahead_ns`` ahead of UTC. Refuse a day that has no file."""
-    start = _parsed(text, "%Y-%m-%d")
-    return _ended(start, start + timedelta(days=1), call, market, ahead_ns)
+    start = _parse_date(text, "%Y-%m-%d")
+    return _published_range(start, start + timedelta(days=1), call, market, ahead_ns)
 
 
 def ended_month(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
     """Return the month in a file's name, like :func:`ended_day`."""
-    start = _parsed(text, "%Y-%m")
-    return _ended(start, (start + timedelta(days=32)).replace(day=1), call, market, ahead_ns)
+    start = _parse_date(text, "%Y-%m")
+    return _published_range(start, (start + timedelta(days=32)).replace(day=1), call, market, ahead_ns)
 
 
-def _parsed(text: str, form: str) -> datetime:
+def _parse_date(text: str, form: str) -> datetime:
     try:
         return datetime.strptime(text, form).replace(tzinfo=UTC)
     except ValueError:
         raise RefusedCall(ABSENT) from None
 
 
-def _ended(start: datetime, end: datetime, call: RestRequest, market: MarketSource, ahead_ns: int) -> Range:
+def _published_range(start: datetime, end: datetime, call: RestRequest, market: MarketSource, ahead_ns: int) -> Range:
     span = Range(*(int(one.timestamp()) * SECOND_NS - ahead_ns for one in (start, end)))
     if not market.listing.listed_ns < span.end_ns <= call.now_ns:
         raise RefusedCall(ABSENT)
@@ -51,7 +54,7 @@ def _ended(start: datetime, end: datetime, call: RestRequest, market: MarketSour
 
 
 def trades_of(market: MarketSource, within: Range) -> list[TradeTexts]:
-    """Return the trades of a range. Refuse so many that rendering them would stop every simulated feed for minutes."""
+    """Return a range's trades. Answer 404 if there are so many that rendering would stall all feeds for minutes."""
     start = market.position_at(within.start_ns)
     end = market.position_at(within.end_ns)
     if end - start > _TRADES_MAX:
@@ -93,7 +96,7 @@ def zipped(name: str, content: bytes) -> bytes:
 
 
 def file_answer(content: bytes) -> RestResponse:
-    """Return a file."""
+    """Return an HTTP response that serves a file, with an ``ETag``."""
     return RestResponse(200, content, {"ETag": f'"{zlib.crc32(content)}"'}, content_type="application/octet-stream")
 
 

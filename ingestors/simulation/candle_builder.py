@@ -1,4 +1,4 @@
-"""Candles out of trades and out of smaller candles, exactly."""
+"""Builds exact candles from trades or from shorter candles."""
 
 from __future__ import annotations
 
@@ -43,20 +43,20 @@ def _candle(start_ns: int, trades: Sequence[SimulatedTrade]) -> Candle:
 
 
 def rolled_up(candles: Iterable[Candle], edges_ns: Sequence[int]) -> list[Candle]:
-    """Return longer candles made by time (not by count) of ascending shorter ones."""
+    """Aggregate ascending candles into longer ones, whose time boundaries are ``edges_ns``."""
     if not edges_ns:
         return []
     inside = (candle for candle in candles if edges_ns[0] <= candle.start_ns < edges_ns[-1])
     bars = groupby(inside, key=lambda candle: bisect_right(edges_ns, candle.start_ns) - 1)
-    return [_joined(edges_ns[bar], list(group)) for bar, group in bars]
+    return [_merge_candles(edges_ns[bar], list(group)) for bar, group in bars]
 
 
 def with_trades(parts: Sequence[Candle]) -> Sequence[Candle]:
-    """Return the candles that make the prices of a longer one: those with trades, or all where none has any."""
+    """Return the candles that have trades, or all if none has. Only these determine a longer candle's prices."""
     return [part for part in parts if part.is_traded] or parts
 
 
-def _joined(start_ns: int, parts: Sequence[Candle]) -> Candle:
+def _merge_candles(start_ns: int, parts: Sequence[Candle]) -> Candle:
     priced = with_trades(parts)
     return Candle(
         start_ns=start_ns,
@@ -65,14 +65,14 @@ def _joined(start_ns: int, parts: Sequence[Candle]) -> Candle:
         low_units=min(part.low_units for part in priced),
         close_units=priced[-1].close_units,
         volume_units=sum(part.volume_units for part in parts),
-        quote_units=_sum_known(part.quote_units for part in parts),
-        trades=_sum_known(part.trades for part in parts),
-        buy_volume_units=_sum_known(part.buy_volume_units for part in parts),
-        buy_quote_units=_sum_known(part.buy_quote_units for part in parts),
+        quote_units=_sum_or_none(part.quote_units for part in parts),
+        trades=_sum_or_none(part.trades for part in parts),
+        buy_volume_units=_sum_or_none(part.buy_volume_units for part in parts),
+        buy_quote_units=_sum_or_none(part.buy_quote_units for part in parts),
     )
 
 
-def _sum_known(values: Iterable[int | None]) -> int | None:
+def _sum_or_none(values: Iterable[int | None]) -> int | None:
     total = 0
     for value in values:
         if value is None:

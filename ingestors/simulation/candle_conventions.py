@@ -1,4 +1,4 @@
-"""Makes a simulated market's exact candles as untidy as its exchange's. A replayed market's stay as they are."""
+"""Applies each exchange's candle quirks to a simulated market's exact candles. Replayed candles are unchanged."""
 
 from __future__ import annotations
 
@@ -14,40 +14,44 @@ from relay.model.periods import MINUTE_NS
 
 __all__ = ["float_volume", "is_block", "opened_at", "recounted"]
 
-_EVERY_NS = 15 * MINUTE_NS
+_QUIRK_PERIOD_NS = 15 * MINUTE_NS
 _BLOCKS_AT_NS = 3 * MINUTE_NS
 _NOISE_AT_NS = 4 * MINUTE_NS
-"""Block trades and noise show once in a quarter of an hour, because counting a candle from its trades is slow."""
+"""The minute of each quarter hour whose volume has float noise.
+
+Block trades are also limited to one such minute, because rebuilding a candle from its trades is slow.
+"""
 _BLOCKS_EVERY = 50
 
 
 def is_block(listing: SimulatedListing, trade: SimulatedTrade) -> bool:
-    """Return whether it is a block trade, at an exchange that has those."""
-    is_in_time = (trade.time_ns - _BLOCKS_AT_NS) % _EVERY_NS < MINUTE_NS
+    """Return whether a trade is served as a block trade, at exchanges that have block trades."""
+    is_in_time = (trade.time_ns - _BLOCKS_AT_NS) % _QUIRK_PERIOD_NS < MINUTE_NS
     return is_in_time and trade.trade_id % _BLOCKS_EVERY == 0 and not listing.is_replayed
 
 
 def recounted(
     source: MarketSource, rows: Sequence[Candle], edges_ns: Sequence[int], visible: Visible, rules: CandleConventions
 ) -> list[Candle]:
-    """Return candles of a minute without block trades, and with each fill of an aggregate in its own minute."""
+    """Adjust one-minute candles to an exchange's rules: omit block trades, and split aggregates across minutes."""
     if len(edges_ns) < 2 or edges_ns[1] - edges_ns[0] != MINUTE_NS or not (rules.omits_blocks or rules.aggregate_ns):
         return list(rows)
     candles = {row.start_ns: row for row in rows}
     for edge_ns in (at for at in edges_ns if at < visible.until_ns):
-        if rules.omits_blocks and edge_ns % _EVERY_NS == _BLOCKS_AT_NS and edge_ns in candles:
+        if rules.omits_blocks and edge_ns % _QUIRK_PERIOD_NS == _BLOCKS_AT_NS and edge_ns in candles:
             del candles[edge_ns]
-            trades = _between(source, edge_ns, min(edge_ns + MINUTE_NS, visible.until_ns))
+            trades = _trades_between(source, edge_ns, min(edge_ns + MINUTE_NS, visible.until_ns))
             regular = (one for one in trades if not is_block(source.listing, one))
             candles |= {row.start_ns: row for row in candles_of_trades(regular, [edge_ns, edge_ns + MINUTE_NS])}
-        # No longer candle ends there, so those remain the sums of their minutes.
-        if rules.aggregate_ns and math.gcd(edge_ns, _EVERY_NS) == MINUTE_NS:
-            _move_last_fill(candles, _between(source, edge_ns - rules.aggregate_ns + 1, edge_ns), edge_ns)
+        # Move fills only across minute boundaries that are inside all longer candles, so that those remain the sums of
+        # their minutes.
+        if rules.aggregate_ns and math.gcd(edge_ns, _QUIRK_PERIOD_NS) == MINUTE_NS:
+            _move_last_fill(candles, _trades_between(source, edge_ns - rules.aggregate_ns + 1, edge_ns), edge_ns)
     return [candles[at] for at in edges_ns[:-1] if at in candles]
 
 
 def opened_at(close_units: int | None, rows: Sequence[Candle]) -> list[Candle]:
-    """Return candles that each open at the close before them, given that before the first."""
+    """Return the candles with each open set to the previous close. ``close_units`` is the close before the first."""
     found = []
     for row in rows:
         price = row.open_units if close_units is None else close_units
@@ -59,19 +63,19 @@ def opened_at(close_units: int | None, rows: Sequence[Candle]) -> list[Candle]:
 
 
 def float_volume(listing: SimulatedListing, row: Candle) -> str:
-    """Return the volume as a sum of binary floats may give it, such as ``4.727521520000001``; else an empty text."""
-    if listing.is_replayed or row.start_ns % _EVERY_NS != _NOISE_AT_NS:
+    """Return a volume with float noise, such as ``4.727521520000001``; empty if this candle gets no noise."""
+    if listing.is_replayed or row.start_ns % _QUIRK_PERIOD_NS != _NOISE_AT_NS:
         return ""
     volume = float(shortest_text(row.volume_units, listing.size_decimals))
     return repr(math.nextafter(volume, math.inf)) if volume >= 1 else ""
 
 
-def _between(source: MarketSource, start_ns: int, end_ns: int) -> list[SimulatedTrade]:
+def _trades_between(source: MarketSource, start_ns: int, end_ns: int) -> list[SimulatedTrade]:
     return source.trades(source.position_at(start_ns), source.position_at(end_ns))
 
 
 def _move_last_fill(candles: dict[int, Candle], trades: Sequence[SimulatedTrade], edge_ns: int) -> None:
-    """Count half of a minute's last aggregate in the next minute."""
+    """Move half the amount of a minute's last aggregate trade into the next minute's candle."""
     if not trades or trades[-1].size_units < 2:
         return
     half = trades[-1].size_units // 2

@@ -35,12 +35,12 @@ def oldest_candles(
 
     Args:
         grid: where bars start.
-        start_ns: first start wanted.
-        end_ns: starts before it.
-        limit: rows at most.
-        visible: the instant looked from.
+        start_ns: the earliest start of a candle.
+        end_ns: candles must start before this time.
+        limit: the maximum number of rows.
+        visible: the cutoff after which trades do not exist yet.
         flat: add rows for bars without trades, where the source knows them to be empty.
-        exchange: whose conventions they follow; without one, they are the exact sums of the trades.
+        exchange: the exchange whose candle conventions apply; empty for the exact sums of the trades.
     """
     low_ns, high_ns = span_of(source, grid, visible)
     cursor_ns = max(grid.ceil_ns(start_ns), low_ns)
@@ -87,10 +87,10 @@ def _rows(
             rows = opened_at(_price_before(source, start_ns), rows)
     if not (flat and source.fills_empty):
         return rows
-    return _filled(source, rows, grid.edges_ns(start_ns, end_ns)[:-1])
+    return _with_flat_candles(source, rows, grid.edges_ns(start_ns, end_ns)[:-1])
 
 
-def _filled(source: MarketSource, rows: Sequence[Candle], starts_ns: Sequence[int]) -> list[Candle]:
+def _with_flat_candles(source: MarketSource, rows: Sequence[Candle], starts_ns: Sequence[int]) -> list[Candle]:
     if len(rows) == len(starts_ns):
         return list(rows)
     by_start = {row.start_ns: row for row in rows}

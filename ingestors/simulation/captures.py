@@ -1,7 +1,8 @@
-"""Raw exchange traffic as it was captured, made into recordings: one line a message with the time it was received.
+"""Loads captures of exchange traffic as markets that the simulation can replay.
 
-A connection's URL, or its fragment, names the exchange. Its adapter reads the books, and the trades unless its
-stand-ins do. Trades without ids count from 1. The lines are described in ``relay.files.capture_lines``.
+A connection's URL, or its fragment, names the exchange. The exchange's adapter parses the books, and also the trades
+unless a stand-in has ``read_captured``. Trades without ids are numbered from 1. The lines are described in
+``relay.files.capture_lines``.
 """
 
 from __future__ import annotations
@@ -33,15 +34,17 @@ from relay.protocol.v1.book_pb2 import BookUpdate
 __all__ = ["captured_row", "is_capture", "load_captures"]
 
 _TRADE_WORDS = re.compile(rb'[Tt]rades?"|match"')
-"""Messages without one of these are not decoded: most of a capture is order books."""
+"""Matches messages that may contain trades. Others are not decoded, since most of a capture is order books."""
 _CONNECTED = re.compile(rb"\S+ <-> ")
 
 
 def load_captures(path: Path) -> list[ReplayedMarket]:
-    """Return a replayed market for each market with trades or a book. They go live after the last repeated trade.
+    """Return a replayed market for each market with trades or a book.
+
+    The live replay starts after the last trade that was sent in a subscription's snapshot.
 
     Raises:
-        SettingsError: the file is no capture or holds neither.
+        SettingsError: the file is not a capture, or has neither trades nor books.
     """
     readers: dict[str, list[StandIn]] = {}
     for exchange, one in stand_ins().values():
@@ -55,10 +58,10 @@ def load_captures(path: Path) -> list[ReplayedMarket]:
             first = lines.readline()
             if not _CONNECTED.match(first) or not (b"#" in first or _exchange_of(first, registered_exchanges())):
                 raise SettingsError(f"{expected}; {path} begins with {first[:60]!r}")
-            rows, repeats_ns = _rows_of(readers, chain([first], lines))
+            rows, repeats_ns = _stand_in_trades(readers, chain([first], lines))
     except (OSError, EOFError, zlib.error, msgspec.DecodeError, PeerError, LookupError, ValueError) as error:
         raise SettingsError(f"{expected}; {path} cannot be read: {error}") from error
-    found = _Read(ignored=readers)
+    found = _RowCollector(ignored=readers)
     read_captures([path], CaptureOptions(), found)
     rows |= {ticker: _trade_rows(ticks) for ticker, ticks in found.ticks.items()}
     first_ns = min((row.time_ns for own in rows.values() for row in own), default=1)
@@ -70,7 +73,7 @@ def load_captures(path: Path) -> list[ReplayedMarket]:
     }
     if not rows and not books:
         raise SettingsError(f"{expected}; {path} holds no trades and no book")
-    # A subscriber starts at the book's snapshot, which may share its time with the first delta.
+    # Start the replay just before each book's snapshot, which may share its time with the first delta.
     live_ns = min([*([live_ns] if rows else []), *(book.times_ns[0] - 1 for book in books.values())])
     return [
         replayed_trades(
@@ -95,7 +98,7 @@ def _trade_rows(ticks: Iterable[CapturedTick]) -> list[TradeRow]:
     ]
 
 
-class _Read:
+class _RowCollector:
     """Collects what the adapters read: the rows of books, and the trades of all but the ``ignored`` exchanges."""
 
     def __init__(self, *, ignored: Container[str]) -> None:
@@ -126,26 +129,26 @@ class _Read:
         """Ignore the loss."""
 
 
-def _rows_of(
+def _stand_in_trades(
     readers: Mapping[str, Sequence[StandIn]], lines: Iterable[bytes]
 ) -> tuple[dict[str, list[TradeRow]], list[int]]:
-    """Return the trades that the stand-ins read, and the times of those that the exchange only repeats."""
+    """Return the trades that the stand-ins parse, by ticker, and the times of those from subscription snapshots."""
     rows: dict[str, list[TradeRow]] = {}
     repeats_ns: list[int] = []
-    for exchange, url, value in _received(lines, readers):
+    for exchange, url, value in _trade_messages(lines, readers):
         reads = (one.read_captured for one in readers[exchange] if one.read_captured and one.reads(url))
         for symbol, row, is_repeat in (trade for read in reads for trade in read(value)):
             rows.setdefault(f"{symbol}.{exchange}", []).append(row)
             if is_repeat:
                 repeats_ns.append(row.time_ns)
     for ticker, own in rows.items():
-        # A contract's single trades repeat its aggregates, which have the ids.
+        # If a contract has aggregates, which have ids, drop its single trades, which duplicate them.
         kept = [row for row in own if row.trade_id or not is_contract(ticker)] or own
         rows[ticker] = [row if row.trade_id else replace(row, trade_id=n) for n, row in enumerate(kept, 1)]
     return rows, repeats_ns
 
 
-def _received(lines: Iterable[bytes], names: Iterable[str]) -> Iterator[tuple[str, str, object]]:
+def _trade_messages(lines: Iterable[bytes], names: Iterable[str]) -> Iterator[tuple[str, str, object]]:
     """Return the messages that may hold trades, each with its exchange and URL; numbers keep their digits."""
     decoder = msgspec.json.Decoder(float_hook=Decimal)
     exchange = ""

@@ -31,7 +31,7 @@ class ChannelSession(PlainSession):
     """One connection. A subclass reads requests and writes messages.
 
     Attributes:
-        depth: of books; levels that leave it are removed. None for whole books.
+        depth: the number of book levels; levels beyond it are removed. None for full depth.
     """
 
     depth: int | None = None
@@ -47,7 +47,7 @@ class ChannelSession(PlainSession):
         return ()
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
-        """Return the contracts' states once a second."""
+        """Return the subscribed contracts' mark price, funding and open interest, once a second."""
         second = moment.now_ns // 10**9
         due = sorted(
             name for kind, name in self._followed if kind == "derivative" and self._state_seconds[name] != second
@@ -75,7 +75,7 @@ class ChannelSession(PlainSession):
         return feed if feed is not None and feed.is_listed(moment.now_ns) else None
 
     def _follow(self, kind: str, feed: MarketFeed, moment: Moment, *, is_on: bool) -> list[bytes]:
-        """Begin or end a subscription, and return what it starts with."""
+        """Subscribe or unsubscribe a data kind of a market, and return a new subscription's initial messages."""
         (self._followed.add if is_on else self._followed.discard)((kind, feed.name))
         if kind == "derivative":
             return self._current_state(feed, moment) if is_on else []
@@ -120,13 +120,13 @@ class ChannelSession(PlainSession):
         """Return the messages that carry trades."""
 
     def _state(self, name: str, state: StateTexts) -> list[bytes]:
-        """Return the messages with mark price, funding and open interest, if the stand-in follows "derivative"."""
+        """Return the messages with mark price, funding and open interest. Override it to serve "derivative"."""
         raise NotImplementedError
 
     def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:
-        """Return a snapshot or an update, if the stand-in follows "book"; ``view`` is the book after it."""
+        """Return a snapshot or update message; ``view`` is the resulting book. Override it to serve "book"."""
         raise NotImplementedError
 
     def _quote(self, name: str, best: BookStep) -> bytes:
-        """Return the message with the best levels, if the stand-in follows "quote"."""
+        """Return the message with the best levels. Override it to serve "quote"."""
         raise NotImplementedError

@@ -21,13 +21,13 @@ __all__ = [
     "settlements",
 ]
 
-_SHORTENED_NS = 1_735_689_600 * 10**9
-"""From 2025 on, ETH settles every four hours."""
+_FOUR_HOUR_FUNDING_FROM_NS = 1_735_689_600 * 10**9
+"""The start of 2025, from when the simulated ETH perpetuals settle funding every four hours."""
 
 
 def funding_hours(source: MarketSource, time_ns: int) -> int:
-    """Return the length of the interval that a time is in."""
-    return 4 if source.listing.base == "ETH" and time_ns >= _SHORTENED_NS else 8
+    """Return the funding interval in hours that applies at a time."""
+    return 4 if source.listing.base == "ETH" and time_ns >= _FOUR_HOUR_FUNDING_FROM_NS else 8
 
 
 def next_funding_ns(source: MarketSource, time_ns: int) -> int:
@@ -59,7 +59,7 @@ def mark_price(source: MarketSource, time_ns: int) -> str:
 
 
 def open_interest(source: MarketSource, time_ns: int) -> str:
-    """Return a number that changes with each trade."""
+    """Return a synthetic open interest, which changes with each trade."""
     return fixed_text(80_000_000 + source.position_at(time_ns + 1) % 1_000_000, source.listing.size_decimals)
 
 
@@ -73,8 +73,8 @@ def price_candles(
 ) -> list[tuple[int, str, str, str, str]]:
     """Return start, open, high, low and close of the candles that start between two times, inclusive.
 
-    They follow the last trade, the mark one price step above it and the index two, so that a test notices a mix-up.
-    Each opens at the close before it, so a long candle equals the minutes that it is made of.
+    The mark price is one price step above the last trade and the index two, so that a test notices a mix-up. Each
+    candle opens at the previous close, so a long candle equals the aggregate of its minutes.
     """
     starts_ms = _steps(source, span_ms, period_ms, now_ns)
     if not starts_ms:

@@ -19,11 +19,11 @@ PERCENT_PLACES = 3
 
 @dataclass(frozen=True, slots=True)
 class DayWindow:
-    """Sums of the whole minutes of 24 hours and of the running one, in units of the listing's decimals.
+    """A market's statistics over the last 24 hours and the current minute, as scaled integers.
 
     Attributes:
         end_ns: the exchange's time.
-        last_units: price of the last trade before it; 0 without any.
+        last_units: the price of the last trade before ``end_ns``; 0 if there is none.
         today_open_units: first price of the UTC day, or the last price.
     """
 
@@ -46,7 +46,7 @@ def _candles(source: MarketSource, now_ns: int) -> list[Candle]:
     start_ns = _MINUTE.floor_ns(now_ns - DAY_NS)
     visible = Visible(now_ns)
     if not source.fills_empty:
-        # Recorded candles may give hours but no minutes, and so only a part of the window.
+        # Use only minutes for a recording: one of hourly candles would give just a part of the window.
         return source.candles(_MINUTE, start_ns=start_ns, end_ns=now_ns, visible=visible)
     hour_ns = _HOUR.ceil_ns(start_ns)
     minutes = source.candles(_MINUTE, start_ns=start_ns, end_ns=hour_ns, visible=visible)

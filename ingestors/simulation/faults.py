@@ -18,12 +18,12 @@ __all__ = ["ANSWERING", "FaultKind", "FaultSchedule", "FaultState", "HttpFault",
 
 
 class FaultKind(StrEnum):
-    """What goes wrong."""
+    """The kinds of fault that can be injected into REST responses."""
 
     THROTTLED = "throttled"
-    """429."""
+    """The request is answered with HTTP 429."""
     BANNED = "banned"
-    """418."""
+    """The request is answered with HTTP 418."""
     HTML = "html"
     """An HTML page with ``status``."""
     ERROR = "error"
@@ -31,15 +31,15 @@ class FaultKind(StrEnum):
     DISCONNECT = "disconnect"
     """The connection is dropped without an answer."""
     SLOW = "slow"
-    """``delay_ms`` before the answer."""
+    """The response is delayed by ``delay_ms``."""
     TRUNCATED = "truncated"
-    """Half of the body."""
+    """Only the first half of the body is sent."""
     EMPTY = "empty"
     """A page without rows."""
     DUPLICATES = "duplicates"
-    """Every tenth row comes twice."""
+    """Every tenth row is sent twice."""
     OFF_GRID = "off_grid"
-    """Candles start 28.115 s late (whole seconds where the exchange sends such)."""
+    """Candles start 28.115 s late, or 28 s at an exchange whose times are whole seconds."""
     HOLE = "hole"
     """Rows of [start_ns, end_ns) are missing; without a range, the middle third of the page."""
     LAGGING = "lagging"
@@ -49,7 +49,7 @@ class FaultKind(StrEnum):
 
 
 class RetryAfter(StrEnum):
-    """How a 429 or 418 says when to come back."""
+    """The format of the ``Retry-After`` header of a 429 or 418 response."""
 
     SECONDS = "seconds"
     DATE = "date"
@@ -57,23 +57,23 @@ class RetryAfter(StrEnum):
 
 
 ANSWERING = frozenset({FaultKind.THROTTLED, FaultKind.BANNED, FaultKind.HTML, FaultKind.ERROR, FaultKind.DISCONNECT})
-"""Kinds that replace the answer; the others alter it."""
+"""The fault kinds that replace the response; the others only alter it."""
 
 
 @dataclass(frozen=True, slots=True)
 class HttpFault:
-    """One fault to happen.
+    """A fault to inject into matching REST requests.
 
     Attributes:
-        exchange: its name (``binance``), or ``*``.
+        exchange: the stand-in's name (``binance``), or ``*``.
         path: pattern of the path below the exchange's base, ``/api/v3/klines`` or ``*``.
-        count: happens so often, then never again; None means until cleared.
+        count: how many times the fault occurs; None means until cleared.
         percent: chance for each matching request, drawn from the schedule's seed.
         retry_after, retry_after_seconds: header of a 429 or 418.
-        status: of an HTML page or an error; 0 takes the usual one.
-        code, message: of an error.
-        delay_ms: of a slow answer, or the lag.
-        start_ns, end_ns: range of a gap.
+        status: the HTTP status of an HTML page or an error; 0 for the default.
+        code, message: the content of an error body.
+        delay_ms: the delay of ``SLOW``, or the lag of ``LAGGING``.
+        start_ns, end_ns: the range that ``HOLE`` removes.
     """
 
     kind: FaultKind
@@ -137,12 +137,12 @@ def parse_fault(value: object) -> HttpFault:
 class FaultSchedule:
     """The faults in force, in the order in which they were added.
 
-    A request takes at most one answering fault (then nothing else), and otherwise at most one of each altering kind:
-    so scripts such as "429, then 503, then an empty page" are three faults with count 1.
+    A request gets either one fault that replaces its response, or at most one of each kind that alters it. So a script
+    such as "429, then 503, then an empty page" is three faults with count 1.
 
     Args:
         faults: in force from the start.
-        seed: of the chances.
+        seed: the random seed for faults that have a ``percent``.
     """
 
     def __init__(self, faults: Iterable[HttpFault] = (), *, seed: int = 1) -> None:
@@ -167,7 +167,7 @@ class FaultSchedule:
         return [FaultState(e.number, e.fault, e.remaining, e.happened) for e in self._entries]
 
     def take(self, exchange: str, path: str) -> tuple[HttpFault, ...]:
-        """Return the faults that happen to one request, counting them."""
+        """Return the faults to inject into one request, and use up one occurrence of each."""
         taken: list[HttpFault] = []
         for entry in self._entries:
             fault = entry.fault
@@ -175,7 +175,7 @@ class FaultSchedule:
                 continue
             if any(fault.kind == other.kind for other in taken) or (taken and fault.kind in ANSWERING):
                 continue
-            if self._drawn(entry):
+            if self._draw_chance(entry):
                 entry.happened += 1
                 entry.remaining = None if entry.remaining is None else entry.remaining - 1
                 taken.append(fault)
@@ -183,7 +183,7 @@ class FaultSchedule:
                     break
         return tuple(taken)
 
-    def _drawn(self, entry: _Entry) -> bool:
+    def _draw_chance(self, entry: _Entry) -> bool:
         entry.asked += 1
         text = f"{self._seed}/{entry.number}/{entry.asked}"
         number = int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "big")

@@ -30,7 +30,7 @@ class Grid(Protocol):
 
 
 class _Edges:
-    """What every grid derives from its floor and step."""
+    """Implements ``ceil_ns`` and ``edges_ns`` from a grid's ``floor_ns`` and ``step_ns``."""
 
     __slots__ = ()
 
@@ -58,7 +58,7 @@ class FixedGrid(_Edges):
     """Bars of a fixed period.
 
     Attributes:
-        origin_seconds: some bar's start (whole weeks from a Monday: 345600; a zone offset shifts it).
+        origin_seconds: the start of any one bar, such as 345600 for weeks from Monday, shifted for a time zone.
     """
 
     period_seconds: int

@@ -34,7 +34,7 @@ class Limits:
 
 
 class CallBucket:
-    """Calls per second with a burst."""
+    """A token bucket that limits calls per second and allows a burst."""
 
     def __init__(self, *, per_second: int, burst: int) -> None:
         self._per_second = per_second
@@ -63,7 +63,7 @@ class SlidingWindow:
         self._used = 0
 
     def take(self, weight: int, *, wall_ns: int) -> bool:
-        """Count a call if it fits."""
+        """Add a call's weight if it fits within the limit, and return whether it did."""
         while self._spent and not 0 <= wall_ns - self._spent[0][0] < self._length_ns:
             self._used -= self._spent.popleft()[1]
         if self._used + weight > self._weight_max:
@@ -72,7 +72,7 @@ class SlidingWindow:
         return True
 
     def add(self, weight: int, *, wall_ns: int) -> None:
-        """Count weight that is known only with the answer."""
+        """Add weight without checking the limit, as for weight that depends on the response."""
         self._spent.append((wall_ns, weight))
         self._used += weight
 

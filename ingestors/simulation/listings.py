@@ -16,10 +16,10 @@ class ModelMarket:
     """A listing and the parameters of its trading.
 
     Attributes:
-        price_units: middle of its price path.
-        size_units: sizes are drawn up to this.
-        busy: trades in a minute that has some, on average.
-        quiet_percent: minutes without any trade.
+        price_units: the price around which the market moves.
+        size_units: the upper bound of random trade sizes.
+        busy: the average number of trades in a minute that has trades.
+        quiet_percent: the percentage of minutes without trades.
     """
 
     listing: SimulatedListing
@@ -121,11 +121,11 @@ MODEL_MARKETS = (
         "ETH/USDT:USDT", price=(300_000, 2), size=(9_000, 3), listed="2019-11-27T08:00:00Z", busy=4, quiet_percent=8
     ),
     _market("BTC/USDC:USDC", price=(600_000, 1), size=(900, 3), listed="2024-01-04T12:00:00Z", busy=4, quiet_percent=8),
-    # Inverse: its sizes are whole USD.
+    # An inverse contract, whose sizes are whole USD.
     _market(
         "BTC/USD:BTC", price=(600_000, 1), size=(20_000, 0), listed="2018-08-14T10:00:00Z", busy=5, quiet_percent=5
     ),
 )
-"""Price and size are (middle or largest units, decimals): 0.0000001 is traded on BTTC/USDT."""
+"""The simulated markets. ``price`` (typical) and ``size`` (largest) are (units, decimals): (10, 8) is 0.0000001."""
 
 globals().update(SIMULATION_NAMES)

@@ -15,12 +15,12 @@ __all__ = ["FeedCounts", "MarketFeed", "SocketSession"]
 
 @dataclass(slots=True)
 class FeedCounts:
-    """Trades of a market since the start, on all connections together.
+    """Counters of a market's trades since the simulation started, over all connections.
 
     Attributes:
-        due: trades that came to exist while somebody was subscribed.
-        dropped, doubled, reordered, spoiled, muted: what faults did to them.
-        first_id, last_id: of the due ones; 0 before the first.
+        due: the trades that occurred while a client was subscribed.
+        dropped, doubled, reordered, spoiled, muted: the trades affected by each kind of fault.
+        first_id, last_id: the ids of the first and last trade in ``due``; 0 before the first.
     """
 
     due: int = 0
@@ -41,11 +41,11 @@ class MarketFeed:
     updates after it leave nothing out.
 
     Attributes:
-        name: as the exchange writes it (``BTCUSDT``, ``BTC/USD``, ``BTC-USD``).
+        name: the exchange's symbol (``BTCUSDT``, ``BTC/USD``, ``BTC-USD``).
         source: the market that REST serves as well.
-        position: trades before it have gone out.
-        sessions: who is subscribed.
-        counts: what went out.
+        position: the index of the next trade to send.
+        sessions: the subscribed sessions.
+        counts: the counters of sent and faulted trades.
     """
 
     name: str
@@ -59,7 +59,7 @@ class MarketFeed:
         self.book = BookStream(self.name, self.source)
 
     def join(self, session: SocketSession, *, now_ns: int) -> None:
-        """Subscribe a session; the first one starts at the trades that exist now."""
+        """Subscribe a session. The first subscriber moves the position past all existing trades."""
         if not self.sessions:
             self.position = self.source.position_at(now_ns + 1)
         self.sessions[session] = None
@@ -73,7 +73,7 @@ class MarketFeed:
         return self.source.listing.listed_ns <= now_ns
 
     def newest(self, count: int) -> list[SimulatedTrade]:
-        """Return the last ``count`` trades that have gone out, oldest first."""
+        """Return the last ``count`` trades that were sent, oldest first."""
         return self.source.trades(max(self.position - count, 0), self.position)
 
     def advance(self, now_ns: int, *, count_max: int) -> Sequence[SimulatedTrade]:
@@ -92,10 +92,10 @@ class MarketFeed:
 
 
 class SocketSession(BookSession, Protocol):
-    """One connection's side of an exchange's protocol: messages and time in, messages out; no socket inside."""
+    """The exchange's side of one connection, without I/O: it gets messages and the time, and returns messages."""
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:
-        """Return what is sent at once."""
+        """Return the messages to send when the connection opens."""
 
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
         """Return the answers to a message of the client."""
@@ -104,7 +104,7 @@ class SocketSession(BookSession, Protocol):
         """Handle the answer to a ping."""
 
     def pinged(self, moment: Moment) -> Sequence[ToSend]:
-        """Count a client's ping. The connection itself sends the pong."""
+        """Apply the rate limit to a client's ping. The connection itself sends the pong."""
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Return the heartbeats, pings and closes that are due. Called often."""

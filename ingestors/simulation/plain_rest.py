@@ -58,12 +58,12 @@ class TradeTexts(NamedTuple):
 
     @property
     def is_liquidation(self) -> bool:
-        """Whether its taker was liquidated, if the market is a contract."""
+        """Whether this trade is also served as its taker's liquidation, if the market is a contract."""
         return self.number % 20 == 0
 
 
 class StateTexts(NamedTuple):
-    """A perpetual's state; ``open_interest`` counts one side."""
+    """A perpetual's mark price, funding and open interest (of one side), formatted for messages."""
 
     time_ms: int
     price: str
@@ -74,7 +74,7 @@ class StateTexts(NamedTuple):
 
 
 def state_of(source: MarketSource, now_ns: int) -> StateTexts:
-    """Return the model's state."""
+    """Return a simulated perpetual's mark price, funding and open interest at a time."""
     coming_ns = next_funding_ns(source, now_ns)
     funding = funding_rate(source, coming_ns), funding_hours(source, now_ns), coming_ns // MILLISECOND_NS
     return StateTexts(now_ns // MILLISECOND_NS, mark_price(source, now_ns), *funding, open_interest(source, now_ns))
@@ -102,7 +102,7 @@ def trade_texts(listing: SimulatedListing, trade: SimulatedTrade) -> TradeTexts:
 def feeds_by(
     name_of: Callable[[SimulatedListing], str],
 ) -> Callable[[Mapping[str, MarketSource]], dict[str, MarketFeed]]:
-    """Return a stand-in's ``feeds``."""
+    """Return a ``StandIn.feeds`` function that keys each market's feed by ``name_of``."""
     return lambda markets: {name_of(one.listing): MarketFeed(name_of(one.listing), one) for one in markets.values()}
 
 
@@ -110,9 +110,9 @@ class PlainRest(ABC):
     """Base of a :class:`~ingestors.simulation.answers.RestShape`.
 
     Attributes:
-        allowance: the weight that an address may use, and in how many seconds.
+        allowance: the rate limit per IP address, as (weight, seconds).
         is_limited_by_path: each path has the whole allowance.
-        exchange: whose conventions its candles follow, if they are not the exact sums of its trades.
+        exchange: the exchange whose candle conventions apply; empty for the exact sums of the trades.
     """
 
     allowance: ClassVar[tuple[int, int]]
@@ -144,7 +144,7 @@ class PlainRest(ABC):
 
     @abstractmethod
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
-        """Return an error; the status 0 stands for an unknown market."""
+        """Return an error response. Status 0 selects the exchange's error for an unknown market."""
 
     def _listed(self, call: RestRequest) -> dict[str, MarketSource]:
         return {name: one for name, one in self._markets.items() if one.listing.listed_ns <= call.now_ns}

@@ -32,7 +32,7 @@ class PlainSession(SocketSession):
         return ()
 
     def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002 - the port's signature
-        """Send nothing: there is no such message."""
+        """Send nothing, like an exchange that announces neither shutdowns nor maintenance."""
         return ()
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
@@ -40,7 +40,7 @@ class PlainSession(SocketSession):
         return ()
 
     def left(self) -> None:
-        """Leave every market."""
+        """Unsubscribe from every market."""
         for feed in self._feeds.values():
             feed.leave(self)
             feed.book.leave(self)

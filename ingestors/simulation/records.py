@@ -14,15 +14,15 @@ __all__ = ["BookSource", "BookStep", "Candle", "MarketSource", "SimulatedListing
 
 @dataclass(frozen=True, slots=True)
 class SimulatedListing:
-    """Facts of one market.
+    """A simulated market's symbol, precisions and listing dates.
 
     Attributes:
         symbol: unified form, ``BTC/USDT``.
         listed_ns: when its history starts.
         halted_ns: when trading stopped for good, else None.
         alias_of: symbol whose book this market shares, else None.
-        contract_size: of a recorded contract, if the exchange gives each a size of its own.
-        is_replayed: its rows come from a file, so nothing is made up about them.
+        contract_size: a recorded contract's size, if the exchange gives each contract its own.
+        is_replayed: the market's rows are from a file, so no block trades or candle quirks are added.
     """
 
     symbol: str
@@ -79,8 +79,8 @@ class Candle:
     Attributes:
         start_ns: start of the bar; off the grid where a replayed market has it so.
         open_units, high_units, low_units, close_units, vwap_units: at the listing's price decimals.
-        volume_units, buy_volume_units: at its size decimals.
-        quote_units, buy_quote_units: at its quote decimals.
+        volume_units, buy_volume_units: at the listing's size decimals.
+        quote_units, buy_quote_units: at the listing's quote decimals.
     """
 
     start_ns: int
@@ -97,13 +97,13 @@ class Candle:
 
     @property
     def is_traded(self) -> bool:
-        """Whether its prices come from trades. Otherwise they repeat the previous close, as in filled empty bars."""
+        """Whether the candle has trades. An empty candle's prices only repeat the previous close."""
         return bool(self.trades) or self.volume_units > 0
 
 
 @dataclass(frozen=True, slots=True)
 class Visible:
-    """What can be seen at an instant.
+    """The cutoff time for the data that a request can see.
 
     Attributes:
         until_ns: trades before this time exist; later ones do not yet.
@@ -140,13 +140,13 @@ class BookSource(Protocol):
         """Return the whole book after a step."""
 
     def step(self, position: int) -> BookStep:
-        """Return what a step changes."""
+        """Return the delta from the previous step to this one."""
 
     def fetched(self, time_ns: int, depth: int) -> BookStep:
         """Return the book as REST serves it."""
 
     def on_subscribed(self, position: int) -> None:
-        """Called when a subscriber starts to get the steps after this one."""
+        """Record that a client has subscribed, and will get the steps after ``position``."""
 
 
 class MarketSource(Protocol):
@@ -161,7 +161,7 @@ class MarketSource(Protocol):
 
     @property
     def book(self) -> BookSource:
-        """Its order book."""
+        """The market's order book."""
 
     @property
     def fills_empty(self) -> bool:

@@ -45,13 +45,13 @@ class ReplayedMarket:
     Bars without a row stay absent: a file cannot say whether nothing was traded or nothing was recorded.
 
     Args:
-        ticker: what it is served as.
-        listing: scales; its history starts at the first row.
-        end_ns: the replayed market's end, where the exchange's clock stands.
+        ticker: the ticker under which the market is served.
+        listing: the market's precisions; its history starts at the first row.
+        end_ns: the end of the recorded data, at which the exchange's clock stops.
         trades: ascending by (time, id); candles are made of them.
         candles: ascending by start; served at their period, rolled up at multiples of it.
         period_seconds: the candles' period, 0 without candles.
-        live_ns: what lies up to there was known before the replayed market went live; by default nothing was.
+        live_ns: where a live replay starts; rows up to then are history. By default just before the first row.
         book: without one, the model makes a book around the trades.
     """
 
@@ -83,7 +83,7 @@ class ReplayedMarket:
 
     @cached_property
     def book(self) -> BookSource:
-        """Its order book."""
+        """The recorded order book, or else one generated from the trades."""
         return self._book or ModelBook(self)
 
     @property
@@ -111,9 +111,9 @@ class ReplayedMarket:
                 return []
             until_ns = min(visible.until_ns, edges[-1])
             return candles_of_trades(self.trades(self.position_at(edges[0]), self.position_at(until_ns)), edges)
-        return self._recorded(grid, start_ns, min(end_ns, visible.until_ns))
+        return self._recorded_candles(grid, start_ns, min(end_ns, visible.until_ns))
 
-    def _recorded(self, grid: Grid, start_ns: int, end_ns: int) -> list[Candle]:
+    def _recorded_candles(self, grid: Grid, start_ns: int, end_ns: int) -> list[Candle]:
         step_ns = grid.step_ns(grid.floor_ns(start_ns), 1) - grid.floor_ns(start_ns)
         if step_ns == self.period_seconds * SECOND_NS:
             return self._candles[bisect_left(self._starts_ns, start_ns) : bisect_left(self._starts_ns, end_ns)]
@@ -141,21 +141,21 @@ class ReplayedMarket:
 def load_replayed(path: Path, ticker: str, options: ReadOptions | None = None) -> ReplayedMarket:
     """Read a file of trades or candles (``docs/files.md``) to be served as a ticker.
 
-    An exchange's API cannot leave out ids or sides. Without ids, trades count from 1; without a side, a trade counts
-    as bought unless its price fell.
+    An exchange's API always has ids and sides. Trades without ids are numbered from 1, and a trade without a side is a
+    buy unless its price fell.
 
     Raises:
         SettingsError: the file cannot be read; says what was expected and what was found.
         PeerError: INVALID_TICKER.
     """
     parsed = parse_ticker(ticker)
-    # It loads pyarrow and pandas, which a simulation without a file does not need.
+    # Imported late, because it loads pyarrow and pandas, which a simulation without a file does not need.
     from relay.files.reader import MarketFile
 
     file = MarketFile(path, parsed, options)
     rows = file.read().to_pylist()
     if file.plan.kind == "bars":
-        return _of_candles(parsed, rows, file.period_seconds or 60)
+        return _market_from_candles(parsed, rows, file.period_seconds or 60)
     trades: list[TradeRow] = []
     for number, row in enumerate(rows, start=1):
         is_uptick = not trades or row["price"] >= trades[-1].price
@@ -174,11 +174,11 @@ def replayed_trades(
     book: RecordedBook | None = None,
     contract_size: Decimal | None = None,
 ) -> ReplayedMarket:
-    """Return the replayed market of a book or at least one trade; repeats of an id count once.
+    """Build a replayed market from trades, a book, or both. Trades with the same id are deduplicated.
 
     Args:
         rows: in any order.
-        live_ns: what lies up to there was known before the replayed market went live.
+        live_ns: where a live replay starts; rows up to then are history.
     """
     least = book.decimals if book else (0, 0)
     price_decimals = max(least[0], decimals_needed(row.price for row in rows))
@@ -202,7 +202,7 @@ def replayed_trades(
     return ReplayedMarket(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns, book=book)
 
 
-def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: int) -> ReplayedMarket:
+def _market_from_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: int) -> ReplayedMarket:
     def decimals(*names: str) -> int:
         return decimals_needed(row[name] for row in rows for name in names if row[name] is not None)
 

@@ -1,8 +1,8 @@
 """The exchange's time while recordings are replayed live.
 
-Without a live replay the clock stands at the recordings' end, and REST serves them whole. With one it begins where
-the recordings go live and moves only at a turn of the sockets (or by a control call), together with what they send:
-so REST never serves what the sockets have not had the chance to send, and a test moves time by itself.
+Without a live replay, the clock is fixed at the recordings' end, and REST serves them whole. With one, it starts at
+their ``live_ns`` and advances only in an iteration of the socket loop or by a control request. So REST is never ahead
+of the sockets, and a test can control the time.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from relay.errors import SettingsError
 
 __all__ = ["LiveReplay", "ReplayClock", "ReplayPace", "parse_speed"]
 
-_TURN_TRADES = 500
+_TRADES_PER_ITERATION = 500
 _FASTEST = Fraction(1_000_000)
 _SLOWEST = Fraction(1, 1_000)
 
 
 class ReplayPace(StrEnum):
-    """Paces other than a factor."""
+    """The replay speeds that are not a multiple of real time."""
 
     STEP = "step"
     """Only control calls move time."""
@@ -35,12 +35,12 @@ class ReplayPace(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LiveReplay:
-    """How recordings go over the sockets.
+    """The settings for replaying recordings over the sockets.
 
     Attributes:
         speed: a factor of real time, or a pace.
-        from_ns: where the clock begins; by default where the recordings go live.
-        waits: time stands until somebody subscribes to trades (not with ``step``).
+        from_ns: the clock's start; by default the recordings' earliest ``live_ns``.
+        waits: the clock does not start until a client subscribes. Ignored with ``step``.
     """
 
     speed: Fraction | ReplayPace = ReplayPace.MAX
@@ -52,7 +52,7 @@ def parse_speed(text: str) -> Fraction | ReplayPace:
     """Return the speed that a text names: ``step``, ``max`` or a factor such as ``1``, ``0.5``, ``60``.
 
     Raises:
-        SettingsError: it is none of them.
+        SettingsError: the text is not a valid speed.
     """
     if text in (ReplayPace.STEP.value, ReplayPace.MAX.value):
         return ReplayPace(text)
@@ -93,16 +93,16 @@ class ReplayClock:
 
     @property
     def is_running(self) -> bool:
-        """Whether turns move it."""
+        """Whether the clock advances by itself: the replay is neither finished nor in ``step`` mode."""
         return not self.is_at_end and self._speed != ReplayPace.STEP
 
     @property
     def trades_left(self) -> int:
-        """Trades that are still to come."""
+        """The number of trades that have not been replayed yet."""
         return len(self._times_ns) - bisect_right(self._times_ns, self._now_ns)
 
     def set_speed(self, speed: Fraction | ReplayPace) -> None:
-        """Go on at another speed, at once."""
+        """Change the speed, and stop waiting for a first subscriber."""
         self._speed = speed
         self._waits = False
         self._began = None
@@ -114,7 +114,7 @@ class ReplayClock:
         self._waits = False
         if isinstance(self._speed, ReplayPace):
             if is_subscribed and not is_backed_up:
-                self.advance_trades(_TURN_TRADES)
+                self.advance_trades(_TRADES_PER_ITERATION)
             return
         if self._began is None:
             self._began = (wall_ns, self._now_ns)
@@ -126,7 +126,7 @@ class ReplayClock:
         self._now_ns = max(self._now_ns, min(time_ns, self._end_ns))
 
     def advance_trades(self, count: int) -> None:
-        """Move to the ``count``-th next trade (those of the same nanosecond come with it), or to the end."""
+        """Advance to the time of the ``count``-th next trade, or to the end if fewer are left."""
         place = bisect_right(self._times_ns, self._now_ns) + count - 1
         self.advance_to(self._times_ns[place] if place < len(self._times_ns) else self._end_ns)
 

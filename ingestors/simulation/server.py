@@ -46,7 +46,7 @@ class SimulatedExchange:
     """All exchanges on one port; an async context manager that starts and stops it.
 
     Args:
-        seed: of the market model and of drawn faults.
+        seed: the random seed of the market model and of faults.
         host: address to bind.
         port: TCP port; 0 takes a free one (see :attr:`port`).
         clock: the exchanges' time, nanoseconds; real time by default. A recording's end is used instead when one
@@ -54,7 +54,7 @@ class SimulatedExchange:
         wall_clock: real time, for limits and for dates in headers.
         recordings: served instead of the model for their tickers.
         faults: in force from the start.
-        replay: sends the recordings over the sockets; the clock then begins where they go live and moves with them.
+        replay: replays the recordings over the sockets, and makes the clock follow the replay.
         socket_faults: in force from the start.
         model: 1 trades a few times a minute; with 2, the main markets trade tens of times a second.
 
@@ -63,7 +63,7 @@ class SimulatedExchange:
 
     Attributes:
         faults: the faults in force; may be changed while it runs.
-        requests: what was asked so far.
+        requests: the log of received requests.
         replay_clock: the clock of a live replay, else None.
     """
 
@@ -112,7 +112,7 @@ class SimulatedExchange:
 
     @property
     def url(self) -> str:
-        """Root of everything."""
+        """The server's root URL."""
         return f"http://{self._host}:{self._port}"
 
     @property
@@ -129,7 +129,7 @@ class SimulatedExchange:
     def markets(self, exchange: str) -> dict[str, MarketSource]:
         """Return the markets that an exchange serves, by symbol: the model's, and recordings in their place.
 
-        They are the same objects at every call, and at every API of one exchange.
+        Every call, and every API of one exchange, gets the same market objects.
         """
         served, stand_in = stand_ins()[exchange]
         shared = self._markets.setdefault(served, {})
@@ -140,7 +140,7 @@ class SimulatedExchange:
         return {symbol: market for symbol, market in shared.items() if stand_in.serves(symbol)}
 
     def drive(self, exchange: str, symbol: str, per_second: int, from_ns: int | None = None) -> int:
-        """Give a model market a rate of trades, by default from now on, and return its first driven trade id.
+        """Set a model market's trade rate, by default from now on, and return the id of the first such trade.
 
         Raises:
             SettingsError: there is no such market, or it is a recording or halted.

@@ -25,25 +25,27 @@ __all__ = [
 
 
 class SocketFaultKind(StrEnum):
-    """What goes wrong."""
+    """The kinds of fault that can be injected into sockets."""
 
     DISCONNECT = "disconnect"
-    """Open connections end with ``close_code`` (1006: no close frame), whatever the symbol; with ``every_trades`` or
-    ids, those subscribed end just before such a trade."""
+    """Closes all open connections with ``close_code`` (1006: no close frame), whatever the symbol.
+
+    With ``every_trades`` or ids, only the market's subscribers are closed, just before a matching trade.
+    """
     MUTE = "mute"
     """Nothing is sent on ``channel`` (``*``, ``trades``, ``books`` or ``heartbeats``); connections stay open."""
     DROP = "drop"
     """The message of a trade is lost; REST has the trade."""
     DOUBLE = "double"
-    """The trade comes twice."""
+    """The trade is sent twice."""
     REORDER = "reorder"
-    """The trade comes after the next ``window`` ones, or after ``delay_ms`` when there are none."""
+    """The trade is sent after the next ``window`` trades, or at the latest after ``delay_ms``."""
     ZERO_PRICE = "zero_price"
-    """The trade comes with price 0."""
+    """The trade is sent with price 0."""
     BAD_JSON = "bad_json"
-    """The trade's message is text that is no JSON; a binary one names another schema."""
+    """The trade's message is invalid JSON or, if it is binary, has an unknown schema id."""
     TRUNCATED = "truncated"
-    """Half of the trade's message."""
+    """Only the first half of the trade's message is sent."""
     SNAPSHOT = "snapshot"
     """The newest trades are sent again to everybody subscribed, as after subscribing."""
     NO_PING = "no_ping"
@@ -55,11 +57,11 @@ class SocketFaultKind(StrEnum):
     REFUSE = "refuse"
     """Handshakes are answered with ``status``, HTML unless ``is_json``."""
     MAINTENANCE = "maintenance"
-    """Kraken's status message says maintenance, to open and new connections; clearing it says online."""
+    """Kraken reports the status ``maintenance`` to open and new connections, and ``online`` once this is cleared."""
     SHUTDOWN = "shutdown"
     """Binance's ``serverShutdown``, then close code 1001 after ``delay_ms``."""
     ALTER = "alter"
-    """A book's update comes with another amount at its best bid; only a checksum can reveal it."""
+    """A book update has a wrong amount at the best bid, which only a checksum can reveal."""
     RESET_SEQUENCE = "reset_sequence"
     """A model book's sequence numbers start again."""
     FINER_STEP = "finer_step"
@@ -70,28 +72,29 @@ _KIND = SocketFaultKind
 OF_TRADES = frozenset(
     {_KIND.DROP, _KIND.DOUBLE, _KIND.REORDER, _KIND.ZERO_PRICE, _KIND.BAD_JSON, _KIND.TRUNCATED, _KIND.DISCONNECT}
 )
-"""Kinds that are drawn for every trade."""
-_OF_BOOKS = frozenset({_KIND.ALTER, _KIND.RESET_SEQUENCE, _KIND.FINER_STEP})
-_ONCE = frozenset({_KIND.SNAPSHOT, _KIND.SHUTDOWN, _KIND.RESET_SEQUENCE, _KIND.FINER_STEP})
+"""The fault kinds that are evaluated for each trade."""
+_BOOK_FAULTS = frozenset({_KIND.ALTER, _KIND.RESET_SEQUENCE, _KIND.FINER_STEP})
+_ONE_SHOT_FAULTS = frozenset({_KIND.SNAPSHOT, _KIND.SHUTDOWN, _KIND.RESET_SEQUENCE, _KIND.FINER_STEP})
 """Kinds that happen once when no count is given."""
 
 
 @dataclass(frozen=True, slots=True)
 class SocketFault:
-    """One fault to happen.
+    """A fault to inject into matching sockets.
 
     Attributes:
-        exchange: its name (``binance``), or ``*``.
+        exchange: the stand-in's name (``binance``), or ``*``.
         symbol: pattern of the unified symbol, ``BTC/USDT`` or ``*``.
-        count: happens so often (trades, connections, handshakes), then never again; None means until cleared.
+        count: how many trades, connections or handshakes are affected; None means until cleared.
         percent: chance for each trade, ping or handshake, drawn from the schedule's seed.
         first_id, last_id: only trades of these ids, both included.
         every_trades: only every Nth of the matching trades; 0 for all.
-        channel: of a mute. With ``books``, a drop, double, bad_json or truncated hits book updates, not trades.
-        close_code: of a disconnect.
+        channel: the channel to mute. With ``books``, a drop, double, bad_json or truncated affects book updates instead
+            of trades.
+        close_code: the WebSocket close code of a disconnect.
         window: trades that overtake a reordered one.
-        delay_ms: of a late pong, a held trade, the end after a shutdown event.
-        status, is_json, retry_after_seconds: of a refused handshake; 0 seconds for no Retry-After.
+        delay_ms: the delay of a slow pong, of a reordered trade, or of the close after a shutdown notice.
+        status, is_json, retry_after_seconds: the response to a refused handshake; 0 seconds for no Retry-After.
     """
 
     kind: SocketFaultKind
@@ -112,12 +115,12 @@ class SocketFault:
 
     @property
     def waits_for_book(self) -> bool:
-        """Whether it happens at the updates of books."""
-        return self.kind in _OF_BOOKS or (self.channel == "books" and self.kind in OF_TRADES - {_KIND.DISCONNECT})
+        """Whether the fault is triggered by book updates."""
+        return self.kind in _BOOK_FAULTS or (self.channel == "books" and self.kind in OF_TRADES - {_KIND.DISCONNECT})
 
     @property
     def waits_for_trade(self) -> bool:
-        """Whether it happens at trades, not at once."""
+        """Whether the fault is triggered by trades rather than immediately."""
         is_bound = self.first_id is not None or self.last_id is not None or self.every_trades > 0
         return (
             not self.waits_for_book and self.kind in OF_TRADES and (self.kind != SocketFaultKind.DISCONNECT or is_bound)
@@ -171,7 +174,7 @@ class SocketFaultSchedule:
 
     Args:
         faults: in force from the start.
-        seed: of the chances.
+        seed: the random seed for faults that have a ``percent``.
     """
 
     def __init__(self, faults: Iterable[SocketFault] = (), *, seed: int = 1) -> None:
@@ -185,7 +188,7 @@ class SocketFaultSchedule:
     def add(self, fault: SocketFault) -> int:
         """Activate a fault and return its number."""
         self._added += 1
-        remaining = 1 if fault.count is None and fault.kind in _ONCE else fault.count
+        remaining = 1 if fault.count is None and fault.kind in _ONE_SHOT_FAULTS else fault.count
         self._entries.append(_Entry(self._added, fault, remaining))
         self.has_trade_faults |= fault.waits_for_trade
         return self._added
@@ -200,27 +203,28 @@ class SocketFaultSchedule:
         return [SocketFaultState(e.number, e.fault, e.remaining, e.happened) for e in self._entries]
 
     def take(self, kind: SocketFaultKind, exchange: str) -> SocketFault | None:
-        """Return the first fault of a kind that happens now, counting it; not those that wait for a trade."""
+        """Return the first due fault of a kind that no trade triggers, and use up one of its occurrences."""
         for entry in self._entries:
             fault = entry.fault
-            if fault.kind == kind and not fault.waits_for_trade and self._happens(entry, exchange, fault.symbol):
+            if fault.kind == kind and not fault.waits_for_trade and self._try_trigger(entry, exchange, fault.symbol):
                 return fault
         return None
 
     def holds(self, kind: SocketFaultKind, exchange: str, *, symbol: str = "*", channel: str = "*") -> bool:
-        """Return whether a lasting fault is in force, without counting it.
+        """Return whether a persistent fault is active, without using up an occurrence.
 
-        A fault of channel ``*`` holds for every channel; one of a single market holds only when that is asked for.
+        A fault with the channel ``*`` matches every channel. A fault for one market matches only if ``symbol`` names
+        it.
         """
         for entry in self._entries:
             fault = entry.fault
-            is_so = entry.remaining != 0 and fault.kind == kind and fault.channel in ("*", channel)
-            if is_so and _matches(fault, exchange, symbol):
+            is_active = entry.remaining != 0 and fault.kind == kind and fault.channel in ("*", channel)
+            if is_active and _matches(fault, exchange, symbol):
                 return True
         return False
 
     def take_for_trade(self, exchange: str, symbol: str, trade_id: int) -> list[SocketFault]:
-        """Return the faults that happen to one trade, at most one of each kind, counting them."""
+        """Return the faults for one trade, at most one of each kind, and use up one occurrence of each."""
         taken: list[SocketFault] = []
         for entry in self._entries:
             fault = entry.fault
@@ -230,16 +234,16 @@ class SocketFaultSchedule:
                 continue
             if fault.last_id is not None and trade_id > fault.last_id:
                 continue
-            if self._happens(entry, exchange, symbol):
+            if self._try_trigger(entry, exchange, symbol):
                 taken.append(fault)
         return taken
 
     def take_for_book(self, exchange: str, symbol: str) -> set[SocketFaultKind]:
-        """Return what happens to one update of a book, counting it."""
+        """Return the fault kinds for one book update, and use up one occurrence of each."""
         waiting = (entry for entry in self._entries if entry.fault.waits_for_book)
-        return {entry.fault.kind for entry in waiting if self._happens(entry, exchange, symbol)}
+        return {entry.fault.kind for entry in waiting if self._try_trigger(entry, exchange, symbol)}
 
-    def _happens(self, entry: _Entry, exchange: str, symbol: str) -> bool:
+    def _try_trigger(self, entry: _Entry, exchange: str, symbol: str) -> bool:
         fault = entry.fault
         if entry.remaining == 0 or not _matches(fault, exchange, symbol):
             return False

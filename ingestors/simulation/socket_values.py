@@ -9,7 +9,7 @@ from ingestors.released import add_aliases
 __all__ = ["ABRUPT", "Binary", "CloseSession", "Moment", "Ping", "SessionLimits", "ToSend"]
 
 ABRUPT = 1006
-"""Stands for an end without a close frame, as clients report it; never on the wire."""
+"""The close code that clients report for a connection that ends without a close frame. It is never sent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,15 +18,16 @@ class SessionLimits:
 
     Attributes:
         binance_streams_max: subscriptions on a connection.
-        binance_messages_per_second: incoming messages, pings and pongs included; one more and it closes.
+        binance_messages_per_second: the limit on incoming messages, pings and pongs; exceeding it closes the
+            connection.
         connects_max, connects_window_ms: handshakes from one address, at every exchange; 429 beyond.
         life_ms: Binance closes a connection this old.
         ping_ms, pong_within_ms: Binance's pings and how long it waits for an answer.
         subscribe_within_ms: both Coinbase interfaces close a connection without a subscription.
         idle_ms: Coinbase Advanced closes a connection that has had nothing to send for so long.
-        heartbeat_ms: Kraken when idle, Coinbase on its heartbeat channels.
+        heartbeat_ms: the interval of Kraken's idle heartbeats and of Coinbase's heartbeat channels.
         snapshot_trades: newest trades that a snapshot repeats.
-        unsent_bytes_max: a client that takes so little in that more would have to be kept is cut off.
+        unsent_bytes_max: a slow client is disconnected when its send buffer exceeds this.
         are_published: each exchange also enforces its own published limits, as if all clients had one address.
     """
 
@@ -47,11 +48,11 @@ class SessionLimits:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """An instant.
+    """The current time on the simulated and on the real clock.
 
     Attributes:
-        now_ns: the exchange's time, by which trades exist and messages are dated.
-        wall_ns: real time, by which limits and heartbeats run.
+        now_ns: the exchange's time, which determines the existing trades and the messages' timestamps.
+        wall_ns: the real time, which rate limits and heartbeats use.
     """
 
     now_ns: int
@@ -80,7 +81,7 @@ class Ping:
 
 
 ToSend = bytes | Ping | CloseSession
-"""A message (text unless it is :class:`Binary`), a ping or the end."""
+"""An item that a session sends: a message (text unless it is :class:`Binary`), a ping or a close."""
 
 
 add_aliases(globals())

@@ -20,7 +20,7 @@ from relay.config.exchanges import registered_exchanges
 __all__ = ["CapturedTrade", "StandIn", "stand_ins"]
 
 CapturedTrade = tuple[str, TradeRow, bool]
-"""Unified symbol, trade, and whether the exchange only repeats it after a subscription."""
+"""A unified symbol, a trade, and whether the trade is from a subscription's snapshot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,17 +28,17 @@ class StandIn:
     """One API of an exchange. It only renders messages: markets, faults and connections are the simulation's.
 
     Attributes:
-        name: in faults and request logs; REST is served below ``/name``.
-        symbols: the model's markets that it lists.
-        rest: is called with the markets by symbol, and ``limits``.
+        name: identifies the stand-in in faults and request logs; REST is served below ``/name``.
+        symbols: the model markets that this API lists.
+        rest: builds the REST API from the markets by symbol, and ``limits``.
         sockets: base path of each socket host, by a name of its own.
         feeds: returns the markets by the names that its sessions look up.
         session: answers a handshake with a session, or with a refusal.
         socket_tails: routes below each base path.
         read_captured: returns the trades in a decoded message of a capture. Without it the adapter reads them.
-        reads: whether it reads a captured connection to its exchange, by the URL.
-        serves: whether it serves a replayed market of its exchange, by the symbol.
-        published: the limits of its sockets for one address.
+        reads: returns whether ``read_captured`` applies to a captured connection, given its URL.
+        serves: returns whether this API serves a replayed market of its exchange, given the symbol.
+        published: the exchange's published socket limits for one IP address.
     """
 
     name: str

@@ -11,17 +11,17 @@ from relay.model.times import format_ns
 __all__ = ["iso_microseconds", "iso_texts", "number_writer", "order_id", "sequence_of"]
 
 _SEQUENCE_STEP = 23
-_MIX = 0x9E3779B97F4A7C15
+_HASH_MULTIPLIER = 0x9E3779B97F4A7C15
 _WORD = (1 << 64) - 1
 
 
 def number_writer(decimals: int, places: int = 0, *, is_shortest: bool = False) -> Callable[[int], str]:
-    """Return a fast writer of ``units x 10^-decimals`` for units from 0.
+    """Return a fast function that formats ``units x 10^-decimals`` for non-negative units.
 
     Args:
         decimals: scale of the units; all of them are written.
-        places: decimals at least.
-        is_shortest: leave needless zeros at the end out instead.
+        places: the minimum number of decimals.
+        is_shortest: strip trailing zeros instead of padding.
     """
     factor = 10 ** max(places - decimals, 0)
     shown = max(decimals, places)
@@ -51,14 +51,14 @@ def iso_texts(trades: Sequence[SimulatedTrade]) -> list[str]:
 
 
 def sequence_of(trade_id: int) -> int:
-    """Return a number of the order-book event that made a trade: rises with the id, but in uneven steps."""
-    return trade_id * _SEQUENCE_STEP + (trade_id * trade_id * _MIX >> 40) % _SEQUENCE_STEP
+    """Return a trade's matching engine sequence number, which rises with the trade id in uneven steps."""
+    return trade_id * _SEQUENCE_STEP + (trade_id * trade_id * _HASH_MULTIPLIER >> 40) % _SEQUENCE_STEP
 
 
 def order_id(trade_id: int, listing: SimulatedListing, *, role: int) -> str:
     """Return the maker's (0) or taker's (1) order id of a trade, in UUID form; always the same one."""
-    seed = (trade_id * 2 + role + 1) * _MIX & _WORD
-    text = f"{seed:016x}{(seed ^ len(listing.symbol)) * _MIX & _WORD:016x}"
+    seed = (trade_id * 2 + role + 1) * _HASH_MULTIPLIER & _WORD
+    text = f"{seed:016x}{(seed ^ len(listing.symbol)) * _HASH_MULTIPLIER & _WORD:016x}"
     return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-9{text[17:20]}-{text[20:32]}"
 
 

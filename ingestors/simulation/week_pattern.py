@@ -26,12 +26,12 @@ _WEEKS_MAX = 64
 
 
 def purpose_key(seed: int, symbol: str, purpose: str) -> int:
-    """Return a 64-bit key for one stream of draws."""
+    """Derive the 64-bit key of an independent random stream from a seed, a symbol and a purpose."""
     return int.from_bytes(blake2b(f"{seed}/{symbol}/{purpose}".encode(), digest_size=8).digest(), "big")
 
 
 def draw(key: int, numbers: Integers, bound: int) -> Integers:
-    """Return a whole number in [0, bound) for each number: a pure function of both (splitmix64)."""
+    """Return a pseudo-random integer in [0, bound) for each number, determined by it and the key (splitmix64)."""
     x = numbers.astype(np.uint64) * np.uint64(0x9E3779B97F4A7C15) + np.uint64(key)
     x = (x ^ (x >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
     x = (x ^ (x >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
@@ -41,13 +41,13 @@ def draw(key: int, numbers: Integers, bound: int) -> Integers:
 
 @dataclass(frozen=True, slots=True)
 class WeekPattern:
-    """Columns of one week.
+    """A market's repeating week of trades, as columns by minute and by trade.
 
     Attributes:
-        count, first: trades of a minute, and trades of the week before it (one entry more than minutes).
+        count, first: the number of trades in each minute, and its prefix sums (one entry more than minutes).
         open, high, low, close: price offsets of a minute's candle.
         size, size_offset, buy_size, buy_size_offset: sums over a minute of sizes, and of sizes times offsets.
-        minute_of, offset_ns, price_offset, trade_size, taker_buy: of each trade.
+        minute_of, offset_ns, price_offset, trade_size, taker_buy: one value for each trade.
     """
 
     count: Integers
@@ -68,13 +68,13 @@ class WeekPattern:
 
     @property
     def total(self) -> int:
-        """Trades of the week."""
+        """The number of trades in the week."""
         return int(self.first[-1])
 
 
 @lru_cache(_WEEKS_MAX)
 def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
-    """Return the week of a market. All exchanges that list it share the arrays."""
+    """Generate a market's weekly pattern. It is cached, so all exchanges that list the market share the arrays."""
 
     def random(purpose: str, numbers: Integers, bound: int) -> Integers:
         return draw(purpose_key(seed, symbol, purpose), numbers, bound)
@@ -124,13 +124,13 @@ def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
 
 
 def _offsets(drawn_ns: Integers, minute_of: Integers) -> Integers:
-    """Return the times within their minutes, ascending in each."""
+    """Sort the trades' random time offsets within each minute."""
     starts_ns = minute_of * MINUTE_NS
     return np.sort(starts_ns + drawn_ns) - starts_ns
 
 
 def _pair_up(offset_ns: Integers, minute_of: Integers, chosen: npt.NDArray[np.bool_]) -> None:
-    """Move chosen trades into the millisecond of the one before, in place, so that ties by millisecond exist."""
+    """Move the chosen trades into their predecessor's millisecond, in place, so that some timestamps tie."""
     late = np.flatnonzero(chosen[1:] & (minute_of[1:] == minute_of[:-1])) + 1
     late = late[late % 2 == 1]  # never two in a row: a pair's first must stay where it is
     before = offset_ns[late - 1]

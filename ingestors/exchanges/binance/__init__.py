@@ -33,16 +33,18 @@ from relay.model.settling import SettlingTimes
 
 __all__ = ["DEFINITION"]
 
-_OTHER_HOSTS = switch_advice(VISION, "binance.vision serves spot markets to most blocked locations, without a proxy")
-_FILES = switch_advice(ARCHIVE, "Binance's public archive would replace these requests by daily or monthly files")
+_VISION_ADVICE = switch_advice(VISION, "binance.vision serves spot markets to most blocked locations, without a proxy")
+_ARCHIVE_ADVICE = switch_advice(
+    ARCHIVE, "Binance's public archive would replace these requests by daily or monthly files"
+)
 
 
 def _open_rest(context: AdapterContext[BinanceSettings]) -> RestSide:
     config = context.config
     fallback_url = config.url("fallback_url") if config.own.fallback_url else ""
     host = context.host("base_url", DIALECT, DEFAULT_LIMITS, fallback_url=fallback_url)
-    if _would_help(config, config.own.fallback_url):
-        host.gate.advice = _OTHER_HOSTS
+    if _public_data_would_set(config, config.own.fallback_url):
+        host.gate.advice = _VISION_ADVICE
     return RestSide(BinanceAdapter(host), host.gate, host)
 
 
@@ -51,20 +53,22 @@ def _open_past(context: AdapterContext[BinanceSettings], host: HostClient) -> Pa
     stream = context.config.own.stream
     filler = BinanceFiller(host, clock=context.clock, stream=stream)
     if not config.own.archive_url:
-        return PastSide(filler, advice=_FILES if _would_help(config, config.own.archive_url) else "")
+        return PastSide(
+            filler, advice=_ARCHIVE_ADVICE if _public_data_would_set(config, config.own.archive_url) else ""
+        )
     url = f"{config.url('archive_url').rstrip('/')}/data/spot"
     downloads = Downloads(config, context.counters, context.transport, has_checksums=True)
     return PastSide(filler, BinanceArchive(url, downloads, stream=stream))
 
 
-def _would_help(config: ExchangeConfig[BinanceSettings], url: str | None) -> bool:
-    """Return whether ``public_data`` would fill a URL in. An empty one is the user's choice of none."""
+def _public_data_would_set(config: ExchangeConfig[BinanceSettings], url: str | None) -> bool:
+    """Return whether ``public_data`` would supply this URL. An empty URL means that the user has disabled it."""
     return url is None and config.own.is_main_market and not config.simulation_url
 
 
 def _socket_advice(context: AdapterContext[BinanceSettings]) -> str:
     is_default = "socket_url" not in context.config.own.model_fields_set
-    return _OTHER_HOSTS if is_default and not context.config.simulation_url else ""
+    return _VISION_ADVICE if is_default and not context.config.simulation_url else ""
 
 
 def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> LiveSide:

@@ -38,13 +38,22 @@ __all__ = ["BinanceArchive", "daily_trades", "monthly_bars", "spot_bars"]
 
 _LOG = structlog.get_logger(__name__)
 _TRADES_MIN_NS = 3_600 * SECOND_NS
-"""For less of a day, the API's pages cost less than the day's file."""
+"""A daily file is downloaded only if this much of the day is requested. For less, the API is cheaper."""
 _FILE_BARS_MIN = 3_000
-"""A file takes two requests, and a page of the API holds a thousand bars."""
+"""The fewest bars for which a file is used: a file costs two requests, and an API page holds 1,000 bars."""
 _FIRST_NS = parse_iso_ns("2017-07-01T00:00:00Z")
 _SINGLE_COLUMNS = "id,price,amount,-,time,buyer_maker,-"
 _AGGREGATED_COLUMNS = "id,price,amount,-,-,time,buyer_maker,-"
-_DAMAGE = (zipfile.BadZipFile, zlib.error, EOFError, ValueError, RuntimeError, OSError, SettingsError, ArchiveError)
+_DAMAGED_FILE_ERRORS = (
+    zipfile.BadZipFile,
+    zlib.error,
+    EOFError,
+    ValueError,
+    RuntimeError,
+    OSError,
+    SettingsError,
+    ArchiveError,
+)
 
 
 def daily_trades(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
@@ -105,7 +114,7 @@ class BinanceArchive:
     """Implements :class:`~ingestors.exchanges.archives.FileArchive`.
 
     Args:
-        url: of the market's files, such as ``…/data/spot``.
+        url: the root URL of the files, such as ``…/data/spot``.
     """
 
     source = archive_source("binance")
@@ -119,13 +128,13 @@ class BinanceArchive:
         symbol = quote(listing.native_symbol, safe="")
         kind = f"{self._stream}s"
         found: list[ArchiveFile] = []
-        for month in _months(f"{kind}/{symbol}/{symbol}-{kind}", within, now_ns):
+        for month in _monthly_files(f"{kind}/{symbol}/{symbol}-{kind}", within, now_ns):
             days = [day for day in month.parts if _overlap_ns(day.span, within) >= _TRADES_MIN_NS]
-            found += [month] if _is_whole(month, within, now_ns) else days
+            found += [month] if _is_mostly_requested(month, within, now_ns) else days
         return found
 
     async def trades(self, listing: Listing, file: ArchiveFile) -> AsyncGenerator[TradeColumns, None]:
-        # pyarrow takes a third of a second to load, and this loop carries the live ticks.
+        # Import on a thread: pyarrow takes a third of a second to load, and this event loop carries live ticks.
         reader = await asyncio.to_thread(import_module, "ingestors.exchanges.past.files.trades")
         columns = _SINGLE_COLUMNS if self._stream == "trade" else _AGGREGATED_COLUMNS
         async with self.downloaded(file) as path:
@@ -134,8 +143,8 @@ class BinanceArchive:
                 for run in block:
                     yield run
 
-    def bars(self, listing: Listing, within: Range, *, now_ns: int) -> _Bars:
-        return _Bars(self, listing, within, now_ns)
+    def bars(self, listing: Listing, within: Range, *, now_ns: int) -> _ArchiveBarPages:
+        return _ArchiveBarPages(self, listing, within, now_ns)
 
     async def check(self, listing: Listing, *, now_ns: int) -> str:
         end_ns = (now_ns // DAY_NS - 1) * DAY_NS
@@ -151,22 +160,22 @@ class BinanceArchive:
         """Download and verify a file.
 
         Raises:
-            ArchiveError: also for damage that is found while it is read, and if the host fails.
+            ArchiveError: the download fails, or the file is damaged, even if that is only found while reading it.
         """
         url = f"{self._url}/{file.path}"
         try:
             download = await self._downloads.get(url)
-            # A month of trades takes gigabytes, and is read only once.
+            # Do not cache the file: a month of trades takes gigabytes, and is read only once.
             self._downloads.forget(url)
             yield download.path
-        except (PeerError, *_DAMAGE) as error:
+        except (PeerError, *_DAMAGED_FILE_ERRORS) as error:
             self._downloads.on_damaged(url)
             _LOG.warning("archive_file_skipped", file=file.path, reason=str(error)[:200])
             raise ArchiveError(f"{file.path}: {error}") from error
 
 
-class _Bars:
-    """Keeps the rows of one file at a time."""
+class _ArchiveBarPages:
+    """Serves pages of candles from archive files, with one file in memory at a time."""
 
     def __init__(self, archive: BinanceArchive, listing: Listing, within: Range, now_ns: int) -> None:
         self._archive = archive
@@ -181,7 +190,7 @@ class _Bars:
     async def page(self, wanted: BarsWanted) -> BarsPage | None:
         period_ns = wanted.period_seconds * SECOND_NS
         rows = list[FetchedBar]()
-        # The API sends a row for every bucket, so only an unbroken series is certain to be its answer.
+        # The API sends a row for every bucket, so the files can replace it only if they lack no row.
         for start_ns in range(wanted.window.start_ns, wanted.window.end_ns, period_ns)[: wanted.rows_max]:
             if start_ns not in self._rows:
                 await self._load(start_ns, wanted.period_seconds)
@@ -193,11 +202,11 @@ class _Bars:
     async def _load(self, start_ns: int, period_seconds: int) -> None:
         interval = INTERVALS[period_seconds]
         name = f"klines/{self._symbol}/{interval}/{self._symbol}-{interval}"
-        months = _months(name, Range(start_ns, start_ns + 1), self._now_ns)
+        months = _monthly_files(name, Range(start_ns, start_ns + 1), self._now_ns)
         for file in (file for month in months for file in (month, *month.parts)):
             count = (file.span.end_ns - file.span.start_ns) // (period_seconds * SECOND_NS)
-            is_worth = _FILE_BARS_MIN <= count <= 100_000 and _is_whole(file, self._within, self._now_ns)
-            # An archive that cannot be reached would cost a timeout for each file.
+            is_worth = _FILE_BARS_MIN <= count <= 100_000 and _is_mostly_requested(file, self._within, self._now_ns)
+            # Give up after three failures, because an unreachable archive would cost a timeout for each file.
             if is_worth and file.span.start_ns <= start_ns < file.span.end_ns and self._failures < 3:
                 if file.path != self._path:
                     self._path = file.path
@@ -216,8 +225,8 @@ class _Bars:
             self._failures += 1
 
 
-def _months(name: str, within: Range, now_ns: int) -> Iterator[ArchiveFile]:
-    """Yield the months that touch a range, each with those of its days that have ended."""
+def _monthly_files(name: str, within: Range, now_ns: int) -> Iterator[ArchiveFile]:
+    """Yield the monthly files that overlap a range, each with the daily files of its finished days."""
     for month, span in months_of(Range(within.start_ns, min(within.end_ns, now_ns))):
         days = [ArchiveFile(f"daily/{name}-{day}.zip", part) for day, part in days_of(span) if part.end_ns <= now_ns]
         yield ArchiveFile(f"monthly/{name}-{month:%Y-%m}.zip", span, days)
@@ -227,7 +236,7 @@ def _overlap_ns(one: Range, other: Range) -> int:
     return min(one.end_ns, other.end_ns) - max(one.start_ns, other.start_ns)
 
 
-def _is_whole(file: ArchiveFile, within: Range, now_ns: int) -> bool:
-    """Return whether a file has ended and nearly all of it is wanted."""
+def _is_mostly_requested(file: ArchiveFile, within: Range, now_ns: int) -> bool:
+    """Return whether a file's period is over and at least three quarters of it are requested."""
     length_ns = file.span.end_ns - file.span.start_ns
     return file.span.end_ns <= now_ns and 4 * _overlap_ns(file.span, within) >= 3 * length_ns

@@ -22,12 +22,12 @@ _LEVELS = itemgetter("bidPrice", "bidQty", "askPrice", "askQty")
 
 
 def open_best_prices(path: str, context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
-    """Return the source at a host's path."""
+    """Return a source that polls best prices from the endpoint at ``path``."""
     return BestPrices(partial(_fetch, host, context.clock, path))
 
 
 async def _fetch(host: HostClient, clock: Clock, path: str, listings: Sequence[Listing]) -> list[Quote]:
-    """Return the quotes of some markets. Those of all weigh 4 or 5, and only a contract's has a time.
+    """Fetch the quotes of some markets. A request for all markets weighs 4 or 5; only contracts have a time.
 
     ``{"symbol": "ABCUSDT", "bidPrice": "1.5", "bidQty": "20", "askPrice": "1.6", "askQty": "7", "time": …}``
     """

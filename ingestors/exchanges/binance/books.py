@@ -54,10 +54,10 @@ _TICKERS = msgspec.json.Decoder(_TickerMessage)
 
 
 class OtherStream(BinanceProtocol):
-    """A stream of something else than trades."""
+    """The base protocol for Binance's streams other than trades."""
 
     def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
-        """Read a message that is not one of the stream's, or is a broken one."""
+        """Handle a message that the stream's decoder rejected: a control message, another stream's, or a broken one."""
         symbol, _, kind = head_text(data, b"stream").partition("@")
         if not kind:
             return super().on_message(data, received_ns)
@@ -68,7 +68,7 @@ class OtherStream(BinanceProtocol):
 
 
 class BinanceBookProtocol(OtherStream):
-    """Deltas cover all prices and have no snapshot."""
+    """Reads spot book deltas. They cover all price levels, and the stream sends no snapshot."""
 
     def __init__(self) -> None:
         super().__init__(stream="depth@100ms")
@@ -87,7 +87,7 @@ class BinanceBookProtocol(OtherStream):
 
 
 class BinanceQuoteProtocol(OtherStream):
-    """These messages have no time, so a quote has the time at which it was received."""
+    """Reads spot quotes. The messages have no time, so each quote gets its time of receipt."""
 
     def __init__(self) -> None:
         super().__init__(stream="bookTicker")
@@ -111,7 +111,7 @@ def book_sync(host: HostClient, clock: Clock, depth: int) -> BookSync:
 
 
 def snapshots_from(host: HostClient, clock: Clock, path: str, weights: Mapping[int, int], depth: int) -> BookSync:
-    """Return the snapshots of an endpoint. ``weights`` is by the number of levels."""
+    """Return how books get snapshots from an endpoint. ``weights`` maps each depth to its request weight."""
 
     async def fetch(limit: int, listing: Listing) -> BookChange:
         params: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": limit}
@@ -127,7 +127,7 @@ def snapshots_from(host: HostClient, clock: Clock, path: str, weights: Mapping[i
 
 
 def read_snapshot(ticker: str, answer: object, received_ns: int, limit: int) -> BookChange:
-    """Return the snapshot in a decoded answer. Only that of a contract has a time."""
+    """Parse a book snapshot from a decoded REST response. Only a contract's snapshot has a time."""
     book = as_object(answer, "a book")
     bids, asks = (msgspec.json.encode(as_list(book.get(side), side)) for side in ("bids", "asks"))
     sequence = whole(book.get("lastUpdateId"))

@@ -22,12 +22,12 @@ from relay.files.collector_lines import Addresses
 
 __all__ = ["CONNECTION", "is_usdm", "unified"]
 
-_QUOTES = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
+_QUOTE_ASSETS = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
 _OFF_BOOK = ("INSURANCE_FUND", "ADL", "NA")
 """The values of ``X`` in a contract's single trades that no aggregate includes."""
 _SINGLE_TRADES = "single-trades"
-"""In a connection's query: it has no aggregates, so a contract's single trades are stored."""
-_LIMITS = (5_000, 1_000, 500, 100)
+"""A flag in a connection's URL query: the capture has no aggregates, so a contract's single trades are stored."""
+_SNAPSHOT_DEPTHS = (5_000, 1_000, 500, 100)
 _PROTOCOLS: dict[str, tuple[str, Callable[[], BinanceProtocol], str]] = {
     "depthUpdate": ("book", BinanceBookProtocol, "depth@100ms"),
     "bookTicker": ("quote", BinanceQuoteProtocol, "bookTicker"),
@@ -41,7 +41,7 @@ _USDM_PROTOCOLS: dict[str, tuple[str, Callable[[], BinanceProtocol], str]] = {
     "markPriceUpdate": ("derivative", UsdmMarks, "markPrice@1s"),
     "forceOrder": ("liquidation", UsdmLiquidations, "forceOrder"),
 }
-"""Without ``trade``: a contract's ticks have the ids of aggregates."""
+"""The USD-M protocols by event type. ``trade`` is omitted, because a contract's ticks use aggregate ids."""
 
 
 def is_usdm(url: str) -> bool:
@@ -50,15 +50,15 @@ def is_usdm(url: str) -> bool:
 
 
 def unified(name: str, *, is_contract: bool = False) -> str:
-    """Return ``BASE/QUOTE``, with a contract's suffix, of a symbol that no market list explains."""
+    """Derive ``BASE/QUOTE``, with a contract's suffix, from a Binance symbol without using a market list."""
     if is_contract:
         pair, _, date = name.partition("_")
         symbol = unified(pair)
         return f"{symbol}:{symbol.partition('/')[2]}" + (f"-{date}" if date else "")
-    for quote in _QUOTES:
+    for quote in _QUOTE_ASSETS:
         if name.endswith(quote) and len(name) > len(quote):
             return f"{name[: -len(quote)]}/{quote}"
-    raise SettingsError(f"expected a symbol that ends in one of {', '.join(_QUOTES)}, got {name}")
+    raise SettingsError(f"expected a symbol that ends in one of {', '.join(_QUOTE_ASSETS)}, got {name}")
 
 
 class _Connection(CapturedConnection):
@@ -66,7 +66,7 @@ class _Connection(CapturedConnection):
     sequencers = {"quote": Rising, "derivative": Merged, "liquidation": DistinctEvents}  # noqa: RUF012 - the base class declares it
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
-        # A contract and its spot market have the same symbol.
+        # Contracts do not use the shared ``names``, because a contract and its spot market have the same symbol.
         super().__init__(url, options, {} if is_usdm(url) else names)
         self.has_trade_ids = _SINGLE_TRADES not in url
         self._next_id: int | None = None
@@ -112,7 +112,7 @@ class _Connection(CapturedConnection):
         return self.parsed(kind, protocol, [symbol], text, received_ns)
 
     def _single_trade(self, symbol: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
-        """A contract's single trades are stored without their ids, which still show a loss."""
+        """Yield the events of a contract's single trade. Its id is not stored, but is used to detect gaps."""
         number = int(head_text(text, b"t") or 0)
         if self._next_id not in (None, number):
             yield "tick", Leave(LostCause.SEQUENCE, "a trade is missing")
@@ -145,8 +145,9 @@ class _Connection(CapturedConnection):
         answer = msgspec.json.decode(text)
         symbol = query["symbol"][0].upper()
         longest = max(len(answer["bids"]), len(answer["asks"]))
-        # Without a stated limit, a side is whole only if the other shows that it could have been longer.
-        limit = self.options.depth or int(query.get("limit", [longest if longest in _LIMITS else 100])[0])
+        # If no limit is stated, infer it from the longer side, or assume 100. Only a side shorter than the limit is
+        # treated as complete.
+        limit = self.options.depth or int(query.get("limit", [longest if longest in _SNAPSHOT_DEPTHS else 100])[0])
         return [("book", read_snapshot(self.names.get(symbol) or self.ticker_of(symbol), answer, received_ns, limit))]
 
 

@@ -24,7 +24,7 @@ _CODES = {
 }
 _BANNED_UNTIL = re.compile(r"banned until (\d{13})")
 DEFAULT_LIMITS = BudgetLimits(weight_per_minute=1_200, burst_weight=1_200)
-"""The smallest limit that was ever published; exchangeInfo gives the one in force."""
+"""The smallest rate limit that Binance has published. It applies until exchangeInfo gives the current one."""
 
 
 def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:

@@ -18,18 +18,17 @@ from ingestors.feeds.engine.values import LiveTrade, TradeMark
 
 __all__ = ["BinanceFiller", "read_aggregate"]
 
-"""Serves public data where the main host does not, but has no ``historicalTrades``."""
 _PAGE_ROWS_MAX = 1_000
 _MICROSECONDS = {"X-MBX-TIME-UNIT": "MICROSECOND"}
-"""As the socket sends them: one trade has one time, whether by socket or REST."""
+"""Requests microseconds, as on the socket, so that a trade has the same time by socket and by REST."""
 
 
 class BinanceFiller:
     """Implements :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
 
     Args:
-        host: with the shared budget.
-        stream: whose ids the range is given in.
+        host: the REST client, with the exchange's shared rate budget.
+        stream: whether ids are those of single trades or of aggregates.
     """
 
     def __init__(self, host: HostClient, *, clock: Clock, stream: BinanceStream = "trade") -> None:
@@ -59,7 +58,9 @@ class BinanceFiller:
         newest = recent[-1].number if recent else first - 1
         end = newest if last is None else last
         if recent and first < recent[0].number and after_time_ns > 0:
-            async for page in self._unaggregated(listing, first, min(end, recent[0].number - 1), after_time_ns):
+            async for page in self._single_trade_aggregates(
+                listing, first, min(end, recent[0].number - 1), after_time_ns
+            ):
                 yield page
         yield [trade for trade in recent if first <= trade.number <= end]
         if newest < end:
@@ -84,7 +85,7 @@ class BinanceFiller:
     def _lacks_old_trades(self) -> bool:
         return self._is_single and (self._host.is_on_fallback or self._host.host == MARKET_DATA_HOST)
 
-    async def _unaggregated(
+    async def _single_trade_aggregates(
         self, listing: Listing, first: int, last: int, after_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
         """Yield the aggregates that consist of one trade; the amounts inside the others cannot be known."""

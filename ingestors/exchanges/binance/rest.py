@@ -52,18 +52,18 @@ INTERVALS = {
     86_400: "1d",
     604_800: "1w",
 }
-"""Without 3d: where its grid begins is not documented, so three-day bars are rolled up from days."""
+"""Interval names by seconds. 3d is omitted: its alignment is undocumented, so such bars are built from days."""
 _PAGE_ROWS_MAX = 1_000
-_ON_LOOP_MAX = 200
+_MARKETS_ON_LOOP_MAX = 200
 """A longer market list is read on a thread, so that live ticks do not wait for it."""
 _UNIT_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 _STATUSES = {"TRADING": ListingStatus.ACTIVE, "PRE_TRADING": ListingStatus.PRE}
-"""The others (END_OF_DAY, HALT, BREAK, CANCEL_ONLY) match no orders and count as HALTED."""
+"""Listing statuses by Binance's names. END_OF_DAY, HALT, BREAK and CANCEL_ONLY match no orders and map to HALTED."""
 _DELISTED_AFTER_NS = 7 * 86_400 * SECOND_NS
 
 
 class Endpoints(NamedTuple):
-    """The paths' prefix and their weights; those of spot by default."""
+    """The path prefix and request weights of a Binance API. The defaults are those of spot."""
 
     prefix: str = "/api/v3"
     klines_weight: int = 2
@@ -101,7 +101,7 @@ class BinanceAdapter:
         self._learn_limits(info.get("rateLimits") or [])
         entries = as_list(info.get("symbols"), "symbols")
         read = partial(read_listings, entries, self._listing, name_key="symbol")
-        listings = await asyncio.to_thread(read) if len(entries) > _ON_LOOP_MAX else read()
+        listings = await asyncio.to_thread(read) if len(entries) > _MARKETS_ON_LOOP_MAX else read()
         in_break = {str(e.get("symbol")) for e in entries if isinstance(e, dict) and e.get("status") == "BREAK"}
         if in_break:
             with optional_endpoint():
@@ -210,7 +210,7 @@ class BinanceAdapter:
 
 
 def _time_ns(value: object) -> int:
-    """Return ns of a time in ms or us: the exchange switched units once, so the magnitude decides."""
+    """Convert a time in ms or us to ns. Binance once switched units, so the magnitude decides the unit."""
     units = whole(value)
     return units * _UNIT_NS[magnitude_unit(units)]
 
@@ -218,12 +218,12 @@ def _time_ns(value: object) -> int:
 def bars_page(rows: Sequence[Any]) -> BarsPage:
     """Read the API's klines."""
     try:
-        return BarsPage(_plain_bars(rows))
+        return BarsPage(_read_bars_by_column(rows))
     except (PeerError, LookupError, TypeError, ValueError):
         return read_bars(rows, _bar, start_ns=lambda row: _time_ns(row[0]))
 
 
-def _plain_bars(rows: Sequence[Any]) -> tuple[FetchedBar, ...]:
+def _read_bars_by_column(rows: Sequence[Any]) -> tuple[FetchedBar, ...]:
     """Read a page by column, which fails on any unusual value."""
     if set(map(type, rows)) != {list}:
         raise TypeError("expected arrays")

@@ -30,14 +30,14 @@ __all__ = ["SCHEMA_FILE", "BinanceSbeProtocol"]
 SCHEMA_FILE = Path(__file__).with_name("binance_trades.xml")
 _TRADES = sbe.load(SCHEMA_FILE).messages["TradesStreamEvent"]
 _EXCERPT_BYTES = 64
-_MAKERS = (0, 1)
+_MAKER_FLAGS = (0, 1)
 
 _Row = tuple[int, int, int, int | None]
 """Id, price, amount, and 1 where the buyer was the maker, else 0."""
 
 
 class BinanceSbeProtocol(BinanceProtocol):
-    """The live protocol with binary trade events; single trades only, because there are no aggregates.
+    """The live protocol with binary trade events; single trades only, because SBE has no aggregates.
 
     Cost: about that of JSON for a message with one trade, and a third as much for each further one in it.
     """
@@ -60,7 +60,7 @@ class BinanceSbeProtocol(BinanceProtocol):
         scale = self._scales.get(symbol)
         if scale is None:
             return ()
-        # As in JSON: the time of the trade, not the later one of the event.
+        # Use the trade time rather than the later event time, as the JSON protocol does.
         return _events(rows, scale, time_us * MICROSECOND_NS, (-price_exponent, -amount_exponent), received_ns)
 
 
@@ -73,8 +73,8 @@ def _events(
     is_in_time = TIME_NS_MIN <= time_ns <= TIME_NS_MAX
     for number, price, amount, maker in rows:
         try:
-            if number < 0 or not is_in_time or maker not in _MAKERS:
-                raise ValueError(_wrong(number, time_ns, maker))
+            if number < 0 or not is_in_time or maker not in _MAKER_FLAGS:
+                raise ValueError(_invalid_trade_text(number, time_ns, maker))
             price_units, price_shown = rescaled(price, price_decimals, scale.price_decimals)
             units, shown = rescaled(amount, amount_decimals, scale.amount_decimals)
         except BAD as error:
@@ -85,7 +85,7 @@ def _events(
     return [Trades(scale.ticker, trades), *bad] if trades else bad
 
 
-def _wrong(number: int, time_ns: int, maker: int | None) -> str:
+def _invalid_trade_text(number: int, time_ns: int, maker: int | None) -> str:
     return (
         "expected an id from 0, a time of 1985 to 2100 and 0 or 1 for whether the buyer was the maker, "
         f"got {number}, {time_ns} ns and {maker}"

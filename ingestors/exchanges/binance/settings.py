@@ -15,10 +15,11 @@ VISION = "binance.vision"
 ARCHIVE = "binance-archive"
 """Names in ``ingestor.public_data``."""
 MARKET_DATA_HOST = "data-api.binance.vision"
+"""This host serves public data to locations that the main host blocks, but has no ``historicalTrades``."""
 
 
 class BinanceSettings(ExchangeSettings):
-    """Binance's hosts, and how its trades come."""
+    """Binance's hosts, and the choice of its trade and book streams."""
 
     simulated_paths: ClassVar[Mapping[str, str]] = {
         "base_url": "/binance",
@@ -63,13 +64,13 @@ class BinanceSettings(ExchangeSettings):
     usdm_url: str = "https://fapi.binance.com"
     """REST URL of the USD-M contracts. If ``base_url`` is changed, they are listed only when this is set too."""
     usdm_socket_url: str = "wss://fstream.binance.com"
-    """Their WebSocket URL."""
+    """WebSocket URL of the USD-M contracts."""
 
     @property
     def is_main_market(self) -> bool:
         """Whether the base URL is the default.
 
-        Another may be another market, such as Binance.US, whose data must not mix.
+        A different URL may belong to another venue, such as Binance.US, whose data must not be mixed with Binance's.
         """
         return bool(self.base_url.rstrip("/") == type(self).model_fields["base_url"].default)
 

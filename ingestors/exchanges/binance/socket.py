@@ -29,9 +29,9 @@ BinanceStream = Literal["trade", "aggTrade"]
 
 LIMITS = LiveLimits(
     tickers_max=1_024,
-    # A lost connection costs a snapshot for each.
+    # Few books share a connection, because each needs a new snapshot when the connection is lost.
     books_max=100,
-    # Five are allowed, and answers to the exchange's pings count as well.
+    # Binance allows five messages a second, including the replies to its pings.
     messages_per_second_max=3,
     connects_max=300,
     connects_window_ns=300 * SECOND_NS,
@@ -86,9 +86,9 @@ class BinanceProtocol:
         self._stream = stream
         self._is_single = stream == "trade"
         self._scales: dict[str, Scale] = {}
-        self._asked: dict[int, tuple[Listing, ...]] = {}
-        self._again: list[Listing] = []
-        self._number = 0
+        self._pending_requests: dict[int, tuple[Listing, ...]] = {}
+        self._to_resubscribe: list[Listing] = []
+        self._request_id = 0
 
     @property
     def limits(self) -> LiveLimits:
@@ -118,7 +118,7 @@ class BinanceProtocol:
             return self._unreadable(data, error)
         event = message.data
         if event is None:
-            return self._control(message)
+            return self._on_control_message(message)
         if event.e != self._stream:
             return _shutdown() if event.e == "serverShutdown" else ()
         scale = self._scales.get(event.s)
@@ -141,34 +141,34 @@ class BinanceProtocol:
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
         """Ask again, one by one, for the streams of a request that was refused as a whole."""
-        again = self._again
-        self._again = []
+        again = self._to_resubscribe
+        self._to_resubscribe = []
         return [text for listing in again for text in self._requests("SUBSCRIBE", (listing,))]
 
     def _requests(self, method: str, listings: Sequence[Listing]) -> list[bytes]:
         texts = []
         for begin in range(0, len(listings), _STREAMS_PER_MESSAGE):
             part = tuple(listings[begin : begin + _STREAMS_PER_MESSAGE])
-            self._number += 1
+            self._request_id += 1
             if method == "SUBSCRIBE":
-                self._asked[self._number] = part
+                self._pending_requests[self._request_id] = part
             streams = [f"{listing.native_symbol.lower()}@{self._stream}" for listing in part]
-            texts.append(msgspec.json.encode({"method": method, "params": streams, "id": self._number}))
+            texts.append(msgspec.json.encode({"method": method, "params": streams, "id": self._request_id}))
         return texts
 
-    def _control(self, message: _Message) -> Sequence[FeedEvent]:
+    def _on_control_message(self, message: _Message) -> Sequence[FeedEvent]:
         if message.e == "serverShutdown":
             return _shutdown()
-        listings = self._asked.pop(message.id, ()) if message.id is not None else ()
-        # The documented refusal is flat; the one seen in practice is nested.
+        listings = self._pending_requests.pop(message.id, ()) if message.id is not None else ()
+        # The documentation has the error's fields at the top level; in practice they are nested under ``error``.
         error = message.error if message.code is None else _Error(message.code, message.msg)
         if error is None:
             return [Subscribed(str(listing.ticker)) for listing in listings]
         if message.id is None or is_rate_error(error.msg):
             return (RequestRejected(error.msg),)
         if len(listings) > 1:
-            # The answer does not say which stream was wrong.
-            self._again += listings
+            # The error does not name the invalid stream, so retry each stream separately.
+            self._to_resubscribe += listings
             return ()
         text = f"Binance refused the stream: {error.code} {error.msg}"
         return [Refused(str(listing.ticker), ErrorCode.UNKNOWN_SYMBOL, text) for listing in listings]

@@ -12,7 +12,7 @@ from relay.protocol.codes import ErrorCode
 
 __all__ = ["api_key_headers", "sbe_protocol"]
 
-_WANTS = 'ingestor.exchange.binance.transport = "sbe"'
+_SETTING = 'ingestor.exchange.binance.transport = "sbe"'
 _KEY_HEADER = "X-MBX-APIKEY"
 
 
@@ -20,21 +20,21 @@ def sbe_protocol(stream: BinanceStream) -> Callable[[], LiveProtocol]:
     """Return the factory of a connection's protocol.
 
     Args:
-        stream: whose ids the ticker's log has; the binary streams know those of single trades alone.
+        stream: the configured trade stream. The binary streams have only the ids of single trades.
 
     Raises:
-        SettingsError: other ids are wanted, or MISSING_EXTRA: the accelerator is not installed.
+        SettingsError: ``stream`` is not ``trade``, or MISSING_EXTRA: the accelerator is not installed.
     """
     if stream != "trade":
         raise SettingsError(
-            f'{_WANTS} has single trades and their ids only, got ingestor.exchange.binance.stream = "{stream}", whose '
-            'ids are of another sequence; set stream = "trade", or transport = "json"'
+            f'{_SETTING} has single trades and their ids only, got ingestor.exchange.binance.stream = "{stream}", '
+            'whose ids are of another sequence; set stream = "trade", or transport = "json"'
         )
     try:
         from ingestors.exchanges.binance.sbe import BinanceSbeProtocol
     except ImportError as error:
         raise SettingsError(
-            f"{_WANTS} needs the accelerator, which is not installed ({error}); run `make accelerator`, or set "
+            f"{_SETTING} needs the accelerator, which is not installed ({error}); run `make accelerator`, or set "
             'transport = "json"',
             code=ErrorCode.MISSING_EXTRA,
         ) from error
@@ -45,12 +45,12 @@ def api_key_headers(settings: BinanceSettings) -> Mapping[str, str]:
     """Return the handshake's headers. This is the only place where the secret key is unwrapped.
 
     Raises:
-        SettingsError: there is no key, or none that a header can hold. The text never has the key.
+        SettingsError: the key is missing or is not valid in a header. The message never contains the key.
     """
     key = settings.api_key.get_secret_value()
     if not key:
         raise SettingsError(
-            f"{_WANTS} needs an API key of Binance (kind Ed25519, no permissions), got none; set "
+            f"{_SETTING} needs an API key of Binance (kind Ed25519, no permissions), got none; set "
             "ingestor.exchange.binance.api_key (RELAY_INGESTOR_EXCHANGE__BINANCE__API_KEY)"
         )
     if not (key.isascii() and key.isprintable()) or " " in key:

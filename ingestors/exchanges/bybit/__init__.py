@@ -1,4 +1,4 @@
-"""Bybit: spot, perpetuals and futures. Its trade ids do not count up, so trades get local numbers."""
+"""Bybit: spot, perpetuals and futures. Its trade ids are not consecutive, so trades are numbered locally."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class BybitSettings(CcxtSettings):
     """Bybit's hosts. Candles come through ccxt."""
 
     simulated_paths: ClassVar[Mapping[str, str]] = {"socket_url": "/bybit-ws"}
-    # A request asks for one bar more.
+    # One below Bybit's limit, because each request asks for one bar more than ``page_rows``.
     known: ClassVar[Mapping[str, object]] = {"page_rows": 999}
 
     trades_url: str = "https://api.bybit.com"
@@ -50,7 +50,7 @@ class BybitSettings(CcxtSettings):
     archive_url: str = "https://public.bybit.com"
     """Where daily files of trades are downloaded. It is used if it is set, or if ``public_data`` switches it on."""
     books_archive_url: str = "https://quote-saver.bycsi.com"
-    """The same for books."""
+    """Where daily files of books are downloaded. It is used if it is set, or if ``public_data`` switches it on."""
 
 
 _BOOKS = {"standard": BybitBooks, "fast": BybitFastBooks}
@@ -58,7 +58,7 @@ _PARSED_NATIVELY = (BybitTrades, BybitQuotes, BybitBooks, BybitFastBooks)
 _OPEN_REST = rest_through_ccxt(BybitAdapter, coded_errors(lambda body: body.get("retCode"), _ERRORS))
 
 
-def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
+def _category_definition(category: str) -> ExchangeDefinition[BybitSettings]:
     def side(protocol: type[BybitProtocol], ordering: Ordering) -> LiveSide:
         return LiveSide(
             "socket_url",
@@ -96,5 +96,7 @@ def _segment_of(ticker: Ticker) -> str:
 
 
 DEFINITION = replace(
-    _of_category("spot"), segments={name: _of_category(name) for name in ("linear", "inverse")}, segment_of=_segment_of
+    _category_definition("spot"),
+    segments={name: _category_definition(name) for name in ("linear", "inverse")},
+    segment_of=_segment_of,
 )

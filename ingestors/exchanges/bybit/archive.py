@@ -22,11 +22,11 @@ from relay.model.times import parse_iso_ns
 
 __all__ = ["ARCHIVED"]
 
-_SWITCH = "bybit-archive"
+_ARCHIVE_NAME = "bybit-archive"
 _SOURCE = archive_source("bybit")
 _FIRST_DAY_OF_200_LEVELS = date(2025, 8, 21)
 _OVERHANG_NS = 30 * SECOND_NS
-"""A file of books ends with the next file's first snapshot, a second or two after midnight."""
+"""How far a book file may extend past midnight. It ends with the next file's first snapshot, after 1 or 2 s."""
 
 
 def _book_files(root: str, task: PastTask, within: Range) -> Sequence[ArchiveFile]:
@@ -47,9 +47,9 @@ def _trade_files(root: str, task: PastTask, within: Range) -> Sequence[ArchiveFi
 
 
 def _open_books(context: AdapterContext[Any], _rest: RestSide) -> list[PastSource]:
-    root = context.config.archive_url("books_archive_url", _SWITCH)
+    root = context.config.archive_url("books_archive_url", _ARCHIVE_NAME)
     if not root:
-        return [SwitchedOff("books", switch_advice(_SWITCH, "Its public archive has them as daily files"))]
+        return [SwitchedOff("books", switch_advice(_ARCHIVE_NAME, "Its public archive has them as daily files"))]
     source = FileSource(
         _SOURCE,
         "books",
@@ -65,9 +65,9 @@ def _open_books(context: AdapterContext[Any], _rest: RestSide) -> list[PastSourc
 
 
 def _open_trades(context: AdapterContext[Any], _rest: RestSide) -> list[PastSource]:
-    root = context.config.archive_url("archive_url", _SWITCH)
+    root = context.config.archive_url("archive_url", _ARCHIVE_NAME)
     if not root:
-        return [SwitchedOff("trades", switch_advice(_SWITCH, "Its public archive has them as daily files"))]
+        return [SwitchedOff("trades", switch_advice(_ARCHIVE_NAME, "Its public archive has them as daily files"))]
     source = FileSource(
         _SOURCE,
         "trades",

@@ -19,12 +19,15 @@ __all__ = ["open_best_prices"]
 
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
-    """Return the source."""
+    """Return a source that polls Bybit's best prices."""
     return BestPrices(partial(_fetch, host, context.clock))
 
 
 async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
-    """``{"symbol": "ABCUSDT", "bid1Price": "1.5", "bid1Size": "20", "ask1Price": "1.6", "ask1Size": "7"}``."""
+    """Fetch the best prices of some markets of one category.
+
+    ``{"symbol": "ABCUSDT", "bid1Price": "1.5", "bid1Size": "20", "ask1Price": "1.6", "ask1Size": "7"}``
+    """
     params = {"category": listings[0].segment or "spot"}
     if len(listings) == 1:
         params["symbol"] = listings[0].socket_symbol

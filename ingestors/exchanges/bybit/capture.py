@@ -20,7 +20,7 @@ __all__ = ["CONNECTION"]
 
 _SYMBOL = re.compile(r"(\w+?)(USDT|USDC|USDE|USD|EUR|BTC|ETH|DAI|BRL|PERP)(?:-(\d\d[A-Z]{3}\d\d))?")
 _BOOK_DEPTH = "book-depth"
-"""In a connection's query: which of its channels of books is stored."""
+"""The parameter in a connection's URL query that selects, by depth, which book channel is stored."""
 _TOPICS: dict[str, tuple[str, Callable[[], BybitProtocol]]] = {
     "publicTrade": ("tick", BybitTrades),
     "orderbook.1": ("quote", BybitQuotes),
@@ -36,7 +36,7 @@ class _Bybit(CapturedConnection):
         super().__init__(url, options, names)
         depth = int(parse_qs(urlsplit(url).query).get(_BOOK_DEPTH, [BybitBooks.depth])[0])
         self._topics = dict(_TOPICS)
-        self._topics[f"orderbook.{depth}"] = "book", _books_of(depth)
+        self._topics[f"orderbook.{depth}"] = "book", _book_protocol(depth)
 
     @classmethod
     def reads(cls, url: str) -> bool:
@@ -64,7 +64,7 @@ class _Bybit(CapturedConnection):
         return self.parsed(*self._topics[topic], [symbol], text, received_ns) if topic in self._topics else ()
 
 
-def _books_of(levels: int) -> type[BybitBooks]:
+def _book_protocol(levels: int) -> type[BybitBooks]:
     class Books(BybitBooks):
         topic = f"orderbook.{levels}"
         depth = levels

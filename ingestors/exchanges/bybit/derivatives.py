@@ -37,7 +37,10 @@ _UNCHANGED = _Ticker()
 
 
 class BybitDerivatives(BybitProtocol):
-    """A snapshot, then changed fields. ``openInterest`` counts both sides, so ``singleOpenInterest`` is read."""
+    """Reads ``tickers``, which sends a snapshot and then only changed fields.
+
+    ``openInterest`` is the sum of both sides, so ``singleOpenInterest`` is read.
+    """
 
     topic = "tickers"
 

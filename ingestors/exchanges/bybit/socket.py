@@ -75,7 +75,7 @@ _BEST = msgspec.json.Decoder(_Best)
 
 
 class BybitProtocol(ChannelProtocol):
-    """One topic for many markets of one category."""
+    """The base protocol for a connection that subscribes to one topic for many markets of one category."""
 
     limits = LiveLimits(
         tickers_max=200,
@@ -93,8 +93,8 @@ class BybitProtocol(ChannelProtocol):
     def __init__(self, category: str = "spot") -> None:
         super().__init__()
         self._category = category
-        self._number = 0
-        self._asked: dict[str, Sequence[str]] = {}
+        self._request_id = 0
+        self._pending_requests: dict[str, Sequence[str]] = {}
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
         return f"/{self._category}"
@@ -102,12 +102,12 @@ class BybitProtocol(ChannelProtocol):
     def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
         texts = []
         for at in range(0, len(symbols), _TOPICS_PER_MESSAGE):
-            self._number += 1
+            self._request_id += 1
             page = symbols[at : at + _TOPICS_PER_MESSAGE]
             if action == "subscribe":
-                self._asked[str(self._number)] = page
+                self._pending_requests[str(self._request_id)] = page
             topics = [f"{self.topic}.{symbol}" for symbol in page]
-            texts.append(msgspec.json.encode({"req_id": str(self._number), "op": action, "args": topics}))
+            texts.append(msgspec.json.encode({"req_id": str(self._request_id), "op": action, "args": topics}))
         return texts
 
     def _read(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -119,7 +119,9 @@ class BybitProtocol(ChannelProtocol):
         return () if scale is None else self._events(scale, message, received_ns)
 
     def _acknowledged(self, message: BybitMessage) -> Sequence[FeedEvent]:
-        asked = [self._scales[symbol] for symbol in self._asked.pop(message.req_id, ()) if symbol in self._scales]
+        asked = [
+            self._scales[symbol] for symbol in self._pending_requests.pop(message.req_id, ()) if symbol in self._scales
+        ]
         if message.success:
             return [Subscribed(scale.ticker) for scale in asked]
         text = f"Bybit refused the subscription: {message.ret_msg}"
@@ -160,7 +162,7 @@ class BybitTrades(BybitProtocol):
 
 
 class BybitBooks(BybitProtocol):
-    """200 levels. ``u`` counts the messages, and a snapshot may come at any time."""
+    """Reads books of 200 levels. ``u`` is the message's sequence number, and a snapshot may arrive at any time."""
 
     topic = "orderbook.200"
     depth = 200
@@ -186,14 +188,14 @@ class BybitBooks(BybitProtocol):
 
 
 class BybitFastBooks(BybitBooks):
-    """50 levels, every 20 ms."""
+    """Reads books of 50 levels, which are sent every 20 ms."""
 
     topic = "orderbook.50"
     depth = 50
 
 
 class BybitQuotes(BybitProtocol):
-    """Each message is a snapshot. An unchanged one is repeated after 3 s with the same ``u``."""
+    """Reads quotes. Each message is a snapshot; an unchanged one is repeated after 3 s with the same ``u``."""
 
     topic = "orderbook.1"
 

@@ -17,7 +17,7 @@ class ContractRules(NamedTuple):
 
     Attributes:
         linear, inverse: the columns of amount and quote volume in the exchange's own candle.
-        tickers: the parameters of each ``fetch_tickers`` call for contracts; none if it is asked by currency.
+        tickers: the parameters of each ``fetch_tickers`` call for contracts; empty to fetch them by currency.
     """
 
     linear: tuple[int, int] | None = None
@@ -26,7 +26,7 @@ class ContractRules(NamedTuple):
 
 
 def include_contracts(client: Any, rules: ContractRules) -> None:
-    """Give the candles of contracts the volume as sent and, in a seventh column, the quote volume."""
+    """Patch a client so that contract candles keep the exchange's volume and have the quote volume in column seven."""
     kind = type(client)
     client.options["defaultType"] = "spot"
 

@@ -1,4 +1,4 @@
-"""Puts a ccxt client's requests under a host gate; ccxt itself waits after neither 429 nor 418."""
+"""Routes a ccxt client's requests through a ``HostGate``, because ccxt does not back off after HTTP 429 or 418."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ def guard(
 ) -> HostGate:
     """Route every HTTP request of a client through a new gate, and return the gate.
 
-    One call of ccxt may make several requests, so the hook is its ``fetch``. Its own throttle stays on for the weights
-    of the endpoints.
+    One ccxt call may make several requests, so the client's ``fetch`` is replaced. ccxt's own throttle stays on,
+    because it knows the weights of the endpoints.
     """
     clock = context.clock
     config = context.config

@@ -27,7 +27,7 @@ class CcxtFunding:
     Attributes:
         page_rows, usual_hours: see :class:`~ingestors.exchanges.past.funding.FundingPages`.
         end: the parameter that ends the range.
-        rate: the exchange's field of the rate, where ccxt takes another.
+        rate: the response field with the funding rate, if ccxt reads a different field.
     """
 
     page_rows: int

@@ -18,7 +18,9 @@ __all__ = ["OwnMarketsAdapter"]
 
 
 class OwnMarketsAdapter(CcxtAdapter, ABC):
-    """``native_symbol`` is the key under which ccxt knows a market here. It is made of the exchange's id.
+    """A ccxt adapter that reads the exchange's market list itself.
+
+    ``native_symbol`` is the key under which a market is registered with ccxt. It is derived from the exchange's id.
 
     Attributes:
         assets: the exchange's names of assets that tickers spell otherwise. Stored tickers depend on them.
@@ -48,7 +50,7 @@ class OwnMarketsAdapter(CcxtAdapter, ABC):
         """Return a linear or an inverse contract.
 
         Raises:
-            LeftOutError: it is neither.
+            LeftOutError: the contract is neither linear nor inverse.
         """
         if settle not in (base, quote):
             raise LeftOutError("quanto")

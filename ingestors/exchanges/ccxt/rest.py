@@ -54,7 +54,7 @@ def open_ccxt(
 ) -> CcxtAdapter:
     """Return the adapter of an exchange by its ccxt id (the exchange's name in lower case).
 
-    ``kind`` is the class of an exchange that has one of its own.
+    ``kind`` is the exchange's own subclass of the adapter, if it has one.
 
     Raises:
         SettingsError: MISSING_EXTRA when ccxt is not installed, UNKNOWN_EXCHANGE when it knows no such exchange.
@@ -66,7 +66,7 @@ def open_ccxt(
         code=ErrorCode.UNKNOWN_EXCHANGE,
     )
     try:
-        # Importing it takes ten seconds: a misspelt name is refused first.
+        # Importing ccxt takes ten seconds, so a misspelt name is refused first.
         if not is_known_to_ccxt(exchange_id):
             raise unknown
         module: Any = importlib.import_module("ccxt.async_support")
@@ -108,11 +108,11 @@ class CcxtAdapter:
     Args:
         client: a ccxt client whose numbers are text.
         exchange: upper-case name.
-        context: settings, clock and counters; the defaults without it.
+        context: settings, clock and counters; None for the defaults.
 
     Attributes:
         contracts: None for an exchange of which only spot markets are served.
-        limits: the exchange's, in the unit of ``weight_of``; None for ccxt's rate of requests.
+        limits: the exchange's rate limits, in the unit of ``weight_of``; None for ccxt's request rate.
     """
 
     contracts: ClassVar[ContractRules | None] = None
@@ -132,8 +132,8 @@ class CcxtAdapter:
             seconds: name for seconds, name in spot_timeframes(client).items() if seconds not in off_grid
         }
         self._limits = context.config.own.with_known(exchange)
-        self._served: set[int] = set()
-        self._unserved: dict[tuple[str, int], Range] = {}
+        self._served_periods: set[int] = set()
+        self._unserved_ranges: dict[tuple[str, int], Range] = {}
         page_rows = self._limits.page_rows or _PAGE_ROWS_MAX
         self._capabilities = Capabilities(
             exchange=exchange,
@@ -162,15 +162,15 @@ class CcxtAdapter:
         by_symbol = await self.call("load_markets", True)
         by_id = getattr(self.client, "markets_by_id", None)
         entries = [one for same in by_id.values() for one in same] if by_id else list(by_symbol.values())
-        # The market that ccxt means by a symbol comes first, so it keeps the name that earlier releases gave it.
+        # Sort first the market that ccxt resolves a symbol to, so that it keeps its name from earlier releases.
         entries.sort(key=lambda one: by_symbol.get(one["symbol"], one).get("id") != one.get("id"))
         taken = set(self._symbols.values())
-        kept = [self._with_lasting_symbol(one, taken) if one.get("spot") else one for one in entries]
+        kept = [self._with_stable_symbol(one, taken) if one.get("spot") else one for one in entries]
         if any(new is not old for new, old in zip(kept, entries, strict=True)):
             self.client.set_markets(kept)
         return read_listings(kept, self._listing, name_key="symbol")
 
-    def _with_lasting_symbol(self, entry: dict[str, Any], taken: set[str]) -> dict[str, Any]:
+    def _with_stable_symbol(self, entry: dict[str, Any], taken: set[str]) -> dict[str, Any]:
         """Keep a market's symbol stable when the list changes, because running jobs ask ccxt by symbol."""
         market_id = str(entry.get("id") or entry["symbol"])
         if market_id not in self._symbols:
@@ -192,7 +192,7 @@ class CcxtAdapter:
         return page
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """Refuse: how trades are paged differs by exchange, so nothing can be proven here."""
+        """Always raise: trade paging differs by exchange, so completeness cannot be proved through ccxt."""
         del wanted
         raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, f"{listing.ticker}: trades cannot be paged through ccxt"))
 
@@ -200,17 +200,19 @@ class CcxtAdapter:
         """Return the start of some bar before ``before_ns``, or else of the first bar after it."""
         now_ns = await self.server_time_ns()
         rows = RowSearch(period_seconds, self._capabilities, now_ns=now_ns)
-        run = partial(self._run, listing, period_seconds=period_seconds)
+        run = partial(self._run_search, listing, period_seconds=period_seconds)
         key = (listing.native_symbol, period_seconds)
         from_ns = before_ns
-        if (unserved := self._unserved.get(key)) is not None and unserved.start_ns <= before_ns <= unserved.end_ns:
+        if (
+            unserved := self._unserved_ranges.get(key)
+        ) is not None and unserved.start_ns <= before_ns <= unserved.end_ns:
             # The retention limit only moves forward, so the search continues from the remembered limit.
             before_ns = unserved.start_ns
             from_ns = unserved.end_ns
         else:
             kept_seconds = self._limits.kept_seconds(period_seconds)
             edge_ns = 0 if kept_seconds is None else align_up_ns(now_ns - kept_seconds * SECOND_NS, period_seconds)
-            # A known limit only saves requests: bars before it are still found.
+            # A configured retention limit only saves requests: bars before it are still found.
             beyond_ns = await run(rows.earlier(edge_ns)) if before_ns < edge_ns else None
             if beyond_ns is not None and before_ns < beyond_ns:
                 # The known limit has a margin, so the real one is usually at this bar.
@@ -221,7 +223,7 @@ class CcxtAdapter:
             elif (earlier_ns := await run(rows.earlier(before_ns))) is not None:
                 return earlier_ns
         if (oldest_ns := await run(rows.oldest(from_ns))) is not None:
-            self._unserved[key] = Range(before_ns, oldest_ns)
+            self._unserved_ranges[key] = Range(before_ns, oldest_ns)
         return oldest_ns
 
     def statistics_calls(
@@ -283,7 +285,7 @@ class CcxtAdapter:
         since_ms = since_ns // MILLISECOND_NS
         params = self._candle_parameters(since_ms + limit * period_ns // MILLISECOND_NS)
         rows = await self.call("fetch_ohlcv", listing.native_symbol, timeframe, since_ms, limit, params)
-        self._served.add(wanted.period_seconds)
+        self._served_periods.add(wanted.period_seconds)
         return read_bars(
             rows, partial(_bar, has_quote=bool(listing.segment)), start_ns=lambda row: from_unit(whole(row[0]), "ms")
         )
@@ -292,19 +294,22 @@ class CcxtAdapter:
         return {}
 
     async def _page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """Fetch a page. ccxt reports a refused range like a refused period; the newest bar tells them apart."""
+        """Fetch a page of bars; an empty one if the exchange refuses the range.
+
+        ccxt reports a refused range and an unsupported period alike. A request for the newest bar distinguishes them.
+        """
         try:
             return await self._fetch(listing, wanted)
         except ExchangeError as error:
             if error.outcome.kind is not OutcomeKind.BAD_INTERVAL:
                 raise
-        if wanted.period_seconds not in self._served:
+        if wanted.period_seconds not in self._served_periods:
             end_ns = align_down_ns(await self.server_time_ns(), wanted.period_seconds)
             newest = Range(end_ns - wanted.period_seconds * SECOND_NS, end_ns)
             await self._fetch(listing, BarsWanted(wanted.period_seconds, newest, 1))
         return BarsPage(())
 
-    async def _run(self, listing: Listing, search: Search[int | None], *, period_seconds: int) -> int | None:
+    async def _run_search(self, listing: Listing, search: Search[int | None], *, period_seconds: int) -> int | None:
         try:
             question = next(search)
             while True:

@@ -14,7 +14,7 @@ from relay.model.periods import parse_period
 __all__ = ["CcxtSettings"]
 
 _DEPTH_SLACK_BARS = 5
-"""A margin, because the limit of the history moves while a job runs."""
+"""Subtracted from ``depth_bars`` as a margin, because the oldest available bar advances while a job runs."""
 
 
 def _check_period(text: str) -> str:
@@ -29,17 +29,17 @@ _Period = Annotated[str, AfterValidator(_check_period)]
 
 
 class CcxtSettings(ExchangeSettings):
-    """Overrides what is known of the exchange."""
+    """Overrides the built-in URLs and history limits of an exchange that is served through ccxt."""
 
     known: ClassVar[Mapping[str, object]] = {}
-    """What is known of an exchange that has a class of its own."""
+    """The built-in limits of an exchange that has its own settings class, by field name."""
     off_grid_periods: ClassVar[frozenset[int]] = frozenset()
-    """Periods in seconds whose candles do not begin where ours do, so they are made of shorter ones."""
+    """Periods in seconds whose candles are aligned differently from our bars, and so are built from shorter ones."""
 
     base_url: str = Field("", pattern=r"^(https?://[^\s?#]+)?$")
     """Replaces scheme and host in every URL that ccxt requests; empty for ccxt's own."""
     socket_url: str = Field("", pattern=r"^(wss?://[^\s?#]+)?$")
-    """The same for its WebSocket URLs."""
+    """Replaces scheme and host in ccxt's WebSocket URLs; empty for ccxt's own."""
     page_rows: int | None = Field(None, ge=10, le=10_000)
     """Bars asked for in one request."""
     retention_days: dict[_Period, PositiveInt] | None = None
@@ -49,7 +49,9 @@ class CcxtSettings(ExchangeSettings):
 
     def with_known(self, exchange: str) -> CcxtSettings:
         """Return these settings, with unset fields filled from the exchange's known limits."""
-        known = CcxtSettings.model_validate(self.known) if self.known else _KNOWN.get(exchange, CcxtSettings())
+        known = (
+            CcxtSettings.model_validate(self.known) if self.known else _BUILT_IN_LIMITS.get(exchange, CcxtSettings())
+        )
         return known.model_copy(update=self.model_dump(exclude_none=True, include=set(CcxtSettings.model_fields)))
 
     def kept_seconds(self, period_seconds: int) -> int | None:
@@ -61,9 +63,9 @@ class CcxtSettings(ExchangeSettings):
         return min(limits, default=None)
 
 
-# Of exchanges without an adapter; an adapter's `known` replaces its row.
-# A request asks for one bar more than ``page_rows``.
-_KNOWN = {
+# The built-in limits of exchanges without an adapter; an adapter's `known` takes precedence. A request asks for one bar
+# more than ``page_rows``.
+_BUILT_IN_LIMITS = {
     "GATE": CcxtSettings(page_rows=999, depth_bars=10_000),
     "MEXC": CcxtSettings(page_rows=499, retention_days={"1m": 30, "5m": 360, "15m": 360, "30m": 360}),
 }

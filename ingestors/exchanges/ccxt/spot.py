@@ -24,14 +24,14 @@ def keep_to_spot(client: Any) -> None:
     if types and "spot" in types:
         only = {name: name == "spot" for name in types} if isinstance(types, dict) else ["spot"]
         client.options["fetchMarkets"] = loading | {"types": only}
-    # Some clients load every type, whatever that option says.
+    # Some clients load every market type regardless of the option ``fetchMarkets``.
     if hasattr(client, "fetch_spot_markets"):
         for name in _DERIVATIVES:
             setattr(client, f"fetch_{name}_markets", no_markets)
 
 
 def spot_timeframes(client: Any) -> dict[int, str]:
-    """Return the timeframes of spot markets by seconds; months have none, and where weeks begin is not known."""
+    """Return the spot timeframes by seconds, without months (no fixed length) and weeks (unknown alignment)."""
     names = list(client.timeframes or ())
     options = getattr(client, "options", {})
     for holder in (options, options.get("fetchOHLCV")):

@@ -71,7 +71,7 @@ class CcxtStream:
         self._client: Any = None
         self._opening = asyncio.Lock()
         self._watches: dict[str, _Watch] = {}
-        self._anonymous = count()
+        self._fallback_ids = count()
 
     def add(self, listing: Listing, consumer: Callable[[SocketEvent], None]) -> None:
         watch = self._watches[str(listing.ticker)] = _Watch(listing, consumer)
@@ -122,7 +122,7 @@ class CcxtStream:
                 # ccxt also cancels the waiters of a connection that it closes.
                 if watch.task is None or watch.task.cancelling():
                     raise
-                self._lose(watch, "the connection was closed")
+                self._on_disconnected(watch, "the connection was closed")
             except Exception as error:  # noqa: BLE001 - ccxt's own tree, known only once it is imported
                 outcome = outcome_of(error, self._config.name)
                 text = outcome.message if outcome else f"{type(error).__name__}: {error}"
@@ -131,7 +131,7 @@ class CcxtStream:
                     code = outcome.code if outcome and is_blocked else ErrorCode.UNKNOWN_EXCHANGE
                     watch.consumer(Refused(ticker, code, f"expected a live feed of {ticker}, got {text}"))
                     return
-                self._lose(watch, text)
+                self._on_disconnected(watch, text)
             else:
                 failures = 0
                 continue
@@ -158,7 +158,7 @@ class CcxtStream:
             if part := [one for one in trades if (one.time_ns < watch.since_ns) == is_past]:
                 watch.consumer(Trades(ticker, part, is_past))
 
-    def _lose(self, watch: _Watch, text: str) -> None:
+    def _on_disconnected(self, watch: _Watch, text: str) -> None:
         watch.fault = text
         watch.since_ns = self._clock.wall_ns()
         if watch.is_up:
@@ -174,7 +174,7 @@ class CcxtStream:
         for row in rows:
             trade = make_unnumbered(
                 scale,
-                str(row["id"] or f"#{next(self._anonymous)}"),
+                str(row["id"] or f"#{next(self._fallback_ids)}"),
                 ticks_ns(whole(row["timestamp"])),
                 price=str(row["price"]),
                 amount=str(row["amount"]),
@@ -189,13 +189,16 @@ class CcxtStream:
     async def _open(self, symbol: str) -> Any:
         async with self._opening:
             if self._client is None:
-                # The import takes seconds, and this loop carries other exchanges' trades.
+                # Import on a thread: it takes seconds, and this event loop carries other exchanges' trades.
                 module: Any = await asyncio.to_thread(importlib.import_module, "ccxt.pro")
                 rest = self._adapter.client
                 if rest.id not in module.exchanges:
                     raise module.NotSupported(f"ccxt has no WebSocket client for {rest.id}")
-                self._client = self._prepared(getattr(module, rest.id)({"options": {"tradesLimit": _CACHED_TRADES}}))
-                # The client's own fetch would open it, and some exchanges need a token before their first socket.
+                self._client = self._configure_client(
+                    getattr(module, rest.id)({"options": {"tradesLimit": _CACHED_TRADES}})
+                )
+                # Open the client here, since its own ``fetch``, which would do so, is replaced. Some exchanges need a
+                # token before their first socket.
                 self._client.open()
             wanted = self._adapter.client.markets
             if symbol not in (self._client.markets or ()):
@@ -207,7 +210,7 @@ class CcxtStream:
                 self._client.set_markets(list(wanted.values()))
         return self._client
 
-    def _prepared(self, client: Any) -> Any:
+    def _configure_client(self, client: Any) -> Any:
         """Keep numbers as text, and give the client our URLs, proxy, certificate authorities and rate budget."""
         kind = type(client)
         base_url = self._config.url("socket_url").rstrip("/")
@@ -237,9 +240,10 @@ class CcxtStream:
 
         def ended(method: str) -> Callable[[Any, object], None]:
             def on_end(socket: Any, reason: object) -> None:
-                # A ticker that is not waiting at this moment would be subscribed again without notice.
+                # Report all tickers as disconnected: one that is not inside ``watch_trades`` right now would be
+                # resubscribed silently.
                 for watch in list(self._watches.values()):
-                    self._lose(watch, f"a connection ended: {reason}")
+                    self._on_disconnected(watch, f"a connection ended: {reason}")
                 getattr(kind, method)(client, socket, reason)
 
             return on_end

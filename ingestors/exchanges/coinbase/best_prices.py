@@ -19,20 +19,23 @@ __all__ = ["open_best_prices"]
 
 
 def open_best_prices(context: AdapterContext[CoinbaseSettings], host: HostClient, _adapter: object) -> BestPrices:
-    """Return the source of the API that the settings choose."""
-    fetch = _of_advanced_trade if context.config.own.api == "advanced" else _of_exchange
+    """Return a source that polls best prices from the configured Coinbase API."""
+    fetch = _fetch_from_advanced_api if context.config.own.api == "advanced" else _fetch_from_exchange_api
     return BestPrices(partial(fetch, host, context.clock), markets_max=1, pause_ns=0)
 
 
-async def _of_exchange(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
-    """``{"bids": [["1.5", "20", 1]], "asks": [["1.6", "7", 2]]}``."""
+async def _fetch_from_exchange_api(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
+    """Fetch one quote from the Exchange API: ``{"bids": [["1.5", "20", 1]], "asks": [["1.6", "7", 2]]}``."""
     answer = await host.get(f"/products/{listings[0].native_symbol}/book", {"level": 1}, endpoint="book")
     rows = [(listings[0], as_object(answer.json, "a book"))]
     return polled_quotes(rows, partial(_levels, (0, 1)), received_ns=clock.wall_ns())
 
 
-async def _of_advanced_trade(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
-    """``{"pricebook": {"bids": [{"price": "1.5", "size": "20"}], "asks": [{"price": "1.6", "size": "7"}]}}``."""
+async def _fetch_from_advanced_api(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
+    """Fetch one quote from the Advanced Trade API.
+
+    ``{"pricebook": {"bids": [{"price": "1.5", "size": "20"}], "asks": [{"price": "1.6", "size": "7"}]}}``
+    """
     params: dict[str, str | int] = {"product_id": listings[0].native_symbol, "limit": 1}
     answer = await host.get("/api/v3/brokerage/market/product_book", params, headers={"Cache-Control": "no-cache"})
     rows = [(listings[0], as_object(as_object(answer.json, "an envelope").get("pricebook"), "a book"))]

@@ -30,7 +30,7 @@ _BOOKS: msgspec.json.Decoder[_Snapshot | _Update] = msgspec.json.Decoder(_Snapsh
 
 
 class CoinbaseBookProtocol(CoinbaseProtocol):
-    """Coinbase promises delivery, so only a broken connection or a crossed book shows that something is missing."""
+    """Reads books. Coinbase guarantees delivery, so only a broken connection or a crossed book reveals a loss."""
 
     _channel = "level2_batch"
     _confirming = ("level2_batch", "level2_50", "level2")

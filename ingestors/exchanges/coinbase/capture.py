@@ -29,7 +29,7 @@ class _Coinbase(CapturedConnection):
         products = [name.decode() for name in _PRODUCTS.findall(text)]
         channel = head_text(text, b"channel")
         if channel:
-            # The books' protocol sees every message, because one sequence counts them all.
+            # The book protocol gets every message, because all channels share one sequence number.
             events = list(self.parsed("book", CoinbaseAdvancedBookProtocol, products, text, received_ns))
             if channel == "market_trades":
                 events += self.parsed("tick", CoinbaseAdvancedProtocol, products, text, received_ns)

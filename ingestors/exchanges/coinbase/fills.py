@@ -24,7 +24,7 @@ class CoinbaseFiller:
     """Implements :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
 
     Args:
-        host: with the shared budget.
+        host: the REST client, with the exchange's shared rate budget.
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
@@ -37,7 +37,8 @@ class CoinbaseFiller:
         del after_time_ns
 
         async def fetch(wanted: int) -> IdPage:
-            # Trades come newest first below ``after``. Ids have no gaps, so this is the 1,000 from ``wanted`` on.
+            # The endpoint returns the newest trades with ids below ``after``. Ids are consecutive, so this requests the
+            # 1,000 trades from ``wanted`` on.
             after = wanted + _PAGE_ROWS_MAX
             trades = await self._trades(listing, {"after": after, "limit": _PAGE_ROWS_MAX})
             return IdPage(trades, is_end=not trades or trades[-1].number < after - 1)

@@ -9,7 +9,7 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["UnnamedRefusals"]
 
 _ROUNDS = 2
-"""An error may belong to an earlier request, so a product is dropped only if a second round does not confirm it."""
+"""How often a product is retried alone before it is dropped. One error may belong to an earlier request."""
 
 
 class UnnamedRefusals:
@@ -37,7 +37,7 @@ class UnnamedRefusals:
         return [self._pending[name] for name in due]
 
     def reset(self) -> None:
-        """Forget the round: everything that is pending will be asked for again."""
+        """Abandon the current round of retries, because all pending products will be subscribed again."""
         self._due = []
         self._asked = []
         self._rounds = 0
@@ -45,34 +45,34 @@ class UnnamedRefusals:
     def on_confirmed(self) -> list[FeedEvent]:
         """Handle the confirmation of a product, which has been removed from ``pending``."""
         self._has_confirmed = True
-        return self._conclude()
+        return self._finish_round()
 
     def on_error(self, text: str) -> list[FeedEvent]:
         """Handle an error that names neither a product nor the message rate."""
         self._text = text
-        if self._left():
+        if self._unconfirmed():
             self._errors += 1
-            return self._conclude()
-        if not self._pending or (len(self._pending) == 1 and not self._is_to_blame(list(self._pending))):
+            return self._finish_round()
+        if not self._pending or (len(self._pending) == 1 and not self._caused_error(list(self._pending))):
             return [RequestRejected(text)]
         self._due = list(self._pending)
         self._asked = []
         self._rounds = 1
         return []
 
-    def _left(self) -> list[str]:
+    def _unconfirmed(self) -> list[str]:
         return [name for name in self._asked if name in self._pending]
 
-    def _is_to_blame(self, names: list[str]) -> bool:
+    def _caused_error(self, names: list[str]) -> bool:
         """Return whether the products caused the error. Until one is confirmed, the exchange itself may be failing."""
         return self._has_confirmed or all(self._pending[name].status is not ListingStatus.ACTIVE for name in names)
 
-    def _conclude(self) -> list[FeedEvent]:
-        left = self._left()
+    def _finish_round(self) -> list[FeedEvent]:
+        left = self._unconfirmed()
         if not left or self._errors < len(left):
             return []
         self._asked = []
-        if not self._is_to_blame(left):
+        if not self._caused_error(left):
             return [RequestRejected(self._text)]
         if self._rounds < _ROUNDS:
             self._due = left

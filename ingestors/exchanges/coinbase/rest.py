@@ -160,7 +160,7 @@ class CoinbaseAdapter:
 
 
 def product_status(entry: Mapping[str, Any]) -> ListingStatus:
-    """Return the state of a product, Exchange or Advanced."""
+    """Return the listing status of a product of the Exchange or the Advanced Trade API."""
     status = str(entry.get("status") or "online")
     if status == "delisted":
         return ListingStatus.DELISTED
@@ -172,7 +172,7 @@ def product_status(entry: Mapping[str, Any]) -> ListingStatus:
 
 
 def _bar(row: list[Any]) -> FetchedBar:
-    """Read time, LOW, HIGH, OPEN, CLOSE, volume."""
+    """Read a candle, whose columns have an unusual order: time, low, high, open, close, volume."""
     return FetchedBar(
         start_ns=whole(row[0]) * SECOND_NS,
         open=number(row[3]),

@@ -27,9 +27,9 @@ __all__ = ["LIMITS", "CoinbaseProtocol", "is_bought", "named_products"]
 
 LIMITS = LiveLimits(
     tickers_max=100,
-    # Not documented: 32 are refused with "too many L2 streams".
+    # The limit is undocumented; 32 books are refused with "too many L2 streams".
     books_max=16,
-    # Eight a second are allowed for an address; the margin covers messages that arrive bunched.
+    # Coinbase allows eight messages a second per IP address; the margin covers messages that arrive bunched.
     messages_per_second_max=6,
     is_rate_shared=True,
     connects_max=8,
@@ -80,8 +80,8 @@ class CoinbaseProtocol:
     def __init__(self) -> None:
         self._scales: dict[str, Scale] = {}
         self._pending: dict[str, Listing] = {}
-        self._unnamed = UnnamedRefusals(self._pending)
-        self._again: list[Listing] = []
+        self._unnamed_refusals = UnnamedRefusals(self._pending)
+        self._to_resubscribe: list[Listing] = []
         self._times = IsoTimes()
 
     @property
@@ -101,7 +101,7 @@ class CoinbaseProtocol:
         for listing in listings:
             self._scales.pop(listing.native_symbol, None)
             self._pending.pop(listing.native_symbol, None)
-        self._again = [one for one in self._again if one not in listings]
+        self._to_resubscribe = [one for one in self._to_resubscribe if one not in listings]
         return [self._request("unsubscribe", listings)]
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -119,11 +119,13 @@ class CoinbaseProtocol:
         return self._refused(message) if kind == "error" else ()
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
-        """Ask again for the products of a request that was refused because of others in it."""
-        again = self._again
-        self._again = []
+        """Resubscribe the products whose request was refused because of another product."""
+        again = self._to_resubscribe
+        self._to_resubscribe = []
         return (
-            self.subscribe(again) if again else [self._request("subscribe", [one]) for one in self._unnamed.take_due()]
+            self.subscribe(again)
+            if again
+            else [self._request("subscribe", [one]) for one in self._unnamed_refusals.take_due()]
         )
 
     def _request(self, kind: str, listings: Sequence[Listing]) -> bytes:
@@ -167,19 +169,19 @@ class CoinbaseProtocol:
             for name in channel.product_ids
         ]
         confirmed = [listing for name in names if (listing := self._pending.pop(name, None)) is not None]
-        refused = self._unnamed.on_confirmed() if confirmed else []
+        refused = self._unnamed_refusals.on_confirmed() if confirmed else []
         return [*(Subscribed(str(listing.ticker)) for listing in confirmed), *refused]
 
     def _refused(self, message: _Message) -> Sequence[FeedEvent]:
         text = f"Coinbase refused the subscription: {message.message}: {message.reason}"
         named = [] if is_rate_error(text) else named_products(text, self._pending)
         if not named and not is_rate_error(text):
-            return self._unnamed.on_error(text)
-        self._unnamed.reset()
+            return self._unnamed_refusals.on_error(text)
+        self._unnamed_refusals.reset()
         if not named:
             return (RequestRejected(text),)
-        # The request is refused as a whole, so the others are still to be subscribed.
-        self._again += self._pending.values()
+        # The whole request was refused, so its other products must be subscribed again.
+        self._to_resubscribe += self._pending.values()
         self._pending.clear()
         for listing in named:
             self._scales.pop(listing.native_symbol, None)
@@ -201,7 +203,7 @@ def is_bought(maker_side: str) -> bool:
     """Return whether the taker bought, given the maker's side in upper or lower case.
 
     Raises:
-        ValueError: it is neither side.
+        ValueError: the side is neither buy nor sell.
     """
     side = maker_side.lower()
     if side not in ("buy", "sell"):

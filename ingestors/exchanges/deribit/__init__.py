@@ -33,7 +33,7 @@ from relay.model.sources import archive_source
 
 __all__ = ["DEFINITION", "DeribitSettings"]
 
-_SWITCH = "deribit-archive"
+_ARCHIVE_NAME = "deribit-archive"
 _ERRORS = {
     "10028": OutcomeKind.THROTTLED,
     "11051": OutcomeKind.MAINTENANCE,
@@ -50,7 +50,7 @@ class DeribitSettings(CcxtSettings):
         "socket_url": "/deribit-ws/ws/api/v2",
         "history_url": "/deribit/history",
     }
-    # Its documents do not say when a day begins, and it settles at 08:00 UTC. Shorter bars are right either way.
+    # Daily bars are built from shorter ones: Deribit settles at 08:00 UTC and does not document when its day begins.
     off_grid_periods: ClassVar[frozenset[int]] = frozenset({86_400})
 
     trades_url: str = "https://www.deribit.com"
@@ -70,8 +70,8 @@ _DIALECT = coded_errors(_error_code, _ERRORS)
 
 
 def _open_history(context: AdapterContext[DeribitSettings], _rest: RestSide) -> list[PastSource]:
-    if not context.config.archive_url("history_url", _SWITCH):
-        return [SwitchedOff("trades", switch_advice(_SWITCH, "Its history host has them"))]
+    if not context.config.archive_url("history_url", _ARCHIVE_NAME):
+        return [SwitchedOff("trades", switch_advice(_ARCHIVE_NAME, "Its history host has them"))]
     host = context.host("history_url", _DIALECT, DeribitAdapter.limits)
     return [PastSide(DeribitHistory(host, clock=context.clock), source=archive_source("deribit"), host=host)]
 
@@ -94,7 +94,7 @@ _CONTRACTS = replace(
         **_SPOT.live,
         "derivative": lambda _context, _host: LiveSide("socket_url", DeribitDerivatives, Merged, "json ticker"),
     },
-    # Deribit pays continuously, so its rate is that of the hour, not ccxt's of eight hours.
+    # Deribit pays funding continuously, so read the hourly rate instead of ccxt's eight-hour rate.
     past={"tick": _open_history, "funding": CcxtFunding(720, usual_hours=1, rate="interest_1h")},
 )
 DEFINITION = replace(

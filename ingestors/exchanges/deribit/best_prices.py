@@ -19,12 +19,15 @@ __all__ = ["open_best_prices"]
 
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
-    """Return the source."""
+    """Return a source that polls Deribit's best prices."""
     return BestPrices(partial(_fetch, host, context.clock), markets_max=1, pause_ns=0)
 
 
 async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
-    """``{"best_bid_price": 1.5, "best_bid_amount": 20, "best_ask_price": 1.6, "best_ask_amount": 7}``."""
+    """Fetch one market's best prices.
+
+    ``{"best_bid_price": 1.5, "best_bid_amount": 20, "best_ask_price": 1.6, "best_ask_amount": 7}``
+    """
     answer = await host.get("/api/v2/public/ticker", {"instrument_name": listings[0].socket_symbol})
     row = as_object(as_object(answer.json, "an envelope").get("result"), "a ticker")
     levels = itemgetter("best_bid_price", "best_bid_amount", "best_ask_price", "best_ask_amount")

@@ -43,7 +43,7 @@ def _text(number: msgspec.Raw) -> str:
 
 
 class DeribitDerivatives(DeribitProtocol):
-    """Funding accrues continuously, so there is no settlement time. Its rate is stated for eight hours."""
+    """Reads ``ticker``. Funding accrues continuously, so it has no settlement time; its rate is per eight hours."""
 
     channel = "ticker"
 
@@ -64,7 +64,10 @@ class DeribitDerivatives(DeribitProtocol):
 
 
 class DeribitLiquidations(DeribitProtocol):
-    """A trade names who was liquidated: its maker (``M``), its taker (``T``) or both. The seller was long."""
+    """Reads liquidations from trades, which flag the maker (``M``), the taker (``T``) or both as liquidated.
+
+    A liquidated seller held a long position.
+    """
 
     channel = "trades"
 

@@ -1,6 +1,6 @@
 """Past trades from Deribit's history host, which has every trade of contracts since 2016.
 
-Its answers are not sorted, may hold a trade from outside their range, and may lack one inside it.
+The host's responses are unsorted, may include a trade outside the requested range, and may lack one inside it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class DeribitHistory(DeribitFiller):
         if last is None:
             last = await self.newest(listing) or 0
         for start in range(first, last + 1, _PAGE_ROWS):
-            if trades := await self._numbered(listing, range(start, min(start + _PAGE_ROWS, last + 1))):
+            if trades := await self._fetch_by_sequence(listing, range(start, min(start + _PAGE_ROWS, last + 1))):
                 yield trades
 
     async def newest(self, listing: Listing) -> int | None:
@@ -46,17 +46,17 @@ class DeribitHistory(DeribitFiller):
 
     async def _at_or_before(self, listing: Listing, number: int) -> LiveTrade | None:
         for rows in (_PROBE_ROWS, _PAGE_ROWS):
-            if trades := await self._numbered(listing, range(max(1, number + 1 - rows), number + 1)):
+            if trades := await self._fetch_by_sequence(listing, range(max(1, number + 1 - rows), number + 1)):
                 return trades[-1]
         return None
 
-    async def _numbered(self, listing: Listing, numbers: range) -> list[LiveTrade]:
-        """Return the trades of some numbers, ascending. Those that an answer lacks are asked for again."""
+    async def _fetch_by_sequence(self, listing: Listing, numbers: range) -> list[LiveTrade]:
+        """Fetch the trades with these sequence numbers, ascending. Trades that a response omits are requested again."""
         found: dict[int, LiveTrade] = {}
         for _ in range(_TRIES):
             if not (lacking := [number for number in numbers if number not in found]):
                 break
-            # There is room for a stray trade, so that it does not displace a wanted one.
+            # Ask for extra rows, so that a trade from outside the range does not displace a requested one.
             page = await self._page(listing, start_seq=lacking[0], end_seq=lacking[-1], count=2 * _PAGE_ROWS)
             found |= {trade.number: trade for trade in page.trades if trade.number in numbers}
         return [found[number] for number in sorted(found)]

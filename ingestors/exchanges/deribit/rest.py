@@ -15,8 +15,10 @@ from ingestors.exchanges.numbers import as_list, as_object, increment, stated_ti
 
 __all__ = ["DeribitAdapter"]
 
-_LEFT_OUT = {"option": "options", "future_combo": "spreads", "option_combo": "spreads"}
-_ROUTED = "Deribit routes this market to another exchange and publishes no trades or candles; it has books and quotes"
+_UNSUPPORTED_KINDS = {"option": "options", "future_combo": "spreads", "option_combo": "spreads"}
+_ROUTED_REASON = (
+    "Deribit routes this market to another exchange and publishes no trades or candles; it has books and quotes"
+)
 _NO_LIQUIDATIONS = (("liquidation", "Deribit's live trades do not say which of them are liquidations"),)
 
 
@@ -33,12 +35,12 @@ class DeribitAdapter(OwnMarketsAdapter):
     # {"instrument_name": "BTC-PERPETUAL", "kind": "future", "base_currency": "BTC", "counter_currency": "USD", …}
     def _market(self, row: Mapping[str, Any]) -> Listing:
         if row["kind"] not in ("spot", "future"):
-            raise LeftOutError(_LEFT_OUT.get(row["kind"], "of an unknown type"))
+            raise LeftOutError(_UNSUPPORTED_KINDS.get(row["kind"], "of an unknown type"))
         names = str(row["instrument_name"]), row["base_currency"], row["counter_currency"]
         unserved: tuple[tuple[str, str], ...]
         if row["kind"] == "spot":
             listing = self._spot(*names)
-            unserved = (("tick", _ROUTED), (BARS, _ROUTED)) if row.get("is_cbe_routed") else ()
+            unserved = (("tick", _ROUTED_REASON), (BARS, _ROUTED_REASON)) if row.get("is_cbe_routed") else ()
         else:
             expiry_ms = None if row["settlement_period"] == "perpetual" else whole(row["expiration_timestamp"])
             listing = self._contract(*names, row["settlement_currency"], expiry_ms=expiry_ms)

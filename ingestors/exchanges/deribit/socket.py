@@ -1,4 +1,4 @@
-"""Deribit's JSON-RPC subscriptions: ``trades``, ``book`` and ``quote``. Numbers are read by their digits."""
+"""Deribit's JSON-RPC subscriptions: ``trades``, ``book`` and ``quote``. Numbers are parsed as text, not as floats."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ _QUOTES = msgspec.json.Decoder(_Quote)
 
 
 class DeribitProtocol(ChannelProtocol):
-    """One channel for many markets. The interval ``raw`` needs a key, so updates come every 100 ms."""
+    """Subscribes to one channel for many markets, at 100 ms because the interval ``raw`` needs an API key."""
 
     limits = LiveLimits(
         tickers_max=200,
@@ -101,17 +101,17 @@ class DeribitProtocol(ChannelProtocol):
 
     def __init__(self) -> None:
         super().__init__()
-        self._number = 0
+        self._request_id = 0
         self._subscribing: dict[int | None, Sequence[str]] = {}
 
     def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
         texts = []
         for at in range(0, len(symbols), _SYMBOLS_PER_MESSAGE):
-            self._number += 1
+            self._request_id += 1
             channels = [f"{self.channel}.{symbol}{self.interval}" for symbol in symbols[at : at + _SYMBOLS_PER_MESSAGE]]
             if action == "subscribe":
-                self._subscribing[self._number] = channels
-            request = {"jsonrpc": "2.0", "id": self._number, "method": f"public/{action}"}
+                self._subscribing[self._request_id] = channels
+            request = {"jsonrpc": "2.0", "id": self._request_id, "method": f"public/{action}"}
             texts.append(msgspec.json.encode(request | {"params": {"channels": channels}}))
         return texts
 
@@ -147,7 +147,7 @@ class DeribitProtocol(ChannelProtocol):
 
 
 class DeribitTrades(DeribitProtocol):
-    """Trades. ``trade_seq`` counts an instrument's trades; ``trade_id`` counts those of a whole currency."""
+    """Reads trades. ``trade_seq`` is consecutive per instrument, whereas ``trade_id`` spans a whole currency."""
 
     channel = "trades"
 
@@ -169,7 +169,7 @@ class DeribitTrades(DeribitProtocol):
 
 
 class DeribitBooks(DeribitProtocol):
-    """The whole book."""
+    """Reads books at full depth."""
 
     channel = "book"
 

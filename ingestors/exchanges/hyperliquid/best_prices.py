@@ -20,12 +20,15 @@ __all__ = ["open_best_prices"]
 
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
-    """Return the source."""
+    """Return a source that polls Hyperliquid's best prices."""
     return BestPrices(partial(_fetch, host, context.clock), markets_max=1, pause_ns=0)
 
 
 async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
-    """``{"time": …, "levels": [[{"px": "1.5", "sz": "20", "n": 1}], [{"px": "1.6", "sz": "7", "n": 2}]]}``."""
+    """Fetch one market's best prices.
+
+    ``{"time": …, "levels": [[{"px": "1.5", "sz": "20", "n": 1}], [{"px": "1.6", "sz": "7", "n": 2}]]}``
+    """
     query = {"type": "l2Book", "coin": listings[0].socket_symbol}
     answer = await host.get("/info", weight=query_weight(query), endpoint="l2Book", body=query)
     rows = [(listings[0], as_object(answer.json, "a book"))]

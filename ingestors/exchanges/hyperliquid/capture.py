@@ -37,7 +37,8 @@ class _Hyperliquid(CapturedConnection):
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         channel = head_text(text, b"channel")
-        # Only its acknowledgement shows that a message repeats recent trades.
+        # The trade protocol also needs the subscription's acknowledgement, the only sign that the next message repeats
+        # recent trades.
         is_of_trades = channel == "subscriptionResponse" and head_text(text, b"type") == "trades"
         found = _CHANNELS.get("trades" if is_of_trades else channel)
         return self.parsed(*found, [head_text(text, b"coin")], text, received_ns) if found else ()

@@ -31,7 +31,10 @@ _MESSAGES = msgspec.json.Decoder(_Message)
 
 
 class HyperliquidDerivatives(HyperliquidProtocol):
-    """Messages have no time, so that of their receipt is used. Funding is hourly; open interest counts both sides."""
+    """Reads ``activeAssetCtx``, whose messages have no time and so get their time of receipt.
+
+    Funding is hourly. Hyperliquid's open interest is the sum of both sides, so it is halved.
+    """
 
     channel = "activeAssetCtx"
 

@@ -33,9 +33,12 @@ _Row = Mapping[str, Any]
 
 
 class HyperliquidAdapter(OwnMarketsAdapter):
-    """Perpetuals that others have deployed (HIP-3) are in lists of their own: ``xyz:TSLA`` is ``XYZ-TSLA``."""
+    """Hyperliquid's REST adapter.
 
-    # The burst and a minute's refill together stay within 1,200.
+    Third-party perpetuals (HIP-3) are in separate lists. Their ``xyz:TSLA`` becomes ``XYZ-TSLA`` in a ticker.
+    """
+
+    # The burst and a minute's refill together stay within Hyperliquid's limit of 1,200 weight a minute.
     limits = BudgetLimits(890, 300)
     contracts = ContractRules()
 
@@ -66,27 +69,27 @@ class HyperliquidAdapter(OwnMarketsAdapter):
         meta, rows = await self._spot_rows()
         tokens = read_tokens(as_list(meta.get("tokens"), "tokens"))
         listings.read(rows, partial(self._spot_market, tokens), name_key="name")
-        # The first entry is null, and stands for the exchange's own list.
-        others = [str(dex["name"]) for dex in as_list(await self._ask(type="perpDexs"), "dexes") if dex]
+        # Skip the first entry, a null that represents Hyperliquid's own perpetuals.
+        others = [str(dex["name"]) for dex in as_list(await self._query_info(type="perpDexs"), "dexes") if dex]
         for dex in ("", *others):
             meta, rows = await self._perpetual_rows(dex)
             collateral = tokens.get(whole(meta.get("collateralToken", 0))) if dex else None
             settle = "USDC" if not dex else collateral.listed_as if collateral else ""
             listings.read(rows, partial(self._perpetual, settle), name_key="name")
 
-    async def _ask(self, **query: str) -> Any:
+    async def _query_info(self, **query: str) -> Any:
         return await self.call("publicPostInfo", query)
 
     # [{"tokens": [{"index": 7, "name": "ABC"}], "universe": [{"name": "@5", "tokens": [7, 0]}]}, [{"coin": "@5"}]]
     async def _spot_rows(self) -> tuple[_Row, list[_Row]]:
-        meta, universe, states = _parts(await self._ask(type="spotMetaAndAssetCtxs"))
+        meta, universe, states = _split_market_response(await self._query_info(type="spotMetaAndAssetCtxs"))
         by_coin = {state.get("coin"): state for state in states}
         return meta, [{**by_coin.get(row.get("name"), {}), **row} for row in universe]
 
     # [{"universe": [{"name": "xyz:ABC", "szDecimals": 2}], "collateralToken": 0}, [{"markPx": "1.5", …}]]
     async def _perpetual_rows(self, dex: str) -> tuple[_Row, list[_Row]]:
         query = {"dex": dex} if dex else {}
-        meta, universe, states = _parts(await self._ask(type="metaAndAssetCtxs", **query))
+        meta, universe, states = _split_market_response(await self._query_info(type="metaAndAssetCtxs", **query))
         return meta, [{**(states[at] if at < len(states) else {}), **row} for at, row in enumerate(universe)]
 
     def _spot_market(self, tokens: Mapping[int, SpotToken], row: _Row) -> Listing:
@@ -112,7 +115,7 @@ class HyperliquidAdapter(OwnMarketsAdapter):
         )
 
 
-def _parts(answer: object) -> tuple[_Row, list[_Row], list[_Row]]:
+def _split_market_response(answer: object) -> tuple[_Row, list[_Row], list[_Row]]:
     parts = as_list(answer, "markets and their states")
     if len(parts) < 2:
         raise PeerError(f"expected markets and their states, got {answer!r:.80}", code=ErrorCode.BAD_ANSWER)

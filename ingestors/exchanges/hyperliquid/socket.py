@@ -76,7 +76,7 @@ _BEST = msgspec.json.Decoder(_Best)
 
 
 class HyperliquidProtocol(ChannelProtocol):
-    """One type of subscription for many markets. An address may have ten connections."""
+    """Subscribes to one channel for many markets. An IP address may have ten connections."""
 
     limits = LiveLimits(
         tickers_max=1_000,
@@ -90,7 +90,7 @@ class HyperliquidProtocol(ChannelProtocol):
         connects_max=30,
         connects_window_ns=60 * SECOND_NS,
         silence_ns=45 * SECOND_NS,
-        # Not documented: recorders see the close "Expired" after 10,002 to 10,592 s.
+        # The lifetime is undocumented: other recorders see connections closed as "Expired" after 10,002 to 10,592 s.
         lifetime_ns=10_000 * SECOND_NS,
         polls_per_minute=6,
     )
@@ -132,7 +132,7 @@ class HyperliquidProtocol(ChannelProtocol):
 
 
 class HyperliquidTrades(HyperliquidProtocol):
-    """The first message of a subscription repeats recent trades. ``tid`` is unique only together with the time."""
+    """Reads trades. A subscription's first message repeats recent ones; ``tid`` is unique only with the time."""
 
     channel = "trades"
 
@@ -165,7 +165,7 @@ class HyperliquidTrades(HyperliquidProtocol):
 
 
 class HyperliquidBooks(HyperliquidProtocol):
-    """Every message is a snapshot of 20 levels, and replaces the book."""
+    """Reads books. Every message is a snapshot of 20 levels, which replaces the book."""
 
     channel = "l2Book"
     depth = 20
@@ -178,7 +178,8 @@ class HyperliquidBooks(HyperliquidProtocol):
         row = _BOOKS.decode(data)
         if (scale := self._scales.get(row.coin)) is None:
             return ()
-        # Only the time shows that a snapshot is late. A longer step back means that the newer time was wrong.
+        # Drop an out-of-order snapshot, which only its time reveals. If the time steps back by more than the limit, the
+        # previous time was wrong instead.
         if 0 < self._newest_ms.get(row.coin, 0) - row.time <= _LATE_MAX_MS:
             return ()
         self._newest_ms[row.coin] = row.time
@@ -187,7 +188,7 @@ class HyperliquidBooks(HyperliquidProtocol):
 
 
 class HyperliquidFastBooks(HyperliquidBooks):
-    """Five levels, every half second instead of every five."""
+    """Reads books of five levels, which are sent every 0.5 s instead of every 5 s."""
 
     options: ClassVar[Mapping[str, bool]] = {"fast": True}
     depth = 5

@@ -1,4 +1,4 @@
-"""The names of Hyperliquid's spot tokens in tickers. A wrapped token, such as UBTC, is named as what it wraps."""
+"""The names of Hyperliquid's spot tokens in tickers. A wrapped token, such as UBTC, gets its underlying's name."""
 
 from __future__ import annotations
 
@@ -23,16 +23,19 @@ _WRAPPED = {
     "UXPL": "XPL",
     "XAUT0": "XAUT",
 }
-"""For tokens whose full name does not say that Unit wraps them. Stored tickers depend on it, so it never changes."""
+"""The underlying assets of wrapped tokens, used if a token's full name does not begin with "Unit ".
+
+Stored tickers depend on this table, so it must never change.
+"""
 
 
 class SpotToken(NamedTuple):
     """A spot token.
 
     Attributes:
-        listed_as: the exchange's name.
-        asset: its name in tickers.
-        released_as: its name in the tickers of release 0.3.0.
+        listed_as: the token's name at the exchange.
+        asset: the token's name in tickers.
+        released_as: the token's name in the tickers of release 0.3.0.
     """
 
     listed_as: str
@@ -58,7 +61,8 @@ def read_tokens(rows: Iterable[Any]) -> dict[int, SpotToken]:
 def _plain_names(row: Mapping[str, Any]) -> tuple[str, str]:
     name = str(row["name"])
     if name.startswith("U") and str(row.get("fullName")).startswith("Unit "):
-        # Release 0.3.0 dropped every U. Only the first is the prefix, so a name with another stays as it is.
+        # Release 0.3.0 removed every U from the name, not only the prefix. Where that gave a wrong name, the exchange's
+        # name is used unchanged.
         released_as = name.replace("U", "")
         return released_as if released_as == name.lstrip("U") else name, released_as
     return _WRAPPED.get(name, name), _WRAPPED.get(name, name)

@@ -14,7 +14,10 @@ _SETTLEMENTS_MAX = 500
 
 
 def query_weight(query: Mapping[str, Any]) -> int:
-    """Return the most that a query can weigh. Rows add to it, so they are counted from the range that is asked for."""
+    """Return a query's maximum weight.
+
+    Returned rows add weight, so their number is derived from the requested range.
+    """
     match query.get("type"):
         case "exchangeStatus" | "l2Book":
             return 2

@@ -55,10 +55,10 @@ _TICKERS = msgspec.json.Decoder(_TickerMessage)
 
 
 class _Checksum:
-    """The checksum of one subscription, which writes numbers at the pair's precisions.
+    """Verifies one subscription's book checksums, which depend on the pair's price and amount precisions.
 
-    The market list may be an hour old, and a price step may have fewer decimals than the precision. So the first
-    checksum decides: if the listed precisions do not give it, the ones that do are used from then on.
+    The listed precisions can be wrong: the market list may be an hour old, and a price step may have fewer decimals
+    than the precision. If they do not reproduce the first checksum, the precisions that do are used from then on.
     """
 
     def __init__(self, scale: Scale) -> None:
@@ -122,7 +122,8 @@ class KrakenBookProtocol(_OtherChannel):
 class KrakenQuoteProtocol(_OtherChannel):
     """Reads quotes from the ticker, which is sent whenever the best levels change.
 
-    Its timestamp is not the time of that change: it often stays, and sometimes steps back. So they have no time.
+    The ticker's timestamp is not the time of the change: it often repeats, and sometimes goes backwards. So quotes get
+    their time of receipt.
     """
 
     def __init__(self) -> None:

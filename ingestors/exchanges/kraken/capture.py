@@ -27,7 +27,7 @@ _SYMBOLS = re.compile(rb'"symbol"\s*:\s*"([^"/]+/[^"/]+)"')
 
 
 @cache
-def _books_of(depth: int) -> Callable[[], LiveProtocol]:
+def _book_protocol(depth: int) -> Callable[[], LiveProtocol]:
     return partial(KrakenBookProtocol, depth)
 
 
@@ -44,7 +44,7 @@ class _Kraken(CapturedConnection):
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         try:
             if text.startswith(b"["):
-                text = self._of_version_1(msgspec.json.decode(text))
+                text = self._convert_version_1(msgspec.json.decode(text))
             symbols = [name.decode() for name in _SYMBOLS.findall(text)]
             channel = head_text(text, b"channel")
             if head_text(text, b"method"):
@@ -52,7 +52,7 @@ class _Kraken(CapturedConnection):
                 self._depths |= dict.fromkeys(symbols, int(depth)) if depth else {}
                 return ()
             if channel == "book" and symbols:
-                return self.parsed("book", _books_of(self._depth_of(symbols[0], text)), symbols, text, received_ns)
+                return self.parsed("book", _book_protocol(self._depth_of(symbols[0], text)), symbols, text, received_ns)
         except (*UNREADABLE, *BAD, LookupError, TypeError, AttributeError) as error:
             return [("book", BadMessage("", f"unreadable message: {error}; {excerpt(text)}"))]
         if channel == "ticker":
@@ -60,14 +60,14 @@ class _Kraken(CapturedConnection):
         return self.parsed("tick", KrakenProtocol, symbols, text, received_ns) if channel == "trade" else ()
 
     def _depth_of(self, symbol: str, text: bytes) -> int:
-        """Return a book's depth. Without an acknowledgement or an option, use the least that holds the snapshot."""
+        """Return a book's depth: the configured or acknowledged one, else the smallest that holds its snapshot."""
         if not self.options.depth and symbol not in self._depths and head_text(text, b"type") == "snapshot":
             book = msgspec.json.decode(text)["data"][0]
             longest = max(len(book["bids"]), len(book["asks"]))
             self._depths[symbol] = next((depth for depth in DEPTHS if depth >= longest), longest)
         return self.options.depth or self._depths.get(symbol, DEPTHS[0])
 
-    def _of_version_1(self, message: list[Any]) -> bytes:
+    def _convert_version_1(self, message: list[Any]) -> bytes:
         _, *parts, channel, symbol = message
         name, _, depth = channel.partition("-")
         kind = "update"

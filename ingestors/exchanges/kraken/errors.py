@@ -30,7 +30,7 @@ DEFAULT_LIMITS = BudgetLimits(weight_per_minute=60, burst_weight=4)
 
 
 def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
-    """Classify by the error list, which comes with HTTP 200 too."""
+    """Classify a response by its error list, which Kraken also sends with HTTP 200."""
     errors = answer.json.get("error") if isinstance(answer.json, dict) else None
     if not isinstance(errors, list) or not errors:
         return None
@@ -38,13 +38,13 @@ def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
         for prefix, kind in _ERRORS.items():
             if text.replace(": ", ":").startswith(prefix):
                 return kind
-    # Warnings begin with W and come beside a result.
+    # Entries that begin with W are warnings, which accompany a valid result.
     return None if all(str(text).startswith("W") for text in errors) else OutcomeKind.UNKNOWN
 
 
 def _retry_at_ns(answer: HttpAnswer) -> int | None:
     match = _THROTTLED_UNTIL.search(answer.text)
-    # A fraction may follow, so the pause lasts to the end of that second.
+    # The stated time may have a fraction, so wait until the end of that second.
     return (int(match[1]) + 1) * SECOND_NS if match else None
 
 

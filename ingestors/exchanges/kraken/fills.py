@@ -24,7 +24,7 @@ class KrakenFiller:
     """Implements :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
 
     Args:
-        host: with the shared budget.
+        host: the REST client, with the exchange's shared rate budget.
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
@@ -38,9 +38,9 @@ class KrakenFiller:
         since = cursor_before(after_time_ns)
         reached = first - 1
         if after_time_ns <= 0:
-            since = await self._since_before(listing, first)
+            since = await self._cursor_before_id(listing, first)
         if last is None:
-            # Fetch the end before paging: a busy market trades faster than the budget lets us page.
+            # Fix the last id before paging: a busy market trades faster than the rate budget lets us page.
             last = await self.newest(listing)
             if last is None or last < first:
                 return
@@ -68,8 +68,8 @@ class KrakenFiller:
         trades, _ = await self._trades(listing, cursor_before(time_ns))
         return next(((trade.number, trade.time_ns) for trade in trades if trade.time_ns >= time_ns), None)
 
-    async def _since_before(self, listing: Listing, first: int) -> str:
-        """Return a cursor before a trade whose time is not known, without paging through all of history."""
+    async def _cursor_before_id(self, listing: Listing, first: int) -> str:
+        """Search backwards for a cursor before the trade id ``first``, without paging through all of history."""
         newest, _ = await self._trades(listing, None)
         if not newest or newest[0].number <= first:
             return cursor_before(newest[0].time_ns) if newest else "0"

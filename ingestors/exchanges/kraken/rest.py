@@ -33,13 +33,13 @@ from relay.model.tickers import ASSET_ALIASES
 __all__ = ["KrakenAdapter", "cursor_before", "pair_parameters", "read_kraken_entry"]
 
 _PERIODS = (60, 300, 900, 1_800, 3_600, 14_400, 86_400, 1_296_000)
-"""Without the week: the exchange's weeks begin on Thursday, ours on Monday, so weeks are rolled up from days."""
+"""Native periods in seconds. Weeks are built from days, because Kraken's begin on Thursday and ours on Monday."""
 _HISTORY_ROWS = 720
 _TRADES_MAX = 1_000
 _ROUNDING_NS = 100_000
-"""Old trades show four decimals of a second."""
+"""The largest rounding error of a trade's time: Kraken gives old trades only four decimals of a second."""
 _LAST_24_H = 1
-"""The index of the 24-hour value in Kraken's pairs, whose first value is today's."""
+"""The index of the 24-hour value in Kraken's ticker fields, which are ``[today, last 24 hours]``."""
 _TOKENIZED = "tokenized_asset"
 _NOT_OFFERED = (OutcomeKind.BAD_INTERVAL, OutcomeKind.BAD_SYMBOL, OutcomeKind.BLOCKED, OutcomeKind.UNKNOWN)
 _STATUSES = {
@@ -67,7 +67,7 @@ class KrakenAdapter:
             start_inclusive=False,
             history_rows=_HISTORY_ROWS,
             trades_by_time=True,
-            # Intervals without trades come as flat rows or not at all, by market.
+            # Depending on the market, intervals without trades are sent as flat candles or omitted.
             sends_empty_buckets=False,
         )
 
@@ -96,7 +96,7 @@ class KrakenAdapter:
             result = await self._result("AssetPairs", {"aclass_base": _TOKENIZED}, name=_TOKENIZED)
             return as_object(result or {}, "AssetPairs")
         except ExchangeError as error:
-            # A temporary failure must not make them look delisted.
+            # Raise a temporary failure, because an empty result would make the tokenized shares look delisted.
             if error.outcome.kind not in _NOT_OFFERED:
                 raise
             return {}
@@ -107,7 +107,7 @@ class KrakenAdapter:
         result = await self._result(
             "OHLC", {**pair_parameters(listing), "interval": wanted.period_seconds // 60, "since": since}
         )
-        rows = as_list(_of_pair(result), "OHLC rows")
+        rows = as_list(_pair_result(result), "OHLC rows")
         return read_bars(rows, _bar, start_ns=lambda row: whole(row[0]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
@@ -147,9 +147,9 @@ class KrakenAdapter:
         return [partial(fetch, {"asset_class": name} if name else {}) for name in classes]
 
     async def tickers(self, listings: Sequence[Listing]) -> dict[str, Any]:
-        """Return the entries of ``Ticker`` by native symbol, of these markets at least."""
+        """Return the entries of ``Ticker`` by native symbol. The result may include other markets too."""
         if len(listings) == 1:
-            return {listings[0].native_symbol: _of_pair(await self._result("Ticker", pair_parameters(listings[0])))}
+            return {listings[0].native_symbol: _pair_result(await self._result("Ticker", pair_parameters(listings[0])))}
         found = {}
         for name in sorted({listing.asset_class for listing in listings}):
             entries = as_object(await self._result("Ticker", {"asset_class": name} if name else {}), "Ticker")
@@ -163,7 +163,7 @@ class KrakenAdapter:
         result = as_object(
             await self._result("Trades", {**pair_parameters(listing), "since": since, "count": count}), "Trades"
         )
-        rows = as_list(_of_pair(result), "trades")
+        rows = as_list(_pair_result(result), "trades")
         trades, bad = read_trades(rows, _TradeRows().read, time_ns=lambda row: seconds_ns(row[2]))
         # Short pages occur in the middle of history, so only an empty one is an end.
         return TradesPage(trades, str(result.get("last", since)), is_end=not rows, bad=bad)
@@ -203,7 +203,7 @@ def pair_parameters(listing: Listing) -> dict[str, str]:
     return {"pair": listing.native_symbol} | ({"asset_class": listing.asset_class} if listing.asset_class else {})
 
 
-def _of_pair(result: object) -> object:
+def _pair_result(result: object) -> object:
     """Return the value under the pair's canonical name, which differs from the asked one."""
     entries = as_object(result, "a result")
     for key, value in entries.items():
@@ -225,23 +225,23 @@ def _bar(row: list[Any]) -> FetchedBar:
 
 
 class _TradeRows:
-    """Reads the trades of one page; one without an id is named by its values and an ordinal."""
+    """Reads the trades of one page. A trade without an id gets one made of its values and an ordinal."""
 
     def __init__(self) -> None:
-        self._alike: dict[str, int] = {}
+        self._repeat_counts: dict[str, int] = {}
 
     def read(self, row: list[Any]) -> Trade:
         return Trade(
-            trade_id=str(whole(row[6])) if len(row) > 6 else self._made_id(row),
+            trade_id=str(whole(row[6])) if len(row) > 6 else self._synthetic_id(row),
             time_ns=seconds_ns(row[2]),
             price=number(row[0]),
             amount=number(row[1]),
             taker_buy=row[3] == "b",
         )
 
-    def _made_id(self, row: list[Any]) -> str:
+    def _synthetic_id(self, row: list[Any]) -> str:
         alike = f"{row[2]}:{row[0]}:{row[1]}:{row[3]}"
-        ordinal = self._alike[alike] = self._alike.get(alike, 0) + 1
+        ordinal = self._repeat_counts[alike] = self._repeat_counts.get(alike, 0) + 1
         return f"{alike}:{ordinal}"
 
 
@@ -251,28 +251,28 @@ def read_kraken_entry(entry: Mapping[str, Any], listing: Listing, *, time_ns: in
     Its opening price is that of the UTC day, not of the 24 hours, so there is neither an open nor a change. The quote
     volume is volume x vwap, which is how vwap is defined; it is as exact as the exchange's rounded vwap.
     """
-    volume = _second(entry, "v")
-    vwap = _second(entry, "p")
+    volume = _last_24h_value(entry, "v")
+    vwap = _last_24h_value(entry, "p")
     trades = entry.get("t")
     return DayStatistics(
         ticker=listing.ticker,
         time_ns=time_ns,
-        last=_first(entry, "c"),
+        last=_first_value(entry, "c"),
         quote_volume=None if volume is None or vwap is None else EXACT.multiply(volume, vwap),
-        bid=_first(entry, "b"),
-        ask=_first(entry, "a"),
-        high=_second(entry, "h"),
-        low=_second(entry, "l"),
+        bid=_first_value(entry, "b"),
+        ask=_first_value(entry, "a"),
+        high=_last_24h_value(entry, "h"),
+        low=_last_24h_value(entry, "l"),
         volume=volume,
         trades=trade_count(trades[_LAST_24_H]) if trades else None,
     )
 
 
-def _first(entry: Mapping[str, Any], name: str) -> Decimal | None:
+def _first_value(entry: Mapping[str, Any], name: str) -> Decimal | None:
     values = entry.get(name)
     return optional_number(values[0]) if values else None
 
 
-def _second(entry: Mapping[str, Any], name: str) -> Decimal | None:
+def _last_24h_value(entry: Mapping[str, Any], name: str) -> Decimal | None:
     values = entry.get(name)
     return optional_number(values[_LAST_24_H]) if values else None

@@ -1,4 +1,4 @@
-"""Kraken WebSocket v2, channel ``trade``: JSON numbers read by their digits, a snapshot after every subscription."""
+"""Kraken WebSocket v2, channel ``trade``. Numbers are parsed as text, and each subscription starts with a snapshot."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ LIMITS = LiveLimits(
     polls_per_minute=6,
     connects_max=150,
     connects_window_ns=600 * SECOND_NS,
-    # A heartbeat comes every second when nothing else does.
+    # Kraken sends a heartbeat every second on an otherwise idle connection.
     silence_ns=10 * SECOND_NS,
 )
 _SYMBOLS_PER_MESSAGE = 50
 _PING_NS = 30 * SECOND_NS
 _TRADES_HEAD = b'{"channel":"trade"'
-_UNKNOWN = ("not supported", "not found", "unknown", "invalid", "malformed", "delisted")
+_UNKNOWN_SYMBOL_WORDS = ("not supported", "not found", "unknown", "invalid", "malformed", "delisted")
 
 
 class _Row(msgspec.Struct, gc=False):
@@ -101,7 +101,7 @@ class KrakenProtocol:
     """Implements :class:`~ingestors.feeds.engine.connections.commands.LiveProtocol`.
 
     Args:
-        maintenance_wait_ns: how long to stay away after the exchange reported that it is in maintenance.
+        maintenance_wait_ns: how long to wait before reconnecting after Kraken has reported maintenance.
     """
 
     def __init__(self, *, maintenance_wait_ns: int = 30 * SECOND_NS) -> None:
@@ -109,7 +109,7 @@ class KrakenProtocol:
         self._scales: dict[str, Scale] = {}
         self._channel: dict[str, object] = {"channel": "trade"}
         self._times = IsoTimes()
-        self._number = 0
+        self._request_id = 0
         self._pinged_ns: int | None = None
 
     @property
@@ -159,9 +159,9 @@ class KrakenProtocol:
         texts = []
         for begin in range(0, len(listings), _SYMBOLS_PER_MESSAGE):
             symbols = [socket_symbol(listing) for listing in listings[begin : begin + _SYMBOLS_PER_MESSAGE]]
-            self._number += 1
+            self._request_id += 1
             params = {**self._channel, "symbol": symbols, **more}
-            texts.append(msgspec.json.encode({"method": method, "params": params, "req_id": self._number}))
+            texts.append(msgspec.json.encode({"method": method, "params": params, "req_id": self._request_id}))
         return texts
 
     def _acknowledged(self, message: _Message) -> Sequence[FeedEvent]:
@@ -171,7 +171,7 @@ class KrakenProtocol:
         if message.success or "already subscribed" in error:
             return () if scale is None else (Subscribed(scale.ticker),)
         text = f"Kraken refused the subscription: {message.error}"
-        if scale is not None and any(word in error for word in _UNKNOWN):
+        if scale is not None and any(word in error for word in _UNKNOWN_SYMBOL_WORDS):
             return (Refused(scale.ticker, ErrorCode.UNKNOWN_SYMBOL, text),)
         return (RequestRejected(text),)
 

@@ -1,4 +1,4 @@
-"""OKX: spot, perpetuals and futures. Amounts of contracts count contracts."""
+"""OKX: spot, perpetuals and futures. Amounts of derivatives are in contracts."""
 
 from __future__ import annotations
 

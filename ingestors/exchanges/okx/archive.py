@@ -1,4 +1,4 @@
-"""OKX's public files. Their paths have changed before, so each address is taken from its index."""
+"""OKX's public files. Their paths have changed before, so each URL is looked up in OKX's file index."""
 
 from __future__ import annotations
 
@@ -27,26 +27,26 @@ from relay.protocol.codes import ErrorCode
 
 __all__ = ["ARCHIVED", "funding_sources", "trades_advice"]
 
-_SWITCH = "okx-archive"
+_ARCHIVE_NAME = "okx-archive"
 _SOURCE = archive_source("okx")
 _FIRST_NS = parse_iso_ns("2021-08-01T00:00:00Z")
-_AHEAD_NS = 8 * HOUR_NS
-"""Days of trades and months of funding begin at midnight in UTC+8. Days of books are those of UTC."""
-_API_NS = 80 * DAY_NS
-"""The API keeps three months."""
+_UTC_OFFSET_NS = 8 * HOUR_NS
+"""The offset of UTC+8, in which trade and funding files begin at midnight. Book files use UTC days."""
+_API_RETENTION_NS = 80 * DAY_NS
+"""How far back the API is relied on: a little less than the three months that it keeps."""
 _TRADES = 1
 _FUNDING = 3
 _BOOKS = 4
 
 
 def _stem(task: PastTask) -> str:
-    """Return how the names of a market's files begin. All futures of a family, X-Perps too, share their files."""
+    """Return the prefix of a market's file names. All futures of a family, including X-Perps, share their files."""
     name = task.listing.exchange_id
     return f"{name.rpartition('-')[0]}-futureschain" if task.listing.expires_ns else name
 
 
 def _trade_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
-    days = days_of(within, ahead_ns=_AHEAD_NS)
+    days = days_of(within, ahead_ns=_UTC_OFFSET_NS)
     return [ArchiveFile(f"{_stem(task)}-trades-{day}.zip", span) for day, span in days]
 
 
@@ -56,7 +56,7 @@ def _book_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
 
 
 def _funding_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
-    months = months_of(within, ahead_ns=_AHEAD_NS)
+    months = months_of(within, ahead_ns=_UTC_OFFSET_NS)
     return [ArchiveFile(f"{task.listing.exchange_id}-fundingrates-{day:%Y-%m}.zip", span) for day, span in months]
 
 
@@ -80,7 +80,7 @@ async def _locate(context: AdapterContext[Any], rest: RestSide, module: int, tas
         for market in as_list(as_object(group, "a group").get("details"), "markets"):
             for entry in as_list(as_object(market, "a market").get("groupDetails"), "files"):
                 if _is_same_name(str(as_object(entry, "a file").get("filename")), file.path):
-                    return _trusted(str(entry.get("url")), context)
+                    return _require_okx_host(str(entry.get("url")), context)
     raise AbsentFileError("no entry in the index")
 
 
@@ -89,7 +89,7 @@ def _is_same_name(listed: str, wanted: str) -> bool:
     return listed.lower().replace("rates-", "rate-") == wanted.lower().replace("rates-", "rate-")
 
 
-def _trusted(url: str, context: AdapterContext[Any]) -> str:
+def _require_okx_host(url: str, context: AdapterContext[Any]) -> str:
     """Return the URL if its host is OKX's. An answer must not send the ingestor to any other host."""
     found = urlsplit(url)
     index = urlsplit(context.config.url("trades_url"))
@@ -107,13 +107,13 @@ def _source(context: AdapterContext[Any], rest: RestSide, module: int) -> partia
 
 def trades_advice(context: AdapterContext[Any]) -> str:
     """Return how to switch on the archive of old trades; empty if it is on."""
-    if _SWITCH in context.config.public_data:
+    if _ARCHIVE_NAME in context.config.public_data:
         return ""
-    return switch_advice(_SWITCH, "Its public archive has older ones as daily files")
+    return switch_advice(_ARCHIVE_NAME, "Its public archive has older ones as daily files")
 
 
 def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    if _SWITCH not in context.config.public_data:
+    if _ARCHIVE_NAME not in context.config.public_data:
         return []
     source = _source(context, rest, _TRADES)(
         "trades",
@@ -122,30 +122,32 @@ def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSourc
         delay_ns=2 * DAY_NS,
         reach_ns=NEIGHBORS_NS,
         is_newest_first=False,
-        api_ns=_API_NS,
+        api_ns=_API_RETENTION_NS,
     )
     return [source]
 
 
 def _open_books(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    if _SWITCH not in context.config.public_data:
-        return [SwitchedOff("books", switch_advice(_SWITCH, "Its public archive has them as daily files"))]
+    if _ARCHIVE_NAME not in context.config.public_data:
+        return [SwitchedOff("books", switch_advice(_ARCHIVE_NAME, "Its public archive has them as daily files"))]
     source = _source(context, rest, _BOOKS)
     return [source("books", "books:BookFiles", files=_book_files, delay_ns=3 * DAY_NS, is_noted=True)]
 
 
 def funding_sources(context: AdapterContext[Any], rest: RestSide, api: FundingPages) -> list[PastSource]:
-    """Return the archive of funding before the API. If it is switched off, the API says how to switch it on."""
-    if _SWITCH not in context.config.public_data:
-        advice = switch_advice(_SWITCH, "OKX's API keeps three months of funding. Its public archive has the rest")
-        return [replace(api, kept_ns=_API_NS, advice=advice)]
+    """Return the funding sources: the archive, then the API. With the archive off, the API advises switching it on."""
+    if _ARCHIVE_NAME not in context.config.public_data:
+        advice = switch_advice(
+            _ARCHIVE_NAME, "OKX's API keeps three months of funding. Its public archive has the rest"
+        )
+        return [replace(api, kept_ns=_API_RETENTION_NS, advice=advice)]
     source = _source(context, rest, _FUNDING)(
         "settlements",
         "rows:FundingFiles",
         files=_funding_files,
         delay_ns=3 * DAY_NS,
         reach_ns=(INTERVAL_MAX_NS, INTERVAL_MAX_NS),
-        api_ns=_API_NS,
+        api_ns=_API_RETENTION_NS,
         worth_ns=15 * DAY_NS,
     )
     return [source, api]

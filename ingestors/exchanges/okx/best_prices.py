@@ -19,12 +19,15 @@ __all__ = ["open_best_prices"]
 
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
-    """Return the source."""
+    """Return a source that polls OKX's best prices."""
     return BestPrices(partial(_fetch, host, context.clock))
 
 
 async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
-    """``{"instId": "ABC-USDT", "bidPx": "1.5", "bidSz": "20", "askPx": "1.6", "askSz": "7"}``."""
+    """Fetch the best prices of some markets.
+
+    ``{"instId": "ABC-USDT", "bidPx": "1.5", "bidSz": "20", "askPx": "1.6", "askSz": "7"}``
+    """
     by_name: dict[object, Any] = {}
     for type_name in sorted({_type_of(listing) for listing in listings}):
         answer = await host.get("/api/v5/market/tickers", {"instType": type_name})

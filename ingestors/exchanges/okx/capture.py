@@ -1,4 +1,4 @@
-"""Captured traffic of OKX, also from before ``trades-all`` and ``seqId``."""
+"""Captured traffic of OKX, including captures from before it introduced ``trades-all`` and ``seqId``."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ class _OldTrades(OkxTrades):
     channel = "trades"
 
 
-class _Checked(msgspec.Struct):
+class _ChecksumRow(msgspec.Struct):
     checksum: int = 0
 
 
-_CHECKED = msgspec.json.Decoder(list[_Checked])
+_CHECKSUM_ROWS = msgspec.json.Decoder(list[_ChecksumRow])
 
 
-class _AnyBooks(OkxBooks):
-    """Without ``seqId``, only the checksum shows a lost update, and only its time shows a late one."""
+class _CapturedBooks(OkxBooks):
+    """Reads books with or without ``seqId``. Without it, checksums detect lost updates and times detect late ones."""
 
     needs_sequence = False
 
@@ -48,9 +48,9 @@ class _AnyBooks(OkxBooks):
 
     def _events(self, scale: Scale, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:
         changes = super()._events(scale, message, received_ns)
-        for change, row in zip(changes, _CHECKED.decode(message.data), strict=True):
+        for change, row in zip(changes, _CHECKSUM_ROWS.decode(message.data), strict=True):
             if isinstance(change, BookChange) and change.sequence is None:
-                change.verify = _agrees
+                change.verify = _checksum_matches
                 change.checksum = row.checksum
                 if not change.is_snapshot and change.time_ns < self._newest_ns.get(change.ticker, 0):
                     raise ValueError("expected updates in the order of their times")
@@ -58,7 +58,7 @@ class _AnyBooks(OkxBooks):
         return changes
 
 
-def _agrees(levels: PriceLevels, checksum: int) -> bool:
+def _checksum_matches(levels: PriceLevels, checksum: int) -> bool:
     """Check the checksum: the signed CRC-32 of the best 25 bids and asks, alternating and without trailing zeros."""
     pairs = zip_longest(levels.side(False, 0, 25), levels.side(True, 0, 25))
     numbers = (
@@ -70,7 +70,7 @@ def _agrees(levels: PriceLevels, checksum: int) -> bool:
 _CHANNELS = {
     "trades-all": ("tick", OkxTrades),
     "trades": ("tick", _OldTrades),
-    "books": ("book", _AnyBooks),
+    "books": ("book", _CapturedBooks),
     "bbo-tbt": ("quote", OkxQuotes),
 }
 _CONTRACT_CHANNELS: dict[str, tuple[str, type[OkxProtocol]]] = {
@@ -103,7 +103,7 @@ class _Okx(CapturedConnection):
         if head_text(text, b"event"):
             return ()
         channel = head_text(text, b"channel")
-        # Old messages of funding have no time.
+        # Funding messages in old captures have no time, and are skipped.
         if channel in _CONTRACT_CHANNELS and b'"ts"' in text:
             kind, protocol = _CONTRACT_CHANNELS[channel]
             return self.parsed(kind, protocol, [name.decode() for name in _CONTRACTS.findall(text)], text, received_ns)

@@ -45,7 +45,7 @@ _ORDERS = msgspec.json.Decoder(list[_Orders], strict=False)
 
 
 def _index_of(listing: Listing) -> str:
-    """Return a contract's index. Captures have no market list, so ``BTC-USD_UM-SWAP`` gives ``BTC-USD`` by its name."""
+    """Return a contract's index. Without a market list it is derived: ``BTC-USD_UM-SWAP`` gives ``BTC-USD``."""
     return listing.index_symbol or "-".join(listing.socket_symbol.split("-")[:2]).partition("_")[0]
 
 
@@ -54,7 +54,10 @@ def _type_of(symbol: str) -> str:
 
 
 class OkxDerivatives(OkxProtocol):
-    """Four channels make one state. ``fundingTime`` is the coming settlement, ``nextFundingTime`` the one after."""
+    """Merges the channels of mark price, index price, open interest and funding.
+
+    ``fundingTime`` is the next settlement, and ``nextFundingTime`` the one after it.
+    """
 
     channel = "mark-price"
 
@@ -73,7 +76,7 @@ class OkxDerivatives(OkxProtocol):
         if _type_of(symbol) == "SWAP" or listing.has_dated_funding:
             channels.append("funding-rate")
         arguments = [{"channel": channel, "instId": symbol} for channel in channels]
-        # Contracts share their index, so it stays subscribed until the last one ends.
+        # Contracts share an index, so it stays subscribed until its last contract is unsubscribed.
         if symbol in self._scales or not self._symbols_of(_index_of(listing)):
             arguments.append({"channel": _INDEX, "instId": _index_of(listing)})
         return arguments
@@ -112,7 +115,7 @@ class OkxDerivatives(OkxProtocol):
 
 
 class OkxLiquidations(OkxProtocol):
-    """One subscription covers all markets of a type. The exchange sends a sample, at the bankruptcy price."""
+    """Reads liquidations, with one subscription per instrument type. OKX sends a sample, at the bankruptcy price."""
 
     channel = "liquidation-orders"
 

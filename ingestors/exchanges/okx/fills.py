@@ -42,12 +42,15 @@ class OkxFiller:
         return page_by_id(lambda number: self._page(listing, number), first=first, last=last)
 
     async def newest(self, listing: Listing) -> int | None:
-        trades = await self._before(listing, limit=1)
+        trades = await self._trades_before(listing, limit=1)
         return trades[-1].number if trades else None
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        """Return the successor of the last earlier trade. If there is none, older trades may have been dropped."""
-        earlier = await self._before(listing, type=_BY_TIME, after=time_ns // 1_000_000)
+        """Return the first trade at or after a time.
+
+        Raise if no earlier trade exists, since OKX may have dropped some.
+        """
+        earlier = await self._trades_before(listing, type=_BY_TIME, after=time_ns // 1_000_000)
         if not earlier:
             text = f"OKX has no trade of {listing.ticker} before {format_ns(time_ns)}; it keeps three months of trades"
             if self._advice:
@@ -58,17 +61,17 @@ class OkxFiller:
 
     async def _page(self, listing: Listing, first: int) -> IdPage:
         last = first + _PAGE_ROWS - 1
-        trades = await self._before(listing, type=_BY_ID, after=last + 1)
+        trades = await self._trades_before(listing, type=_BY_ID, after=last + 1)
         if trades and trades[-1].number == last:
             return IdPage(trades, False)
-        # Either nothing newer exists, or the exchange lacks that id.
-        later = await self._before(listing, limit=1)
+        # The page's last id is missing: either no newer trade exists, or the exchange lacks that id.
+        later = await self._trades_before(listing, limit=1)
         if not later or later[-1].number <= last:
             return IdPage(trades, True)
-        beyond = await self._before(listing, type=_BY_ID, after=last + 2, limit=1)
+        beyond = await self._trades_before(listing, type=_BY_ID, after=last + 2, limit=1)
         return IdPage([*trades, *(trade for trade in beyond if trade.number > last)], False)
 
-    async def _before(self, listing: Listing, **bounds: int) -> Sequence[LiveTrade]:
+    async def _trades_before(self, listing: Listing, **bounds: int) -> Sequence[LiveTrade]:
         params: dict[str, str | int] = {"instId": listing.socket_symbol, "limit": _PAGE_ROWS, **bounds}
         answer = await self._host.get("/api/v5/market/history-trades", params)
         rows = as_list(as_object(answer.json, "an envelope").get("data"), "trades")

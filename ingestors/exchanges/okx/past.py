@@ -37,7 +37,7 @@ async def _open_interest(rest: RestSide, listing: Listing, within: Range) -> Seq
     query["begin"] = within.start_ns // MILLISECOND_NS - 1
     query["end"] = within.end_ns // MILLISECOND_NS - 1
     rows = await _rows(rest, "rubik/stat/contracts/open-interest-history", query, weight=2)
-    # The value is in US dollars, also where the quote asset is another.
+    # OKX states the value in US dollars whatever the quote asset, so it is kept only for USD markets.
     has_value = listing.ticker.quote == "USD"
     return read_page(rows, lambda row: open_interest(row[0], row[1], row[3] if has_value else None))
 

@@ -20,7 +20,7 @@ _STATUSES = {"live": ListingStatus.ACTIVE, "preopen": ListingStatus.PRE}
 
 
 class OkxAdapter(OwnMarketsAdapter):
-    """OKX limits each endpoint by itself. The budget is that of the strictest: 20 requests in two seconds."""
+    """OKX's REST adapter. Each endpoint has its own limit; the budget follows the strictest, 20 requests in 2 s."""
 
     limits = BudgetLimits(480, 4)
     contracts = ContractRules((5, 7), (5, 7), ({"type": "swap"}, {"type": "future"}))

@@ -32,7 +32,7 @@ __all__ = ["OkxBooks", "OkxMessage", "OkxProtocol", "OkxQuotes", "OkxTrades"]
 
 _SYMBOLS_PER_MESSAGE = 100
 _HOURLY_REQUESTS_MAX = 450
-"""A connection may subscribe or unsubscribe 480 times an hour. It is replaced before that."""
+"""A connection is replaced after this many requests in an hour. OKX allows 480 subscribes and unsubscribes."""
 _UNKNOWN_MARKET = re.compile(r"instId:([\w-]+)")
 
 
@@ -83,11 +83,11 @@ _BEST = msgspec.json.Decoder(list[_Best], strict=False)
 
 
 class OkxProtocol(ChannelProtocol):
-    """One channel for many markets."""
+    """The base protocol for a connection that subscribes to one channel for many markets."""
 
     limits = LiveLimits(
         tickers_max=200,
-        # "Order book channel" recommends fewer than 30 of this depth.
+        # OKX's page "Order book channel" recommends fewer than 30 books of this depth per connection.
         books_max=29,
         messages_per_second_max=3,
         connects_max=3,
@@ -101,13 +101,13 @@ class OkxProtocol(ChannelProtocol):
 
     def __init__(self) -> None:
         super().__init__()
-        self._asked_ns: deque[int] = deque()
+        self._request_times_ns: deque[int] = deque()
         self._now_ns = 0
 
     def on_timer(self, now_ns: int) -> list[bytes]:
         self._now_ns = now_ns
-        while self._asked_ns and 0 < self._asked_ns[0] < now_ns - 3_600 * SECOND_NS:
-            self._asked_ns.popleft()
+        while self._request_times_ns and 0 < self._request_times_ns[0] < now_ns - 3_600 * SECOND_NS:
+            self._request_times_ns.popleft()
         return super().on_timer(now_ns)
 
     def _arguments(self, symbol: str) -> list[dict[str, str]]:
@@ -116,7 +116,7 @@ class OkxProtocol(ChannelProtocol):
     def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
         arguments = [argument for symbol in symbols for argument in self._arguments(symbol)]
         pages = [arguments[at : at + _SYMBOLS_PER_MESSAGE] for at in range(0, len(arguments), _SYMBOLS_PER_MESSAGE)]
-        self._asked_ns.extend([max(self._now_ns, 1)] * len(pages))
+        self._request_times_ns.extend([max(self._now_ns, 1)] * len(pages))
         return [msgspec.json.encode({"op": action, "args": page}) for page in pages]
 
     def _read(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -136,7 +136,7 @@ class OkxProtocol(ChannelProtocol):
         """Read a message of the channel."""
 
     def _symbols_of(self, name: str) -> list[str]:
-        """Return the subscribed markets that a refusal of this name concerns."""
+        """Return the subscribed markets that are affected if OKX refuses the instrument ``name``."""
         return [name] if name in self._scales else []
 
     def _on_event(self, message: OkxMessage) -> Sequence[FeedEvent]:
@@ -152,7 +152,7 @@ class OkxProtocol(ChannelProtocol):
         is_ours = message.event == "subscribe" and message.arg is not None and message.arg.channel == self.channel
         if is_ours and message.arg is not None and (scale := self._scales.get(message.arg.inst_id)):
             events.append(Subscribed(scale.ticker))
-        if len(self._asked_ns) >= _HOURLY_REQUESTS_MAX:
+        if len(self._request_times_ns) >= _HOURLY_REQUESTS_MAX:
             events.append(Leave(LostCause.DISCONNECT, "the connection's requests are used up", is_planned=True))
         return events
 
@@ -179,7 +179,7 @@ class OkxTrades(OkxProtocol):
 
 
 class OkxBooks(OkxProtocol):
-    """400 levels. ``checksum`` is always 0; ``prevSeqId`` links the updates, also when ``seqId`` falls."""
+    """Reads books of 400 levels. ``checksum`` is always 0; ``prevSeqId`` links updates, even if ``seqId`` decreases."""
 
     channel = "books"
     needs_sequence = True
@@ -206,7 +206,7 @@ class OkxBooks(OkxProtocol):
 
 
 class OkxQuotes(OkxProtocol):
-    """The best levels, at most every 10 ms."""
+    """Reads quotes, which are sent at most every 10 ms."""
 
     channel = "bbo-tbt"
 

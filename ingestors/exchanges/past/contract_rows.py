@@ -21,10 +21,10 @@ T = TypeVar("T")
 
 
 def read_page(rows: Sequence[Any], read: Callable[[Any], T | None]) -> list[T]:
-    """Return the valid rows. The time of an invalid one stays missing, and so does that of a placeholder.
+    """Return a page's valid rows. Invalid rows and placeholders are dropped, so their time remains a hole.
 
     Raises:
-        PeerError: BAD_ANSWER if none is valid, because then the format has changed.
+        PeerError: BAD_ANSWER if no row is valid, which means that the format has changed.
     """
     found = []
     for row in rows:

@@ -25,12 +25,12 @@ _EARLIEST_NS = 1_451_606_400 * SECOND_NS
 
 @dataclass(frozen=True, slots=True)
 class FundingPages:
-    """A :class:`~ingestors.exchanges.past.port.PastSource`.
+    """A :class:`~ingestors.exchanges.past.port.PastSource` that pages through a funding history API.
 
     Attributes:
         page: returns the settlements of a range.
-        page_rows: how many fit one answer.
-        usual_hours: between two settlements, for the estimate.
+        page_rows: the most settlements in one response.
+        usual_hours: the usual funding interval, for estimating the number of rows.
         kept_ns, advice: how long the API surely keeps settlements, and how to get older ones.
     """
 
@@ -63,19 +63,21 @@ class FundingPages:
             until_ns = within.end_ns + INTERVAL_MAX_NS
             server_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=until_ns))
             around = Range(max(_EARLIEST_NS, within.start_ns - INTERVAL_MAX_NS), min(server_ns, until_ns))
-            found, proved = settlements_of(await self._list(task, around), within, settled_ns=server_ns - _SETTLING_NS)
+            found, proved = settlements_of(
+                await self._fetch_settlements(task, around), within, settled_ns=server_ns - _SETTLING_NS
+            )
             while len(found) > _RECORD_ROWS_MAX:
                 await task.emit(rows_record(API, found[:_RECORD_ROWS_MAX], ()))
                 del found[:_RECORD_ROWS_MAX]
             await task.emit(rows_record(API, found, proved))
             if self.advice and (missing := subtract(within, proved)):
-                # The time above may be an earlier reading that was enough for this range.
+                # Ask for the exchange's time again, because ``server_ns`` may be an old cached value.
                 dropped_ns = missing[0].start_ns + self.kept_ns
                 if await task.ask(partial(task.exchange.server_time_ns, enough_ns=dropped_ns)) >= dropped_ns:
                     lack = Lack(ErrorCode.NO_DATA, self.advice)
         return lack
 
-    async def _list(self, task: PastTask, around: Range) -> list[Settlement]:
+    async def _fetch_settlements(self, task: PastTask, around: Range) -> list[Settlement]:
         listed: list[Settlement] = []
         end_ns = around.end_ns
         while around.start_ns < end_ns:

@@ -1,4 +1,4 @@
-"""The source of rows that lie on a grid of time, such as candles: an API that is paged from the newest back."""
+"""The source of rows at fixed intervals, such as candles: an API that is paged from the newest row back."""
 
 from __future__ import annotations
 
@@ -20,16 +20,17 @@ __all__ = ["GridPages"]
 
 _ROWS_MAX = 10_000_000
 _SETTLING_NS = 60 * SECOND_NS
-"""These rows are computed by the clock, so unlike a bar they wait for no late trade."""
+"""How long after its end a row is final. It is short because, unlike a bar, the row depends on no late trade."""
 
 
 @dataclass(frozen=True, slots=True)
 class GridPages:
-    """A :class:`~ingestors.exchanges.past.port.PastSource`. A row proves its own step, and nothing else does.
+    """A ``PastSource`` for rows at fixed intervals. Only the intervals that have a row are recorded as complete.
 
     Attributes:
-        page: returns the numbered messages of a range of whole steps, in any order. Others are dropped.
-        page_rows: how many fit one answer.
+        page: returns the numbered messages of a range of whole steps, in any order. Rows outside the range or off the
+            grid are dropped.
+        page_rows: the most rows in one response.
         kept_seconds: how far back the API reaches; None if it has everything.
     """
 
@@ -43,7 +44,7 @@ class GridPages:
         return self.step_seconds * SECOND_NS
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
-        """Leave out the steps that have not ended, and those that the API has dropped."""
+        """Plan the requests, omitting intervals that have not ended or that the API no longer keeps."""
         name = task.exchange.name
         enough_ns = 2**63 if self.kept_seconds else ranges[-1].end_ns + self._step_ns + _SETTLING_NS
         now_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=enough_ns))
@@ -82,7 +83,7 @@ class GridPages:
                 if not count and listed_ns is None:
                     listed_ns = await self._listed_ns(task, ranges[0].start_ns)
                 if not count and listed_ns and window.start_ns < listed_ns:
-                    # Otherwise every page of the years before a listing would be asked for.
+                    # Stop here, or every page of the years before the listing would be requested.
                     text = f"{task.exchange.name} has no history of this market before {format_ns(listed_ns)}"
                     return Lack(ErrorCode.BEFORE_LISTING, text)
                 absent += (window.end_ns - window.start_ns) // self._step_ns - count

@@ -29,7 +29,7 @@ __all__ = [
 ]
 
 OUT_OF_REACH = (ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.NOT_IMPLEMENTED)
-"""How the exchanges refuse a time whose rows they have dropped."""
+"""The error codes with which exchanges refuse a range that is older than the data that they keep."""
 
 
 class _Exchange(Protocol):
@@ -43,14 +43,14 @@ class _Exchange(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class PastTask:
-    """What a source is given for one attempt.
+    """The market, callbacks and options that a source of past rows gets for one attempt.
 
     Attributes:
         ask: runs a call to the exchange, and retries it.
         emit: writes a record to the log. The source sets its rows, its spans and its ``source``.
         is_estimate: the plan will not be run.
-        trade: a stored trade, with whose id the fetched ones must fit.
-        period_seconds: of the candles that a source of bars is asked for.
+        trade: a stored trade, used to check that the fetched ids belong to the same sequence.
+        period_seconds: the requested period, for a source of bars.
     """
 
     exchange: _Exchange
@@ -63,11 +63,11 @@ class PastTask:
 
 
 class Lack(NamedTuple):
-    """Why a source has left something out.
+    """The reason why a source did not deliver all of the requested time.
 
     Attributes:
-        expected_ns: when the source should have more of it, as for a day whose file is not published yet. A recording
-            asks again then, and backs off if that time has passed. 0 says that the rest will never come.
+        expected_ns: when the source should have more data, as for a day whose file is not published yet. A recording
+            retries then, and backs off if that time has passed. 0 means that no more data is expected.
     """
 
     code: str
@@ -79,8 +79,9 @@ class PastPlan(NamedTuple):
     """A source's plan for fetching some ranges.
 
     Attributes:
-        ranges: the time that it expects to cover.
-        rows, cost: how many rows that is, and the same in words with the files and requests. 0 if only files tell.
+        ranges: the time ranges that the source expects to fill.
+        rows, cost: the expected number of rows (0 if unknown until the files are read), and a description of the rows,
+            files and requests for the user.
         run: emits the rows.
     """
 
@@ -91,7 +92,7 @@ class PastPlan(NamedTuple):
 
 
 class PastSource(Protocol):
-    """One way to get the past of one data kind. After a ``PeerError``, the next source is asked for the rest."""
+    """A source of past rows of one data kind. After a ``PeerError``, the next source is asked for the rest."""
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
         """Return the plan for fetching ascending ranges."""
@@ -103,10 +104,10 @@ class ArchiveSource(Protocol):
 
     @property
     def is_archive(self) -> bool:
-        """False for an exchange's usual API, which drops such markets."""
+        """False for an exchange's regular API, which drops delisted markets."""
 
     async def for_unlisted(self, task: PastTask, ranges: Sequence[Range]) -> PastSource | None:
-        """Return the source of such a market, which expects no help from an API; None if it has nothing of it."""
+        """Return a source that serves an unlisted market without the regular API; None if there is no data for it."""
 
 
 def rows_record(source: str, messages: Iterable[Message], proved: Iterable[Range]) -> PastRows:

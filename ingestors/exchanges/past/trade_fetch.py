@@ -1,4 +1,4 @@
-"""Fetches past trades: it finds the ids of a range, takes what the exchange's files have, and pages for the rest."""
+"""Fetches past trades: finds a range's ids, reads the archive's files, and pages through the API for the rest."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ __all__ = ["PAGED_TRADES_MAX", "TRADES_MAX", "TradesFetch"]
 
 TRADES_MAX = 2_000_000_000
 PAGED_TRADES_MAX = 100_000_000
-"""Limits of one request: on all trades, and on those that no file holds, which can take over a day to page."""
+"""The most trades that one request may page from the API, which can take over a day. ``TRADES_MAX`` includes files."""
 _PAGE_TRADES = 1_000
 _CALL_TRADES_MAX = 50 * _PAGE_TRADES
 """The most trades in one call. The retry policy counts failures per call, and a filler limits a call's pages."""
@@ -54,7 +54,7 @@ class _Piece(NamedTuple):
 
 
 class TradesFetch:
-    """The trades of one attempt."""
+    """Plans and runs the fetch of past trades for one attempt."""
 
     def __init__(self, past: PastSide, task: PastTask) -> None:
         self._past = past
@@ -65,8 +65,8 @@ class TradesFetch:
         self._source = past.source
         self._skipped = 0
         self._listed_ns = 0
-        self._unserved = ""
-        self._restarted = ""
+        self._unserved_reason = ""
+        self._restart_notice = ""
 
     async def plan(self, ranges: Sequence[Range]) -> PastPlan:
         """Find the ids of the ranges.
@@ -82,13 +82,13 @@ class TradesFetch:
     async def _run(self, pieces: Sequence[_Piece]) -> Lack | None:
         for piece in pieces:
             await self._fetch(piece)
-        if self._restarted:
-            # One side of the restart is fetched now, and the other can follow at once.
-            return Lack(ErrorCode.NO_DATA, self._restarted, expected_ns=pieces[0].within.end_ns if pieces else 0)
+        if self._restart_notice:
+            # The trades on one side of the id restart are fetched, and a retry can fetch the other side at once.
+            return Lack(ErrorCode.NO_DATA, self._restart_notice, expected_ns=pieces[0].within.end_ns if pieces else 0)
         if self._skipped:
             return Lack(ErrorCode.NO_DATA, f"{self._exchange.name} did not send {self._skipped:,} of the trades")
-        if self._unserved:
-            return Lack(ErrorCode.BEFORE_LISTING, self._unserved)
+        if self._unserved_reason:
+            return Lack(ErrorCode.BEFORE_LISTING, self._unserved_reason)
         return None
 
     async def _locate(self, ranges: Sequence[Range]) -> list[_Piece]:
@@ -99,20 +99,23 @@ class TradesFetch:
             try:
                 piece = await self._find_piece(within)
             except PeerError as error:
-                # The later ranges may still be within reach.
+                # Skip a range that is too old for the API, since later ranges may still be served.
                 if error.code not in OUT_OF_REACH or within == ranges[-1]:
                     raise
-                self._unserved = str(error)
+                self._unserved_reason = str(error)
                 continue
-            if self._restarted:
-                # The job that stores an attempt gives all its trades one series.
+            if self._restart_notice:
+                # Fetch only this piece, because all trades of an attempt are stored as one series of ids.
                 return [] if piece is None else [piece]
             if piece is not None:
                 pieces.append(piece)
         return pieces
 
     async def _find_piece(self, within: Range) -> _Piece | None:
-        """Return the ids of a range, or of one side of it if they start again there."""
+        """Find the first and last trade id of a range.
+
+        If the ids restart within it, use only one side of the restart.
+        """
         now_ns = await self._ask(partial(self._exchange.server_time_ns, enough_ns=within.end_ns + self._lag_ns))
         first = await self._first_at(align_down_ns(within.start_ns, 1))
         after = first
@@ -123,7 +126,8 @@ class TradesFetch:
             last = later - 1
             quiet_ns = within.end_ns
         else:
-            # No later trade exists yet, so the newest trade is the evidence, up to now minus the API's lag.
+            # No later trade exists yet, so the range ends with the newest trade, and is complete up to now minus the
+            # API's lag.
             newest = await self._ask(partial(self._past.trades.newest, self._listing))
             if newest is None:
                 return None
@@ -140,7 +144,10 @@ class TradesFetch:
         return found
 
     async def _side_of_restart(self, within: Range, first: TradeMark) -> Range | None:
-        """Return the part before the old ids' last second, or else the part after it. Series are numbered in order."""
+        """Bisect for the second in which the ids restart. Return the range before it if it has trades, else that after.
+
+        The earlier side is fetched first, because series of ids are numbered in order.
+        """
         old_ns = align_down_ns(first[1], 1)
         new_ns = align_up_ns(within.end_ns, 1)
         while new_ns - old_ns > SECOND_NS:
@@ -150,14 +157,14 @@ class TradesFetch:
                 old_ns = middle_ns
             else:
                 new_ns = middle_ns
-        self._restarted = f"{self._exchange.name}'s trade ids start again after {format_ns(old_ns)}"
+        self._restart_notice = f"{self._exchange.name}'s trade ids start again after {format_ns(old_ns)}"
         if first[1] < old_ns:
-            self._restarted += "; fetch again for the trades after that"
+            self._restart_notice += "; fetch again for the trades after that"
             return Range(within.start_ns, old_ns)
         return Range(new_ns, within.end_ns) if new_ns < within.end_ns else None
 
     async def _is_start_proved(self, within: Range, first: TradeMark) -> bool:
-        """Return whether no trade lies before the first that the exchange sends; it may have dropped the old ones."""
+        """Return whether ``first`` is certainly the range's first trade. The exchange may have dropped older ones."""
         if self._task.is_estimate or first[1] < within.start_ns:
             return True
         if first[0] <= 1:
@@ -166,12 +173,12 @@ class TradesFetch:
             return True
         earlier = await self._earlier_trade(align_down_ns(within.start_ns, 1))
         if earlier is None:
-            self._unserved = f"{self._exchange.name} serves no trades from before {format_ns(first[1])}"
+            self._unserved_reason = f"{self._exchange.name} serves no trades from before {format_ns(first[1])}"
             return False
         if first[1] < within.end_ns or earlier[0] == first[0] - 1:
             return True
-        # A whole range is called empty only between consecutive ids.
-        return bool(await self._ask(partial(self._is_sent, first[0] - 1, earlier[1], within.start_ns)))
+        # A whole range is recorded as empty only if the trades on either side of it have consecutive ids.
+        return bool(await self._ask(partial(self._serves_trade_before, first[0] - 1, earlier[1], within.start_ns)))
 
     async def _earlier_trade(self, time_ns: int) -> TradeMark | None:
         for seconds in _STEPS_BACK_SECONDS:
@@ -186,12 +193,15 @@ class TradesFetch:
                 return found
         return None
 
-    async def _is_sent(self, number: int, after_ns: int, before_ns: int) -> bool:
+    async def _serves_trade_before(self, number: int, after_ns: int, before_ns: int) -> bool:
         pages = self._past.trades.fill(self._listing, first=number, last=number, after_time_ns=after_ns)
         return any([trade.time_ns < before_ns async for page in pages for trade in page])
 
     def _check_same_series(self, piece: _Piece, page: Sequence[LiveTrade]) -> None:
-        """Check the first trade's time. An exchange may find old ids by time, yet send a later listing's trades."""
+        """Raise if the first id belongs to a later trade than planned.
+
+        After an id restart, an exchange may find old ids by time, yet send the new trades for those ids.
+        """
         if not (page and piece.first_ns) or page[0].number != piece.first:
             return
         if is_restart((piece.first, piece.first_ns), (piece.first, page[0].time_ns)):

@@ -22,8 +22,8 @@ class PastSide(NamedTuple):
     """An API of trades by id, and its archive. They are one source, because each fills the other's holes by id.
 
     Attributes:
-        advice: tells a long fetch of an archive that is switched off.
-        source: what the API's trades are stored as coming from.
+        advice: how to switch on the archive, which is shown for a long fetch.
+        source: the source name that is stored with the API's trades.
         host: the API's client, if it is not the exchange's own.
     """
 

@@ -1,1 +1,1 @@
-"""Simulated order books: the model, recordings, and how they go out on the sockets."""
+"""Simulated order books: the generated book, recorded books, and their streaming to subscribers."""

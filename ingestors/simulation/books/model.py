@@ -19,8 +19,8 @@ _LEVEL_STEPS = 40
 """How many steps a level keeps its amount. The best levels change at every step."""
 _SPACING_PARTS = 20_000
 _SEQUENCE_STEP = 4
-_BEST = [0, _LEVELS]
-"""The places of the best bid and the best ask in a ladder."""
+_BEST_INDEXES = [0, _LEVELS]
+"""The indexes of the best bid and the best ask in a ``_Ladder``'s arrays."""
 
 
 class _Ladder(NamedTuple):
@@ -31,28 +31,28 @@ class _Ladder(NamedTuple):
 
 
 class ModelBook:
-    """At each step, the last trade's price is the best ask if the taker bought, and the best bid if it sold."""
+    """A generated book, in which the last trade's price is the best ask after a buy and the best bid after a sell."""
 
     def __init__(self, market: MarketSource) -> None:
         self._market = market
         listing = market.listing
         self._key = purpose_key(0, listing.alias_of or listing.symbol, "book")
-        self._origin = 0
+        self._sequence_origin = 0
         self._finer_from = 2**62
         first = market.trades(0, 1)
         self._spacing = max(1, first[0].price_units // _SPACING_PARTS) if first else 1
         self._lot = max(1, first[0].size_units // 100) if first else 1
-        # Most steps have the same last trade as the one before.
+        # Caching pays, because most steps have the same last trade as the one before.
         self._best_bid = lru_cache(maxsize=2)(self._best_bid_after)
         self._ladder = lru_cache(maxsize=16)(self._ladder_from)
         self._columns = lru_cache(maxsize=2)(self._columns_at)
 
     def reset_sequence(self, position: int) -> None:
-        """Count from near zero again, as an exchange may after maintenance."""
-        self._origin = position - 1
+        """Restart the sequence numbers near zero at this step, as an exchange may after maintenance."""
+        self._sequence_origin = position - 1
 
     def refine(self, position: int) -> None:
-        """From this step on, prices have one more decimal, and the best bid uses it."""
+        """Give prices one more decimal from this step on, and add a best bid that uses it."""
         self._finer_from = min(self._finer_from, position)
 
     def position_at(self, time_ns: int) -> int:
@@ -83,7 +83,7 @@ class ModelBook:
 
     def _step(self, position: int, bids: dict[int, int], asks: dict[int, int], *, is_snapshot: bool) -> BookStep:
         listing = self._market.listing
-        sequence = max(1, position - self._origin) * _SEQUENCE_STEP
+        sequence = max(1, position - self._sequence_origin) * _SEQUENCE_STEP
         decimals = listing.price_decimals + (position >= self._finer_from), listing.size_decimals
         return BookStep(position * STEP_NS, sequence, sequence - _SEQUENCE_STEP, decimals, bids, asks, is_snapshot)
 
@@ -100,7 +100,7 @@ class ModelBook:
         """Return a ladder's prices and their amounts."""
         prices, phases = self._ladder(self._best_bid(self._market.position_at(position * STEP_NS + 1)))
         rounds = (position + phases) // _LEVEL_STEPS
-        rounds[_BEST] = position
+        rounds[_BEST_INDEXES] = position
         return prices, self._lot * (1 + draw(self._key, prices * 1_000_003 + rounds, 1_000))
 
     def _best_bid_after(self, count: int) -> int | None:
@@ -111,7 +111,7 @@ class ModelBook:
         prices = np.zeros(2 * _LEVELS, np.int64)
         if bid is not None:
             steps = np.arange(1, _LEVELS, dtype=np.int64)
-            for place, best, sign in zip(_BEST, (bid, bid + 1), (-1, 1), strict=True):
+            for place, best, sign in zip(_BEST_INDEXES, (bid, bid + 1), (-1, 1), strict=True):
                 prices[place] = best
                 prices[place + 1 : place + _LEVELS] = sign * (sign * best // self._spacing + steps) * self._spacing
         return _Ladder(prices, draw(self._key, prices, _LEVEL_STEPS))
@@ -120,7 +120,7 @@ class ModelBook:
 def _sides(
     prices: Integers, amounts: Integers, is_wanted: npt.NDArray[np.bool_]
 ) -> tuple[dict[int, int], dict[int, int]]:
-    """Return some of a ladder's levels, as bids and asks. A price below 1 is no level."""
+    """Split the selected levels into bids and asks, omitting prices below 1."""
     places = np.flatnonzero(is_wanted & (prices > 0))
     levels = list(zip(prices[places].tolist(), amounts[places].tolist(), strict=True))
     bids = int(places.searchsorted(_LEVELS))

@@ -61,9 +61,9 @@ class RecordedBook:
         return self._steps[position]
 
     def fetched(self, time_ns: int, depth: int) -> BookStep:  # noqa: ARG002 - the port's signature
-        """Return the book at which a new subscriber starts, and afterwards only recorded snapshots.
+        """Return a REST snapshot: first the book at the time of subscription, afterwards only recorded snapshots.
 
-        The recording does not know the levels outside its snapshot's range, so it has no newer one to offer.
+        A newer snapshot cannot be built, because levels outside the recorded snapshot's price range are unknown.
         """
         position = self._subscribed
         self._subscribed = None
@@ -77,7 +77,10 @@ class RecordedBook:
 
 
 def _is_rescaling(before: BookUpdate, row: BookUpdate) -> bool:
-    """The journal stores a delta that needs more decimals as a snapshot. A stream of deltas alone would lack it."""
+    """Return whether a snapshot row is really a delta, which was stored in full because it needed more decimals.
+
+    Such a row must be served as a delta, or a stream without snapshots would lack it.
+    """
     is_in_run = row.number == before.number + 1 and before.kind != BookUpdate.INVALID
     has_grown = row.price_decimals > before.price_decimals or row.amount_decimals > before.amount_decimals
     return row.kind == BookUpdate.SNAPSHOT and is_in_run and has_grown

@@ -11,21 +11,21 @@ from ingestors.simulation.trade_texts import number_writer
 
 __all__ = ["BookSession", "BookStream", "applied", "best_texts", "level_texts"]
 
-_TURN_STEPS_MAX = 100
+_STEPS_PER_ITERATION_MAX = 100
 
 
 class BookSession(Protocol):
     """A connection that has subscribed to books or quotes."""
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:
-        """Return the messages that carry a step, which ``stream.state`` includes."""
+        """Return the messages for a book update. ``stream.state`` already includes the update."""
 
 
 class BookStream:
     """A book's stream. The position moves only while somebody is subscribed.
 
     Attributes:
-        name: as the exchange writes it.
+        name: the exchange's symbol of the market.
         state: the whole book at ``position``.
     """
 
@@ -37,7 +37,7 @@ class BookStream:
         self.state = BookStep(0, 0, 0, (0, 0), {}, {})
 
     def join(self, session: BookSession, *, now_ns: int) -> None:
-        """Subscribe a session; the first one starts at the book of now."""
+        """Subscribe a session. The first subscriber moves the stream to the current book."""
         book = self.market.book
         if not self.sessions:
             self.position = book.position_at(now_ns)
@@ -52,7 +52,9 @@ class BookStream:
     def advance(self, now_ns: int) -> Iterator[BookStep]:
         """Yield the steps up to ``now_ns``, advancing the position past each."""
         book = self.market.book
-        for position in range(self.position + 1, min(book.position_at(now_ns), self.position + _TURN_STEPS_MAX) + 1):
+        for position in range(
+            self.position + 1, min(book.position_at(now_ns), self.position + _STEPS_PER_ITERATION_MAX) + 1
+        ):
             step = book.step(position)
             self.position = position
             is_replaced = step.is_snapshot or step.decimals != self.state.decimals
@@ -61,7 +63,7 @@ class BookStream:
 
 
 def applied(book: BookStep, step: BookStep) -> BookStep:
-    """Change a whole book's levels in place, and return it with the step's time and sequence."""
+    """Apply a delta to a book in place, and return the book with the delta's time and sequence."""
     for side, changes in ((book.bids, step.bids), (book.asks, step.asks)):
         side.update(changes)
         for price in [price for price, amount in changes.items() if not amount]:
@@ -72,7 +74,7 @@ def applied(book: BookStep, step: BookStep) -> BookStep:
 def level_texts(
     step: BookStep, form: str, places: tuple[int, int] = (0, 0), *, sides: Sequence[str] = ("", "")
 ) -> tuple[str, str]:
-    """Return the bids and the asks, each joined by commas. ``form`` takes the side's name, the price and the amount."""
+    """Format the bids and the asks, each joined by commas. ``form`` is a %-template of side, price and amount."""
     price, amount = (_writer(*pair) for pair in zip(step.decimals, places, strict=True))
     bids, asks = (
         ",".join(form % (name, price(units), amount(size)) for units, size in levels.items())

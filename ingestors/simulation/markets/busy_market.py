@@ -29,7 +29,7 @@ _TREND_PARTS = PARTS // 6
 
 
 class BusyMarket(ModelledMarket):
-    """Like the first model, a pure function of seed, symbol and time."""
+    """A market of the second, busier model. Its trades are a pure function of seed, symbol and time."""
 
     @cached_property
     def _asset(self) -> str:
@@ -46,16 +46,16 @@ class BusyMarket(ModelledMarket):
         return minute_trades(self._market, self._path, seed=self._seed, symbol=self._symbol)
 
     @cached_property
-    def _first(self) -> Integers:
-        """How many trades of the cycle come before each of its minutes, and before its end."""
+    def _cumulative_counts(self) -> Integers:
+        """The cumulative number of trades before each minute of the cycle, followed by the cycle's total."""
         return np.concatenate([[0], np.cumsum(np.diff(self._trades.first)[self._path.order])])
 
     @cached_property
-    def _shapes(self) -> MinuteColumns:
-        """The candles of the shapes that have trades, for a price of 0 at their start. ``start_ns`` is the shape."""
+    def _template_candles(self) -> MinuteColumns:
+        """The candle of each minute template that has trades, relative to its open. ``start_ns`` is its index."""
         own = self._trades
         shape = np.repeat(np.arange(len(own.first) - 1), np.diff(own.first))
-        rows = _as_rows(shape, own.price_offset, own.size, own.taker_buy)
+        rows = _trades_as_candles(shape, own.price_offset, own.size, own.taker_buy)
         return MinuteColumns.of(grouped(rows, list(range(len(own.first)))))
 
     def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
@@ -64,7 +64,7 @@ class BusyMarket(ModelledMarket):
             return super().candles(grid, start_ns=start_ns, end_ns=end_ns, visible=visible)
         first = self.position_at(edges[0])
         end = self.position_at(min(visible.until_ns, edges[-1]))
-        return grouped(_as_rows(*self._columns(first, max(first, end))), edges)
+        return grouped(_trades_as_candles(*self._columns(first, max(first, end))), edges)
 
     def position_at(self, time_ns: int) -> int:
         time_ns = self._until_ns(time_ns)
@@ -85,10 +85,12 @@ class BusyMarket(ModelledMarket):
         return [SimulatedTrade(start + 1 + n, *row) for n, row in enumerate(zip(*columns, strict=True))]
 
     def _columns(self, start: int, end: int) -> tuple[Integers, Integers, Integers, Integers]:
-        cycles, places = np.divmod(np.arange(start, end, dtype=np.int64) + self._listed_count, self._first[-1])
-        minutes = np.searchsorted(self._first, places, side="right") - 1
+        cycles, places = np.divmod(
+            np.arange(start, end, dtype=np.int64) + self._listed_count, self._cumulative_counts[-1]
+        )
+        minutes = np.searchsorted(self._cumulative_counts, places, side="right") - 1
         own = self._trades
-        at = own.first[self._path.order[minutes]] + places - self._first[minutes]
+        at = own.first[self._path.order[minutes]] + places - self._cumulative_counts[minutes]
         minutes += cycles * CYCLE_MINUTES
         times = minutes * MINUTE_NS + own.offset_ns[at]
         prices = self._opens(minutes) + own.price_offset[at]
@@ -96,11 +98,11 @@ class BusyMarket(ModelledMarket):
 
     def _count_before(self, minute: int) -> int:
         cycles, place = divmod(minute, CYCLE_MINUTES)
-        return cycles * int(self._first[-1]) + int(self._first[place])
+        return cycles * int(self._cumulative_counts[-1]) + int(self._cumulative_counts[place])
 
     def _minutes(self, start: int, end: int) -> MinuteColumns:
         minutes = np.arange(max(start, self._listed_minute), max(start, end), dtype=np.int64)
-        known = self._shapes
+        known = self._template_candles
         shapes = self._path.order[minutes % CYCLE_MINUTES]
         is_traded = np.diff(self._trades.first)[shapes] > 0
         minutes = minutes[is_traded]
@@ -121,7 +123,7 @@ class BusyMarket(ModelledMarket):
         )
 
     def _opens(self, minutes: Integers) -> Integers:
-        """Return the price at the start of each minute: the walk, on a trend that makes every cycle differ."""
+        """Return each minute's opening price: the random walk, plus a trend that makes every cycle differ."""
         knot, inside = np.divmod(minutes, _TREND_MINUTES)
         left, right = (draw(self._trend_key, at, 2 * _TREND_PARTS) - _TREND_PARTS for at in (knot, knot + 1))
         parts = PARTS + self._path.level[minutes % CYCLE_MINUTES] + left + (right - left) * inside // _TREND_MINUTES
@@ -133,7 +135,7 @@ class BusyMarket(ModelledMarket):
         return purpose_key(self._seed, self._asset, "trend")
 
 
-def _as_rows(times: Integers, prices: Integers, sizes: Integers, buys: Integers) -> MinuteColumns:
+def _trades_as_candles(times: Integers, prices: Integers, sizes: Integers, buys: Integers) -> MinuteColumns:
     """Return each trade as a candle of its own."""
     quotes = prices * sizes
     ones = np.ones(len(times), np.int64)

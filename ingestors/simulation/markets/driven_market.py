@@ -1,4 +1,4 @@
-"""A model market that can be driven: from a set moment on its trades come at a set rate, with contiguous ids.
+"""A model market that can be "driven": given a fixed trade rate from some time on, with consecutive ids.
 
 Driven trades are a pure function of (seed, symbol, position), made as columns when they are asked for. So nothing is
 stored however many there are, and REST and sockets serve the same ones.
@@ -30,15 +30,15 @@ _MINUTE = FixedGrid(60)
 
 
 @dataclass(frozen=True, slots=True)
-class _Drive:
-    """From ``start_ns`` on the trades at positions from ``first`` come ``per_second`` a second (0: none)."""
+class _RatePeriod:
+    """A period of ``per_second`` trades a second (0: none), which starts at ``start_ns`` and position ``first``."""
 
     start_ns: int
     first: int
     per_second: int
 
     def count_before(self, time_ns: int) -> int:
-        """Trade k is at start + k s / rate, cut to nanoseconds: how many lie before a time."""
+        """Return how many of this period's trades precede a time. Trade k is k / ``per_second`` s after its start."""
         return -(-(time_ns - self.start_ns) * self.per_second // SECOND_NS)
 
 
@@ -46,22 +46,22 @@ class DrivenMarket:
     """Wraps a modelled market so that its trade rate can be set.
 
     Args:
-        base: serves everything before the first drive.
-        seed: of the driven trades.
+        base: the market that serves the time before a rate is first set.
+        seed: the random seed of the generated trades.
     """
 
     def __init__(self, base: MarketSource, *, seed: int) -> None:
         self._base = base
         symbol = base.listing.alias_of or base.listing.symbol
         self._keys = {name: purpose_key(seed, symbol, f"driven {name}") for name in ("knot", "price", "size", "side")}
-        self._drives: list[_Drive] = []
-        self._closed: dict[int, Candle | None] = {}
+        self._periods: list[_RatePeriod] = []
+        self._closed_candles: dict[int, Candle | None] = {}
         self._blocks: dict[int, list[SimulatedTrade]] = {}
         self._anchor_units = 0
 
     @cached_property
     def book(self) -> BookSource:
-        """Its order book."""
+        """The market's order book."""
         return ModelBook(self)
 
     @property
@@ -79,7 +79,7 @@ class DrivenMarket:
 
         Args:
             per_second: trades a second.
-            from_ns: must lie after everything that was already seen.
+            from_ns: must be later than all trades that were already served.
 
         Raises:
             SettingsError: the rate is negative, the market is not traded then, or an earlier drive begins later.
@@ -87,21 +87,21 @@ class DrivenMarket:
         listing = self.listing
         if per_second < 0 or from_ns < listing.listed_ns or listing.halted_ns is not None:
             raise SettingsError(f"expected a traded market and a rate from 0, got {listing.symbol} at {per_second}/s")
-        if self._drives and from_ns <= self._drives[-1].start_ns:
+        if self._periods and from_ns <= self._periods[-1].start_ns:
             raise SettingsError(f"expected a moment after the last change of rate of {listing.symbol}, got {from_ns}")
         first = self.position_at(from_ns)
-        if not self._drives:
+        if not self._periods:
             newest = self._base.trades(first - 1, first)
             self._anchor_units = newest[0].price_units if newest else 10**listing.price_decimals
-        self._drives.append(_Drive(from_ns, first, per_second))
+        self._periods.append(_RatePeriod(from_ns, first, per_second))
         self._blocks.clear()
 
     def position_at(self, time_ns: int) -> int:
         """Return how many trades lie before a time."""
-        place = bisect_right(self._drives, time_ns - 1, key=lambda drive: drive.start_ns) - 1
+        place = bisect_right(self._periods, time_ns - 1, key=lambda drive: drive.start_ns) - 1
         if place < 0:
             return self._base.position_at(time_ns)
-        drive = self._drives[place]
+        drive = self._periods[place]
         return drive.first + drive.count_before(time_ns)
 
     def position_of(self, trade_id: int) -> int:
@@ -110,30 +110,30 @@ class DrivenMarket:
 
     def trades(self, start: int, end: int) -> list[SimulatedTrade]:
         """Return the trades at positions [start, end), ascending; ids are positions counted from 1."""
-        if not self._drives:
+        if not self._periods:
             return self._base.trades(start, end)
         start = max(start, 0)
-        border = self._drives[0].first
+        border = self._periods[0].first
         trades = self._base.trades(start, min(end, border)) if start < border else []
         start = max(start, border)
         if end - start > _BLOCK_TRADES:
-            return trades + self._made(start, end)
+            return trades + self._generate_trades(start, end)
         for number in range(start // _BLOCK_TRADES, -(-end // _BLOCK_TRADES)):
             low = max(number * _BLOCK_TRADES, border)
             trades += self._block(number)[max(start - low, 0) : max(end - low, 0)]
         return trades
 
     def _block(self, number: int) -> list[SimulatedTrade]:
-        """Return a cached block of trades. They are made ahead, because each turn of the sockets needs only a few."""
+        """Return a cached block of trades. They are generated in bulk, since each loop iteration needs only a few."""
         block = self._blocks.get(number)
         if block is None:
             if len(self._blocks) >= _BLOCKS_MAX:
                 del self._blocks[next(iter(self._blocks))]
-            low = max(number * _BLOCK_TRADES, self._drives[0].first)
-            block = self._blocks[number] = self._made(low, (number + 1) * _BLOCK_TRADES)
+            low = max(number * _BLOCK_TRADES, self._periods[0].first)
+            block = self._blocks[number] = self._generate_trades(low, (number + 1) * _BLOCK_TRADES)
         return block
 
-    def _made(self, start: int, end: int) -> list[SimulatedTrade]:
+    def _generate_trades(self, start: int, end: int) -> list[SimulatedTrade]:
         times, prices, sizes, sides = self._columns(start, end)
         columns = (times.tolist(), prices.tolist(), sizes.tolist(), (sides == 1).tolist())
         ids = range(start + 1, start + 1 + len(times))
@@ -141,7 +141,7 @@ class DrivenMarket:
 
     def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
         """Return the candles with trades that start in [start_ns, end_ns). Closed driven minutes are built once."""
-        if not self._drives or end_ns <= self._drives[0].start_ns:
+        if not self._periods or end_ns <= self._periods[0].start_ns:
             return self._base.candles(grid, start_ns=start_ns, end_ns=end_ns, visible=visible)
         edges = grid.edges_ns(start_ns, end_ns)
         if not edges:
@@ -149,7 +149,7 @@ class DrivenMarket:
         until_ns = min(visible.until_ns, edges[-1])
         if any(edge % MINUTE_NS for edge in edges):
             return candles_of_trades(self.trades(self.position_at(edges[0]), self.position_at(until_ns)), edges)
-        border_ns = _MINUTE.floor_ns(self._drives[0].start_ns)
+        border_ns = _MINUTE.floor_ns(self._periods[0].start_ns)
         whole_ns = min(grid.floor_ns(border_ns), edges[-1])
         before = self._base.candles(grid, start_ns=start_ns, end_ns=whole_ns, visible=visible)
         low_ns = max(whole_ns, edges[0])
@@ -162,18 +162,18 @@ class DrivenMarket:
         return before + rolled_up(parts, edges)
 
     def _minute(self, start_ns: int, until_ns: int) -> Candle | None:
-        if start_ns in self._closed:
-            return self._closed[start_ns]
+        if start_ns in self._closed_candles:
+            return self._closed_candles[start_ns]
         end_ns = min(start_ns + MINUTE_NS, until_ns)
         start = self.position_at(start_ns)
         end = self.position_at(end_ns)
-        border = self._drives[0].first
+        border = self._periods[0].first
         parts = candles_of_trades(self.trades(start, min(end, border)), [start_ns, start_ns + MINUTE_NS])
         if end > max(start, border):
             parts.append(self._driven_candle(start_ns, max(start, border), end))
         candle = rolled_up(parts, [start_ns, start_ns + MINUTE_NS])[0] if parts else None
-        if end_ns == start_ns + MINUTE_NS and self._drives[-1].start_ns < start_ns:
-            self._closed[start_ns] = candle
+        if end_ns == start_ns + MINUTE_NS and self._periods[-1].start_ns < start_ns:
+            self._closed_candles[start_ns] = candle
         return candle
 
     def _driven_candle(self, start_ns: int, start: int, end: int) -> Candle:
@@ -193,10 +193,10 @@ class DrivenMarket:
         )
 
     def _columns(self, start: int, end: int) -> tuple[Integers, Integers, Integers, Integers]:
-        """Return times, prices, sizes and sides; nothing beyond the last position of a stopped drive."""
+        """Return the times, prices, sizes and sides of a range of positions. They end where the rate was set to 0."""
         blocks = []
-        ends = [drive.first for drive in self._drives[1:]] + [end]
-        for drive, until in zip(self._drives, ends, strict=True):
+        ends = [drive.first for drive in self._periods[1:]] + [end]
+        for drive, until in zip(self._periods, ends, strict=True):
             low = max(start, drive.first)
             high = min(end, until)
             if drive.per_second and low < high:

@@ -27,7 +27,7 @@ _MONDAY_MINUTES = 5_760
 _DAY_MINUTES = 1_440
 _PARTS = 1_000_000
 _OCTAVES = ((7, 300), (60, 2_000), (480, 6_000), (4_320, 25_000), (43_200, 120_000))
-"""Waves of the price path: distance of their knots in minutes, amplitude in parts per million."""
+"""The noise octaves of the price path, as (minutes between random points, amplitude in parts per million)."""
 
 
 def modelled_markets(
@@ -45,7 +45,7 @@ class ModelledMarket:
     """One market of the model; its tables are made at first use.
 
     Args:
-        seed: another seed is another market.
+        seed: the random seed, which determines all trades.
     """
 
     fills_empty = True
@@ -58,7 +58,7 @@ class ModelledMarket:
 
     @cached_property
     def book(self) -> BookSource:
-        """Its order book."""
+        """The market's order book."""
         return ModelBook(self)
 
     @property
@@ -77,19 +77,19 @@ class ModelledMarket:
     def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
         """Return the candles with trades that start in [start_ns, end_ns), ascending.
 
-        Whole minutes cost a few array operations and no trade is made; only a minute that is cut by the clock,
-        and bars that do not begin on minutes, are counted from trades.
+        Whole minutes are computed with a few array operations, without generating trades. Only the current minute, and
+        bars that do not begin on minutes, are built from trades.
         """
         edges = grid.edges_ns(start_ns, end_ns)
         if not edges:
             return []
         until_ns = min(self._until_ns(visible.until_ns), edges[-1])
         if any(edge % MINUTE_NS for edge in edges):
-            return candles_of_trades(self._between(edges[0], until_ns), edges)
+            return candles_of_trades(self._trades_between(edges[0], until_ns), edges)
         columns = self._minutes(edges[0] // MINUTE_NS, until_ns // MINUTE_NS)
         cut_ns = until_ns // MINUTE_NS * MINUTE_NS
         if cut_ns < until_ns and cut_ns >= edges[0]:
-            running = candles_of_trades(self._between(cut_ns, until_ns), [cut_ns, cut_ns + MINUTE_NS])
+            running = candles_of_trades(self._trades_between(cut_ns, until_ns), [cut_ns, cut_ns + MINUTE_NS])
             columns = columns.joined(running)
         return grouped(columns, edges)
 
@@ -128,7 +128,7 @@ class ModelledMarket:
         columns = (times.tolist(), prices.tolist(), sizes.tolist(), sides.tolist())
         return [SimulatedTrade(start + 1 + n, *row) for n, row in enumerate(zip(*columns, strict=True))]
 
-    def _between(self, start_ns: int, end_ns: int) -> Sequence[SimulatedTrade]:
+    def _trades_between(self, start_ns: int, end_ns: int) -> Sequence[SimulatedTrade]:
         return self.trades(self.position_at(start_ns), self.position_at(end_ns))
 
     def _until_ns(self, time_ns: int) -> int:
@@ -162,7 +162,7 @@ class ModelledMarket:
         )
 
     def _anchors(self, start: int, end: int) -> Integers:
-        """Return the middle price of each minute in [start, end): waves between drawn knots, in whole numbers."""
+        """Return the base price of each minute in [start, end), by integer interpolation between random points."""
         minutes = np.arange(start, end, dtype=np.int64)
         parts = np.full(len(minutes), _PARTS, np.int64)
         for distance, amplitude in _OCTAVES:

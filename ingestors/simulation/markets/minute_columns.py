@@ -36,7 +36,7 @@ class MinuteColumns:
         return cls(*np.array([astuple(candle)[:10] for candle in candles], dtype=np.int64).T)
 
     def joined(self, candles: Sequence[Candle]) -> MinuteColumns:
-        """Return these minutes and later ones that are already candles."""
+        """Return these columns with later one-minute candles appended."""
         if not candles:
             return self
         rows = np.array([astuple(candle)[:10] for candle in candles], dtype=np.int64)
@@ -46,7 +46,7 @@ class MinuteColumns:
 
 
 def grouped(columns: MinuteColumns, edges_ns: Sequence[int]) -> list[Candle]:
-    """Return a candle for each bar that holds a minute.
+    """Aggregate minutes into longer candles, omitting bars that contain no minute.
 
     Args:
         columns: minutes inside the edges.

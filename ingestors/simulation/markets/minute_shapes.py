@@ -1,8 +1,8 @@
-"""The minutes that a busy market is made of: how its price moves in them, and when and what is traded.
+"""The one-minute templates ("shapes") of a busy market: their price moves, and their trades' times and sizes.
 
-A market has a fixed set of such minutes and plays them in a long, seeded order. So a candle needs no trade, and a
-trade's id is a sum that is looked up. All markets of one asset share the moves and the order, which keeps their prices
-together.
+A market has a fixed set of templates and plays them in a long, seeded order. So candles are computed without generating
+trades, and a trade's id is a prefix sum. All markets of one asset share the moves and the order, which keeps their
+prices together.
 """
 
 from __future__ import annotations
@@ -20,28 +20,28 @@ from relay.model.periods import MINUTE_NS
 __all__ = ["CYCLE_MINUTES", "PARTS", "AssetPath", "MinuteTrades", "asset_path", "minute_trades"]
 
 CYCLE_MINUTES = 131_101
-"""About three months, and a prime, so that the order never repeats at the same time of day."""
+"""The period after which the minutes repeat: about three months, and prime, so that the time of day differs."""
 PARTS = 100_000_000
-"""The unit of moves: 1/N of the market's middle price."""
-_MOODS = 12
-_SHAPES_EACH = 16
-_SHAPES = _MOODS * _SHAPES_EACH
+"""Price moves are integers in units of 1/PARTS of the market's typical price."""
+_VOLATILITY_LEVELS = 12
+_SHAPES_PER_LEVEL = 16
+_SHAPES = _VOLATILITY_LEVELS * _SHAPES_PER_LEVEL
 _SLOTS = 600
 _SLOT_NS = MINUTE_NS // _SLOTS
 _STEP_PARTS = 330
-"""Gives a typical minute a move of about 0.06 %."""
+"""The scale of a random price step, chosen so that a typical minute moves about 0.06 %."""
 _TRADES_A_SECOND = {"BTC": 30, "ETH": 20, "SOL": 10}
 
 
 @dataclass(frozen=True, slots=True)
 class AssetPath:
-    """What the markets of one asset share.
+    """The price path and trading activity that all markets of one asset share.
 
     Attributes:
-        order: the shape of each minute of the cycle.
-        level: the move from the cycle's start to each minute's.
-        moves: by shape, the move from the minute's start to each tenth of a second.
-        activity: by shape, how much is traded in each tenth of a second.
+        order: the index of the template for each minute of the cycle.
+        level: the price offset at the start of each minute of the cycle.
+        moves: by template, the price move from the minute's start to each tenth of a second.
+        activity: by template, how much is traded in each tenth of a second.
     """
 
     order: Integers
@@ -52,7 +52,7 @@ class AssetPath:
 
 @lru_cache(32)
 def asset_path(seed: int, asset: str) -> AssetPath:
-    """Return the path of an asset. Calm and wild stretches last for hours, and trades come in bursts."""
+    """Generate an asset's price path. Calm and volatile periods last for hours, and trades occur in bursts."""
     purposes = count()
 
     def random(shape: tuple[int, ...], bound: int) -> Integers:
@@ -60,32 +60,34 @@ def asset_path(seed: int, asset: str) -> AssetPath:
         return draw(key, np.arange(int(np.prod(shape)), dtype=np.int64), bound).reshape(shape)
 
     half = (_SHAPES // 2, _SLOTS)
-    mood = np.repeat(np.arange(_MOODS), _SHAPES_EACH // 2)[:, None]
+    volatility = np.repeat(np.arange(_VOLATILITY_LEVELS), _SHAPES_PER_LEVEL // 2)[:, None]
     bursts = np.repeat(np.where(random((half[0], _SLOTS // 5), 12) == 0, 7, 1), 5, axis=1)
     activity = bursts * (1 + random(half, 4))
-    steps = (random(half, 3) + random(half, 3) - 2) * (activity + 3) * _STEP_PARTS * (12 + mood**2 // 3) // 24
-    # Each shape has its mirror image, so that no mood has a drift.
+    steps = (random(half, 3) + random(half, 3) - 2) * (activity + 3) * _STEP_PARTS * (12 + volatility**2 // 3) // 24
+    # Each template has a mirror image, so that no volatility level has a drift.
     moves = np.cumsum(np.stack([steps, -steps], axis=1).reshape(_SHAPES, _SLOTS), axis=1)
     minutes = np.arange(CYCLE_MINUTES, dtype=np.int64)
-    moods = random((CYCLE_MINUTES,), 3)
+    regimes = random((CYCLE_MINUTES,), 3)
     for length, height in ((20, 5), (240, 6)):
         knots = random((CYCLE_MINUTES // length + 2,), height)
         at = minutes // length
-        moods += (knots[at] * (length - minutes % length) + knots[at + 1] * (minutes % length) + length // 2) // length
-    order = moods * _SHAPES_EACH + random((CYCLE_MINUTES,), _SHAPES_EACH)
+        regimes += (
+            knots[at] * (length - minutes % length) + knots[at + 1] * (minutes % length) + length // 2
+        ) // length
+    order = regimes * _SHAPES_PER_LEVEL + random((CYCLE_MINUTES,), _SHAPES_PER_LEVEL)
     walked = np.concatenate([[0], np.cumsum(moves[order, -1])])
-    # The cycle ends where it began.
+    # Remove the drift, so that the cycle ends at its starting price.
     level = walked[:-1] - walked[-1] * minutes // CYCLE_MINUTES
     return AssetPath(order, level - int(level.sum()) // CYCLE_MINUTES, moves, np.repeat(activity, 2, axis=0))
 
 
 @dataclass(frozen=True, slots=True)
 class MinuteTrades:
-    """The trades of one market in each shape.
+    """One market's trades in each one-minute template, as columns.
 
     Attributes:
-        first: where each shape's trades begin in the other columns, with one more entry for the end.
-        offset_ns, price_offset: from the minute's start.
+        first: where each template's trades begin in the other columns, with one more entry for the end.
+        offset_ns, price_offset: each trade's time and price, relative to the minute's start.
     """
 
     first: Integers
@@ -96,7 +98,7 @@ class MinuteTrades:
 
 
 def minute_trades(market: ModelMarket, path: AssetPath, *, seed: int, symbol: str) -> MinuteTrades:
-    """Return a market's trades in each shape. Main markets trade more when the price moves more; others stay quiet."""
+    """Generate a market's trades for each template. Main markets trade more when volatile; others stay quiet."""
 
     def random(purpose: str, numbers: Integers, bound: int) -> Integers:
         return draw(purpose_key(seed, symbol, f"busy {purpose}"), numbers, bound)
@@ -107,7 +109,7 @@ def minute_trades(market: ModelMarket, path: AssetPath, *, seed: int, symbol: st
         random("quiet", shapes, 100) < market.quiet_percent, 0, 1 + random("count", shapes, 2 * market.busy - 1)
     )
     if rate:
-        counts = rate * (30 + (shapes // _SHAPES_EACH) ** 2 * 3 // 4 + random("count", shapes, 10))
+        counts = rate * (30 + (shapes // _SHAPES_PER_LEVEL) ** 2 * 3 // 4 + random("count", shapes, 10))
     first = np.concatenate([[0], np.cumsum(counts)])
     shape = np.repeat(shapes, counts)
     trades = np.arange(len(shape), dtype=np.int64)
@@ -118,7 +120,7 @@ def minute_trades(market: ModelMarket, path: AssetPath, *, seed: int, symbol: st
     offset_ns = np.sort(slots * _SLOT_NS + random("time", trades, _SLOT_NS // 1_000) * 1_000) % MINUTE_NS
     slot = offset_ns // _SLOT_NS
     move = path.moves[shape, slot]
-    # Takers mostly push the price the way that it moves.
+    # Takers mostly buy when the price rises, and sell when it falls.
     push = np.sign(move - path.moves[shape, np.maximum(slot - 1, 0)])
     taker_buy = (random("side", trades, 10) < 5 + 3 * push).astype(np.int64)
     size_max = max(1, market.size_units // (12 if rate else 1))

@@ -1,7 +1,7 @@
 """The control endpoints: faults, requests seen, health.
 
-``POST /control/faults`` (one JSON fault or a list), ``GET`` lists them, ``DELETE`` clears them;
-``GET /control/requests`` (``DELETE`` forgets them); ``GET /control/health``. What moves the sockets is in
+``POST /control/faults`` (one JSON fault or a list), ``GET`` lists them, ``DELETE`` clears them; ``GET
+/control/requests`` (``DELETE`` clears them); ``GET /control/health``. The endpoints that control the sockets are in
 ``socket_control``.
 """
 
@@ -27,7 +27,7 @@ def control_application(
     """Return the application to be mounted at ``/control``.
 
     Args:
-        faults: the schedule that requests change.
+        faults: the fault schedule that the endpoints edit.
         requests: the log that is shown.
         health: called for each health request.
     """

@@ -51,23 +51,23 @@ class ShapeApplication:
         application = web.Application()
         for route, handler in self._shape.routes().items():
             method, _, path = route.rpartition(" ")
-            application.router.add_route(method or "GET", path, self._serving(handler))
-        application.router.add_route("*", "/{unknown:.*}", self._serving(lambda _: self._shape.failure(404)))
+            application.router.add_route(method or "GET", path, self._wrap_handler(handler))
+        application.router.add_route("*", "/{unknown:.*}", self._wrap_handler(lambda _: self._shape.failure(404)))
         return application
 
-    def _serving(self, handler: Handler) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
+    def _wrap_handler(self, handler: Handler) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
         async def serve(request: web.Request) -> web.StreamResponse:
             call = replace(self._call(request), body=await request.read())
             slow = call.fault(FaultKind.SLOW)
             if slow is not None:
                 await asyncio.sleep(slow.delay_ms / 1_000)
             if call.fault(FaultKind.DISCONNECT) is not None:
-                self._note(call, 0)
+                self._log_request(call, 0)
                 if request.transport is not None:
                     request.transport.abort()
                 return web.Response(status=500)
             answer = self._answer(call, handler)
-            self._note(call, answer.status)
+            self._log_request(call, answer.status)
             return web.Response(
                 status=answer.status,
                 body=answer.body,
@@ -90,7 +90,7 @@ class ShapeApplication:
         )
 
     def _answer(self, call: RestRequest, handler: Handler) -> RestResponse:
-        broken = self._broken(call)
+        broken = self._fault_response(call)
         if broken is not None:
             return broken
         refusal = self._shape.admit(call)
@@ -104,7 +104,7 @@ class ShapeApplication:
             return replace(answer, body=answer.body[: len(answer.body) // 2])
         return answer
 
-    def _broken(self, call: RestRequest) -> RestResponse | None:
+    def _fault_response(self, call: RestRequest) -> RestResponse | None:
         for fault in call.faults:
             if fault.kind == FaultKind.HTML:
                 status = fault.status or 503
@@ -126,6 +126,6 @@ class ShapeApplication:
         at = self._wall_clock() // SECOND_NS + fault.retry_after_seconds
         return {"Retry-After": formatdate(at, usegmt=True)}
 
-    def _note(self, call: RestRequest, status: int) -> None:
+    def _log_request(self, call: RestRequest, status: int) -> None:
         kinds = tuple(fault.kind.value for fault in call.faults)
         self._requests.add(self._base + call.path, SeenRequest(call.parameters, status, kinds))

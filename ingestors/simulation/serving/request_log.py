@@ -1,4 +1,4 @@
-"""What was asked: counts and the last requests by path, so that tests can prove that nothing is fetched twice."""
+"""Request counts and the latest requests by path, so that tests can prove that nothing is fetched twice."""
 
 from __future__ import annotations
 

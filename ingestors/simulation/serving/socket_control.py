@@ -1,4 +1,4 @@
-"""Control of the sockets: faults, rates of driven markets, the replay's clock, and what went out.
+"""The control endpoints of the sockets: faults, trade rates, the replay's clock, and counts of sent trades.
 
 - ``POST /control/socket-faults`` (one JSON fault or a list, see ``SocketFault``), ``GET`` lists, ``DELETE`` clears.
 - ``POST /control/drive`` with ``{"exchange": "binance", "symbols": ["BTC/USDT"], "per_second": 5000}``: from now on the
@@ -30,7 +30,7 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["Handler", "SetRate", "add_socket_control"]
 
 SetRate = Callable[[str, str, int], int]
-"""Given exchange, symbol and trades a second, drives the market and returns its first driven trade id."""
+"""Sets a market's trade rate, given exchange, symbol and trades a second; returns the first new trade id."""
 
 Handler = Callable[[object], object]
 
@@ -42,8 +42,8 @@ def add_socket_control(
 
     Args:
         application: mounted at ``/control``.
-        faults: the schedule that requests change.
-        pump: whose clock is moved and whose counts are shown.
+        faults: the fault schedule that the endpoints edit.
+        pump: the socket loop, which has the replay's clock and the counters.
     """
 
     def add_faults(value: object) -> object:
@@ -65,7 +65,7 @@ def add_socket_control(
         return {"first_ids": {str(s): set_rate(exchange, str(s), share + (n < rest)) for n, s in enumerate(symbols)}}
 
     async def move(value: object) -> object:
-        await _move(pump, _object(value, "trades", "seconds", "to", "speed"))
+        await _advance_clock(pump, _object(value, "trades", "seconds", "to", "speed"))
         return clock_state(None)
 
     def clock_state(_: object) -> object:
@@ -78,16 +78,16 @@ def add_socket_control(
     def counts(_: object) -> object:
         return {"exchanges": {hub.name: _hub_state(hub) for hub in pump.hubs}}
 
-    application.router.add_post("/socket-faults", _serving(add_faults))
-    application.router.add_get("/socket-faults", _serving(lambda _: {"faults": faults.states()}))
-    application.router.add_delete("/socket-faults", _serving(clear_faults))
-    application.router.add_post("/drive", _serving(drive))
-    application.router.add_post("/clock", _serving(move))
-    application.router.add_get("/clock", _serving(clock_state))
-    application.router.add_get("/sockets", _serving(counts))
+    application.router.add_post("/socket-faults", _wrap_handler(add_faults))
+    application.router.add_get("/socket-faults", _wrap_handler(lambda _: {"faults": faults.states()}))
+    application.router.add_delete("/socket-faults", _wrap_handler(clear_faults))
+    application.router.add_post("/drive", _wrap_handler(drive))
+    application.router.add_post("/clock", _wrap_handler(move))
+    application.router.add_get("/clock", _wrap_handler(clock_state))
+    application.router.add_get("/sockets", _wrap_handler(counts))
 
 
-async def _move(pump: SocketPump, order: Mapping[str, object]) -> None:
+async def _advance_clock(pump: SocketPump, order: Mapping[str, object]) -> None:
     clock = pump.replay
     if clock is None or len(order) != 1:
         raise _invalid("expected one of trades, seconds, to and speed, and a simulation with a live replay")
@@ -119,7 +119,7 @@ def _hub_state(hub: SocketHub) -> Mapping[str, object]:
     return {"connections": hub.clients, "connects": hub.connects, "markets": markets}
 
 
-def _serving(handler: Handler) -> Callable[[web.Request], Awaitable[web.Response]]:
+def _wrap_handler(handler: Handler) -> Callable[[web.Request], Awaitable[web.Response]]:
     async def serve(request: web.Request) -> web.Response:
         body = await request.read()
         try:

@@ -1,4 +1,4 @@
-"""WebSocket frames as bytes: a server's are neither masked nor compressed, so they are made once and joined."""
+"""Encodes WebSocket frames. A server's frames are neither masked nor compressed, so they can be concatenated."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ TEXT = 0x81
 BINARY = 0x82
 PING = 0x89
 PONG = 0x8A
-"""First byte: the final fragment of such a message."""
+"""The first byte of a frame of each type: the FIN bit and the opcode."""
 _SHORT_MAX = 125
 _MEDIUM_MAX = 0xFFFF
 _SHORT_HEADS = {

@@ -1,4 +1,4 @@
-"""All sockets of one exchange, without I/O: the connections, what each turn sends, and the effects of faults."""
+"""All sockets of one exchange, without I/O: the connections, the messages that are due, and injected faults."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Mom
 __all__ = ["ClientConnection", "SocketHub"]
 
 _KIND = SocketFaultKind
-_TURN_TRADES_MAX = 4_000
+_TRADES_PER_ITERATION_MAX = 4_000
 _HEARTBEAT_NS = 20 * 10**6
 _GOING_AWAY = 1001
 
@@ -28,22 +28,22 @@ class ClientConnection(Protocol):
 
     @property
     def session(self) -> SocketSession:
-        """Its side of the protocol."""
+        """The session that implements the exchange's protocol on this connection."""
 
     @property
     def unsent_bytes(self) -> int:
         """How many bytes the client has not read yet."""
 
     def send(self, items: list[ToSend]) -> None:
-        """Send in order; a close is the last."""
+        """Send the items in order. A ``CloseSession`` must be the last item."""
 
 
 class SocketHub:
-    """One exchange.
+    """Publishes one simulated exchange's markets to its open connections, applying limits and faults.
 
     Args:
         feeds: its markets, by the name that sessions use.
-        published: the exchange's own limits, which hold beside ``limits``.
+        published: the exchange's published limits, which are enforced in addition to ``limits``.
     """
 
     def __init__(
@@ -62,15 +62,15 @@ class SocketHub:
         self.faults = faults
         self.connects = 0
         self._clients: dict[BookSession, ClientConnection] = {}
-        self._benders = {id(feed): TradeFaultInjector(name, feed, faults) for feed in feeds.values()}
+        self._injectors = {id(feed): TradeFaultInjector(name, feed, faults) for feed in feeds.values()}
         self._handshakes: dict[str, deque[int]] = {}
         self._heartbeat_ns = 0
-        self._system = "online"
-        self._ends: list[tuple[int, ClientConnection]] = []
+        self._system_status = "online"
+        self._scheduled_closes: list[tuple[int, ClientConnection]] = []
 
     @property
     def clients(self) -> int:
-        """Open connections."""
+        """The number of open connections."""
         return len(self._clients)
 
     @property
@@ -80,7 +80,7 @@ class SocketHub:
 
     @property
     def is_subscribed(self) -> bool:
-        """Whether any trades or books are asked for."""
+        """Whether any client is subscribed to trades or books."""
         return any(feed.sessions or feed.book.sessions for feed in self.feeds.values())
 
     def has_trade_before(self, time_ns: int) -> bool:
@@ -88,7 +88,7 @@ class SocketHub:
         return any(feed.source.position_at(time_ns) > feed.position for feed in self.feeds.values() if feed.sessions)
 
     def admits(self, address: str, *, wall_ns: int) -> bool:
-        """Count a handshake; False when the address makes too many."""
+        """Record a handshake, and return whether the IP address is within its limits."""
         seen = self._handshakes.setdefault(address, deque())
         while seen and seen[0] <= wall_ns - self.limits.connects_window_ms * 10**6:
             seen.popleft()
@@ -111,7 +111,7 @@ class SocketHub:
         return items if refusal is None else [refusal]
 
     def answer_ping(self, client: ClientConnection, moment: Moment) -> Sequence[ToSend]:
-        """Return what follows a ping frame besides the pong."""
+        """Return what to send for a ping frame besides the pong, such as a rate limit's refusal."""
         refusal = None
         if self._guard is not None and client.session in self._clients:
             refusal = self._guard.on_message(client.session, moment.wall_ns, is_ping=True)
@@ -124,8 +124,8 @@ class SocketHub:
         if self._guard is not None:
             self._guard.add(client.session, moment.wall_ns)
         items = list(client.session.opened(moment))
-        if self._system != "online":
-            items = list(client.session.notice(self._system, moment))
+        if self._system_status != "online":
+            items = list(client.session.notice(self._system_status, moment))
         self.say(client, items)
 
     def remove(self, client: ClientConnection) -> None:
@@ -136,7 +136,7 @@ class SocketHub:
             client.session.left()
 
     def say(self, client: ClientConnection, items: list[ToSend]) -> None:
-        """Send answers, unless the exchange is mute."""
+        """Send items to a client. While a ``MUTE`` fault covers all channels, only a close is sent."""
         if self.faults.holds(_KIND.MUTE, self.name, channel="all"):
             items = [item for item in items if isinstance(item, CloseSession)]
         self._send(client, items)
@@ -155,8 +155,8 @@ class SocketHub:
         return trades
 
     def _publish(self, feed: MarketFeed, moment: Moment) -> int:
-        trades = feed.advance(moment.now_ns, count_max=_TURN_TRADES_MAX)
-        injector = self._benders[id(feed)]
+        trades = feed.advance(moment.now_ns, count_max=_TRADES_PER_ITERATION_MAX)
+        injector = self._injectors[id(feed)]
         if not trades and not injector.is_holding:
             return 0
         batches = injector.inject(trades, wall_ns=moment.wall_ns)
@@ -186,7 +186,7 @@ class SocketHub:
             spoiling = min(kinds & {_KIND.DROP, _KIND.TRUNCATED, _KIND.BAD_JSON}, default=None)
             for session in list(stream.sessions):
                 client = self._clients[session]
-                texts = _spoiled(session.booked(stream, sent, moment), spoiling)
+                texts = _corrupted(session.booked(stream, sent, moment), spoiling)
                 is_slow = client.unsent_bytes > self.limits.unsent_bytes_max
                 repeats = 2 if _KIND.DOUBLE in kinds else 1
                 self._send(client, [CloseSession(ABRUPT, "slow consumer")] if is_slow else [*texts * repeats])
@@ -204,7 +204,7 @@ class SocketHub:
         items: list[ToSend] = []
         for batch in batches:
             if batch.trades:
-                items += _spoiled(client.session.traded(feed, batch.trades, moment), batch.spoiled)
+                items += _corrupted(client.session.traded(feed, batch.trades, moment), batch.spoiled)
             if batch.ends_with is not None:
                 items.append(CloseSession(batch.ends_with))
                 break
@@ -222,24 +222,24 @@ class SocketHub:
             elif self.faults.holds(_KIND.NO_PING, self.name):
                 items = [item for item in items if isinstance(item, bytes)]
             self.say(client, list(items))
-        self._follow_faults(moment)
+        self._apply_connection_faults(moment)
 
-    def _follow_faults(self, moment: Moment) -> None:
+    def _apply_connection_faults(self, moment: Moment) -> None:
         for client in list(self._clients.values()):
             fault = self.faults.take(_KIND.DISCONNECT, self.name)
             if fault is not None:
                 self._send(client, [CloseSession(fault.close_code)])
         while (fault := self.faults.take(_KIND.SNAPSHOT, self.name)) is not None:
-            self._repeat(fault.symbol, moment)
-        if self._ends or self.faults.holds(_KIND.SHUTDOWN, self.name):
+            self._resend_snapshot(fault.symbol, moment)
+        if self._scheduled_closes or self.faults.holds(_KIND.SHUTDOWN, self.name):
             self._shut_down(moment)
         system = "maintenance" if self.faults.holds(_KIND.MAINTENANCE, self.name) else "online"
-        if system != self._system:
-            self._system = system
+        if system != self._system_status:
+            self._system_status = system
             for client in list(self._clients.values()):
                 self.say(client, list(client.session.notice(system, moment)))
 
-    def _repeat(self, symbol: str, moment: Moment) -> None:
+    def _resend_snapshot(self, symbol: str, moment: Moment) -> None:
         for feed in self.feeds.values():
             if not fnmatchcase(feed.source.listing.symbol, symbol):
                 continue
@@ -253,14 +253,16 @@ class SocketHub:
         if fault is not None:
             for client in list(self._clients.values()):
                 self.say(client, list(client.session.notice("shutdown", moment)))
-                self._ends.append((moment.wall_ns + fault.delay_ms * 10**6, client))
-        for end_ns, client in self._ends:
+                self._scheduled_closes.append((moment.wall_ns + fault.delay_ms * 10**6, client))
+        for end_ns, client in self._scheduled_closes:
             if moment.wall_ns >= end_ns and client.session in self._clients:
                 self._send(client, [CloseSession(_GOING_AWAY, "server shutdown")])
-        self._ends = [(end_ns, client) for end_ns, client in self._ends if moment.wall_ns < end_ns]
+        self._scheduled_closes = [
+            (end_ns, client) for end_ns, client in self._scheduled_closes if moment.wall_ns < end_ns
+        ]
 
 
-def _spoiled(texts: Sequence[bytes], kind: SocketFaultKind | None) -> list[bytes]:
+def _corrupted(texts: Sequence[bytes], kind: SocketFaultKind | None) -> list[bytes]:
     if kind is None:
         return list(texts)
     if kind == _KIND.DROP:

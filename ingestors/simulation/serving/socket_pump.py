@@ -1,4 +1,4 @@
-"""The loop that drives the sockets. Each turn advances a live replay's clock and sends what is new."""
+"""The loop that drives the sockets. Each iteration advances a live replay's clock and sends what is new."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _BACKED_UP_BYTES = 2**20
 
 
 class SocketPump:
-    """Turns every exchange's sockets.
+    """The loop that sends the due messages on every exchange's sockets.
 
     Args:
         clock: the exchanges' time.
@@ -34,9 +34,9 @@ class SocketPump:
         self._wall_clock = wall_clock
 
     async def run(self) -> None:
-        """Run turns until cancelled: in the millisecond of each trade, and with no pause in a replay at full speed."""
+        """Loop until cancelled, waking in the millisecond of each trade. A replay at full speed never pauses."""
         while True:
-            is_moving = self._move()
+            is_moving = self._advance_clock()
             trades = self.turn()
             if is_moving and trades:
                 await asyncio.sleep(0)
@@ -51,11 +51,12 @@ class SocketPump:
     async def flush(self) -> None:
         """Send everything up to the clock's time."""
         while self.turn():  # noqa: ASYNC110 - each turn does work
-            # A long step takes seconds, and an ingestor withholds its books if its pings go unanswered.
+            # Yield to the event loop: a long step takes seconds, and an ingestor stops publishing its books if its
+            # pings go unanswered.
             await asyncio.sleep(0)
 
     def pause_ms(self) -> int:
-        """Return how long no trade is due. A thousand empty turns a second would cost a tenth of a core."""
+        """Return how long to sleep until a trade is due. Polling every millisecond would cost a tenth of a core."""
         if self.replay is not None:
             return 1 if any(hub.is_subscribed for hub in self.hubs) else _IDLE_MS
         now_ns = self._clock()
@@ -66,7 +67,7 @@ class SocketPump:
 
         return bisect_right(range(_IDLE_MS), 0, lo=1, key=has_trade_within)
 
-    def _move(self) -> bool:
+    def _advance_clock(self) -> bool:
         if self.replay is None or not self.replay.is_running:
             return False
         self.replay.turn(

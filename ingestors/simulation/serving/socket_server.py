@@ -100,13 +100,13 @@ class SocketSide:
         try:
             self._hub.add(client, self.moment())
             async for message in socket:
-                self._take(client, message.type, message.data)
+                self._on_frame(client, message.type, message.data)
         finally:
             self._hub.remove(client)
             self._clients.discard(client)
         return socket
 
-    def _take(self, client: _OpenConnection, kind: WSMsgType, data: str | bytes) -> None:
+    def _on_frame(self, client: _OpenConnection, kind: WSMsgType, data: str | bytes) -> None:
         if client.is_closing:
             return
         payload = data.encode() if isinstance(data, str) else data

@@ -1,4 +1,4 @@
-"""What faults do to a market's trades on their way out: lost, doubled, late, without a price, spoiled."""
+"""Injects faults into a market's outgoing trades: lost, duplicated, late, without a price, or corrupted."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from ingestors.simulation.socket_faults import SocketFaultKind, SocketFaultSched
 __all__ = ["OutgoingTrades", "TradeFaultInjector"]
 
 _KIND = SocketFaultKind
-_SPOILING = (_KIND.DROP, _KIND.BAD_JSON, _KIND.TRUNCATED)
+_MESSAGE_FAULTS = (_KIND.DROP, _KIND.BAD_JSON, _KIND.TRUNCATED)
 
 
 @dataclass(frozen=True, slots=True)
 class OutgoingTrades:
-    """Trades that go out together.
+    """A batch of trades that are sent together.
 
     Attributes:
         trades: in the order of sending.
-        spoiled: what happens to their messages after they are written; DROP loses them, so that a count of
-            messages shows the loss.
+        spoiled: the fault applied to the batch's messages after rendering. DROP discards them only then, so that
+            message sequence numbers show the loss.
         ends_with: close code of the disconnect that follows, else None.
     """
 
@@ -39,10 +39,10 @@ class _Delayed:
 
 
 class TradeFaultInjector:
-    """One market's trades; remembers those that are held back.
+    """Applies the scheduled faults to one market's trades, and buffers the trades that a fault delays.
 
     Args:
-        feed: the market, whose counts are kept.
+        feed: the market, whose fault counters are updated.
     """
 
     def __init__(self, exchange: str, feed: MarketFeed, faults: SocketFaultSchedule) -> None:
@@ -53,7 +53,7 @@ class TradeFaultInjector:
 
     @property
     def is_holding(self) -> bool:
-        """Whether trades wait for their turn."""
+        """Whether any delayed trades are still buffered."""
         return bool(self._delayed)
 
     def inject(self, trades: Sequence[SimulatedTrade], *, wall_ns: int) -> list[OutgoingTrades]:
@@ -63,13 +63,13 @@ class TradeFaultInjector:
         batches: list[OutgoingTrades] = []
         whole: list[SimulatedTrade] = []
         for trade in trades:
-            self._one(trade, whole, batches, wall_ns)
-        whole += self._due(0, wall_ns)
+            self._inject_into_trade(trade, whole, batches, wall_ns)
+        whole += self._release_delayed(0, wall_ns)
         if whole:
             batches.append(OutgoingTrades(whole))
         return batches
 
-    def _one(
+    def _inject_into_trade(
         self, trade: SimulatedTrade, whole: list[SimulatedTrade], batches: list[OutgoingTrades], wall_ns: int
     ) -> None:
         counts = self._feed.counts
@@ -82,7 +82,7 @@ class TradeFaultInjector:
         if _KIND.ZERO_PRICE in kinds:
             counts.spoiled += 1
             trade = replace(trade, price_units=0)
-        spoiled = next((kind for kind in _SPOILING if kind in kinds), None)
+        spoiled = next((kind for kind in _MESSAGE_FAULTS if kind in kinds), None)
         if spoiled is not None:
             counts.dropped += spoiled == _KIND.DROP
             counts.spoiled += spoiled != _KIND.DROP
@@ -98,9 +98,9 @@ class TradeFaultInjector:
             if _KIND.DOUBLE in kinds:
                 counts.doubled += 1
                 whole.append(trade)
-        whole += self._due(1, wall_ns)
+        whole += self._release_delayed(1, wall_ns)
 
-    def _due(self, passed: int, wall_ns: int) -> list[SimulatedTrade]:
+    def _release_delayed(self, passed: int, wall_ns: int) -> list[SimulatedTrade]:
         for delayed in self._delayed:
             delayed.after -= passed
         due = [delayed.trade for delayed in self._delayed if delayed.after <= 0 or wall_ns >= delayed.until_ns]

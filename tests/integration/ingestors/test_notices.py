@@ -73,7 +73,7 @@ def test_okxs_reason_for_dropped_rows_names_its_archive(monkeypatch, ticker, kin
                 await used.exchange.close()
 
     # The stand-in's API keeps all rows.
-    monkeypatch.setattr("ingestors.exchanges.okx.fills.OkxFiller._before", no_rows)
+    monkeypatch.setattr("ingestors.exchanges.okx.fills.OkxFiller._trades_before", no_rows)
     monkeypatch.setattr("ingestors.exchanges.ccxt.funding.CcxtFunding.page", no_rows)
     reason = asyncio.run(run()).message
     assert words in reason

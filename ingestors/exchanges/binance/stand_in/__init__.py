@@ -35,7 +35,7 @@ _PUBLISHED = PublishedLimits(
     too_fast=CloseSession(1008, "Too many requests"),
     too_many=CloseSession(1008, "Too many streams"),
 )
-"""``web-socket-streams.md``, "WebSocket Limits"."""
+"""Binance's limits, from ``web-socket-streams.md``, "WebSocket Limits"."""
 _BASES = ("BTC", "ETH", "SOL", "DOGE", "PEPE", "BTTC", "MATIC", "POL")
 _UNITS_NS = {"MILLISECOND": 10**6, "MICROSECOND": 10**3}
 
@@ -67,7 +67,7 @@ def _usdm_session(feeds: Mapping[str, MarketFeed], limits: SessionLimits, reques
 
 
 def _read_usdm(value: object) -> Iterator[CapturedTrade]:
-    """Read aggregates. Single trades are served as aggregates of their own, without those that are off the book."""
+    """Read captured USD-M aggregates. Each single trade becomes one aggregate; off-book trades are skipped."""
     if isinstance(value, dict) and (event := value.get("data", value)).get("X", "MARKET") == "MARKET":
         for _, row, _ in _read_captured(value):
             number = row.trade_id if event["e"] == "aggTrade" else 0

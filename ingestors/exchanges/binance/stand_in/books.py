@@ -1,4 +1,4 @@
-"""Binance's books and quotes as it writes them."""
+"""Formats books and quotes as Binance does."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def depth_answer(book: BookStep) -> bytes:
 
 
 def book_event(kind: str, stream: BookStream, step: BookStep, *, unit_ns: int) -> str:
-    """Return a step's event on one of :data:`BOOK_STREAMS`; empty if it has none there."""
+    """Return a book step as an event of one of :data:`BOOK_STREAMS`; empty if that stream sends none for it."""
     if kind.startswith("depth"):
         if step.is_snapshot:
             return ""

@@ -1,4 +1,4 @@
-"""Query parameters by Binance's rules, and its errors for what does not fit."""
+"""Parses query parameters by Binance's rules, and raises its errors for invalid ones."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _MISSING = "Mandatory parameter '{}' was not sent, was empty/null, or malformed.
 
 @dataclass(frozen=True, slots=True)
 class RequestedRange:
-    """Range of a call, nanoseconds, both inclusive; None where not given."""
+    """A request's time range in nanoseconds. Both bounds are inclusive, and None if not given."""
 
     start_ns: int | None
     end_ns: int | None
@@ -68,7 +68,7 @@ def symbol_of(call: RestRequest) -> str:
 
 
 def grid_of(call: RestRequest) -> Grid:
-    """Return the bars of the mandatory interval, in the zone of timeZone."""
+    """Return the bar grid of the mandatory ``interval``, in the requested ``timeZone``."""
     interval = call.parameters.get("interval", "")
     if not interval:
         raise refused(-1102, _MISSING.format("interval"))
@@ -93,7 +93,7 @@ def _zone_seconds(call: RestRequest) -> int:
 
 
 def bounds_of(call: RestRequest) -> RequestedRange:
-    """Return startTime and endTime, milliseconds or microseconds by size; none when the start is to be ignored."""
+    """Parse ``startTime`` and ``endTime``, in ms or us by magnitude. Return no bounds under ``ignores_start``."""
     start = _instant(call, "startTime")
     end = _instant(call, "endTime")
     bounds = RequestedRange(None if start is None else start[0], None if end is None else end[1])
@@ -101,7 +101,7 @@ def bounds_of(call: RestRequest) -> RequestedRange:
 
 
 def _instant(call: RestRequest, name: str) -> tuple[int, int] | None:
-    """Return first and last nanosecond of what was sent: 5 ms is the whole millisecond when it is an end."""
+    """Return the first and last nanosecond of a time parameter, since an end includes its whole ms or us."""
     value = integer_of(call, name)
     if value is None:
         return None

@@ -20,7 +20,7 @@ __all__ = [
 
 PLACES = 8
 AGGREGATE_OFFSET = 5_000_000_000
-"""From a spot trade's id to that of its aggregate. Binance counts them apart, so code that mixes them must fail."""
+"""Added to a spot trade's id to give its aggregate id, so that code that confuses the two sequences fails."""
 
 
 def native_name(symbol: str) -> str:
@@ -32,7 +32,7 @@ def native_name(symbol: str) -> str:
 def kline_row(row: Candle, listing: SimulatedListing, *, end_ns: int, unit_ns: int) -> list[object]:
     """Return the twelve columns of a kline.
 
-    What a recording does not hold (quote and taker volumes, count) is 0: the shape has no way to leave it out.
+    Quote volume, taker volumes and trade count are null if the recorded candle lacks them.
     """
     price = listing.price_decimals
     size = listing.size_decimals

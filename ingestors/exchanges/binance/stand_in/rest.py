@@ -96,12 +96,14 @@ class BinanceRest:
         if banned:
             until_ms = call.wall_ns // MILLISECOND_NS + banned * 1_000
             text = f"Way too much request weight used; IP banned until {until_ms}. "
-            return _limited(418, banned, text + "Please use WebSocket Streams for live updates to avoid bans.")
+            return _rate_limit_response(
+                418, banned, text + "Please use WebSocket Streams for live updates to avoid bans."
+            )
         seconds = self._window.refused_seconds(wall_ns=call.wall_ns)
         if seconds:
             limit = self._limits.binance_weight_per_minute
             text = f"Too much request weight used; current limit is {limit} request weight per 1 MINUTE. "
-            return _limited(429, seconds, text + "Please use WebSocket Streams for live updates.")
+            return _rate_limit_response(429, seconds, text + "Please use WebSocket Streams for live updates.")
         return None
 
     def headers(self) -> Mapping[str, str]:
@@ -223,12 +225,12 @@ def _weight(call: RestRequest) -> int:
     return 5 if levels <= 100 else 25 if levels <= 500 else 50 if levels <= 1_000 else 250
 
 
-def _limited(status: int, seconds: int, message: str) -> RestResponse:
+def _rate_limit_response(status: int, seconds: int, message: str) -> RestResponse:
     return RestResponse(status, failure(status, -1003, message).body, {"Retry-After": str(seconds)})
 
 
 def _candles(call: RestRequest, source: MarketSource, grid: Grid) -> list[Candle]:
-    """Range rule: no start = the newest up to the end; with a start = the oldest from it, capped at the end."""
+    """Return the oldest candles from the requested start or, without a start, the newest up to the end."""
     bounds = bounds_of(call)
     limit = limit_of(call)
     visible = call.visible

@@ -32,10 +32,10 @@ _ENTRY = struct.Struct("<qqqB")
 
 
 class BinanceSbeSession(BinanceSession):
-    """One connection: like that of JSON, but for the events. Aggregates do not exist and stay silent."""
+    """An SBE connection: a JSON session with binary trade events. Aggregate streams send nothing."""
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
-        """Return an event for the trades of each instant: one order that met several others."""
+        """Return one event for the trades of each microsecond, as if one order had matched several others."""
         if not self.has_stream(f"{feed.name.lower()}@trade"):
             return []
         event_us = moment.now_ns // MICROSECOND_NS

@@ -32,9 +32,9 @@ class BinanceSession(SocketSession):
 
     Args:
         feeds: by lower-case symbol.
-        streams: subscribed by the address.
-        is_wrapped: ``{stream, data}`` around every event.
-        unit_ns: of times; microseconds when asked for.
+        streams: the streams that the URL subscribes to.
+        is_wrapped: whether each event is wrapped in ``{stream, data}``.
+        unit_ns: the unit of timestamps; microseconds if the client requests them.
     """
 
     book_streams: ClassVar[tuple[str, ...]] = BOOK_STREAMS
@@ -51,37 +51,37 @@ class BinanceSession(SocketSession):
     ) -> None:
         self._feeds = feeds
         self._limits = limits
-        self._asked = streams
+        self._url_streams = streams
         self._is_wrapped = is_wrapped
         self._unit_ns = unit_ns
         self._streams: dict[str, None] = {}
         self._arrivals: deque[int] = deque()
         self._opened_ns = 0
         self._pinged_ns = 0
-        self._waits_since_ns: int | None = None
+        self._pong_pending_since_ns: int | None = None
         self._ping = b""
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:
-        """Subscribe to the streams of the address."""
+        """Subscribe to the streams named in the URL."""
         self._opened_ns = self._pinged_ns = moment.wall_ns
-        if len(self._asked) > self._limits.binance_streams_max:
+        if len(self._url_streams) > self._limits.binance_streams_max:
             return [CloseSession(_POLICY, "Too many streams")]
-        self._subscribe(self._asked, moment)
+        self._subscribe(self._url_streams, moment)
         return []
 
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
         """Answer a control message."""
-        return self._too_many(moment) or [self._answer(text, moment)]
+        return self._enforce_message_rate(moment) or [self._answer(text, moment)]
 
     def ponged(self, payload: bytes, moment: Moment) -> Sequence[ToSend]:
         """Accept a pong that repeats the last ping. Unsolicited pongs count as messages too."""
         if payload == self._ping:
-            self._waits_since_ns = None
-        return self._too_many(moment)
+            self._pong_pending_since_ns = None
+        return self._enforce_message_rate(moment)
 
     def pinged(self, moment: Moment) -> Sequence[ToSend]:
-        """Count a ping."""
-        return self._too_many(moment)
+        """Count a ping against the message rate limit."""
+        return self._enforce_message_rate(moment)
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Return the next ping, or close a connection that is too old or does not answer."""
@@ -89,7 +89,7 @@ class BinanceSession(SocketSession):
         wall_ns = moment.wall_ns
         if wall_ns - self._opened_ns >= limits.life_ms * MILLISECOND_NS:
             return [CloseSession(_GOING_AWAY, "24 hours are over")]
-        waits = self._waits_since_ns
+        waits = self._pong_pending_since_ns
         if waits is not None and wall_ns - waits >= limits.pong_within_ms * MILLISECOND_NS:
             return [CloseSession(_POLICY, "Pong timeout")]
         if wall_ns - self._pinged_ns < limits.ping_ms * MILLISECOND_NS:
@@ -97,7 +97,7 @@ class BinanceSession(SocketSession):
         self._pinged_ns = wall_ns
         self._ping = str(wall_ns // MILLISECOND_NS).encode()
         if waits is None:
-            self._waits_since_ns = wall_ns
+            self._pong_pending_since_ns = wall_ns
         return [Ping(self._ping)]
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
@@ -111,7 +111,7 @@ class BinanceSession(SocketSession):
         return texts
 
     def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
-        """Return the trades again as events: there is no snapshot here."""
+        """Return the trades as ordinary events, because Binance has no trade snapshots."""
         return self.traded(feed, trades, moment)
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
@@ -135,7 +135,7 @@ class BinanceSession(SocketSession):
         return name in self._streams
 
     def left(self) -> None:
-        """Leave every market."""
+        """Unsubscribe from every market."""
         for feed in self._feeds.values():
             feed.leave(self)
             feed.book.leave(self)
@@ -163,7 +163,7 @@ class BinanceSession(SocketSession):
             )
         return texts
 
-    def _too_many(self, moment: Moment) -> list[ToSend]:
+    def _enforce_message_rate(self, moment: Moment) -> list[ToSend]:
         arrivals = self._arrivals
         arrivals.append(moment.wall_ns)
         while arrivals[0] <= moment.wall_ns - SECOND_NS:
@@ -179,7 +179,7 @@ class BinanceSession(SocketSession):
             asked = msgspec.json.decode(text)
         except msgspec.DecodeError:
             return _failure(3, "Invalid JSON: expected value at line 1 column 1", None)
-        wrong = _wrong_part(asked)
+        wrong = _request_error(asked)
         if wrong is not None:
             return _failure(*wrong)
         number = asked.get("id")
@@ -215,7 +215,7 @@ class BinanceSession(SocketSession):
                 feed.book.leave(self)
 
 
-def _wrong_part(asked: object) -> tuple[int, str, int | None] | None:
+def _request_error(asked: object) -> tuple[int, str, int | None] | None:
     """Return the error code and text for an invalid control message, or None."""
     if not isinstance(asked, dict):
         return 2, "Invalid request: property name must be a string", None

@@ -44,14 +44,14 @@ __all__ = ["UsdmRest", "UsdmSession"]
 _WEIGHTS = {"klines": 5, "aggTrades": 20, "depth": 20, "24hr": 40}
 _PUBLIC = ("depth@100ms", "depth@0ms", "bookTicker")
 _LIQUIDATED_EVERY = 10
-"""Every tenth trade closes a position."""
+"""Every tenth trade is also reported as a liquidation."""
 
 
 class UsdmRest(BinanceRest):
-    """Paths below ``/fapi/v1``."""
+    """Simulates Binance USD-M's REST API, below ``/fapi/v1``."""
 
     name = "binance-usdm"
-    # Only aggregates are served here, and the model counts them.
+    # USD-M serves only aggregates, so the simulated trade ids are used as aggregate ids.
     aggregate_offset = 0
 
     def routes(self) -> Mapping[str, Handler]:
@@ -156,7 +156,7 @@ def _span_ms(call: RestRequest) -> tuple[int, int]:
 
 
 class UsdmSession(BinanceSession):
-    """One connection. As at the exchange, a stream of the other path is confirmed and stays silent."""
+    """A USD-M connection. As at Binance, a stream subscribed on the wrong URL path is confirmed but sends nothing."""
 
     book_streams = _PUBLIC
     aggregate_offset = 0
@@ -169,7 +169,7 @@ class UsdmSession(BinanceSession):
         self._marked_second = 0
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
-        """Add the mark prices of a new second."""
+        """Return the base session's timed messages and, once a second, the mark prices."""
         texts = list(super().turned(moment))
         if (second := moment.wall_ns // SECOND_NS) != self._marked_second:
             self._marked_second = second
@@ -182,7 +182,7 @@ class UsdmSession(BinanceSession):
         return texts
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
-        """Add the liquidations."""
+        """Return the trade events, followed by any liquidation events."""
         texts = list(super().traded(feed, trades, moment))
         listing = feed.source.listing
         if (stream := f"{feed.name.lower()}@forceOrder") in self._streams:

@@ -19,7 +19,7 @@ class WeightWindow:
         self.used = 0
 
     def spend(self, weight: int, *, wall_ns: int) -> None:
-        """Count a call."""
+        """Add a request's weight to the current minute, and start a ban after too many refusals."""
         minute = wall_ns // (MINUTE_SECONDS * SECOND_NS)
         if minute != self._minute:
             self._minute = minute

@@ -39,7 +39,7 @@ def open_files(kind: Kind, context: AdapterContext[BinanceSettings]) -> list[Pas
     daily = partial(source, delay_ns=12 * HOUR_NS)
     monthly = partial(source, delay_ns=8 * DAY_NS, api_ns=_ALWAYS_NS)
     if kind is TICK:
-        # Monthly files take far longer to sort, and hold nothing more.
+        # Use daily files: monthly ones take far longer to sort, and hold nothing more.
         files = partial(_daily, root, "aggTrades")
         reader = "trades:NumberedTradeFiles"
         return [daily("trades", reader, files=files, reach_ns=NEIGHBORS_NS, is_newest_first=False, api_ns=DAY_NS)]
@@ -77,7 +77,7 @@ def _root(config: ExchangeConfig[BinanceSettings]) -> str:
     if config.simulation_url:
         is_on = ARCHIVE in config.public_data or VISION in config.public_data
         return f"{config.url('usdm_url')}/data/futures/um" if is_on else ""
-    # Another host may be a test net, whose data must not be mixed with these.
+    # A non-default host may be a testnet, whose data must not be mixed with the archive's.
     is_main = own.usdm_url.rstrip("/") == BinanceSettings.model_fields["usdm_url"].default
     return f"{own.archive_url.rstrip('/')}/data/futures/um" if own.archive_url and is_main else ""
 

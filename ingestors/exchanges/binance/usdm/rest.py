@@ -48,7 +48,7 @@ class UsdmAdapter(BinanceAdapter):
     def __init__(self, host: HostClient) -> None:
         super().__init__(host, endpoints=_ENDPOINTS)
         periods = tuple(period for period in self._capabilities.native_periods if period >= 60)
-        # Aggregates reach back two days only, so they make no old bars.
+        # Aggregates reach back only two days, so old bars cannot be built from them.
         self._capabilities = replace(self._capabilities, native_periods=periods, trades_by_time=False)
 
     async def markets(self) -> Listings:
@@ -78,7 +78,7 @@ class UsdmAdapter(BinanceAdapter):
 
 
 class UsdmFiller:
-    """Aggregates by id. Single trades are not used: their ids include insurance fund trades, which REST omits."""
+    """Fills gaps by aggregate id. Single-trade ids are unusable: they include insurance trades, which REST omits."""
 
     def __init__(self, host: HostClient, *, clock: Clock, advice: str = "") -> None:
         self._host = host
@@ -124,35 +124,35 @@ class UsdmPolls:
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
         self._host = host
         self._clock = clock
-        self._turn = asyncio.Lock()
-        self._hours: dict[str, int] | None = None
+        self._lock = asyncio.Lock()
+        self._funding_hours: dict[str, int] | None = None
         self._due_ns = 0
 
     async def __call__(self, listing: Listing) -> DerivativeTicker:
         symbol = listing.native_symbol
         answer = await self._host.get("/fapi/v1/openInterest", {"symbol": symbol})
-        hours = None if listing.expires_ns else await self._intervals()
+        hours = None if listing.expires_ns else await self._funding_intervals()
         return make_derivative(
             str(listing.ticker),
             time_ns=0,
             received_ns=0,
             open_interest=str(as_object(answer.json, "open interest")["openInterest"]),
-            # Only the markets with adjusted terms are listed.
+            # ``fundingInfo`` lists only the markets with adjusted terms; the others settle every 8 hours.
             funding_interval_seconds=0 if hours is None else hours.get(symbol, 8) * HOUR_SECONDS,
         )
 
-    async def _intervals(self) -> Mapping[str, int] | None:
-        async with self._turn:
+    async def _funding_intervals(self) -> Mapping[str, int] | None:
+        async with self._lock:
             if self._clock.monotonic_ns() >= self._due_ns:
-                self._hours = None
+                self._funding_hours = None
                 self._due_ns = self._clock.monotonic_ns() + _INTERVALS_FRESH_NS
                 try:
                     answer = await self._host.get("/fapi/v1/fundingInfo")
                 except ExchangeError:
                     return None
                 rows = as_list(answer.json, "fundingInfo")
-                self._hours = {str(row["symbol"]): whole(row["fundingIntervalHours"]) for row in rows}
-            return self._hours
+                self._funding_hours = {str(row["symbol"]): whole(row["fundingIntervalHours"]) for row in rows}
+            return self._funding_hours
 
 
 def book_sync(host: HostClient, clock: Clock, depth: int) -> BookSync:

@@ -20,7 +20,7 @@ from relay.model.periods import SECOND_NS
 __all__ = ["UsdmBooks", "UsdmFastBooks", "UsdmLiquidations", "UsdmMarks", "UsdmQuotes", "UsdmTrades"]
 
 _LIMITS = replace(LIMITS, silence_ns=200 * SECOND_NS, polls_per_minute=10)
-"""The exchange pings every three minutes, and a poll weighs 20."""
+"""USD-M's limits, which differ from spot's because it pings every three minutes and a trade poll weighs 20."""
 T = TypeVar("T")
 
 
@@ -129,13 +129,13 @@ class UsdmBooks(_Stream):
 
 
 class UsdmFastBooks(UsdmBooks):
-    """The same deltas without waiting. Binance does not document this stream."""
+    """Book deltas in real time instead of every 100 ms. Binance does not document this stream."""
 
     name = "depth@0ms"
 
 
 class UsdmQuotes(_Stream):
-    """Unlike spot quotes, these have the exchange's time."""
+    """Reads USD-M quotes, which have the exchange's time, unlike spot quotes."""
 
     name = "bookTicker"
     path = "/public/stream"

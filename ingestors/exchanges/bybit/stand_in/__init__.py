@@ -13,7 +13,7 @@ __all__ = ["STAND_INS"]
 
 _PATHS = BybitSettings.simulated_paths
 _PUBLISHED = PublishedLimits(handshakes=Rate(500, 300), connections_max=1_000)
-"""The section "IP Limits" of the page "Connect"."""
+"""Bybit's limits, from the section "IP Limits" of its page "Connect"."""
 
 STAND_INS = (
     StandIn(

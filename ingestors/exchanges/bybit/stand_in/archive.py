@@ -30,7 +30,7 @@ def books_file(market: MarketSource, name: str, day: Range) -> bytes:
 
 
 def trades_file(market: MarketSource, symbol: str, day: Range) -> bytes:
-    """Return a day's trades. Those of a contract have tenths of a millisecond, and those of spot no ids."""
+    """Return a day's trade file. Contract files have times in tenths of a millisecond; spot files lack trade ids."""
     lines = [_CONTRACT_HEADER if market.listing.settle else "id,timestamp,price,volume,side"]
     for row, one in enumerate(trades_of(market, day), 1):
         side = "Buy" if one.taker_buy else "Sell"

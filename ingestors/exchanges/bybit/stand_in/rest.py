@@ -30,7 +30,7 @@ class BybitRest(PlainRest):
 
     @staticmethod
     def name_of(listing: SimulatedListing) -> str:
-        """Return ``category/symbol``, because a symbol names a spot market and a contract."""
+        """Return ``category/symbol``, because a spot market and a contract can have the same symbol."""
         category = "spot" if not listing.settle else "inverse" if is_inverse(listing) else "linear"
         suffix = f"-{listing.expiry:%d%b%y}".upper() if listing.expiry else ""
         return f"{category}/{listing.base}{listing.quote}{suffix}"
@@ -67,17 +67,17 @@ class BybitRest(PlainRest):
             {"retCode": code or usual, "retMsg": message or "Refused", "result": {}}, status=status or 200
         )
 
-    def _of_category(self, call: RestRequest) -> dict[str, MarketSource]:
+    def _category_markets(self, call: RestRequest) -> dict[str, MarketSource]:
         head = f"{call.parameters.get('category')}/"
         return {name.removeprefix(head): one for name, one in self._listed(call).items() if name.startswith(head)}
 
-    def _asked(self, call: RestRequest) -> MarketSource:
+    def _requested_market(self, call: RestRequest) -> MarketSource:
         return self._market(f"{call.parameters.get('category')}/{call.parameters.get('symbol')}", call)
 
     def _instruments(self, call: RestRequest) -> RestResponse:
         rows: list[object] = []
         if "status" not in call.parameters:
-            for symbol, source in self._of_category(call).items():
+            for symbol, source in self._category_markets(call).items():
                 own = source.listing
                 (price, amount) = steps_of(source.listing)
                 row: dict[str, object] = {"symbol": symbol, "status": "Trading", "baseCoin": own.base}
@@ -92,7 +92,7 @@ class BybitRest(PlainRest):
 
     def _bars(self, call: RestRequest) -> RestResponse:
         query = call.parameters
-        source = self._asked(call)
+        source = self._requested_market(call)
         seconds = 86_400 if query.get("interval") == "D" else 60 * int(query.get("interval", 1))
         span = int(query.get("start", 0)), int(query.get("end", call.now_ns // MILLISECOND_NS)) + 1
         limit = min(int(query.get("limit", 200)), 1_000)
@@ -101,7 +101,7 @@ class BybitRest(PlainRest):
 
     def _tickers(self, call: RestRequest) -> RestResponse:
         rows = []
-        for symbol, source in self._of_category(call).items():
+        for symbol, source in self._category_markets(call).items():
             day = self._day(source, call)
             row = {"symbol": symbol, "lastPrice": day.close, "prevPrice24h": day.open, "highPrice24h": day.high}
             row |= {"lowPrice24h": day.low, "volume24h": day.volume, "turnover24h": _turnover(source, day)}
@@ -116,18 +116,18 @@ class BybitRest(PlainRest):
         span = int(query.get("startTime", 0)), int(query.get("endTime", call.now_ns))
         rows = [
             {"symbol": query["symbol"], "fundingRate": rate, "fundingRateTimestamp": str(time_ms)}
-            for time_ms, rate in settlements(self._asked(call), span, now_ns=call.now_ns)
+            for time_ms, rate in settlements(self._requested_market(call), span, now_ns=call.now_ns)
         ]
         return _answer(call, rows[::-1][: min(int(query.get("limit", 200)), 200)])
 
     def _price_candles(self, call: RestRequest, *, is_index: bool) -> RestResponse:
         span = int(call.parameters["start"]), int(call.parameters["end"])
-        rows = price_candles(self._asked(call), span, now_ns=call.now_ns, is_index=is_index)
+        rows = price_candles(self._requested_market(call), span, now_ns=call.now_ns, is_index=is_index)
         return _answer(call, [[str(start_ms), *prices] for start_ms, *prices in rows[::-1][:1_000]])
 
     def _interest_samples(self, call: RestRequest) -> RestResponse:
         span = int(call.parameters["startTime"]), int(call.parameters["endTime"])
-        samples = interest_samples(self._asked(call), span, now_ns=call.now_ns)
+        samples = interest_samples(self._requested_market(call), span, now_ns=call.now_ns)
         rows = [{"openInterest": f"{2 * Decimal(amount):f}", "timestamp": str(at)} for at, amount in samples]
         return _answer(call, rows[::-1][:200])
 
@@ -148,7 +148,7 @@ class BybitRest(PlainRest):
         return ABSENT
 
     def _recent(self, call: RestRequest) -> RestResponse:
-        source = self._asked(call)
+        source = self._requested_market(call)
         count = min(int(call.parameters.get("limit", 60)), 1_000 if source.listing.settle else 60)
         rows = [
             {

@@ -1,4 +1,4 @@
-"""Coinbase Advanced Trade's channel ``level2``: the whole book, under the connection's sequence."""
+"""Coinbase Advanced Trade's channel ``level2``: full-depth books, with one sequence number per connection."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
             changes = [change for event in message.events for change in self._changes(message, event, received_ns)]
         except (*UNREADABLE, *BAD) as error:
             return self._declined(data, received_ns, error)
-        return self._in_turn(message.sequence_num, changes)
+        return self._check_sequence(message.sequence_num, changes)
 
-    def _in_turn(self, number: int, events: Sequence[FeedEvent]) -> Sequence[FeedEvent]:
+    def _check_sequence(self, number: int, events: Sequence[FeedEvent]) -> Sequence[FeedEvent]:
         expected = number if self._sequence is None else self._sequence + 1
         if number < expected:
             return ()
@@ -74,4 +74,4 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
         product = head_text(data, b"product_id")
         tickers = [scale.ticker for scale in self._scales.get(product, {}).values()] if product else [""]
         faults = [BadMessage(ticker, text) for ticker in tickers]
-        return self._in_turn(int(number), faults) if number.isascii() and number.isdigit() else faults
+        return self._check_sequence(int(number), faults) if number.isascii() and number.isdigit() else faults

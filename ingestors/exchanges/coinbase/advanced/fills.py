@@ -26,11 +26,11 @@ _WINDOW_SECONDS_MAX = 3_600
 class CoinbaseAdvancedFiller:
     """Implements :class:`~ingestors.exchanges.trade_paging.LiveFiller`.
 
-    The endpoint sends the newest trades of a window of whole seconds and cuts the oldest off, so a window that comes
-    back full is halved. More than a page within one second cannot be had whole.
+    The endpoint returns only the newest trades of a window of whole seconds, so a window that fills a page is halved. A
+    second with more than a page of trades cannot be fetched completely.
 
     Args:
-        host: with the shared budget.
+        host: the REST client, with the exchange's shared rate budget.
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
@@ -57,7 +57,7 @@ class CoinbaseAdvancedFiller:
                 if seconds > 1:
                     seconds //= 2
                     continue
-                # Both bounds count, so the smallest window that moves on holds two seconds.
+                # Both bounds are inclusive, so this window spans two seconds. Fetch its first second separately.
                 head = await self._trades(listing, {**window, "end": start})
                 trades = [*(t for t in head if t.number < trades[0].number), *trades]
             rows = [t for t in trades if reached < t.number <= end]
@@ -77,7 +77,7 @@ class CoinbaseAdvancedFiller:
         return trades[-1].number if trades else None
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        """Return the successor of the last trade before the time, because a window's newest trade is cheap to get."""
+        """Return the first trade at or after a time, by paging on from the preceding trade, which is cheap to find."""
         before = await self._trades(listing, {"start": 0, "end": time_ns // SECOND_NS - 1, "limit": 1})
         first = before[-1].number + 1 if before else 0
         async with aclosing(self._pages(listing, first, time_ns - SECOND_NS)) as pages:
@@ -91,7 +91,7 @@ class CoinbaseAdvancedFiller:
             yield page
 
     async def _start_before(self, listing: Listing, first: int, newest_ns: int) -> int:
-        """Return a time before a trade whose time is not known."""
+        """Search backwards for a time before the trade with the id ``first``."""
         for step_ns in STEPS_BACK_NS:
             end = max(0, newest_ns - step_ns) // SECOND_NS
             trades = await self._trades(listing, {"start": 0, "end": end, "limit": 1})

@@ -35,7 +35,7 @@ _GRANULARITIES = {
     86_400: "ONE_DAY",
 }
 _WINDOW_ROWS_MAX = 300
-"""The documented maximum is 350. Whether both bounds count is not documented, so windows stay well below it."""
+"""Candles per request: well below the documented 350, since it is undocumented whether both bounds are inclusive."""
 
 
 class CoinbaseAdvancedAdapter:
@@ -81,7 +81,7 @@ class CoinbaseAdvancedAdapter:
         return read_bars(rows, _bar, start_ns=lambda row: whole(row["start"]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """Refuse: the endpoint cuts off a window's oldest trades, so that nothing can be proven with it."""
+        """Always raise: the endpoint drops a window's oldest trades, so it cannot prove completeness."""
         del wanted
         raise ExchangeError(
             CallOutcome(

@@ -38,9 +38,9 @@ __all__ = ["LIMITS", "CoinbaseAdvancedProtocol"]
 
 LIMITS = LiveLimits(
     tickers_max=100,
-    # Not documented: 32 are refused with "too many L2 streams".
+    # The limit is undocumented; 32 books are refused with "too many L2 streams".
     books_max=16,
-    # Eight a second are allowed for an address; the margin covers messages that arrive bunched.
+    # Coinbase allows eight messages a second per IP address; the margin covers messages that arrive bunched.
     messages_per_second_max=6,
     is_rate_shared=True,
     connects_max=8,
@@ -101,9 +101,9 @@ class CoinbaseAdvancedProtocol:
     def __init__(self) -> None:
         self._scales: dict[str, dict[str, Scale]] = {}
         self._pending: dict[str, Listing] = {}
-        self._unnamed = UnnamedRefusals(self._pending)
-        self._leaving: dict[str, Listing] = {}
-        self._again: list[Listing] = []
+        self._unnamed_refusals = UnnamedRefusals(self._pending)
+        self._to_unsubscribe: dict[str, Listing] = {}
+        self._to_resubscribe: list[Listing] = []
         self._sequence: int | None = None
         self._wants_heartbeats = True
         self._times = IsoTimes()
@@ -126,12 +126,14 @@ class CoinbaseAdvancedProtocol:
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._forget(listing)
-            self._leaving[listing.native_symbol] = listing
-        self._again = [one for one in self._again if one not in listings]
-        # Unsubscribing one name of a shared book may end the other, so it waits until neither is wanted.
-        unused = [one for one in self._leaving.values() if not any(self._scales.get(name) for name in _names(one))]
+            self._to_unsubscribe[listing.native_symbol] = listing
+        self._to_resubscribe = [one for one in self._to_resubscribe if one not in listings]
+        # Unsubscribing one name of a shared book may end the other too, so wait until neither is needed.
+        unused = [
+            one for one in self._to_unsubscribe.values() if not any(self._scales.get(name) for name in _names(one))
+        ]
         for listing in unused:
-            del self._leaving[listing.native_symbol]
+            del self._to_unsubscribe[listing.native_symbol]
         return [_request("unsubscribe", self._channel, unused)] if unused else []
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
@@ -140,7 +142,7 @@ class CoinbaseAdvancedProtocol:
         try:
             message = _MESSAGES.decode(data)
         except UNREADABLE as error:
-            loose = self._loose(data, bad)
+            loose = self._decode_per_trade(data, bad)
             if loose is None:
                 return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
             message = loose
@@ -166,12 +168,12 @@ class CoinbaseAdvancedProtocol:
         return events
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
-        """Ask again for the products of a request that was refused because of others in it, and for heartbeats."""
-        again = self._again
-        self._again = []
+        """Resubscribe the products whose request was refused because of another product, and the heartbeats."""
+        again = self._to_resubscribe
+        self._to_resubscribe = []
         if again:
             return self.subscribe(again)
-        alone = [_request("subscribe", self._channel, [listing]) for listing in self._unnamed.take_due()]
+        alone = [_request("subscribe", self._channel, [listing]) for listing in self._unnamed_refusals.take_due()]
         return alone + self._heartbeats() if self._scales else []
 
     def _heartbeats(self) -> list[bytes]:
@@ -215,21 +217,21 @@ class CoinbaseAdvancedProtocol:
         confirmed = [listing for listing in self._pending.values() if named.intersection(_names(listing))]
         for listing in confirmed:
             del self._pending[listing.native_symbol]
-        refused = self._unnamed.on_confirmed() if confirmed else []
+        refused = self._unnamed_refusals.on_confirmed() if confirmed else []
         return [*(Subscribed(str(listing.ticker)) for listing in confirmed), *refused]
 
     def _refused(self, message: _Message) -> Sequence[FeedEvent]:
         text = f"Coinbase refused the subscription: {message.message}"
         named = [] if is_rate_error(text) else named_products(text, self._pending)
         if self._pending and not named and not is_rate_error(text):
-            events = self._unnamed.on_error(text)
+            events = self._unnamed_refusals.on_error(text)
             self._wants_heartbeats |= any(isinstance(event, RequestRejected) for event in events)
             return events
-        self._unnamed.reset()
+        self._unnamed_refusals.reset()
         if not named:
             self._wants_heartbeats = True
             return (RequestRejected(text),)
-        self._again += self._pending.values()
+        self._to_resubscribe += self._pending.values()
         self._pending.clear()
         for listing in named:
             self._forget(listing)
@@ -240,7 +242,7 @@ class CoinbaseAdvancedProtocol:
         for name in _names(listing):
             self._scales.get(name, {}).pop(listing.native_symbol, None)
 
-    def _loose(self, data: bytes, bad: list[BadMessage]) -> _Message | None:
+    def _decode_per_trade(self, data: bytes, bad: list[BadMessage]) -> _Message | None:
         """Read a message trade by trade, so that a bad trade loses neither the others nor the sequence number."""
         try:
             loose = _LOOSE.decode(data)

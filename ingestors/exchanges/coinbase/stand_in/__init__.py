@@ -29,7 +29,7 @@ _PUBLISHED = PublishedLimits(
     too_fast=b'{"type":"error","message":"rate limit exceeded"}',
     too_many=b'{"type":"error","message":"too many L2 streams requested in a single session"}',
 )
-"""The page "Rate Limits". It does not say whether pings count, and users put the limit of books at 16 to 31."""
+"""From Coinbase's page "Rate Limits". It omits whether pings are counted; users report 16 to 31 books at most."""
 _SYMBOLS = ("BTC/USD", "ETH/USD", "SOL/USD", "XRP/USD", "DOGE/USD", "SHIB/USD", "BTC/USDC")
 
 
@@ -40,7 +40,7 @@ def _feeds(markets: Mapping[str, MarketSource]) -> dict[str, MarketFeed]:
 
 def _read_captured(value: object) -> Iterator[CapturedTrade]:
     if isinstance(value, dict) and value.get("type") in ("match", "last_match"):
-        buys = value["side"] == "sell"  # the maker's
+        buys = value["side"] == "sell"  # Coinbase sends the maker's side
         time_ns = parse_iso_ns(value["time"])
         row = captured_row(value["trade_id"], time_ns, value["price"], value["size"], taker_buy=buys)
         yield value["product_id"].replace("-", "/"), row, value["type"] == "last_match"

@@ -57,7 +57,7 @@ class CoinbaseRest:
         }
 
     def admit(self, call: RestRequest) -> RestResponse | None:
-        """Take a token; 429 without Retry-After when there is none."""
+        """Apply the rate limit: return 429, without Retry-After, if the token bucket is empty."""
         return None if self._bucket.take(wall_ns=call.wall_ns) else self.failure(429)
 
     def headers(self) -> Mapping[str, str]:
@@ -138,7 +138,10 @@ class CoinbaseRest:
 
 
 def _range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
-    """Return first and last wanted start; start or end alone are both ignored, more than 300 bars are refused."""
+    """Return the start times of the first and last requested candle.
+
+    ``start`` or ``end`` without the other is ignored, and more than 300 candles are refused.
+    """
     start = call.parameters.get("start")
     end = call.parameters.get("end")
     if not start or not end or call.ignores_start:
@@ -176,7 +179,7 @@ def _integer(call: RestRequest, name: str, *, default: int) -> int:
 
 
 def _candle_row(row: Candle, listing: SimulatedListing) -> list[object]:
-    """Return time, LOW, HIGH, OPEN, CLOSE, volume."""
+    """Return a candle in Coinbase's unusual column order: time, low, high, open, close, volume."""
     prices = (row.low_units, row.high_units, row.open_units, row.close_units)
     noisy = float_volume(listing, row)
     return [
@@ -189,7 +192,7 @@ def _candle_row(row: Candle, listing: SimulatedListing) -> list[object]:
 def _trade_row(trade: SimulatedTrade, listing: SimulatedListing) -> dict[str, object]:
     return {
         "trade_id": trade.trade_id,
-        "side": "sell" if trade.taker_buy else "buy",  # the maker's
+        "side": "sell" if trade.taker_buy else "buy",  # the maker's side
         "size": fixed_text(trade.size_units, listing.size_decimals, 8),
         "price": fixed_text(trade.price_units, listing.price_decimals, 2),
         "time": iso_microseconds(trade.time_ns),

@@ -49,7 +49,7 @@ class CoinbaseSession(PlainSession):
         kind = asked.get("type") if isinstance(asked, dict) else None
         if not isinstance(asked, dict) or kind not in ("subscribe", "unsubscribe"):
             return [_failure("Malformed JSON" if kind is None else "Invalid type", str(kind))]
-        wanted = _wanted(asked)
+        wanted = _products_by_channel(asked)
         if not wanted:
             return [_failure("Failed to subscribe", "channels and product_ids must be given")]
         for channel, products in wanted.items():
@@ -142,8 +142,8 @@ class CoinbaseSession(PlainSession):
         )
 
 
-def _wanted(asked: Mapping[str, object]) -> dict[str, list[str]]:
-    """Return the products by channel: of the message, or of a channel that names its own."""
+def _products_by_channel(asked: Mapping[str, object]) -> dict[str, list[str]]:
+    """Return the requested products by channel. A channel's own ``product_ids`` override the message's."""
     channels = asked.get("channels")
     everywhere = _names(asked.get("product_ids"))
     wanted: dict[str, list[str]] = {}

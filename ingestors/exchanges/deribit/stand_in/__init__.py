@@ -13,7 +13,7 @@ __all__ = ["STAND_INS"]
 
 _PATHS = DeribitSettings.simulated_paths
 _PUBLISHED = PublishedLimits(connections_max=32, messages=Rate(20, burst=100))
-"""The page "Rate Limits". A request without credit ends the session."""
+"""Deribit's limits, from its page "Rate Limits". A request beyond the rate limit ends the session."""
 
 STAND_INS = (
     StandIn(

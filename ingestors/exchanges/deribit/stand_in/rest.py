@@ -24,10 +24,10 @@ _NEVER_MS = 32_503_708_800_000
 def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
     """Return a trade as REST and the socket write it."""
     row: dict[str, object] = {"trade_seq": trade.number, "trade_id": str(sequence_of(trade.number))}
-    row |= {"timestamp": trade.time_ms, "price": _bare(trade.price), "instrument_name": name}
+    row |= {"timestamp": trade.time_ms, "price": _raw_number(trade.price), "instrument_name": name}
     if trade.is_block:
         row["block_trade_id"] = f"BLOCK-{trade.number}"
-    return row | {"direction": "buy" if trade.taker_buy else "sell", "amount": _bare(trade.amount)}
+    return row | {"direction": "buy" if trade.taker_buy else "sell", "amount": _raw_number(trade.amount)}
 
 
 class DeribitRest(PlainRest):
@@ -75,7 +75,11 @@ class DeribitRest(PlainRest):
             (price, amount) = steps_of(source.listing)
             row: dict[str, object] = {"instrument_name": name, "kind": "future" if own.settle else "spot"}
             row |= {"base_currency": own.base, "counter_currency": own.quote, "is_active": True}
-            row |= {"tick_size": _bare(price), "min_trade_amount": _bare(amount), "contract_size": _bare(amount)}
+            row |= {
+                "tick_size": _raw_number(price),
+                "min_trade_amount": _raw_number(amount),
+                "contract_size": _raw_number(amount),
+            }
             end_ms, period = (int(own.expiry.timestamp()) * 1_000, "month") if own.expiry else (_NEVER_MS, "perpetual")
             row |= {"creation_timestamp": own.listed_ns // MILLISECOND_NS, "expiration_timestamp": end_ms}
             if not name.endswith(("-C", "-P")):
@@ -92,7 +96,7 @@ class DeribitRest(PlainRest):
         span = int(query["start_timestamp"]), int(query["end_timestamp"]) + 1
         rows = self._candles(source, call, 60 * int(query["resolution"]), span, 5_001, newest=True)
         chart: dict[str, object] = {"status": "ok" if rows else "no_data", "ticks": [row.start_ms for row in rows]}
-        chart |= {name: [_bare(getattr(row, name)) for row in rows] for name in ("open", "high", "low", "close")}
+        chart |= {name: [_raw_number(getattr(row, name)) for row in rows] for name in ("open", "high", "low", "close")}
         volumes = [_volumes(source.listing, row) for row in rows]
         return _answer(chart | {"volume": [one[0] for one in volumes], "cost": [one[1] for one in volumes]})
 
@@ -104,21 +108,25 @@ class DeribitRest(PlainRest):
             if is_wanted and call.parameters.get("currency") == (source.listing.settle or source.listing.base):
                 day = self._day(source, call)
                 row: dict[str, object] = {"instrument_name": name, "creation_timestamp": day.start_ms}
-                row |= {"last": _bare(day.close), "high": _bare(day.high), "low": _bare(day.low)}
+                row |= {"last": _raw_number(day.close), "high": _raw_number(day.high), "low": _raw_number(day.low)}
                 rows.append(row | dict(zip(("volume", "volume_usd"), _volumes(source.listing, day), strict=True)))
         return _answer(rows)
 
     def _ticker(self, call: RestRequest) -> RestResponse:
         texts = best_texts(self._market(call.parameters.get("instrument_name"), call), call.now_ns)
         names = "best_bid_price", "best_bid_amount", "best_ask_price", "best_ask_amount"
-        return _answer(dict(zip(names, map(_bare, texts), strict=True)))
+        return _answer(dict(zip(names, map(_raw_number, texts), strict=True)))
 
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters
         source = self._market(call.parameters.get("instrument_name"), call)
         span = int(query["start_timestamp"]), int(query["end_timestamp"])
         rows = [
-            {"timestamp": time_ms, "interest_1h": _bare(rate), "interest_8h": _bare(f"{8 * Decimal(rate):f}")}
+            {
+                "timestamp": time_ms,
+                "interest_1h": _raw_number(rate),
+                "interest_8h": _raw_number(f"{8 * Decimal(rate):f}"),
+            }
             for time_ms, rate in settlements(source, span, now_ns=call.now_ns, is_hourly=True)
         ]
         return _answer(rows[-744:])
@@ -153,11 +161,11 @@ class DeribitRest(PlainRest):
 def _volumes(listing: SimulatedListing, row: CandleTexts) -> tuple[msgspec.Raw, msgspec.Raw]:
     """Return the volume in the base and in the quote asset."""
     if is_inverse(listing):
-        return _bare(f"{Decimal(row.volume) / (Decimal(row.close) or 1):.8f}"), _bare(row.volume)
-    return _bare(row.volume), _bare(row.value)
+        return _raw_number(f"{Decimal(row.volume) / (Decimal(row.close) or 1):.8f}"), _raw_number(row.volume)
+    return _raw_number(row.volume), _raw_number(row.value)
 
 
-def _bare(text: str) -> msgspec.Raw:
+def _raw_number(text: str) -> msgspec.Raw:
     return msgspec.Raw(text.encode())
 
 

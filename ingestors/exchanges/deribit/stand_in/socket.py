@@ -29,7 +29,7 @@ class DeribitSession(ChannelSession):
     """One connection."""
 
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
-        """Answer a method."""
+        """Answer a client's JSON-RPC request."""
         asked = asked_object(text)
         head = {"jsonrpc": "2.0", "id": asked.get("id")}
         method = asked.get("method")

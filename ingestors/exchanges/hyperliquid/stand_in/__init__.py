@@ -21,7 +21,7 @@ _PUBLISHED = PublishedLimits(
     life_seconds=10_002,
     too_many=b'{"channel":"error","data":"Cannot subscribe to more than 1000 channels."}',
 )
-"""The page "Rate limits and user limits". The lifetime is the shortest that recorders have seen."""
+"""From Hyperliquid's page "Rate limits and user limits". The connection lifetime is the shortest observed one."""
 
 STAND_INS = (
     StandIn(

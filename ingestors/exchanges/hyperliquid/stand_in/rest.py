@@ -18,13 +18,13 @@ __all__ = ["HyperliquidRest", "trade_row"]
 
 _CANDLES_KEPT = 5_000
 _RECENT_TRADES = 10
-_MIX = 0x9E3779B97F4A7C15
+_HASH_MULTIPLIER = 0x9E3779B97F4A7C15
 
 
 def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
     """Return a trade as REST and the socket write it; its id is a hash of 50 bits."""
     head: dict[str, object] = {"coin": name, "side": "B" if trade.taker_buy else "A", "px": trade.price}
-    return head | {"sz": trade.amount, "time": trade.time_ms, "tid": trade.number * _MIX % 2**50}
+    return head | {"sz": trade.amount, "time": trade.time_ms, "tid": trade.number * _HASH_MULTIPLIER % 2**50}
 
 
 class HyperliquidRest(PlainRest):
@@ -50,7 +50,9 @@ class HyperliquidRest(PlainRest):
     def _weight(self, call: RestRequest) -> int:
         return 2 if asked_object(call.body).get("type") in ("exchangeStatus", "l2Book") else 20
 
-    def _weighed(self, rows: Sequence[object], call: RestRequest, *, rows_per_weight: int) -> RestResponse:
+    def _charge_rows_and_answer(
+        self, rows: Sequence[object], call: RestRequest, *, rows_per_weight: int
+    ) -> RestResponse:
         self._windows[""].add(len(rows) // rows_per_weight, wall_ns=call.wall_ns)
         return json_answer(rows)
 
@@ -66,9 +68,9 @@ class HyperliquidRest(PlainRest):
             case "spotMeta" | "spotMetaAndAssetCtxs" as query:
                 return json_answer(self._spot(call)[0] if query == "spotMeta" else self._spot(call))
             case "candleSnapshot":
-                return self._weighed(self._bars(asked["req"], call), call, rows_per_weight=60)
+                return self._charge_rows_and_answer(self._bars(asked["req"], call), call, rows_per_weight=60)
             case "fundingHistory":
-                return self._weighed(self._funding(asked, call), call, rows_per_weight=20)
+                return self._charge_rows_and_answer(self._funding(asked, call), call, rows_per_weight=20)
             case "l2Book":
                 bid, bid_amount, ask, ask_amount = best_texts(self._market(asked.get("coin"), call), call.now_ns)
                 levels = [[{"px": bid, "sz": bid_amount, "n": 1}], [{"px": ask, "sz": ask_amount, "n": 1}]]

@@ -29,7 +29,7 @@ class HyperliquidSession(ChannelSession):
     depth = 20
 
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
-        """Answer a method."""
+        """Answer a client's request."""
         asked = asked_object(text)
         method = asked.get("method")
         wanted = asked.get("subscription")

@@ -19,7 +19,7 @@ __all__ = ["STAND_INS"]
 
 _PATHS = KrakenSettings.simulated_paths
 _PUBLISHED = PublishedLimits(handshakes=Rate(150, 600), ban_seconds=600)
-"""The guide "Spot Websockets Introduction"."""
+"""Kraken's limits, from its guide "Spot Websockets Introduction"."""
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "SOL/USDT", "XRP/ETH", "BTC/USD", "ETH/USD", "SOL/USD", "XRP/USD", "DOGE/USD")
 
 

@@ -1,4 +1,4 @@
-"""Kraken's books and quotes as it writes them."""
+"""Formats books and quotes as Kraken does."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _LEVEL = '%s{"price":%s,"qty":%s}'
 
 
 class BookView:
-    """One subscription. A level that moves into its depth is sent; one that moves out is not removed."""
+    """One subscription's view of a book. Levels that enter its depth are sent; those that leave it are not deleted."""
 
     def __init__(self, depth: int) -> None:
         self._depth = depth
@@ -43,7 +43,7 @@ class BookView:
 
 
 def ticker_message(stream: BookStream, kind: str) -> bytes:
-    """Return the ticker with the book's best levels. Its timestamp often stays, and sometimes steps back."""
+    """Return the ticker with the book's best levels. Its timestamp often repeats, and sometimes goes backwards."""
     book = stream.state
     steps = book.time_ns // _STAMP_NS
     stamp_ns = steps * _STAMP_NS - (_STEP_BACK_NS if steps % _STEP_BACK_EVERY == 0 else 0)

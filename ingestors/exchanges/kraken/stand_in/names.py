@@ -20,7 +20,7 @@ class PairNames:
     """The names of one pair.
 
     Attributes:
-        key: canonical name, under which results come (``XXBTZUSD``).
+        key: the canonical name, by which results are keyed (``XXBTZUSD``).
         altname: ``XBTUSD``.
         wsname: ``XBT/USD``.
         display: ``BTC/USD``, the key when assetVersion is 1.

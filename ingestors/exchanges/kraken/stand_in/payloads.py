@@ -85,7 +85,7 @@ def asset_pair(names: PairNames, listing: SimulatedListing, *, now_ns: int) -> d
 
 
 def kraken_day(day: DayWindow) -> dict[str, object]:
-    """Return an entry of ``Ticker``; today's numbers, which come before those of 24 hours, are the same here."""
+    """Return an entry of ``Ticker``. In each ``[today, last 24 hours]`` field, both values are the same."""
     price = day.listing.price_decimals
     size = day.listing.size_decimals
     vwap = fixed_text(ratio_units(day.quote_units, day.volume_units), price)

@@ -24,7 +24,7 @@ _CLOSED_ROWS_MAX = 720
 _TRADES_MAX = 1_000
 _SECONDS_BELOW = 10**12
 _ABSENT_WHEN_EMPTY = frozenset({"DOGE/USD", "XRP/ETH"})
-"""Markets whose intervals without trades are left out; the others show flat rows. Both exist."""
+"""Markets that omit candles without trades; the others send flat candles. Kraken has both behaviours."""
 
 
 class KrakenRest:
@@ -55,7 +55,7 @@ class KrakenRest:
         }
 
     def admit(self, call: RestRequest) -> RestResponse | None:
-        """Take a token of the pair; without one the answer is an error with HTTP 200 and no Retry-After."""
+        """Apply the pair's rate limit. A refusal is an error body with HTTP 200 and no Retry-After."""
         name = call.parameters.get("pair", "")
         key = self._by_name[name][0].key if name in self._by_name else call.path
         bucket = self._buckets.get(key)

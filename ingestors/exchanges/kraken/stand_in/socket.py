@@ -50,8 +50,8 @@ class KrakenSession(PlainSession):
         return [self._status()]
 
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
-        """Answer a method."""
-        asked = _asked(text)
+        """Answer a client's request."""
+        asked = _decode_request(text)
         method = asked.get("method")
         number = asked.get("req_id")
         if method == "ping":
@@ -72,7 +72,7 @@ class KrakenSession(PlainSession):
         self._sent_ns = moment.wall_ns
         answers: list[ToSend] = []
         for name in symbols:
-            answers += self._one(str(method), name, number, parameters, moment)
+            answers += self._on_symbol_request(str(method), name, number, parameters, moment)
         return answers
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
@@ -109,7 +109,9 @@ class KrakenSession(PlainSession):
         self._system = kind
         return [self._status()]
 
-    def _of_book(self, stream: BookStream, method: str, parameters: Mapping[str, Any], moment: Moment) -> list[bytes]:
+    def _on_book_request(
+        self, stream: BookStream, method: str, parameters: Mapping[str, Any], moment: Moment
+    ) -> list[bytes]:
         name = stream.name
         is_book = parameters["channel"] == "book"
         if method == "unsubscribe":
@@ -129,7 +131,7 @@ class KrakenSession(PlainSession):
         data = {"version": "2.0.10", "system": self._system, "api_version": "v2", "connection_id": self._number}
         return msgspec.json.encode({"channel": "status", "type": "update", "data": [data]})
 
-    def _one(
+    def _on_symbol_request(
         self, method: str, name: str, number: object, parameters: Mapping[str, Any], moment: Moment
     ) -> list[ToSend]:
         feed = self._feeds.get(name)
@@ -139,7 +141,7 @@ class KrakenSession(PlainSession):
         result: dict[str, object] = {"channel": parameters["channel"], "symbol": name}
         if parameters["channel"] != "trade":
             answer = _acknowledged({"method": method, "result": result, "success": True}, moment, number)
-            return [answer, *self._of_book(feed.book, method, parameters, moment)]
+            return [answer, *self._on_book_request(feed.book, method, parameters, moment)]
         wants_snapshot = parameters.get("snapshot", False) is True
         if method == "unsubscribe":
             feed.leave(self)
@@ -153,7 +155,7 @@ class KrakenSession(PlainSession):
         return answers
 
 
-def _asked(text: bytes) -> dict[str, object]:
+def _decode_request(text: bytes) -> dict[str, object]:
     try:
         value = msgspec.json.decode(text)
     except msgspec.DecodeError:

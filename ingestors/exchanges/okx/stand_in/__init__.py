@@ -17,7 +17,7 @@ _PUBLISHED = PublishedLimits(
     messages=Rate(480, 3_600),
     too_fast=b'{"event":"error","code":"60014","msg":"Requests too frequent."}',
 )
-"""The section "Connect" of its WebSocket overview."""
+"""OKX's limits, from the section "Connect" of its WebSocket overview."""
 
 STAND_INS = (
     StandIn(

@@ -22,12 +22,12 @@ from relay.model.ranges import Range
 __all__ = ["FILE_NAME", "content_of", "indexed_names", "stem_of"]
 
 FILE_NAME = re.compile(r"(.+)-(trades|fundingrates|L2orderbook-400lv)-([\d-]+)\.(?:zip|tar\.gz)")
-_AHEAD_NS = DAY_NS // 3
+_UTC_OFFSET_NS = DAY_NS // 3
 _NAMES = {"1": "trades-%Y-%m-%d.zip", "3": "fundingrates-%Y-%m.zip", "4": "L2orderbook-400lv-%Y-%m-%d.tar.gz"}
 
 
 def stem_of(name: str, listing: SimulatedListing) -> str:
-    """Return how the names of a market's files begin. All futures of a family share their files."""
+    """Return the prefix of a market's file names. All futures of a family share their files."""
     return f"{name.rpartition('-')[0]}-futureschain" if listing.expiry else name
 
 
@@ -36,14 +36,14 @@ def indexed_names(stem: str, markets: Mapping[str, MarketSource], call: RestRequ
     times = range(
         int(call.parameters["begin"]) * MILLISECOND_NS, int(call.parameters["end"]) * MILLISECOND_NS + 1, DAY_NS
     )
-    days = (datetime.fromtimestamp((time_ns + _AHEAD_NS) // 10**9, UTC) for time_ns in times)
+    days = (datetime.fromtimestamp((time_ns + _UTC_OFFSET_NS) // 10**9, UTC) for time_ns in times)
     for file in dict.fromkeys(f"{stem}-{day.strftime(_NAMES[call.parameters['module']])}" for day in days):
         if _spans_of(file, markets, call):
             yield file
 
 
 def content_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> bytes:
-    """Return a file of markets by name. Its trades share one table, and each book is a member of its own."""
+    """Return the content of a named file. The markets' trades share one CSV table; each book is a separate member."""
     spans = _spans_of(file, markets, call)
     if not spans:
         raise RefusedCall(ABSENT)
@@ -65,7 +65,7 @@ def content_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest
 
 
 def _spans_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> dict[str, Range]:
-    """Return a file's time for each market that was listed in it."""
+    """Return the file's time range for each market that was listed during it."""
     found = FILE_NAME.fullmatch(file)
     if found is None:
         return {}
@@ -73,7 +73,7 @@ def _spans_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest)
     spans = {}
     for name, market in markets.items():
         with suppress(RefusedCall):
-            spans[name] = ended(found[3], call, market, ahead_ns=0 if found[2].startswith("L2") else _AHEAD_NS)
+            spans[name] = ended(found[3], call, market, ahead_ns=0 if found[2].startswith("L2") else _UTC_OFFSET_NS)
     return spans
 
 

@@ -28,7 +28,7 @@ def trade_row(name: str, trade: TradeTexts) -> dict[str, str]:
 
 
 class OkxRest(PlainRest):
-    """Simulates OKX's REST API. The model's amounts of a perpetual count contracts."""
+    """Simulates OKX's REST API. A perpetual's simulated amounts are served as numbers of contracts."""
 
     name = "okx"
     allowance = (20, 2)
@@ -62,13 +62,13 @@ class OkxRest(PlainRest):
         usual = {0: "51001", 429: "50011"}.get(status, "50001")
         return json_answer({"code": str(code or usual), "msg": message or "Refused", "data": []}, status=status or 200)
 
-    def _of_type(self, call: RestRequest) -> list[str]:
+    def _names_of_type(self, call: RestRequest) -> list[str]:
         wanted = call.parameters.get("instType")
         return [name for name, one in self._listed(call).items() if wanted == _type_of(one.listing)]
 
     def _instruments(self, call: RestRequest) -> RestResponse:
         rows = []
-        for name in self._of_type(call):
+        for name in self._names_of_type(call):
             own = self._markets[name].listing
             price, amount = steps_of(own)
             row = {"instId": name, "instType": call.parameters["instType"], "state": "live", "tickSz": price}
@@ -94,7 +94,7 @@ class OkxRest(PlainRest):
 
     def _tickers(self, call: RestRequest) -> RestResponse:
         rows = []
-        for name in self._of_type(call):
+        for name in self._names_of_type(call):
             source = self._markets[name]
             day = self._day(source, call)
             row = {"instId": name, "instType": call.parameters["instType"], "ts": str(day.start_ms), "last": day.close}
@@ -131,15 +131,19 @@ class OkxRest(PlainRest):
         query = call.parameters
         suffix = "futureschain" if query.get("instType") == "FUTURES" else query.get("instType")
         stem = query.get("instIdList") or f"{query.get('instFamilyList')}-{suffix}"
-        names = indexed_names(stem, self._sharing(stem, call), call)
+        names = indexed_names(stem, self._markets_with_stem(stem, call), call)
         files = [{"filename": one, "url": f"http://{call.headers['host']}/{self.name}/cdn/{one}"} for one in names]
         return _answer([{"dateAggrType": query.get("dateAggrType"), "details": [{"groupDetails": files}]}])
 
     def _file(self, call: RestRequest) -> RestResponse:
         found = FILE_NAME.fullmatch(call.parts["file"])
-        return ABSENT if found is None else file_answer(content_of(found[0], self._sharing(found[1], call), call))
+        return (
+            ABSENT
+            if found is None
+            else file_answer(content_of(found[0], self._markets_with_stem(found[1], call), call))
+        )
 
-    def _sharing(self, stem: str, call: RestRequest) -> dict[str, MarketSource]:
+    def _markets_with_stem(self, stem: str, call: RestRequest) -> dict[str, MarketSource]:
         """Return by name the markets whose files begin with a stem."""
         return {name: one for name, one in self._listed(call).items() if stem_of(name, one.listing) == stem}
 

@@ -60,7 +60,7 @@ class OkxSession(ChannelSession):
         return answers
 
     def _has_side_channel(self, channel: str, argument: Mapping[str, object]) -> bool:
-        """Return whether a channel exists that needs no subscription of its own here."""
+        """Return whether this is a valid liquidation, index, open interest or funding channel."""
         contracts = {name: feed.source.listing for name, feed in self._feeds.items() if feed.source.listing.settle}
         name = str(argument.get("instId"))
         match channel:
@@ -80,7 +80,7 @@ class OkxSession(ChannelSession):
         return [msgspec.json.encode(head | {"data": [row]}) for row in rows]
 
     def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002 - the port's signature
-        """Announce an upgrade."""
+        """Return OKX's notice that the connection will be closed for a service upgrade."""
         notice = {"event": "notice", "code": "64008", "msg": "The connection will soon be closed."}
         return [msgspec.json.encode(notice)] if kind == "shutdown" else ()
 

@@ -1,4 +1,4 @@
-"""Emits the bars of an archive's files, which the importer's reader reads."""
+"""Emits the bars of an archive's files, parsed by the same code as ``relay import``."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ _PRICES = ("open", "high", "low", "close")
 _SUMS = ("volume", "quote_volume", "buy_volume", "trades")
 _ROWS_MAX = 500_000
 _ROWS_AT_ONCE = 1_000
-"""Converting them holds the GIL, for which live ticks wait."""
-_USUAL_NUMBER = pa.decimal128(38, 8)
+"""Rows are converted in batches of this size, because conversion holds the GIL and delays live ticks."""
+_EIGHT_DECIMALS = pa.decimal128(38, 8)
 
 
 class BarFiles:
-    """A :class:`~ingestors.exchanges.past.files.source.FileReader`. A bar proves its own period, and nothing else."""
+    """The ``FileReader`` for bars. Only the periods that have a bar are recorded as complete."""
 
     def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
         self._task = task
@@ -63,7 +63,7 @@ def read_bars(path: Path, ticker: Ticker, period_seconds: int) -> tuple[list[Fet
     """Return a file's bars by time, each once, and how many were left out, by reason.
 
     Raises:
-        ArchiveError, SettingsError: it is damaged.
+        ArchiveError, SettingsError: the file is damaged.
     """
     file = MarketFile(path, ticker, ReadOptions(kind="ohlc", volume_unit="base"), skip_bad_rows=True)
     parts = [ROW_COLUMNS["bars"].empty_table()]
@@ -73,7 +73,7 @@ def read_bars(path: Path, ticker: Ticker, period_seconds: int) -> tuple[list[Fet
             raise ArchiveError(f"expected at most {_ROWS_MAX:,} candles in a file")
     unique, clashes = unique_bars(pa.concat_tables(parts))
     on_grid = unique.filter(grid_offsets(unique["time"], period_seconds) == 0)
-    # The reader takes a column that is 0 in every row for an absent one, but these files always have it.
+    # Restore all-zero columns: the reader treats them as absent, but these files always have them.
     whole = on_grid.select(["time", *_PRICES, *_SUMS])
     for name in _SUMS:
         if whole[name].null_count == len(whole):
@@ -81,10 +81,10 @@ def read_bars(path: Path, ticker: Ticker, period_seconds: int) -> tuple[list[Fet
     whole = whole.drop_null()
     left_out = Counter({OFF_GRID: len(unique) - len(on_grid), "bars that contradict each other": len(clashes)})
     left_out["bars with an empty cell"] = len(on_grid) - len(whole)
-    return [bar for part in whole.to_batches(_ROWS_AT_ONCE) for bar in _fetched(part)], file.skipped + left_out
+    return [bar for part in whole.to_batches(_ROWS_AT_ONCE) for bar in _to_fetched_bars(part)], file.skipped + left_out
 
 
-def _fetched(rows: pa.RecordBatch) -> Iterator[FetchedBar]:
+def _to_fetched_bars(rows: pa.RecordBatch) -> Iterator[FetchedBar]:
     prices = [_numbers(rows[name]) for name in _PRICES]
     volumes, values, bought = (_numbers(rows[name]) for name in _SUMS[:-1])
     sold = map(EXACT.subtract, volumes, bought)
@@ -93,7 +93,7 @@ def _fetched(rows: pa.RecordBatch) -> Iterator[FetchedBar]:
 
 
 def _numbers(column: pa.Array) -> list[Decimal]:
-    # With all 18 places, the prices of a batch would not fit one scale.
+    # Reduce to 8 decimals if possible: with all 18, the prices of a batch would not fit one integer scale.
     with suppress(pa.ArrowInvalid):
-        column = column.cast(_USUAL_NUMBER)
+        column = column.cast(_EIGHT_DECIMALS)
     return list(map(Decimal, column.cast(pa.string()).to_numpy(zero_copy_only=False)))

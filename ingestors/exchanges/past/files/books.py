@@ -21,23 +21,23 @@ from relay.model.ranges import Range
 __all__ = ["BookFiles"]
 
 _LINES_AT_ONCE = 100
-"""About a millisecond's work, after which live ticks get their turn. A thread would hold the GIL for longer."""
+"""Lines applied before yielding to live ticks: about 1 ms of work. A thread would hold the GIL for longer."""
 
 
 class BookFiles:
-    """A :class:`~ingestors.exchanges.past.files.source.FileReader`."""
+    """The :class:`~ingestors.exchanges.past.files.source.FileReader` for books."""
 
     def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
         self._task = task
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - rows prove the time
-        """Follow the book from the file's start to the last wanted time. A truncated file's start is kept."""
+        """Replay the book from the file's start to the last wanted time. A truncated file is used up to the damage."""
         listing = self._task.listing
         records = BookRecords(str(listing.ticker), wanted)
         try:
             content = await asyncio.to_thread(book_content, path, listing.ticker, symbol=listing.exchange_id)
             book = BookMessages(content, listing.ticker, records.add, symbol=listing.exchange_id)
-            # Damaged bytes may still unpack to valid lines, and stored rows never change. So the checksum comes first.
+            # Verify the checksum first, because damaged bytes may unpack to valid lines, and stored rows never change.
             with suppress(EOFError):
                 await asyncio.to_thread(content.verify)
         except UNPACKING_ERRORS as error:
@@ -46,7 +46,7 @@ class BookFiles:
             if listing.expires_ns is None:
                 raise
             return Counter({"days with only other futures of the family": 1})
-        damage = await self._follow(content, book, records, wanted[-1].end_ns + CROSSED_NS)
+        damage = await self._replay(content, book, records, wanted[-1].end_ns + CROSSED_NS)
         book.end()
         for record in records.finish():
             await self._task.emit(record)
@@ -57,7 +57,7 @@ class BookFiles:
     async def finish(self) -> None:
         """Do nothing: each file is independent."""
 
-    async def _follow(self, content: FileContent, book: BookMessages, records: BookRecords, until_ns: int) -> str:
+    async def _replay(self, content: FileContent, book: BookMessages, records: BookRecords, until_ns: int) -> str:
         with content.open() as text:
             blocks = line_blocks(text)
             while book.time_ns < until_ns:

@@ -31,7 +31,7 @@ _FILE_BYTES_MAX = 32 * 2**30
 _CHUNK_BYTES = 2**20
 _TRIES = 3
 _FIRST_BYTES = {"Range": "bytes=0-255"}
-_KEPT_SECONDS = 600
+_CACHE_SECONDS = 600
 _ABANDONED_SECONDS = 86_400
 
 
@@ -45,10 +45,10 @@ def name_of(url: str) -> str:
 
 
 class Download:
-    """A file in a folder of its own, which is removed when nobody holds this object any more.
+    """A downloaded file in a temporary folder, which is deleted when this object is garbage-collected.
 
     Attributes:
-        version: its ``ETag``; empty if the host sends none.
+        version: the file's ``ETag``; empty if the host sends none.
     """
 
     def __init__(self, url: str, parent: Path) -> None:
@@ -80,17 +80,17 @@ class Downloads:
         self._counters = counters
         self._transport = transport
         self._has_checksums = has_checksums
-        self._kept: Download | None = None
+        self._cached: Download | None = None
 
     async def get(self, url: str) -> Download:
-        """Return a whole file.
+        """Download a whole file, unless it is the cached one.
 
         Raises:
-            ArchiveError: it is absent or damaged.
-            PeerError: the host or the disk has failed, which may pass.
+            ArchiveError: the file is absent or damaged.
+            PeerError: the host or the disk has failed, perhaps temporarily.
         """
-        if self._kept is not None and self._kept.url == url:
-            return self._kept
+        if self._cached is not None and self._cached.url == url:
+            return self._cached
         try:
             await asyncio.to_thread(self._prepare_folder)
             download = Download(url, self._folder)
@@ -102,14 +102,14 @@ class Downloads:
             text = f"cannot keep {name_of(url)} in {self._folder}: {error}; make room there"
             raise PeerError(text, code=ErrorCode.STORAGE) from error
         self._counters.add("archive.files")
-        self._kept = download
-        asyncio.get_running_loop().call_later(_KEPT_SECONDS, self.forget, url)
+        self._cached = download
+        asyncio.get_running_loop().call_later(_CACHE_SECONDS, self.forget, url)
         return download
 
     def forget(self, url: str) -> None:
         """Drop a file from the cache, so that it is downloaded again."""
-        if self._kept is not None and self._kept.url == url:
-            self._kept = None
+        if self._cached is not None and self._cached.url == url:
+            self._cached = None
 
     def on_damaged(self, url: str) -> None:
         """Count a file that could not be read."""
@@ -135,7 +135,7 @@ class Downloads:
 
     def _client(self, url: str) -> httpx.AsyncClient:
         transport = self._transport or transport_for(url, self._proxy_url)
-        # Positions in a file must be those of the bytes that are sent.
+        # Disable compression in transit, so that byte ranges match positions in the file.
         headers = {"User-Agent": USER_AGENT, "Accept-Encoding": "identity"}
         return httpx.AsyncClient(transport=transport, timeout=30, headers=headers)
 
@@ -143,7 +143,7 @@ class Downloads:
         return PeerError(describe_failure(error, url, proxy_for(url, self._proxy_url)), code=ErrorCode.UNAVAILABLE)
 
     def _prepare_folder(self) -> None:
-        """Remove what a killed process has left."""
+        """Create the download folder, and delete old downloads that a killed process has left in it."""
         self._folder.mkdir(parents=True, exist_ok=True)
         for folder in self._folder.iterdir():
             with suppress(OSError):

@@ -1,4 +1,4 @@
-"""Emits the funding, open interest and price candles of an archive's files, which the importer's reader reads."""
+"""Emits the funding, open interest and price candles of archive files, parsed by the same code as ``relay import``."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _RECORD_ROWS_MAX = 2_000
 
 
 class _GridFiles:
-    """A :class:`~ingestors.exchanges.past.files.source.FileReader`. A row proves its own step, and nothing else."""
+    """The ``FileReader`` for rows at fixed intervals. Only the intervals that have a row are recorded as complete."""
 
     kind: ClassVar[Kind]
 
@@ -49,25 +49,25 @@ class _GridFiles:
 
 
 class OpenInterestFiles(_GridFiles):
-    """A sample is stored at the time of its state, also where its label is earlier."""
+    """Reads open interest. A sample is stored at the time that it describes, even if the file labels it earlier."""
 
     kind = OPEN_INTEREST
 
 
 class MarkFiles(_GridFiles):
-    """Minutes of the mark price."""
+    """Reads one-minute candles of the mark price."""
 
     kind = MARK
 
 
 class IndexFiles(_GridFiles):
-    """Minutes of the index."""
+    """Reads one-minute candles of the index price."""
 
     kind = INDEX
 
 
 class FundingFiles:
-    """A :class:`~ingestors.exchanges.past.files.source.FileReader`. Only its neighbors prove a settlement's time."""
+    """The ``FileReader`` for funding. Completeness is derived from neighboring settlements, across files."""
 
     def __init__(self, task: PastTask, ranges: Sequence[Range]) -> None:
         self._task = task
@@ -76,7 +76,7 @@ class FundingFiles:
         self._stated_ns: dict[int, int] = {}
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - see finish
-        """Keep the settlements, which are few."""
+        """Collect a file's settlements in memory, for :meth:`finish` to emit. There are few of them."""
         messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, FUNDING)
         self._listed += [Settlement(one.timestamp, Decimal(one.rate), one.is_special) for one in messages]
         self._stated_ns |= {one.timestamp: one.interval_seconds * SECOND_NS for one in messages if not one.is_special}

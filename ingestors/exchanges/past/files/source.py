@@ -33,46 +33,48 @@ __all__ = ["NEIGHBORS_NS", "FileReader", "FileSource", "SwitchedOff", "days_of",
 
 _LOG = structlog.get_logger(__name__)
 NEIGHBORS_NS = 600 * SECOND_NS, 600 * SECOND_NS
-"""The reach of files of numbered trades. A range's edge is proved by the first trade outside it."""
-_PATIENCE_NS = 7 * DAY_NS
+"""The ``reach_ns`` for files of numbered trades: proving a range complete needs the nearest trade outside it."""
+_OVERDUE_MAX_NS = 7 * DAY_NS
 """A file that is this long overdue is no longer expected."""
 _ABSENT_MAX = 45
 """This many absent files before the oldest existing one show that the market was not listed yet."""
 _PROBES_MAX = 48
-"""An unlisted ticker may be a typo, which must not cost a request for every day of a long range."""
+"""The most files probed for an unlisted ticker, so that a typo does not cost a request for every day of a range."""
 
 
 class FileReader(Protocol):
-    """Emits the wanted rows of one attempt's files. Its class is called with the task and the wanted ranges."""
+    """Emits the wanted rows of one attempt's files. Its constructor gets the task and the wanted ranges."""
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:
         """Read a file that should hold a span, and return what was left out of it, by reason.
 
         Raises:
-            ArchiveError, SettingsError: it is damaged.
+            ArchiveError, SettingsError: the file is damaged.
         """
 
     async def finish(self) -> None:
-        """Emit what only the files together prove."""
+        """Emit the rows and spans that can be determined only after all files are read."""
 
 
 @dataclass(frozen=True, slots=True)
 class FileSource:
-    """A :class:`~ingestors.exchanges.past.port.PastSource`.
+    """A :class:`~ingestors.exchanges.past.port.PastSource` that reads an archive's files.
 
     Attributes:
         name: ``archive:NAME``.
-        noun: what its rows are.
+        noun: the word for the rows in messages, such as "trades".
         reader: ``module:class`` of its :class:`FileReader` in this package. It is loaded on a thread, because pyarrow
             takes a third of a second and this loop carries the live ticks.
-        files: returns those that touch a range, ascending, whether they exist or not.
+        files: returns the files that overlap a range, ascending, whether they exist or not.
         locate: returns the URL of a file, if ``files`` only names it; raises ``AbsentFileError``.
         first_ns: the archive has nothing older.
         delay_ns: how long after its end a file usually appears.
-        reach_ns: how far from its own time a file may still have wanted rows, or the neighbors that prove them.
-        is_newest_first: its reader takes the files in that order.
-        api_ns: how far back a later source reaches. There a file is taken only if ``worth_ns`` of it are wanted.
-        is_noted: what a file proves depends on no other file, so one that was read in vain is not downloaded again.
+        reach_ns: how far before and after its own time range a file is needed, for rows or to prove completeness.
+        is_newest_first: whether the files are read from the newest to the oldest.
+        api_ns: how far back the next source, an API, reaches. Within that time, a file is downloaded only if at least
+            ``worth_ns`` of it are wanted.
+        is_noted: remember the ranges that a file did not fill, so that it is not downloaded again for them. Valid only
+            if each file is independent of the others.
     """
 
     name: str
@@ -92,23 +94,23 @@ class FileSource:
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
         """Plan which files to read. The number of rows is not known until they are read."""
-        enough_ns = 2**63 if self.api_ns else ranges[-1].end_ns + 32 * DAY_NS + _PATIENCE_NS
+        enough_ns = 2**63 if self.api_ns else ranges[-1].end_ns + 32 * DAY_NS + _OVERDUE_MAX_NS
         now_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=enough_ns))
         before_ns, after_ns = self.reach_ns
         start_ns = max(self.first_ns, ranges[0].start_ns - after_ns)
         hull = Range(start_ns, min(now_ns + 1, ranges[-1].end_ns + before_ns))
-        touched = [file for file in self.files(task, hull) if self._wanted_of(file, ranges)] if hull else []
+        touched = [file for file in self.files(task, hull) if self._ranges_needing(file, ranges)] if hull else []
         ended = [file for file in touched if file.span.end_ns <= now_ns]
-        worthy = [file for file in ended if self._is_worth(file, ranges, now_ns)]
+        worthy = [file for file in ended if self._is_worth_downloading(file, ranges, now_ns)]
         served = union(part for file in worthy for part in intersect(file.span, ranges))
-        # Also take the files that only hold the neighbors of wanted rows.
-        taken = [file for file in ended if not self.api_ns or self._wanted_of(file, served)]
+        # Also read the files that hold only the neighbors of wanted rows.
+        taken = [file for file in ended if not self.api_ns or self._ranges_needing(file, served)]
         cost = f"{self.noun} from {task.exchange.name}, in {counted(len(taken), 'archive file')}"
         fetch = _Fetch(self, task, served if self.api_ns else ranges, now_ns)
         return PastPlan(served, 0, cost, partial(fetch.run, taken, [one for one in touched if one not in ended]))
 
     async def for_unlisted(self, task: PastTask, ranges: Sequence[Range]) -> FileSource | None:
-        """See :class:`~ingestors.exchanges.past.port.ArchiveSource`. Some files of the ranges are asked for."""
+        """Return this source for an unlisted market if a probe of some files finds one, otherwise None."""
         end_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=ranges[-1].end_ns))
         end_ns = min(end_ns, ranges[-1].end_ns, task.listing.expires_ns or end_ns)
         hull = Range(max(self.first_ns, ranges[0].start_ns), end_ns)
@@ -127,7 +129,7 @@ class FileSource:
         """Ask for the first bytes of a file that should exist, and return its name.
 
         Raises:
-            PeerError: it is absent, is no archive, or the host has failed.
+            PeerError: the file is absent or is neither zip nor gzip, or the host has failed.
         """
         due_ns = now_ns - self.delay_ns - DAY_NS
         file = [one for one in self.files(task, Range(due_ns - 62 * DAY_NS, due_ns)) if one.span.end_ns <= due_ns][-1]
@@ -146,13 +148,13 @@ class FileSource:
         return file.path if self.locate is None else await self.locate(task, file)
 
     def reach_of(self, file: ArchiveFile) -> Range:
-        """Return the time for which a file may be needed."""
+        """Return a file's time range, widened by ``reach_ns``."""
         return Range(file.span.start_ns - self.reach_ns[0], file.span.end_ns + self.reach_ns[1])
 
-    def _wanted_of(self, file: ArchiveFile, ranges: Sequence[Range]) -> list[Range]:
+    def _ranges_needing(self, file: ArchiveFile, ranges: Sequence[Range]) -> list[Range]:
         return intersect(self.reach_of(file), ranges)
 
-    def _is_worth(self, file: ArchiveFile, ranges: Sequence[Range], now_ns: int) -> bool:
+    def _is_worth_downloading(self, file: ArchiveFile, ranges: Sequence[Range], now_ns: int) -> bool:
         if not self.api_ns or file.span.start_ns < now_ns - self.api_ns:
             return True
         return sum(one.end_ns - one.start_ns for one in intersect(file.span, ranges)) >= self.worth_ns
@@ -174,7 +176,7 @@ class _Fetch:
     async def run(self, files: Sequence[ArchiveFile], unfinished: Sequence[ArchiveFile]) -> Lack | None:
         if files:
             await self._read_all(files)
-        return self._lack(unfinished)
+        return self._explain_missing(unfinished)
 
     async def _read_all(self, files: Sequence[ArchiveFile]) -> None:
         source = self._source
@@ -192,7 +194,7 @@ class _Fetch:
         await reader.finish()
 
     async def _read(self, reader: FileReader, file: ArchiveFile) -> bool:
-        """Return False if the archive has neither the file nor its parts."""
+        """Read a file or, if it is absent, its ``parts``. Return False if the archive has neither."""
         source = self._source
         wanted = intersect(source.reach_of(file), self._missing)
         if not wanted:
@@ -201,7 +203,7 @@ class _Fetch:
         url = file.path
         try:
             url = await source.url_of(self._task, file)
-            await self._take(reader, file, url, wanted)
+            await self._download_and_read(reader, file, url, wanted)
         except AbsentFileError:
             if any([await self._read(reader, part) for part in file.parts]):
                 return True
@@ -214,10 +216,12 @@ class _Fetch:
             self._damaged.append((file, f"has a damaged file {name} ({reason})"))
         return True
 
-    async def _take(self, reader: FileReader, file: ArchiveFile, url: str, wanted: Sequence[Range]) -> None:
+    async def _download_and_read(
+        self, reader: FileReader, file: ArchiveFile, url: str, wanted: Sequence[Range]
+    ) -> None:
         source = self._source
         notes = source.downloads.unproved
-        # One file may hold several markets.
+        # The key includes the ticker, because one file may hold several markets.
         key = f"{urlsplit(url).path} {self._task.listing.ticker}"
         version = await asyncio.to_thread(notes.version_lacking, key, wanted)
         if version and version == await source.downloads.version_of(url):
@@ -238,17 +242,17 @@ class _Fetch:
         self._missing = [part for within in self._missing for part in subtract(within, covered)]
         await self._emit(record)
 
-    def _lack(self, unfinished: Sequence[ArchiveFile]) -> Lack | None:
+    def _explain_missing(self, unfinished: Sequence[ArchiveFile]) -> Lack | None:
         source = self._source
         archive = f"{self._task.exchange.name}'s archive"
-        damaged = self._relevant(self._damaged)
-        absent = self._relevant(self._absent)
+        damaged = self._faults_in_missing_time(self._damaged)
+        absent = self._faults_in_missing_time(self._absent)
         faults = [*damaged, *absent]
         left_out = ", ".join(f"{count:,} {reason}" for reason, count in self._left_out.items())
         flaws = f"; its files have {left_out}" if left_out else ""
-        awaited = [*unfinished, *(file for file, _ in faults)]
-        due = [file.span.end_ns + source.delay_ns for file in awaited]
-        expected_ns = min((one for one in due if one > self._now_ns - _PATIENCE_NS), default=0)
+        pending = [*unfinished, *(file for file, _ in faults)]
+        due = [file.span.end_ns + source.delay_ns for file in pending]
+        expected_ns = min((one for one in due if one > self._now_ns - _OVERDUE_MAX_NS), default=0)
         if faults:
             named = [*damaged[-1:], *absent[-1:]]
             others = len({file.span for file, _ in faults} - {file.span for file, _ in named})
@@ -267,7 +271,7 @@ class _Fetch:
             ErrorCode.NO_DATA, f"{archive} does not prove the {source.noun} of {describe(self._missing)}{flaws}"
         )
 
-    def _relevant(self, faults: Sequence[tuple[ArchiveFile, str]]) -> list[tuple[ArchiveFile, str]]:
+    def _faults_in_missing_time(self, faults: Sequence[tuple[ArchiveFile, str]]) -> list[tuple[ArchiveFile, str]]:
         return [(file, text) for file, text in faults if intersect(self._source.reach_of(file), self._missing)]
 
 

@@ -1,4 +1,4 @@
-"""Emits the trades of an archive's files, which the importer's reader reads and puts in order."""
+"""Emits the trades of an archive's files, parsed and sorted by the same code as ``relay import``."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ _COLUMNS = ["time", "id", "price", "amount", "taker_buy", "order", "exchange_tra
 class UnnumberedTradeFiles:
     """A :class:`~ingestors.exchanges.past.files.source.FileReader` for trades without consecutive ids.
 
-    Such a file cannot reveal a hole. It counts as covering its day if it is whole, has no bad row and stays in that
-    day.
+    Without consecutive ids, missing trades cannot be detected. So a day is recorded as complete if its file is intact,
+    has no bad row and has no trade of another day.
     """
 
     def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
@@ -52,7 +52,7 @@ class UnnumberedTradeFiles:
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:
         """Emit a file's wanted trades, with times cut to the millisecond as on the exchange's socket."""
         from_ns = span.start_ns
-        async for rows in _on_thread(_in_order(path, self._task.listing, span)):
+        async for rows in _on_thread(_sorted_trades(path, self._task.listing, span)):
             trades = cut_to_milliseconds(rows)
             until_ns = trades["time"][-1].as_py() + MILLISECOND_NS
             await self._emit(trades, intersect(Range(from_ns, until_ns), wanted))
@@ -81,9 +81,9 @@ class UnnumberedTradeFiles:
 
 
 class NumberedTradeFiles:
-    """A :class:`~ingestors.exchanges.past.files.source.FileReader` that takes the oldest file first.
+    """The ``FileReader`` for trades with consecutive ids. It must be given the oldest file first.
 
-    Only consecutive ids prove anything, so the time after one file's last trade is proved by the next file.
+    Only consecutive ids prove completeness, so the time after a file's last trade is proved by the next file.
     """
 
     def __init__(self, task: PastTask, ranges: Sequence[Range]) -> None:
@@ -91,11 +91,11 @@ class NumberedTradeFiles:
         self._walks = [TradeWalk(within, 0, INT64_MAX, quiet_until_ns=0, is_start_proved=False) for within in ranges]
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - ids prove the time
-        """Emit a file's trades. A repeated trade is taken once, and an id that two trades share is left out."""
+        """Emit a file's trades without duplicates. An id that two different trades share is left out."""
         try:
-            async for rows in _on_thread(_in_order(path, self._task.listing)):
+            async for rows in _on_thread(_sorted_trades(path, self._task.listing)):
                 for run in await asyncio.to_thread(_sorted_runs, rows, self._task.listing):
-                    await self._take(run)
+                    await self._emit_run(run)
                 if not self._walks:
                     break
         except OtherMarketError:
@@ -107,7 +107,7 @@ class NumberedTradeFiles:
     async def finish(self) -> None:
         """Do nothing: the time after the last trade stays unproved."""
 
-    async def _take(self, run: TradeColumns) -> None:
+    async def _emit_run(self, run: TradeColumns) -> None:
         for walk in self._walks:
             records = list(walk.take(run))
             if walk.is_done:
@@ -118,24 +118,26 @@ class NumberedTradeFiles:
 
 
 def runs_in_file_order(path: Path, listing: Listing, columns: str) -> Iterator[list[TradeColumns]]:
-    """Yield the runs of each block of a file that is too large to sort. Bad rows are left out, and so end a run.
+    """Yield the runs of consecutive ids in each block of a file that is too large to sort. A bad row ends a run.
 
     Args:
-        columns: the role of each, as ``--columns`` takes them.
+        columns: the role of each column, in the syntax of ``--columns``.
 
     Raises:
-        ArchiveError, SettingsError: it is damaged.
+        ArchiveError, SettingsError: the file is damaged.
     """
     options = ReadOptions(kind="tick", columns=columns, volume_unit="base")
     for rows in MarketFile(path, listing.ticker, options, skip_bad_rows=True).batches():
-        yield _runs(rows.filter(rows["taker_buy"].is_valid()) if rows["taker_buy"].null_count else rows, listing)
+        yield _consecutive_runs(
+            rows.filter(rows["taker_buy"].is_valid()) if rows["taker_buy"].null_count else rows, listing
+        )
 
 
 def _sorted_runs(rows: pa.Table, listing: Listing) -> list[TradeColumns]:
-    return _runs(rows if rows["id"].null_count else unique_trades(rows)[0], listing)
+    return _consecutive_runs(rows if rows["id"].null_count else unique_trades(rows)[0], listing)
 
 
-def _runs(rows: pa.Table, listing: Listing) -> list[TradeColumns]:
+def _consecutive_runs(rows: pa.Table, listing: Listing) -> list[TradeColumns]:
     if rows["id"].null_count:
         raise ArchiveError("expected an id for each trade")
     numbers = rows["id"].to_numpy()
@@ -150,7 +152,7 @@ async def _on_thread(chunks: Iterator[pa.Table]) -> AsyncIterator[pa.Table]:
         yield chunk
 
 
-def _in_order(path: Path, listing: Listing, span: Range | None = None) -> Iterator[pa.Table]:
+def _sorted_trades(path: Path, listing: Listing, span: Range | None = None) -> Iterator[pa.Table]:
     """Yield a file's trades by time, after all are checked and buffered on disk. No second is split between tables.
 
     Raises:

@@ -1,6 +1,7 @@
 """Records on disk which time ranges a file turned out not to cover.
 
-The manager forgets its lost holes at a restart. Without these notes, each hole's file would be downloaded again.
+At a restart, the manager forgets which holes could not be filled. Without these notes, each such hole's file would be
+downloaded again.
 """
 
 from __future__ import annotations
@@ -24,19 +25,19 @@ class _Note(msgspec.Struct):
 
 
 class UnprovedNotes:
-    """Keeps one small note for each such archive file. A lost or damaged note only costs a download."""
+    """Stores for each archive file the ranges that it did not fill. A lost or damaged note only costs a download."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     def version_lacking(self, name: str, wanted: Sequence[Range]) -> str:
-        """Return the version of a file that proves none of the wanted time; empty if none is known."""
+        """Return the ``ETag`` of a file that is known to fill none of the wanted ranges; otherwise an empty string."""
         note = self._read(name)
         lacking = [Range(*one) for one in note.ranges]
         return "" if any(subtract(one, lacking) for one in wanted) else note.version
 
     def add(self, name: str, version: str, unproved: Sequence[Range]) -> None:
-        """Note what a version of a file does not prove."""
+        """Record the ranges that a version of a file did not prove complete."""
         before = self._read(name)
         kept = [Range(*one) for one in before.ranges] if before.version == version else []
         note = _Note(version, [(one.start_ns, one.end_ns) for one in union([*kept, *unproved])])
@@ -51,5 +52,8 @@ class UnprovedNotes:
             return _Note("", [])
 
     def _path_of(self, name: str) -> Path:
-        """Return a note's path. It depends on the release, since another may get more out of the same file."""
+        """Return a note's path.
+
+        It depends on the release, since another release may read more rows from the same file.
+        """
         return self._folder / f"{hashlib.sha256(f'{__version__} {name}'.encode()).hexdigest()[:32]}.json"

@@ -33,7 +33,7 @@ async def watching(name, answer):
     context = AdapterContext(config, system_clock(), lambda _: 0, Counters())
     adapter, events = open_ccxt(name, context), []
     stream = CcxtStream(context, adapter)
-    prepared = stream._prepared
+    prepared = stream._configure_client
     # Nado's ids are numbers.
     market = MARKET | {"id": "17"} if name == "NADO" else MARKET
 
@@ -41,7 +41,7 @@ async def watching(name, answer):
         client.set_markets([client.safe_market_structure(market)])
         return prepared(client)
 
-    stream._prepared = with_market
+    stream._configure_client = with_market
     stream.add(adapter._listing(market), events.append)
     try:
         yield stream, events

@@ -61,7 +61,7 @@ class CoinbaseAdvancedRest:
         }
 
     def admit(self, call: RestRequest) -> RestResponse | None:
-        """Take a token; 429 without Retry-After when there is none."""
+        """Apply the rate limit: return 429, without Retry-After, if the token bucket is empty."""
         return None if self._bucket.take(wall_ns=call.wall_ns) else self.failure(429)
 
     def headers(self) -> Mapping[str, str]:
@@ -180,11 +180,12 @@ def _candle_entry(row: Candle, listing: SimulatedListing) -> dict[str, str]:
 def _trade_entry(trade: SimulatedTrade, listing: SimulatedListing) -> dict[str, str]:
     return {
         "trade_id": str(trade.trade_id),
-        "product_id": (listing.alias_of or listing.symbol).replace("/", "-"),  # one feed answers for both names
+        # an alias's trades carry the main product's id
+        "product_id": (listing.alias_of or listing.symbol).replace("/", "-"),
         "price": shortest_text(trade.price_units, listing.price_decimals),
         "size": shortest_text(trade.size_units, listing.size_decimals),
         "time": iso_microseconds(trade.time_ns),
-        "side": "SELL" if trade.taker_buy else "BUY",  # the maker's
+        "side": "SELL" if trade.taker_buy else "BUY",  # the maker's side
         "bid": "",
         "ask": "",
         "exchange": "coinbase",

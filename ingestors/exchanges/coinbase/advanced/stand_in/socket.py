@@ -1,6 +1,6 @@
 """Coinbase Advanced Trade WebSocket: ``market_trades`` newest first with the maker's side, ``level2``, ``heartbeats``.
 
-``sequence_num`` counts the messages of the connection, whatever they carry.
+``sequence_num`` numbers all messages of the connection, across channels.
 """
 
 from __future__ import annotations
@@ -168,7 +168,7 @@ class CoinbaseAdvancedSession(PlainSession):
 
 def _event(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> msgspec.Raw:
     listing = feed.source.listing
-    product = (listing.alias_of or listing.symbol).replace("/", "-")  # one feed answers for both names
+    product = (listing.alias_of or listing.symbol).replace("/", "-")  # an alias's trades carry the main product's id
     price = number_writer(listing.price_decimals, is_shortest=True)
     size = number_writer(listing.size_decimals, is_shortest=True)
     rows = [
