@@ -13,7 +13,7 @@ type LogRecord = (Vec<u8>, (i64, i64), (i64, i64), i64);
 type Pair = (i64, i64);
 /// `Terms` of `ingestors/feeds/lanes.py`.
 type Terms = (bool, u64, i64, bool);
-/// `QuoteStart` of `ingestors/feeds/engine/messages.py`.
+/// `QuoteStart` of `ingestors/feeds/engine/messages/`.
 type QuoteNumbers = (i64, Option<i64>, Option<i64>, i64, Option<Pair>);
 type QuoteRun = (Vec<Framed>, u64, Vec<u8>, i64, i64, Option<Pair>, Vec<Vec<u8>>);
 /// `RunState` of `relay/model/books/journal.py`.

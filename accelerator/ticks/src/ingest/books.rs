@@ -14,7 +14,7 @@ use crate::exchanges::Update;
 use crate::wire::put_text;
 
 const TOPIC: (&[u8], u8) = (b"|book", BOOK_TYPE);
-/// How far the exchange's clock may be ahead, as in `ingestors/feeds/book_driver.py`.
+/// How far the exchange's clock may be ahead, as in `ingestors/feeds/kinds/book_driver.py`.
 const AHEAD_NS_MAX: i64 = 600_000_000_000;
 
 /// Levels that Python reads while a lane changes them.

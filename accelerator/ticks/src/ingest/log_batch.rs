@@ -1,6 +1,6 @@
 //! Serialized messages in the framing of a record batch (`relay/protocol/record_batch.py`).
 
-/// The same limits as in `ingestors/feeds/log_batch.py`.
+/// The same limits as in `ingestors/feeds/kinds/log_batch.py`.
 pub(super) const MESSAGES_MAX: usize = 100;
 const BYTES_MAX: usize = 32 * 1024;
 /// A lane with so many full records declines, which makes Python drain it.

@@ -1,4 +1,4 @@
-//! The lane of a ticker's quotes. It continues a run of `ingestors/feeds/engine/messages.py`.
+//! The lane of a ticker's quotes. It continues a run of `ingestors/feeds/engine/messages/`.
 
 use super::leads::{Leads, STEP_NS};
 use super::log_batch::{Framed, LogBatch};

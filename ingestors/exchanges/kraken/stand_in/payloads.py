@@ -22,7 +22,7 @@ _MAKER_FEES = msgspec.Raw(b"[[0,0.25],[10000,0.2],[50000,0.14],[100000,0.12]]")
 def ohlc_row(row: Candle, listing: SimulatedListing) -> list[object]:
     """Return the eight columns: time, open, high, low, close, vwap, volume, count.
 
-    A recording without the average price or the count has 0 there, as Kraken itself has in bars without trades.
+    A recording without the average price has 0 there, as Kraken itself has in bars without trades.
     """
     vwap_units = row.vwap_units
     if vwap_units is None:
