@@ -107,8 +107,8 @@ def test_a_service_that_hangs_delays_no_other_and_its_event_stays_in_the_inbox(w
 
 
 def test_it_says_that_the_relay_is_gone_and_the_disk_full(hook, tmp_path, monkeypatch):
-    monkeypatch.setattr(conditions, "_PATIENCE_NS", 1)
-    monkeypatch.setattr(service, "_LOOK_EVERY_NS", 0)
+    monkeypatch.setattr(conditions, "_DOWN_AFTER_NS", 1)
+    monkeypatch.setattr(service, "_CHECK_EVERY_NS", 0)
     monkeypatch.setattr(service, "_PROBE_S", 1)
     monkeypatch.setattr(disk, "_WARN_SHARE", 2)
     nowhere = ClientSettings(request_port=free_port(), subscribe_port=free_port(), request_timeout_seconds=1)

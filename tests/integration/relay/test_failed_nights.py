@@ -34,7 +34,7 @@ def daily(tmp_path):
 
 def notice_in(folder):
     watch = VerdictWatch(folder, is_daily=False)
-    [(notice, _)] = wait_until(lambda: list(watch.look("")), what="the notice", deadline_s=300)
+    [(notice, _)] = wait_until(lambda: list(watch.poll("")), what="the notice", deadline_s=300)
     return notice.body
 
 

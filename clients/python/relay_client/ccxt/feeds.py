@@ -1,4 +1,4 @@
-"""Subscriptions whose newest rows any number of callers read, each from its own cursor."""
+"""Shared subscriptions that buffer their newest rows. Each caller reads them from its own cursor."""
 
 from __future__ import annotations
 
@@ -35,68 +35,78 @@ __all__ = ["KEPT_ROWS", "Feeds", "WatchedTopic"]
 
 KEPT_ROWS = 10_000
 _IDLE_S = 600
-_CURRENT = (FeedState.UP, FeedState.HALTED)
+_CURRENT_STATES = (FeedState.UP, FeedState.HALTED)
 
 
 class WatchedTopic:
-    """One topic. Its attributes are guarded by the condition of :class:`Feeds`.
+    """One subscribed topic and its buffered rows. The attributes are guarded by ``Feeds.changed``.
 
     Attributes:
-        news: numbered rows that came live; only the start time for a bar whose beginning the feed missed.
-        trades: the newest ones by id, also those that came late or were fetched.
-        whole_from_ns: since when ``trades`` has all of them; None until the past has been fetched.
+        live_rows: rows received live, each with its cursor number. An incomplete bar has only its start time.
+        trades: the newest trades by id, including late and fetched ones.
+        complete_from_ns: the time from which ``trades`` is complete; None until past trades have been fetched.
     """
 
     def __init__(self, topic: str, subscription: Subscription[Any]) -> None:
         self.topic = topic
         self.subscription = subscription
         self.used_s = time.monotonic()
-        self.news: deque[tuple[int, Any]] = deque(maxlen=KEPT_ROWS if "|tick" in topic or "|ohlc" in topic else 1)
+        self.live_rows: deque[tuple[int, Any]] = deque(maxlen=KEPT_ROWS if "|tick" in topic or "|ohlc" in topic else 1)
         self.trades: dict[str, list[Any]] = {}
         self.running = RunningCandles()
-        self.whole_from_ns: int | None = None
+        self.complete_from_ns: int | None = None
         self.losses = self.lag_ms = 0
         self._opened_s = self.used_s
         self._was_current = False
-        self.doubt = ""
+        self.unavailable_reason = ""
         self.error: RelayError | None = None
 
     @property
-    def is_a_state(self) -> bool:
-        """Whether it carries quotes or a contract's state."""
+    def is_state_topic(self) -> bool:
+        """Whether the topic carries quotes or a contract's state, of which only the latest value matters."""
         return self.topic.endswith(("|quote", "|derivative"))
 
-    def is_current(self, patience_s: float) -> bool:
+    def is_current(self, start_timeout_s: float) -> bool:
         """Return whether the feed is up, or False while it is still starting.
 
         Raises:
-            RetryableError: it is down or late, so its rows may be old.
+            RetryableError: the feed is down or lagging, so its rows may be stale.
         """
         states = set(self.subscription.states.values())
-        if self.error is None and not self.lag_ms and not self.doubt and states and states <= set(_CURRENT):
+        if (
+            self.error is None
+            and not self.lag_ms
+            and not self.unavailable_reason
+            and states
+            and states <= set(_CURRENT_STATES)
+        ):
             self._was_current = True
             return True
-        if self.error is None and not self._was_current and time.monotonic() < self._opened_s + patience_s:
+        if self.error is None and not self._was_current and time.monotonic() < self._opened_s + start_timeout_s:
             return False
-        reason = self.error or self.doubt or (f"{self.lag_ms} ms late" if self.lag_ms else ", ".join(sorted(states)))
+        reason = (
+            self.error
+            or self.unavailable_reason
+            or (f"{self.lag_ms} ms late" if self.lag_ms else ", ".join(sorted(states)))
+        )
         raise RetryableError(f"the feed {self.topic} is not current: {reason}")
 
-    def keep(self, rows: Iterable[list[Any]]) -> None:
+    def add_trades(self, rows: Iterable[list[Any]]) -> None:
         """Add trades, and forget the oldest."""
         self.trades.update((row[1], row) for row in rows)
         if len(self.trades) > 2 * KEPT_ROWS:
-            newest = self.newest()[-KEPT_ROWS:]
+            newest = self.sorted_trades()[-KEPT_ROWS:]
             self.trades = {row[1]: row for row in newest}
-            if self.whole_from_ns is not None:
-                self.whole_from_ns = (newest[0][0] + 1) * 1_000_000
+            if self.complete_from_ns is not None:
+                self.complete_from_ns = (newest[0][0] + 1) * 1_000_000
 
-    def newest(self) -> list[list[Any]]:
+    def sorted_trades(self) -> list[list[Any]]:
         """Return the trades, oldest first."""
         return sorted(self.trades.values(), key=_trade_order)
 
-    def is_passed(self, trade: list[Any]) -> bool:
-        """Return whether a later trade is among the news already."""
-        return bool(self.news) and _trade_order(trade) < _trade_order(self.news[-1][1])
+    def is_out_of_order(self, trade: list[Any]) -> bool:
+        """Return whether a trade is older than the last one in ``live_rows``."""
+        return bool(self.live_rows) and _trade_order(trade) < _trade_order(self.live_rows[-1][1])
 
 
 def _trade_order(row: list[Any]) -> tuple[int, int, str]:
@@ -138,13 +148,13 @@ class Feeds:
         try:
             for item in feed.subscription.items():
                 with self.changed:
-                    self._take(feed, item)
+                    self._on_item(feed, item)
                     self.changed.notify_all()
             feed.error = RetryableError("it has ended")
         except RelayError as error:
             feed.error = error
 
-    def _take(self, feed: WatchedTopic, item: Any) -> None:
+    def _on_item(self, feed: WatchedTopic, item: Any) -> None:
         if isinstance(item, Loss | Overrun | Gap | StateChanged) or (
             isinstance(item, Tick) and (item.backfill or item.repaired)
         ):
@@ -153,35 +163,35 @@ class Feeds:
             feed.running.add(item.time_ns, Decimal(item.price), Decimal(item.amount))
         if isinstance(item, Tick):
             row = trade_row(item)
-            feed.keep([row])
-            # ccxt's programs take the last trade for the newest.
-            is_late = item.backfill or (item.repaired and feed.is_passed(row))
+            feed.add_trades([row])
+            # Late trades are not passed to watchers, because ccxt programs assume that the last trade is the newest.
+            is_late = item.backfill or (item.repaired and feed.is_out_of_order(row))
             if not is_late:
-                feed.news.append((next(self._numbers), row))
+                feed.live_rows.append((next(self._numbers), row))
         elif isinstance(item, Bar):
             row = candle_row(item)
-            feed.news.append((next(self._numbers), row[:1] if item.incomplete else row))
+            feed.live_rows.append((next(self._numbers), row[:1] if item.incomplete else row))
         elif isinstance(item, Lagging | CaughtUp):
             feed.lag_ms = getattr(item, "age_ms", 0)
         elif isinstance(item, Loss | Overrun) or (
             isinstance(item, Gap) and item.state == "UNFILLABLE" and item.from_trade_id
         ):
-            feed.whole_from_ns = None
+            feed.complete_from_ns = None
             feed.losses = feed.losses + 1
         elif isinstance(item, Book):
-            feed.doubt = ""
-            feed.news.append((next(self._numbers), book_row(item)))
-        elif feed.is_a_state:
-            self._take_state(feed, item)
+            feed.unavailable_reason = ""
+            feed.live_rows.append((next(self._numbers), book_row(item)))
+        elif feed.is_state_topic:
+            self._on_state_item(feed, item)
         elif isinstance(item, BookUnavailable):
-            feed.doubt = item.reason or "the book is unavailable"
-            feed.news.clear()
+            feed.unavailable_reason = item.reason or "the book is unavailable"
+            feed.live_rows.clear()
 
-    def _take_state(self, feed: WatchedTopic, item: Any) -> None:
+    def _on_state_item(self, feed: WatchedTopic, item: Any) -> None:
         if isinstance(item, Quote):
-            feed.news.append((next(self._numbers), quote_row(item)))
+            feed.live_rows.append((next(self._numbers), quote_row(item)))
         elif isinstance(item, DerivativeTicker):
-            feed.news.append((next(self._numbers), derivative_row(item)))
-        elif isinstance(item, StateChanged) and item.state not in _CURRENT:
-            # Once the feed is back, its last value is old until a new one has come.
-            feed.news.clear()
+            feed.live_rows.append((next(self._numbers), derivative_row(item)))
+        elif isinstance(item, StateChanged) and item.state not in _CURRENT_STATES:
+            # Drop the last value, which would be stale when the feed is up again.
+            feed.live_rows.clear()

@@ -1,4 +1,4 @@
-"""Runs a program whose ccxt objects ask this process, over a loopback socket with a token."""
+"""Runs a program and serves the requests of its ccxt objects, over a loopback socket that requires a token."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ __all__ = ["Calls", "run_program"]
 
 Calls = dict[str, Counter[str]]
 """By outcome, how often each method was called."""
-_QUESTION_BYTES_MAX = 2**20
-_QUESTION_S = 10
+_REQUEST_BYTES_MAX = 2**20
+_REQUEST_TIMEOUT_S = 10
 
 
 class _Server(socketserver.ThreadingTCPServer):
@@ -38,21 +38,21 @@ class _Server(socketserver.ThreadingTCPServer):
         self.source = source
         self.token = secrets.token_hex()
         self.calls: Calls = defaultdict(Counter)
-        self.counting = threading.Lock()
+        self.calls_lock = threading.Lock()
 
 
 class _Handler(socketserver.StreamRequestHandler):
     server: _Server
-    timeout = _QUESTION_S
+    timeout = _REQUEST_TIMEOUT_S
     disable_nagle_algorithm = True
 
     def handle(self) -> None:
-        # The program may end while it waits.
+        # The program may exit before it has read the answer.
         with suppress(OSError):
-            # Other users of this machine can connect too, and must not read with this client's key.
+            # Check the token: other users of this machine can connect too, and must not read with this client's key.
             if hmac.compare_digest(self.rfile.readline(128).strip(), self.server.token.encode()):
-                question = json.loads(self.rfile.readline(_QUESTION_BYTES_MAX))
-                with self.server.counting:
+                question = json.loads(self.rfile.readline(_REQUEST_BYTES_MAX))
+                with self.server.calls_lock:
                     for outcome, method, count in question.pop("counts"):
                         self.server.calls[outcome][method] += count
                 answer = {} if question["call"] == "end" else self.server.source.answer(question)
@@ -60,14 +60,14 @@ class _Handler(socketserver.StreamRequestHandler):
 
 
 def run_program(command: Sequence[str], source: RelaySource, *, is_simulated: bool) -> tuple[int, Calls]:
-    """Run it to its end, and return its exit code and its calls."""
+    """Run a program until it exits, and return its exit code and the counts of its ccxt calls."""
     with tempfile.TemporaryDirectory(prefix="relay-run-") as folder, _Server(source) as server, ExitStack() as stack:
         shutil.copy(startup.__file__, Path(folder, "sitecustomize.py"))
         package = Path(patch.__file__).parent
         shutil.copytree(package, Path(folder, startup.PATCH_MODULE), ignore=shutil.ignore_patterns("__pycache__"))
         address = {"port": server.server_address[1], "token": server.token, "is_simulated": is_simulated}
         environment = {
-            # Otherwise freqtrade downloads Binance's archives itself, past ccxt.
+            # Without this setting, freqtrade bypasses ccxt and downloads Binance's archives itself.
             "FREQTRADE__EXCHANGE__ONLY_FROM_CCXT": "true",
             **os.environ,
             "PYTHONPATH": os.pathsep.join(filter(None, (folder, os.environ.get("PYTHONPATH")))),
@@ -82,7 +82,7 @@ def run_program(command: Sequence[str], source: RelaySource, *, is_simulated: bo
                 f"expected a program, but {command[0]!r} cannot be run: {error.strerror}; for a script, write "
                 "relay run -- python SCRIPT"
             ) from error
-        # The terminal sends Ctrl-C to the program as well, which may need the relay while it ends.
+        # Ignore Ctrl-C: the terminal also sends it to the program, which may need the relay while it shuts down.
         handlers = {signal.SIGINT: lambda *_: None, signal.SIGTERM: lambda *_: child.terminate()}
         for number, handler in handlers.items():
             stack.callback(signal.signal, number, signal.signal(number, handler))

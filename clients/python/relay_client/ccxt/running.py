@@ -1,4 +1,4 @@
-"""Running candles made from live trades, so that polling for them costs the exchange nothing."""
+"""Builds the current, unclosed candles from live trades, so that polling them sends no request to the exchange."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ __all__ = ["RunningCandles"]
 
 
 class RunningCandles:
-    """Knows a candle only if it has seen the trade before it, and every trade since."""
+    """The current candle of each period. It is available only if a trade before its start and all since were seen."""
 
     def __init__(self) -> None:
         self._candles: dict[int, list[Any] | None] = {}
         self._last_ns: int | None = None
 
     def add(self, time_ns: int, price: Decimal, amount: Decimal) -> None:
-        """Take the next trade."""
+        """Update each period's candle with the next trade."""
         if self._last_ns is not None and time_ns < self._last_ns:
             self.forget()
         for period, candle in self._candles.items():
@@ -30,11 +30,11 @@ class RunningCandles:
         self._last_ns = time_ns
 
     def forget(self) -> None:
-        """Trades may have been missed."""
+        """Discard all candles, because trades may have been missed."""
         self._candles = dict.fromkeys(self._candles)
         self._last_ns = None
 
     def get(self, period_seconds: int, start_ns: int) -> list[Any] | None:
-        """Return the candle that begins at a time, if it is known. Its period is followed from now on."""
+        """Return the candle that starts at ``start_ns``, if available. Candles of this period are built from now on."""
         candle = self._candles.setdefault(period_seconds, None)
         return [start_ns // MILLISECOND_NS, *map(float, candle[1:])] if candle and candle[0] == start_ns else None

@@ -1,4 +1,4 @@
-"""Answers the questions of an attached ccxt object, in JSON values and with the names of ccxt's errors."""
+"""Serves the requests of an attached ccxt object. Results are JSON values, and errors are named as in ccxt."""
 
 from __future__ import annotations
 
@@ -33,13 +33,16 @@ _ERRORS = {
     ErrorCode.BANNED: "DDoSProtection",
     ErrorCode.MAINTENANCE: "OnMaintenance",
 }
-_FETCH_S = 120
-"""Fetched rows pass through the log and the tables, which may take longer than ccxt's own timeout."""
+_FETCH_TIMEOUT_S = 120
+"""The timeout for fetching history. Rows pass through the log and the tables, which may exceed ccxt's timeout."""
 _START_S = 30
-_TURN_S = 1.0
+_WATCH_WAIT_S = 1.0
 _POLL_S = 0.1
-_STATE_S = 3
-"""Some exchanges send a first quote only when it changes. After this time the exchange is asked instead."""
+_STATE_TIMEOUT_S = 3
+"""How long to wait for a first quote or contract state before falling back to the exchange.
+
+Some exchanges send a quote only when it changes.
+"""
 _CANDLE_SETTLES_NS = 2 * MINUTE_NS
 _STATISTICS_AGE_NS = 5 * MINUTE_NS
 _MARKETS_MAX = 100_000
@@ -47,15 +50,15 @@ _POLLS_BEFORE_FEED = 3
 
 
 class RelaySource:
-    """Any number of threads may ask at once."""
+    """Serves the requests of attached ccxt objects through an SDK client. It is thread-safe."""
 
     def __init__(self, client: Client, *, accepts_simulated: bool) -> None:
         self._client = client
         self._accepts_simulated = accepts_simulated
-        # With simulated prices there is no exchange to ask instead.
-        self._state_s = _START_S if accepts_simulated else _STATE_S
+        # Wait longer with simulated prices, because there is no exchange to fall back to.
+        self._state_timeout_s = _START_S if accepts_simulated else _STATE_TIMEOUT_S
         self._feeds = Feeds(client)
-        self._served: set[str] = set()
+        self._checked_exchanges: set[str] = set()
         self._polls: Counter[str] = Counter()
 
     def answer(self, question: dict[str, Any]) -> dict[str, Any]:
@@ -93,7 +96,10 @@ class RelaySource:
             return {"error": _error_name(error), "text": str(error)}
 
     def check(self, exchange: str = "", *, timeout_s: float) -> int:
-        """Return the relay's time. Every call asks, because it may have ended or restarted as a simulation."""
+        """Check that the relay can serve ``exchange``, and return the relay's time.
+
+        This runs for every request, because the relay may have stopped or restarted with simulated prices.
+        """
         info = self._client.probe(timeout=timeout_s)
         if info.is_simulated and not self._accepts_simulated:
             raise SettingsError(
@@ -103,13 +109,13 @@ class RelaySource:
             )
         if not info.manager_available:
             raise RetryableError("the relay's manager is unavailable")
-        if exchange and exchange not in self._served:
+        if exchange and exchange not in self._checked_exchanges:
             self._client.symbols(exchange=exchange, limit=1)
-            self._served.add(exchange)
+            self._checked_exchanges.add(exchange)
         return info.server_time_ns
 
     def _ticker(self, _: int, ticker: str, market_id: str) -> str:
-        """Return the ticker of the spot market with the exchange's id. Where no market has it, the name decides."""
+        """Return the ticker of the spot market whose native symbol is ``market_id``, or else ``ticker`` itself."""
         exchange = ticker.rpartition(".")[2]
         found = self._client.symbols(exchange=exchange, text=market_id, limit=_MARKETS_MAX)
         same = [one for one in found if one.native_symbol == market_id and one.settle is None]
@@ -128,7 +134,10 @@ class RelaySource:
         *,
         skips_pauses: bool = False,
     ) -> list[Any]:
-        """With ``skips_pauses``, ``limit`` counts candles, not periods, so the newest ones may reach further back."""
+        """Return the rows of ``fetch_ohlcv``.
+
+        With ``skips_pauses``, ``limit`` counts candles instead of periods: older candles make up for a trading halt.
+        """
         running_ns = align_down_ns(now_ns, period)
         period_ns = period * SECOND_NS
         last_ns = running_ns if until is None else min(running_ns, align_down_ns(until * MILLISECOND_NS, period))
@@ -148,7 +157,7 @@ class RelaySource:
             period=period,
             limit=None if since is None else limit,
             running=is_running,
-            timeout=_FETCH_S,
+            timeout=_FETCH_TIMEOUT_S,
         )
         reach_ns = round(bars[-1].start.timestamp()) * SECOND_NS if len(bars) >= limit else running_ns
         has_hole = any(span.start_ns < reach_ns for span in bars.missing)
@@ -158,17 +167,17 @@ class RelaySource:
         if skips_pauses and since is None and 0 < len(rows) < limit and not bars.warning:
             rows[:0] = self._candles_before(now_ns, ticker, period, start_ns, limit)
         if live:
-            # It has moved while the closed ones were fetched.
+            # Read the current candle again, since it may have changed while the closed ones were fetched.
             rows[-1] = self._live_candle(ticker, period, running_ns) or live
         return rows[-limit:] if since is None else rows[:limit]
 
     def _candles_before(self, now_ns: int, ticker: str, period: int, end_ns: int, count: int) -> list[Any]:
-        """Return the candles of as many periods before a time."""
+        """Return the candles of the ``count`` periods before ``end_ns``."""
         since = (end_ns - count * period * SECOND_NS) // MILLISECOND_NS
         return self._candles(now_ns, ticker, period, since, end_ns // MILLISECOND_NS - 1, count)
 
     def _live_candle(self, ticker: str, period: int, start_ns: int) -> list[Any] | None:
-        """A program that keeps asking gets its running candles from the live trades, where they prove them."""
+        """Return the current candle from live trades, if none is missing. The feed starts only after repeated polls."""
         self._polls[ticker] += 1
         if self._polls[ticker] > _POLLS_BEFORE_FEED:
             with suppress(RelayError):
@@ -181,13 +190,13 @@ class RelaySource:
     def _trades(
         self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int, first_id: int | None = None
     ) -> list[Any]:
-        """``first_id`` is that of a trade in the millisecond ``since``; those before it are left out."""
+        """Return the rows of ``fetch_trades``. In the millisecond ``since``, ids below ``first_id`` are skipped."""
         end_ns = now_ns if until is None else min(now_ns, (until + 1) * MILLISECOND_NS)
         if since is None:
             return (
                 self._newest_trades(ticker, limit)
                 if end_ns == now_ns
-                else self._before(ticker, end_ns, limit)[0][-limit:]
+                else self._trades_before(ticker, end_ns, limit)[0][-limit:]
             )
         rows: list[Any] = []
         start_ns = max(TIME_NS_MIN, since * MILLISECOND_NS)
@@ -198,7 +207,7 @@ class RelaySource:
             rows = [row for row in same_time if int(row[1]) >= first_id][:limit]
             start_ns += MILLISECOND_NS
         while len(rows) < limit and start_ns < end_ns:
-            # Whole minutes, so that the next page finds its start stored.
+            # Fetch whole minutes, so that the start of the next page is already stored.
             stop_ns = min(align_down_ns(start_ns + step_ns, 60), end_ns)
             rows += self._stored_trades(ticker, start_ns, stop_ns, limit - len(rows))
             start_ns = stop_ns
@@ -206,30 +215,30 @@ class RelaySource:
         return rows
 
     def _newest_trades(self, ticker: str, limit: int) -> list[Any]:
-        """The past is fetched once, and the live feed keeps it current, so that polling costs the exchange nothing."""
-        feed = self._current(f"{ticker}|tick")
+        """Return the newest trades. After one fetch, the live feed updates them without requests to the exchange."""
+        feed = self._wait_until_current(f"{ticker}|tick")
         limit = min(limit, KEPT_ROWS)
         with self._feeds.changed:
-            known_ns = feed.whole_from_ns
+            known_ns = feed.complete_from_ns
             losses = feed.losses
             count = sum(row[0] * MILLISECOND_NS >= known_ns for row in feed.trades.values()) if known_ns else 0
         now_ns = self._client.probe().server_time_ns
         if known_ns is None or (count < limit and known_ns > now_ns - DAY_NS):
-            rows, known_ns = self._before(ticker, known_ns or now_ns, limit - count)
+            rows, known_ns = self._trades_before(ticker, known_ns or now_ns, limit - count)
             with self._feeds.changed:
-                feed.whole_from_ns = known_ns if feed.losses == losses else None
-                feed.keep(rows)
+                feed.complete_from_ns = known_ns if feed.losses == losses else None
+                feed.add_trades(rows)
         with self._feeds.changed:
             feed.is_current(0)
-            return [row for row in feed.newest() if row[0] >= known_ns // MILLISECOND_NS][-limit:]
+            return [row for row in feed.sorted_trades() if row[0] >= known_ns // MILLISECOND_NS][-limit:]
 
-    def _before(self, ticker: str, end_ns: int, limit: int) -> tuple[list[Any], int]:
-        """Return at least ``limit`` trades before a time, or those of a day, and the time from which they are."""
+    def _trades_before(self, ticker: str, end_ns: int, limit: int) -> tuple[list[Any], int]:
+        """Return the trades before ``end_ns`` and the start of their range: at least ``limit``, but at most a day."""
         rows: list[Any] = []
         start_ns = end_ns
         step_ns = MINUTE_NS
         while len(rows) < limit and start_ns > end_ns - DAY_NS:
-            # Whole minutes, so that several programs ask for the same ranges.
+            # Fetch whole minutes, so that several programs request the same ranges.
             first_ns = align_down_ns(max(start_ns - step_ns, end_ns - DAY_NS), 60)
             rows[:0] = self._stored_trades(ticker, first_ns, start_ns, None)
             start_ns = first_ns
@@ -238,21 +247,21 @@ class RelaySource:
 
     def _stored_trades(self, ticker: str, start_ns: int, end_ns: int, limit: int | None) -> list[Any]:
         found = self._client.ticks(
-            ticker, start=start_ns, end=end_ns, unit="ns", limit=limit, fetch=True, timeout=_FETCH_S
+            ticker, start=start_ns, end=end_ns, unit="ns", limit=limit, fetch=True, timeout=_FETCH_TIMEOUT_S
         )
         if _is_failure(found.warning) and found.missing:
             raise RetryableError(f"trades of {ticker} are missing: {found.warning}")
         return list(map(trade_row, found))
 
     def _funding(self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int) -> list[Any]:
-        """From before a listing, the first rates are looked for in ever longer ranges."""
+        """Return past funding rates. If ``since`` is before the listing, ever longer ranges are searched for them."""
         end_ns = now_ns if until is None else min(now_ns, (until + 1) * MILLISECOND_NS)
         length_ns = (limit + 1) * DAY_NS // 3
         start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MILLISECOND_NS)
         if since is None:
             newest = self._rates(ticker, start_ns, end_ns)
             if 0 < len(newest) < limit and newest[0][0] * MILLISECOND_NS < start_ns + DAY_NS:
-                # The market is older than the range, so it has paused within it.
+                # The rates begin at the range's start but are too few, so funding has paused. Read further back.
                 newest[:0] = self._rates(ticker, max(TIME_NS_MIN, start_ns - length_ns), start_ns)
             return newest[-limit:]
         rows: list[Any] = []
@@ -266,7 +275,7 @@ class RelaySource:
     def _rates(self, ticker: str, start_ns: int, end_ns: int) -> list[Any]:
         if start_ns >= end_ns:
             return []
-        found = self._client.funding(ticker, start=start_ns, end=end_ns, unit="ns", timeout=_FETCH_S)
+        found = self._client.funding(ticker, start=start_ns, end=end_ns, unit="ns", timeout=_FETCH_TIMEOUT_S)
         # The time before the first settlement, and a pause between two, are reported as NO_DATA.
         if found.missing and _is_failure(found.warning, ErrorCode.NO_DATA):
             raise RetryableError(f"funding rates of {ticker} are missing: {found.warning}")
@@ -297,16 +306,16 @@ class RelaySource:
             stop_ns = min(end_ns, start_ns + (limit - len(rows)) * period_ns)
             if needs_newest and stop_ns > settled_ns:
                 raise PeerError("the newest candles are not stored yet", code=ErrorCode.NOT_IMPLEMENTED)
-            found = read(ticker, period=period, start=start_ns, end=stop_ns, unit="ns", timeout=_FETCH_S)
+            found = read(ticker, period=period, start=start_ns, end=stop_ns, unit="ns", timeout=_FETCH_TIMEOUT_S)
             if found.missing and needs_newest:
                 raise PeerError(f"{kind} candles are missing: {found.warning}", code=ErrorCode.NOT_IMPLEMENTED)
             if found.missing and _is_failure(found.warning):
                 raise RetryableError(f"{kind} candles of {ticker} are missing: {found.warning}")
             rows += map(price_candle_row, found)
-            start_ns = stop_ns if rows else self._listed_after(now_ns, ticker, period, stop_ns, end_ns)
+            start_ns = stop_ns if rows else self._first_bar_ns(now_ns, ticker, period, stop_ns, end_ns)
         return rows
 
-    def _listed_after(self, now_ns: int, ticker: str, period: int, start_ns: int, end_ns: int) -> int:
+    def _first_bar_ns(self, now_ns: int, ticker: str, period: int, start_ns: int, end_ns: int) -> int:
         """Return the start of a market's first bar in a range, or the range's end."""
         first = self._candles(now_ns, ticker, period, start_ns // MILLISECOND_NS, end_ns // MILLISECOND_NS, 1)
         return int(first[0][0]) * MILLISECOND_NS if first else end_ns
@@ -319,12 +328,12 @@ class RelaySource:
         return {one.ticker.rpartition(".")[0]: statistics_row(one) for one in found}
 
     def _ticker_now(self, now_ns: int, ticker: str) -> dict[str, Any]:
-        """The prices come from the live feeds, and only the sums of the day may be a minute old."""
+        """Return the fields of ``fetch_ticker``. Prices are live; only the 24-hour totals may be a minute old."""
         symbol, _, exchange = ticker.rpartition(".")
         day = self._statistics(now_ns, exchange).get(symbol)
         if day is None:
             raise PeerError(f"the statistics lack {ticker}", code=ErrorCode.NOT_IMPLEMENTED)
-        # A market without a quote is left to the exchange before its trades are fetched.
+        # Fail early if the market has no quote, so that the call falls back to ccxt before trades are fetched.
         self._quote(now_ns, ticker)
         for _, _, _, price, _ in self._newest_trades(ticker, 1):
             day["last"] = day["close"] = price
@@ -336,61 +345,64 @@ class RelaySource:
         return {**day, **self._quote(now_ns, ticker), "timestamp": now_ns // MILLISECOND_NS}
 
     def _quote(self, _: int, ticker: str) -> Any:
-        return self._newest(f"{ticker}|quote", self._state_s)
+        return self._wait_for_latest_row(f"{ticker}|quote", self._state_timeout_s)
 
     def _derivative(self, _: int, ticker: str, needs: str) -> Any:
-        return self._newest(f"{ticker}|derivative", self._state_s, needs)
+        return self._wait_for_latest_row(f"{ticker}|derivative", self._state_timeout_s, needs)
 
     def _book(self, _: int, ticker: str, depth: int) -> Any:
-        return self._newest(f"{ticker}|book:{depth}", _START_S)
+        return self._wait_for_latest_row(f"{ticker}|book:{depth}", _START_S)
 
-    def _newest(self, topic: str, wait_s: float, needs: str = "timestamp") -> Any:
-        feed = self._current(topic, wait_s)
+    def _wait_for_latest_row(self, topic: str, wait_s: float, needs: str = "timestamp") -> Any:
+        feed = self._wait_until_current(topic, wait_s)
         deadline_s = time.monotonic() + wait_s
         with self._feeds.changed:
-            while not (feed.is_current(wait_s) and feed.news and feed.news[-1][1][needs] is not None):
+            while not (feed.is_current(wait_s) and feed.live_rows and feed.live_rows[-1][1][needs] is not None):
                 if time.monotonic() > deadline_s:
                     raise RetryableError(f"nothing of {topic} has come", code=ErrorCode.TIMEOUT)
                 self._feeds.changed.wait(_POLL_S)
-            return feed.news[-1][1]
+            return feed.live_rows[-1][1]
 
     def _watch(self, now_ns: int, topic: str, cursor: int | None) -> dict[str, Any]:
-        """Return a topic's rows after a cursor, and the next cursor; after a second also without rows."""
+        """Wait up to a second for a topic's rows after ``cursor``. Return them, if any, with the next cursor."""
         feed = self._feeds.get(topic, timeout_s=_START_S)
-        deadline_s = time.monotonic() + _TURN_S
+        deadline_s = time.monotonic() + _WATCH_WAIT_S
         with self._feeds.changed:
             if cursor is None:
                 # A new reader of a feed that runs already gets its current bar or book, but no old trades.
-                cursor = feed.news[-1][0] - (not topic.endswith("|tick")) if feed.news else 0
-            while not (feed.is_current(_START_S) and feed.news and feed.news[-1][0] > cursor):
+                cursor = feed.live_rows[-1][0] - (not topic.endswith("|tick")) if feed.live_rows else 0
+            while not (feed.is_current(_START_S) and feed.live_rows and feed.live_rows[-1][0] > cursor):
                 if time.monotonic() > deadline_s:
                     return {"cursor": cursor, "rows": []}
                 self._feeds.changed.wait(_POLL_S)
-            rows = [row for _, row in takewhile(lambda one: one[0] > cursor, reversed(feed.news))][::-1]
-            reached = feed.news[-1][0]
+            rows = [row for _, row in takewhile(lambda one: one[0] > cursor, reversed(feed.live_rows))][::-1]
+            reached = feed.live_rows[-1][0]
         ticker, _, period = topic.partition("|ohlc:")
         if period and any(len(row) == 1 for row in rows):
             starts = {row[0] for row in rows}
             rows = self._candles(now_ns, ticker, int(period), min(starts), None, len(starts))
         return {"cursor": reached, "rows": rows}
 
-    def _current(self, topic: str, patience_s: float = _START_S) -> WatchedTopic:
+    def _wait_until_current(self, topic: str, start_timeout_s: float = _START_S) -> WatchedTopic:
         feed = self._feeds.get(topic, timeout_s=_START_S)
         with self._feeds.changed:
-            while not feed.is_current(patience_s):
+            while not feed.is_current(start_timeout_s):
                 self._feeds.changed.wait(_POLL_S)
         return feed
 
 
 def _is_failure(warning: str, *harmless: str) -> bool:
-    """Before a listing and in the future an exchange has nothing, and ccxt returns what there is."""
+    """Return whether a warning reports a failed fetch.
+
+    Time before a listing or in the future is no failure: there ccxt also just returns the rows that exist.
+    """
     warning = warning.partition(OUTSIDE_LIFE)[0]
     codes = set(re.findall(r"(?:^|; )([A-Z_]+):", warning))
     return bool(warning) and not (codes and codes <= {ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET, *harmless})
 
 
 def _next_step(step_ns: int, count: int, limit: int) -> int:
-    """Return how much time should hold the trades that are still wanted, at the rate so far."""
+    """Return the length of the next range to fetch, estimated from the trade rate so far to reach ``limit``."""
     return int(step_ns * min(16, max(1, 1.5 * (limit - count) / max(1, count))))
 
 

@@ -23,8 +23,8 @@ ADDRESS_VARIABLE = "MARKET_RELAY_RUN"
 PATCH_MODULE = "_market_relay_ccxt"
 
 
-class _Finder:
-    """Waits for ccxt to be imported, so that programs without it start as quickly as ever."""
+class _CcxtImportHook:
+    """An import hook that patches ccxt when it is imported, so that programs without ccxt start no slower."""
 
     def __init__(self, address: dict[str, Any]) -> None:
         self._address = address
@@ -63,7 +63,7 @@ class _Finder:
         self._answer({"call": "end"})
 
     def _answer(self, question: dict[str, Any]) -> Any:
-        # The counts travel with each question, so that a program that is killed has reported most of them.
+        # Send the call counts with each request, so that most are reported even if the program is killed.
         question = question | {"counts": self._tally.take()}
         try:
             with socket.create_connection(("127.0.0.1", self._address["port"])) as link, link.makefile("rb") as lines:
@@ -73,7 +73,7 @@ class _Finder:
             return {"error": "ExchangeNotAvailable", "text": f"relay run does not answer: {error}"}
 
 
-def _run_the_environments_own() -> None:
+def _run_original_sitecustomize() -> None:
     others = [one for one in sys.path if Path(one).resolve() != Path(__file__).resolve().parent]
     if (spec := PathFinder.find_spec("sitecustomize", others)) is not None and spec.loader is not None:
         spec.loader.exec_module(importlib.import_module("importlib.util").module_from_spec(spec))
@@ -81,5 +81,5 @@ def _run_the_environments_own() -> None:
 
 if __name__ == "sitecustomize":
     with suppress(KeyError):
-        sys.meta_path.insert(0, _Finder(json.loads(os.environ[ADDRESS_VARIABLE])))
-    _run_the_environments_own()
+        sys.meta_path.insert(0, _CcxtImportHook(json.loads(os.environ[ADDRESS_VARIABLE])))
+    _run_original_sitecustomize()

@@ -65,7 +65,7 @@ def command(
         book = client.book(ticker, at=at, depth=depth, timeout=timeout, fetch=fetch)
         if at is None:
             note_simulation(client)
-    click.echo(json.dumps(book.as_dict())) if as_json else table_console().print(_shown(book))
+    click.echo(json.dumps(book.as_dict())) if as_json else table_console().print(_render_book(book))
 
 
 def _follow(client: Client, ticker: str, depth: int, timeout: int | None, *, as_json: bool) -> None:
@@ -83,10 +83,10 @@ def _follow(client: Client, ticker: str, depth: int, timeout: int | None, *, as_
             return
         with updating() as show:
             for item in items:
-                show(_shown(item))
+                show(_render_book(item))
 
 
-def _shown(book: Book | BookUnavailable) -> RenderableType:
+def _render_book(book: Book | BookUnavailable) -> RenderableType:
     from rich import box
     from rich.table import Column, Table
     from rich.text import Text

@@ -27,7 +27,7 @@ _COLUMNS_MIN = 10
 
 @dataclass(frozen=True, slots=True)
 class ChartCandle:
-    """One column: one bar, or several that share it."""
+    """One column of the chart: a single bar, or several merged bars."""
 
     open: Decimal
     high: Decimal
@@ -45,7 +45,7 @@ def draw_chart(bars: pa.Table, *, width: int, height: int) -> str:
     import pyarrow.compute as pc
 
     gutter = max(len(plain_text(price.as_py())) for price in (pc.max(bars["high"]), pc.min(bars["low"]))) + 1
-    candles = _gathered(bars, max(_COLUMNS_MIN, width - gutter))
+    candles = _merge_bars(bars, max(_COLUMNS_MIN, width - gutter))
     labels = [plain_text(max(c.high for c in candles)), plain_text(min(c.low for c in candles))]
     lines = draw_candles(candles, height=height - 1)
     edge = {0: labels[0], len(lines) - 1: labels[1]}
@@ -56,7 +56,7 @@ def draw_chart(bars: pa.Table, *, width: int, height: int) -> str:
 
 
 def draw_candles(candles: Sequence[ChartCandle], *, height: int) -> list[str]:
-    """Return lines from the top; a filled body rose, a shaded one fell."""
+    """Return the chart's lines, top first. Rising candles are filled, and falling ones shaded."""
     top = max(c.high for c in candles)
     bottom = min(c.low for c in candles)
     lines = [[" "] * len(candles) for _ in range(height)]
@@ -76,7 +76,7 @@ def _row(price: Decimal, top: Decimal, bottom: Decimal, height: int) -> int:
     return int((top - price) * (height - 1) / (top - bottom) + Decimal("0.5"))
 
 
-def _gathered(bars: pa.Table, columns: int) -> list[ChartCandle]:
+def _merge_bars(bars: pa.Table, columns: int) -> list[ChartCandle]:
     """Put neighbouring bars into one candle where there are more bars than columns."""
     import pyarrow.compute as pc
 

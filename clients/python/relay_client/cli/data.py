@@ -36,7 +36,7 @@ _GROUP = "relay.data_commands"
 
 
 class _DataGroup(SuggestingGroup):
-    """Also has the commands of the server's packages, where those are installed."""
+    """The ``relay data`` group, which also lists the subcommands of installed server packages."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted([*super().list_commands(ctx), *entry_points_of(_GROUP).names])
@@ -73,7 +73,7 @@ def list_(
         found = run(series_in_life(client._context, found), timeout)
         verdicts = _verdicts(client, tickers, found, timeout)
     if as_json:
-        click.echo(json.dumps([_object(one, verdicts[one.ticker, one.kind]) for one in found]))
+        click.echo(json.dumps([_as_json(one, verdicts[one.ticker, one.kind]) for one in found]))
     elif found:
         _show(found, verdicts)
     else:
@@ -105,12 +105,12 @@ def _verdicts(client: Client, tickers: str, found: list[StoredSeries], timeout: 
     return verdicts
 
 
-def _verified(days: dict[int, str]) -> str:
+def _verdict_counts_text(days: dict[int, str]) -> str:
     counts = Counter(days.values())
     return ", ".join(f"{name} {counts[name]:,}" for name in ("differs", "agrees", "unchecked") if counts[name])
 
 
-def _object(one: StoredSeries, days: dict[int, str]) -> dict[str, object]:
+def _as_json(one: StoredSeries, days: dict[int, str]) -> dict[str, object]:
     return {
         "ticker": one.ticker,
         "kind": one.kind,
@@ -129,7 +129,7 @@ def _object(one: StoredSeries, days: dict[int, str]) -> dict[str, object]:
 
 
 def _sources(one: StoredSeries) -> str:
-    """Return the largest sources. A file's name is its user's text, and may hold control codes."""
+    """Return the names of the sources with most rows. File names are escaped, as they may hold control characters."""
     names = [source.name for source in sorted(one.sources, key=lambda source: -source.rows)]
     shown = [name if name.isprintable() else ascii(name) for name in names[:_SOURCES_SHOWN]]
     if len(names) > len(shown):
@@ -161,7 +161,7 @@ def _show(found: list[StoredSeries], verdicts: _Verdicts) -> None:
             percent(one.completeness),
             str(len(holes_of(one))),
             Text(_sources(one)),
-            *([_verified(verdicts[one.ticker, one.kind])] if has_verdicts else []),
+            *([_verdict_counts_text(verdicts[one.ticker, one.kind])] if has_verdicts else []),
         )
     table_console().print(table)
     if any(one.period_seconds and one.missing for one in found):

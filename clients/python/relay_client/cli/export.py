@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 __all__ = ["command"]
 
 EXIT_PARTIAL = 5
-_WHOLE_MARKET = ("nautilus", "hftbacktest")
+_BACKTEST_FORMATS = ("nautilus", "hftbacktest")
 _Sources = dict[MarketTopic, "StoredBatches"]
 _Read = Callable[..., "StoredBatches"]
 
@@ -50,7 +50,7 @@ _Read = Callable[..., "StoredBatches"]
 @click.option(
     "--format",
     "form",
-    type=click.Choice(["parquet", "csv", "freqtrade", "tardis", *_WHOLE_MARKET]),
+    type=click.Choice(["parquet", "csv", "freqtrade", "tardis", *_BACKTEST_FORMATS]),
     help="[default: by the file's name]",
 )
 @click.option("--period", help="Export bars of this period, such as 1m.")
@@ -89,7 +89,7 @@ def command(
     if options["last"] is not None:
         check_range(options["start"], options["last"])
     span = {name: options.pop(name) for name in ("start", "end", "last")}
-    if form in _WHOLE_MARKET:
+    if form in _BACKTEST_FORMATS:
         from relay_client.cli.export_backtest import BacktestExport
 
         if after_end:
@@ -107,16 +107,16 @@ def command(
         raise SettingsError("expected --period for bars, such as --period 1m")
     with open_client(**options) as client:
         topics = _topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
-        _check(topics, form)
+        _check_topics(topics, form)
         read = partial(client.batches, timeout=timeout, clock="stored", after_end=after_end)
-        found = {topic: _source(client, read, topic, span, timeout) for topic in topics}
+        found = {topic: _open_batches(client, read, topic, span, timeout) for topic in topics}
         sources = {topic: source for topic, source in found.items() if source is not None}
         added = _with_funding_and_marks(read, sources) if form == "freqtrade" else {}
         sources |= added
         topics = list(dict.fromkeys([*topics, *added]))
         counts = dict.fromkeys(topics, 0)
         _write(client, sources, form, output, counts, timeout)
-        _note_lives(sources, after_end=after_end)
+        _print_lifetime_warnings(sources, after_end=after_end)
         if not any(counts.values()):
             raise PeerError(
                 "expected stored rows, found none in the range; `relay data list` shows what is stored, and "
@@ -138,7 +138,7 @@ def command(
         raise SystemExit(EXIT_PARTIAL)
 
 
-def _note_lives(sources: _Sources, *, after_end: bool) -> None:
+def _print_lifetime_warnings(sources: _Sources, *, after_end: bool) -> None:
     for topic, source in sources.items():
         if source.warning:
             click.echo(f"warning: {source.warning}", err=True)
@@ -170,7 +170,7 @@ def _topics(client: Client, tickers: Sequence[str], default: str, timeout: int |
     return list(dict.fromkeys(map(stored_topic, texts)))
 
 
-def _check(topics: Sequence[MarketTopic], form: str) -> None:
+def _check_topics(topics: Sequence[MarketTopic], form: str) -> None:
     from relay_client.export.layouts import check_kind, check_names
 
     for topic in topics:
@@ -183,7 +183,7 @@ def _check(topics: Sequence[MarketTopic], form: str) -> None:
         raise SettingsError("expected one data kind in a file, got several; export each by itself")
 
 
-def _source(
+def _open_batches(
     client: Client, read: _Read, topic: MarketTopic, span: dict[str, Any], timeout: int | None
 ) -> StoredBatches | None:
     if span["start"] or span["last"]:
@@ -207,9 +207,13 @@ def _source(
 
 def _with_funding_and_marks(read: _Read, sources: _Sources) -> _Sources:
     """Return the funding rates and mark candles for the time of each perpetual's bars."""
-    from relay_client.export.freqtrade_futures import companions
+    from relay_client.export.freqtrade_futures import funding_and_mark_ranges
 
-    spans = {topic: span for bars, source in sources.items() for topic, span in companions(bars, source.span).items()}
+    spans = {
+        topic: span
+        for bars, source in sources.items()
+        for topic, span in funding_and_mark_ranges(bars, source.span).items()
+    }
     return {
         topic: read(str(topic), start=span.start_ns, end=span.end_ns, unit="ns")
         for topic, span in spans.items()
@@ -224,7 +228,7 @@ def _write(
     from relay_client.common.files import write_batches
     from relay_client.export.freqtrade_futures import FUTURES_KINDS, futures_rows
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_kind, with_unit
-    from relay_client.export.tardis import counting_copies, tardis_batches
+    from relay_client.export.tardis import counting_without_receipt, tardis_batches
 
     names_units = any(topic.ticker.settle and _has_amounts(source.schema) for topic, source in sources.items())
 
@@ -236,7 +240,7 @@ def _write(
             if form == "tardis":
                 parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
                 symbol = _native_symbol(client, topic, timeout)
-                parts = _counting_clocks(topic, counting_copies(parts, copies.append), clocks)
+                parts = _counting_clocks(topic, counting_without_receipt(parts, copies.append), clocks)
                 parts = tardis_batches(topic.kind, parts, exchange=venue_of(topic.ticker), symbol=symbol)
             else:
                 parts = with_unit(parts, client.amount_unit(str(topic.ticker))) if names_units else parts
@@ -271,7 +275,7 @@ def _write(
 def _counting_clocks(
     topic: MarketTopic, batches: Iterator[pa.RecordBatch], clocks: Counter[str | None]
 ) -> Iterator[pa.RecordBatch]:
-    """Yield quotes with the columns of their clock last, and count them by it. Other kinds pass unchanged."""
+    """Move the clock columns of quotes to the end, and count rows by ``quote_clock``. Other kinds pass unchanged."""
     from relay_client.stored.quotes.exchange_times import CLOCK_COLUMNS
 
     if topic.kind != QUOTE.name:
@@ -309,6 +313,6 @@ def _native_symbol(client: Client, topic: MarketTopic, timeout: int | None) -> s
 
 
 def _update_batches(client: Client, topic: MarketTopic, span: Range) -> Iterator[pa.RecordBatch]:
-    """The format cannot mark a row as withdrawn, so it gets the book's updates and not the table's rows."""
+    """Yield a book's valid updates instead of its table rows, because Tardis's format cannot mark a withdrawn row."""
     for updates in run(read_update_pages(client._context, str(topic.ticker), span, timeout_s=None)):
         yield from updates.to_batches()

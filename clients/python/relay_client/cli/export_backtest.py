@@ -38,7 +38,7 @@ _Missing = Mapping[str, Sequence[Range]]
 
 
 class BacktestExport:
-    """One market and range. ``kinds`` is the text of ``--kind``, and ``span`` has the options of the range."""
+    """Exports one market for a backtester. ``kinds`` is the text of ``--kind``; ``span`` has the range options."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class BacktestExport:
         self._span = self._range(span)
 
     def write(self, output: Path, *, strict: bool) -> bool:
-        """Write the folder and report on it. Return False, having written nothing, if ``strict`` refuses it."""
+        """Write the folder and print a report. With ``strict`` and missing data, write nothing and return False."""
         if output == STANDARD_OUTPUT or output.is_file():
             raise SettingsError(f"expected a folder for {self._form}, got {output}; name one with --output")
         try:
@@ -83,12 +83,12 @@ class BacktestExport:
         return True
 
     def _range(self, given: Mapping[str, Any]) -> Range:
-        """Without a start, it is the stored time of the first kind that has any."""
+        """Return the range to export. Without a start, use the stored range of the first data kind that has rows."""
         if given["start"] or given["last"]:
             return Range(*parse_range(**given, unit=None, now_ns=time.time_ns()))
         for kind in self._kinds:
             for stored in self._client.inventory(self._ticker, kind=kind, timeout=self._timeout):
-                # Nothing proves the instants at which a feed begins and ends.
+                # Exclude the timestamps of a feed's first and last row, which are never proved complete.
                 whole = stored.span if kind == "funding" else stored.inner
                 end_ns = parse_time_ns(given["end"], what="end") if given["end"] else whole.end_ns
                 if whole.start_ns < end_ns:
@@ -135,7 +135,7 @@ class BacktestExport:
             self._note(f"the host's clock was behind, so {events.shift_ns / 1e6:g} ms are added to its times")
 
     def _strict_advice(self, missing: _Missing) -> str:
-        """Name the options of the longest complete range, without the kinds that are missing throughout."""
+        """Return advice with the options for the longest complete range, omitting kinds that are missing throughout."""
         kinds = [kind for kind, ranges in missing.items() if subtract(self._span, ranges)]
         complete = subtract(self._span, (one for kind in kinds for one in missing[kind]))
         if not kinds or not complete:
@@ -172,7 +172,7 @@ class BacktestExport:
         (folder / f"{name}.json").write_text(json.dumps(facts, indent=2) + "\n")
 
     def _listing(self, *, is_simulated: bool) -> Market:
-        """Return the stored listing, or an empty one. A simulated listing says nothing about imported rows."""
+        """Return the stored listing; an empty one if there is none, or it is simulated and the rows are real."""
         if self._client.probe().simulates(self._ticker) and not is_simulated:
             return Market()
         read = self._client._context.read(lambda tables: tables.markets(ticker=self._ticker), timeout_s=self._timeout)
@@ -211,7 +211,7 @@ def _kinds(form: str, ticker: Ticker, given: str | None) -> list[str]:
 
 
 def _move(files: Path, output: Path) -> None:
-    """Move the files and a catalog's folders of the instrument. A backtest would mix them with earlier ones."""
+    """Move the finished export into ``output``. Refuse if it has an earlier one, which a backtest would mix in."""
     sources = [*files.glob("data/*/*"), *files.glob("*.npz"), *files.glob("*.json")]
     targets = {source: output / source.relative_to(files) for source in sources}
     for target in targets.values():

@@ -19,8 +19,8 @@ from relay_client.market_flows import has_simulated_rows
 
 __all__ = ["check_range", "connection_options", "json_option", "note_simulation", "open_client", "range_options"]
 
-_PATIENCE_S = 2.0
-_DEADLINES = "Timeout. [default: 30 for the relay to answer, 900 for bars; see the client's settings]"
+_WAITING_NOTICE_S = 2.0
+_TIMEOUT_HELP = "Timeout. [default: 30 for the relay to answer, 900 for bars; see the client's settings]"
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -31,7 +31,7 @@ def connection_options(command: F) -> F:
         click.option("--request-port", type=click.IntRange(1, 65_535), help="[default: 5559]"),
         click.option("--subscribe-port", type=click.IntRange(1, 65_535), help="[default: 5558]"),
         click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [client])."),
-        click.option("--timeout", type=click.IntRange(1, 86_400), metavar="SECONDS", help=_DEADLINES),
+        click.option("--timeout", type=click.IntRange(1, 86_400), metavar="SECONDS", help=_TIMEOUT_HELP),
     )
     for option in reversed(options):
         command = option(command)
@@ -55,7 +55,7 @@ def range_options(command: F) -> F:
 
 
 def check_range(start: str | None, last: str | None) -> None:
-    """Check the flags of a range, which the SDK's error would call by their names in Python.
+    """Check ``--start`` and ``--last`` here, because the SDK's error would name its Python arguments instead.
 
     Raises:
         SettingsError: INVALID_RANGE, unless exactly one of them is given.
@@ -73,13 +73,13 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, 
 def open_client(
     *, host: str | None, request_port: int | None, subscribe_port: int | None, config: Path | None
 ) -> Client:
-    """Return a client by command line, environment and file.
+    """Return a client that is configured by the command line, the environment and the settings file.
 
     On a terminal, a notice appears if the relay is slow to answer.
     """
     client = Client(host, request_port=request_port, subscribe_port=subscribe_port, config_file=config)
     if sys.stderr.isatty():
-        timer = threading.Timer(_PATIENCE_S, _print_waiting, [weakref.ref(client)])
+        timer = threading.Timer(_WAITING_NOTICE_S, _print_waiting, [weakref.ref(client)])
         timer.daemon = True
         timer.start()
     return client
@@ -89,8 +89,8 @@ def note_simulation(client: Client, stored: Iterable[str] | None = None) -> None
     """Print a notice on standard error if the relay's prices are simulated.
 
     Args:
-        stored: the tickers whose stored rows the command shows, of which imported ones are real. It is iterated only
-            on a simulated platform.
+        stored: the tickers whose stored rows the command shows. Those with imported, real prices are named as
+            exceptions. It is iterated only on a simulated platform.
     """
     if not (info := client.probe()).is_simulated:
         return
@@ -102,8 +102,8 @@ def note_simulation(client: Client, stored: Iterable[str] | None = None) -> None
         click.echo(f"prices are simulated{exception}", err=True)
 
 
-def _print_waiting(known: Callable[[], Client | None]) -> None:
+def _print_waiting(client_ref: Callable[[], Client | None]) -> None:
     """Print that the relay has not answered yet, unless it has or the client is gone."""
-    client = known()
+    client = client_ref()
     if client is not None and not client.counters().get("barrier_passed"):
         click.echo("waiting for the relay (does it run? relay status; another address: --host)", err=True)

@@ -27,7 +27,7 @@ def check_format(path: Path) -> None:
     """Raise unless the file name has a known extension.
 
     Raises:
-        SettingsError: names the known ones.
+        SettingsError: the extension is unknown; the message lists the known ones.
     """
     if path.suffix not in _SUFFIXES:
         raise SettingsError(f"expected a file name that ends in {', '.join(_SUFFIXES)}, got {path.name!r}")
@@ -51,7 +51,7 @@ def write_file(bars: History | Histories, path: Path) -> None:
 
 
 def write_json(bars: History | Histories, out: TextIO) -> None:
-    """Write one JSON object: what was asked, how it ended, what is missing, and the bars. Several make a list."""
+    """Write the query, status, missing ranges and bars as a JSON object, or a list of them for several tickers."""
     if isinstance(bars, dict):
         for index, one in enumerate(bars.values()):
             out.write("," if index else "[")

@@ -93,17 +93,17 @@ def add(
 def _add(
     client: Client, tickers: Sequence[str], asked: Mapping[str, Any], timeout: int | None
 ) -> tuple[list[Recording], list[Recording]]:
-    """Return the added recordings, and those from before."""
+    """Add recordings. Return them, and the recordings that existed before."""
     before: list[Recording] = []
-    # They serve only the estimate, and the addition has the better error.
+    # Ignore errors: the list is needed only for the disk estimate, and add() below raises a clearer error.
     with suppress(RelayError):
         before = client.recordings.list(timeout=_LIST_S)
     names = set()
     for ticker in tickers:
         added = client.recordings.add(ticker, **asked, timeout=timeout)
         names.add(added.name)
-        click.echo(f"recording {added.name}: {_what(added)}")
-    return _started(client, names, timeout), before
+        click.echo(f"recording {added.name}: {_data_text(added)}")
+    return _wait_until_started(client, names, timeout), before
 
 
 def _preview(
@@ -112,10 +112,10 @@ def _preview(
     """Return the recordings that would be added, and the present ones."""
     entries = [run(preview(client._context, ticker, **asked, timeout_s=timeout), timeout) for ticker in tickers]
     for entry in entries:
-        click.echo(f"would record {entry.name}: {_what(entry)}")
+        click.echo(f"would record {entry.name}: {_data_text(entry)}")
     before = client.recordings.list(timeout=timeout)
     exchanges = {ticker.rpartition(".")[2] for entry in entries for ticker in entry.tickers}
-    for exchange, warning in _beyond_limits([*before, *entries]).items():
+    for exchange, warning in _limit_warnings([*before, *entries]).items():
         if exchange in exchanges:
             click.echo(warning, err=True)
     return entries, before
@@ -148,7 +148,7 @@ def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
     """
     with open_client(**options) as client:
         entries = client.recordings.list(timeout=timeout)
-        shares, failure = _shares(client, entries, timeout)
+        shares, failure = _read_completeness(client, entries, timeout)
     if as_json:
         rows = [asdict(entry) | {"completeness": share} for entry, share in zip(entries, shares, strict=True)]
         click.echo(json.dumps(rows, default=lambda moment: moment.isoformat().replace("+00:00", "Z")))
@@ -161,10 +161,10 @@ def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
     raise SystemExit(int(any(entry.is_stalled for entry in entries)))
 
 
-def _shares(
+def _read_completeness(
     client: Client, entries: Sequence[Recording], timeout: int | None
 ) -> tuple[list[_Shares | None], RelayError | None]:
-    """Return the completeness of each entry, None where it is unknown, and why."""
+    """Return each recording's completeness (None if unknown), and the error that stopped the reading, if any."""
     shares: list[_Shares | None] = [None] * len(entries)
     try:
         for index, entry in enumerate(entries):
@@ -174,15 +174,18 @@ def _shares(
     return shares, None
 
 
-def _started(client: Client, names: set[str], timeout: int | None) -> list[Recording]:
-    """Feeds take a moment to get their slots. What still waits after that is worth reporting."""
+def _wait_until_started(client: Client, names: set[str], timeout: int | None) -> list[Recording]:
+    """Wait briefly for the named recordings to get their slots, so that only lasting problems are reported.
+
+    Return the recordings.
+    """
     deadline_s = time.monotonic() + _START_S
     warned = set()
     while True:
         listed = client.recordings.list(timeout=timeout)
         entries = [entry for entry in listed if entry.name in names]
         added = {ticker.rpartition(".")[2] for entry in entries for ticker in entry.tickers}
-        for exchange, warning in _beyond_limits(listed).items():
+        for exchange, warning in _limit_warnings(listed).items():
             if exchange in added and exchange not in warned:
                 warned.add(exchange)
                 click.echo(warning, err=True)
@@ -191,7 +194,7 @@ def _started(client: Client, names: set[str], timeout: int | None) -> list[Recor
         time.sleep(0.25)
 
 
-def _beyond_limits(entries: Sequence[Recording]) -> dict[str, str]:
+def _limit_warnings(entries: Sequence[Recording]) -> dict[str, str]:
     return limit_warnings(RecordedFeeds(entry.tickers, entry.kinds, entry.standby) for entry in entries)
 
 
@@ -205,7 +208,7 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
     for entry, share in zip(entries, shares, strict=True):
         table.add_row(
             entry.name,
-            _what(entry),
+            _data_text(entry),
             str(len(entry.tickers)),
             f"{entry.added_at:%Y-%m-%d %H:%M}",
             "settings" if entry.is_from_settings else entry.user,
@@ -217,7 +220,7 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
     for entry in entries:
         _show_holes(entry)
         _show_problems(entry)
-    for warning in _beyond_limits(entries).values():
+    for warning in _limit_warnings(entries).values():
         click.echo(warning, err=True)
 
 
@@ -259,7 +262,7 @@ def _show_problems(entry: Recording) -> None:
         click.echo(f"{entry.name}: {entry.standby_notice}", err=True)
 
 
-def _what(entry: Recording) -> str:
+def _data_text(entry: Recording) -> str:
     bars = f"bars of {', '.join(map(format_period, entry.periods))}" if entry.periods else ""
     since = f" since {entry.since:%Y-%m-%d %H:%M}" if entry.since else ""
     standby = ", with a standby" if entry.standby else ""

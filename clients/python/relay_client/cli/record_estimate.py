@@ -1,4 +1,4 @@
-"""What ``relay record add`` says about the disk."""
+"""The estimate of disk use that ``relay record add`` prints."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ __all__ = ["estimate_lines"]
 
 _RECENT_NS = 7 * DAY_SECONDS * SECOND_NS
 _WAIT_S = 5
-"""For each piece of evidence. Without it the estimate is unknown, and the command goes on."""
+"""The timeout of each query for the estimate. After a timeout, the command continues without that figure."""
 _DAYS_SHOWN_MAX = 3_650
 
 
@@ -56,11 +56,12 @@ def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequenc
     # The measured growth includes what is running already.
     added = wanted if disk.growth_bytes_per_day is None else wanted - running
     is_whole = added <= found.keys() and (disk.growth_bytes_per_day is not None or running <= wanted)
-    daily_bytes = max(disk.growth_bytes_per_day or 0, 0) + _sum(found, added)
-    yield f"disk: room for {decimal(disk.room_bytes)}; {_lasting(disk.room_bytes - past_bytes, daily_bytes, is_whole)}"
+    daily_bytes = max(disk.growth_bytes_per_day or 0, 0) + _bytes_per_day(found, added)
+    days_text = _days_text(disk.room_bytes - past_bytes, daily_bytes, is_whole)
+    yield f"disk: room for {decimal(disk.room_bytes)}; {days_text}"
     if disk.budget is not None and disk.budget.is_set:
         left_bytes = disk.budget.limit_bytes - disk.budget.tables_bytes - past_bytes
-        yield f"budget: {decimal(disk.budget.limit_bytes)}; {_lasting(left_bytes, daily_bytes, is_whole)}"
+        yield f"budget: {decimal(disk.budget.limit_bytes)}; {_days_text(left_bytes, daily_bytes, is_whole)}"
 
 
 def _series_of(entries: Iterable[Recording]) -> set[EstimatedSeries]:
@@ -74,7 +75,7 @@ def _series_of(entries: Iterable[Recording]) -> set[EstimatedSeries]:
 def _estimates(
     client: Client, entries: Sequence[Recording], wanted: Collection[EstimatedSeries], now_ns: int, failures: list[str]
 ) -> dict[EstimatedSeries, Estimate]:
-    # From a midnight, the inventory is answered without reading a row.
+    # Start at midnight, so that the inventory needs to read no rows.
     within = Range(align_down_ns(now_ns - _RECENT_NS, DAY_SECONDS), now_ns)
     since = time.strftime("%Y-%m-%d", time.gmtime(within.start_ns // SECOND_NS))
     name = entries[0].name if len(entries) == 1 else "*"
@@ -104,7 +105,7 @@ def _growth_lines(wanted: Collection[EstimatedSeries], found: Mapping[EstimatedS
     if not found:
         total = "unknown"
     else:
-        total = f"{'about' if len(found) == len(wanted) else 'at least'} {decimal(_sum(found, wanted))} a day"
+        total = f"{'about' if len(found) == len(wanted) else 'at least'} {decimal(_bytes_per_day(found, wanted))} a day"
     yield f"growth of the tables: {total}"
     groups: dict[tuple[str, str], list[EstimatedSeries]] = {}
     for one in wanted:
@@ -113,24 +114,24 @@ def _growth_lines(wanted: Collection[EstimatedSeries], found: Mapping[EstimatedS
         count = len({one.ticker for one in members})
         what = f"{'bars' if kind == BARS else kind} of {count:,} {'market' if count == 1 else 'markets'}"
         if basis:
-            yield f"  {what}: {decimal(_sum(found, members))} a day, {basis}"
+            yield f"  {what}: {decimal(_bytes_per_day(found, members))} a day, {basis}"
         else:
             yield f"  {what}: unknown until ten minutes are stored; docs/sizing.md has typical figures"
 
 
-def _sum(found: Mapping[EstimatedSeries, Estimate], series: Iterable[EstimatedSeries]) -> int:
+def _bytes_per_day(found: Mapping[EstimatedSeries, Estimate], series: Iterable[EstimatedSeries]) -> int:
     return sum(found[one].bytes_per_day for one in series if one in found)
 
 
 def _past_bytes(entries: Iterable[Recording], found: Mapping[EstimatedSeries, Estimate], now_s: float) -> int:
     return sum(
-        round(_sum(found, _series_of([entry])) * (now_s - entry.since.timestamp()) / DAY_SECONDS)
+        round(_bytes_per_day(found, _series_of([entry])) * (now_s - entry.since.timestamp()) / DAY_SECONDS)
         for entry in entries
         if entry.since is not None
     )
 
 
-def _lasting(room_bytes: int, daily_bytes: int, is_whole: bool) -> str:
+def _days_text(room_bytes: int, daily_bytes: int, is_whole: bool) -> str:
     if daily_bytes <= 0:
         return "how long it will last is unknown"
     days = max(room_bytes, 0) / daily_bytes

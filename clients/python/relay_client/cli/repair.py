@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 __all__ = ["command"]
 
 _BARS_MAX = 500_000
-"""The limit for one call, which holds the old and the new bars in memory."""
+"""The most bars to repair in one call, which holds the old and the new bars in memory."""
 
 
 @click.command("repair")
@@ -77,7 +77,7 @@ def _repair(client: Client, one: PrematureRange, timeout: int | None) -> tuple[i
             )
         except RelayError as error:
             return changed, False, str(error)
-        # A range that was called empty and is now called missing is repaired.
+        # A warning with missing ranges is no failure: time that was stored as empty is now correctly missing.
         if bars.warning and not bars.missing:
             return changed + bars.rows_changed, False, bars.warning
         changed += bars.rows_changed

@@ -144,14 +144,14 @@ def _details(report: Completeness, bars: Sequence[Disagreement]) -> list[str]:
     return lines
 
 
-def _measured(report: Completeness, day: Range) -> str:
-    """Return the span in words; of a day that is not over it ends now."""
+def _range_text(report: Completeness, day: Range) -> str:
+    """Return the report's time range as text, marked with "(now)" if the day is not over."""
     now = " (now)" if report.span.end_ns < day.end_ns else ""
     return f"{format_ns(report.span.start_ns)} to {format_ns(report.span.end_ns)}{now}"
 
 
 def _text(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str:
-    lines = [f"{report.ticker}  {_measured(report, day)}"]
+    lines = [f"{report.ticker}  {_range_text(report, day)}"]
     lines += [f"  {name:<14}{value}" for name, value in _rows(report)]
     details = _details(report, bars)
     lines += [f"  {line}" for line in details[:_SHOWN_MAX]]
@@ -217,6 +217,6 @@ def _section(report: Completeness, bars: Sequence[Disagreement], day: Range) -> 
     details = "".join(f"<li>{escape(line)}</li>" for line in _details(report, bars))
     share = _percent(report.covered_parts_per_million).replace(" ", "")
     return (
-        f"<h2>{escape(report.ticker)}</h2><p>{escape(_measured(report, day))}</p><table>{rows}</table>"
+        f"<h2>{escape(report.ticker)}</h2><p>{escape(_range_text(report, day))}</p><table>{rows}</table>"
         f'<div class="bar"><div style="width:{share}"></div></div><ul>{details}</ul>'
     )

@@ -58,7 +58,7 @@ def command(program: tuple[str, ...], timeout: int | None, *, simulated: bool, *
 
 
 def _check_not_isolated(program: Sequence[str]) -> None:
-    """With these flags Python would skip the start-up file, and ccxt would reach the exchange unnoticed."""
+    """Refuse Python's -E, -I and -S, which skip ``sitecustomize``, so ccxt would contact the exchange unnoticed."""
     words = list(program)
     with suppress(OSError), Path(shutil.which(program[0]) or program[0]).open("rb") as file:
         if (line := file.readline(512)).startswith(b"#!"):

@@ -43,12 +43,12 @@ def command(
     rows = [row for row in found if not quote or row.quote == quote.upper()]
     rows.sort(key=lambda row: (row.usd_volume is None, -(row.usd_volume or 0), row.ticker))
     if as_json:
-        click.echo(json.dumps(_object(found, rows[:limit])))
+        click.echo(json.dumps(_as_json(found, rows[:limit])))
         return
     _show(found, rows, limit)
 
 
-def _object(found: ExchangeStatistics, rows: list[TickerStatistics]) -> dict[str, object]:
+def _as_json(found: ExchangeStatistics, rows: list[TickerStatistics]) -> dict[str, object]:
     return {
         "exchange": found.exchange,
         "generated_at": format_ns(found.generated_at_ns),

@@ -52,7 +52,7 @@ def describe_relay(config: Path | None, *, as_json: bool) -> int | None:
         f"  key         {facts['key'] or 'none'}",
         f"  round trip  {facts['round_trip_ms']} ms",
         f"  its clock   {facts['clock_ahead_ms']:+} ms",
-        "For the health of each part, run this command on the relay's machine, or open its web page.",
+        "For the health of each process, run this command on the relay's machine, or open its web page.",
     ]
     click.echo(json.dumps({"running": True, "parts": [], "relay": facts}) if as_json else "\n".join(lines))
     return 0 if info.manager_available else 1

@@ -30,7 +30,7 @@ def bars_table(bars: History) -> Table:
     table.add_column("start (UTC)", no_wrap=True)
     for name in (*_NUMBERS, "trades"):
         table.add_column(name, justify="right", no_wrap=True)
-    # Seconds only where they say something: the table shall fit 80 columns.
+    # Show seconds only for periods that are not whole minutes, so that the table fits 80 columns.
     clock = "%Y-%m-%d %H:%M" if query.period_seconds % 60 == 0 else "%Y-%m-%d %H:%M:%S"
     if len(bars) <= 2 * _EDGE_ROWS + 1:
         _add(table, list(bars), clock)

@@ -84,11 +84,11 @@ def command(
 
 def _fetch(client: Client, ticker: str, span: dict[str, Any]) -> str:
     with progress_bar(ticker) as show:
-        said = set[str]()
+        printed_costs = set[str]()
 
         def on_progress(progress: Progress) -> None:
-            if progress.cost not in said:
-                said.add(progress.cost)
+            if progress.cost not in printed_costs:
+                printed_costs.add(progress.cost)
                 click.echo(f"fetching {progress.cost}", err=True)
             show(progress.covered_ns / max(progress.wanted_ns, 1))
 

@@ -1,4 +1,4 @@
-"""``relay verify``: what the witnesses say of stored days."""
+"""``relay verify``: compares stored days with independent witnesses."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ __all__ = ["command"]
 
 EXIT_DIFFERS = 5
 _SHOWN_MAX = 5
-_NEEDED = {
+_WITNESS_ADVICE = {
     "tick": "to agree, most of it needs candles (--fetch, or record with --bars 1m), which settle in ten minutes",
     "quote": "to agree, most of it needs the book as a witness",
     "book": "to agree, most of it needs the quotes as a witness",
@@ -100,7 +100,7 @@ def _lines(day: VerifiedDay) -> Iterator[str]:
     yield f"{day.ticker} {day.kind} {day.span}: {day.verdict}{rows}{digest}"
     if day.verdict == "unchecked" and day.rows and not day.has_probable_convention:
         share = percent_text(day.witnessed_ns, day.stored_ns)
-        yield f"  values    checked in {share} of the stored time; {_NEEDED.get(day.kind, _NO_WITNESS)}"
+        yield f"  values    checked in {share} of the stored time; {_WITNESS_ADVICE.get(day.kind, _NO_WITNESS)}"
     if day.holes:
         yield f"  missing   {describe(day.holes)}"
     for result in day.results:

@@ -1,4 +1,4 @@
-"""What ``relay verify`` has found of each exchange, in words that a user may publish.
+"""Summaries of the results of ``relay verify``, which a user can safely publish.
 
 They hold no price, amount, address, path or key: only names, counts, times and ratios.
 """
@@ -58,7 +58,7 @@ def report_text(days: Sequence[VerifiedDay], *, is_simulated: bool) -> str:
 
 
 def share_text(day: VerifiedDay, result: CheckResult) -> str:
-    """Return a witness's share of the stored time."""
+    """Return, as text, the share of the stored time that a witness has checked."""
     return f"checked {percent_text(result.checked_ns, day.stored_ns)} of the stored time"
 
 

@@ -47,13 +47,13 @@ class Instrument:
 
 
 class Events:
-    """Keeps events in a folder, because their steps and local times are known only after the last one.
+    """Buffers backtest events in a folder, because tick size, lot size and local times depend on all of them.
 
     Attributes:
-        counts: by kind, its events. Each changed level of a book is one.
+        counts: the number of events of each kind. Each changed level of a book is one event.
         without_receipt: by kind, the rows that were not received live.
         left_out: by kind, the rows that lack a price or an amount.
-        without_side: the trades that do not say who took.
+        without_side: the number of trades whose taker side is unknown.
         shift_ns: what is added to each time of receipt, so that all are after their exchange times.
     """
 
@@ -70,24 +70,26 @@ class Events:
 
     @property
     def delay_ns(self) -> int:
-        """The mean delay after the shift. Rows without a time of receipt get it."""
+        """The mean delay from exchange time to receipt, plus ``shift_ns``. It is used for rows not received live."""
         return round(self._delay_sum_ns / max(1, self._delay_count)) + self.shift_ns
 
     def step(self, what: str, listed: str) -> Decimal:
-        """Return the largest step of which the listed one and every ``price``, or every ``amount``, are multiples."""
-        divisor = math.gcd(self._divisors[what], _units(Decimal(listed or 0)))
+        """Return the greatest common divisor of the listed increment and all prices or all amounts (``what``)."""
+        divisor = math.gcd(self._divisors[what], _scaled_integer(Decimal(listed or 0)))
         return Decimal(divisor or _SCALE) / _SCALE
 
     def add(self, kind: str, batches: Iterable[pa.RecordBatch]) -> None:
-        """Take all trades, quotes or funding rates, ascending by exchange time."""
-        self._keep(kind, (self._surveyed(kind, self._usable(kind, pa.table(rows))) for rows in batches))
+        """Store all trades, quotes or funding rates, which must be sorted by exchange time."""
+        self._write_events(
+            kind, (self._measure_delays(kind, self._drop_unusable(kind, pa.table(rows))) for rows in batches)
+        )
 
     def add_book(self, read: ReadPage, span: Range) -> None:
-        """Take the changed levels of a book. A row without a side empties it: at a hole, and before a snapshot."""
-        self._keep("book", self._book_levels(read, span))
+        """Store a book's level changes. A row without a side clears the book, at a hole and before a snapshot."""
+        self._write_events("book", self._book_levels(read, span))
 
     def read(self, kind: str) -> Iterator[pa.RecordBatch]:
-        """Yield a kind's events with ``local_ns``. Neither that nor ``time_ns`` ever falls."""
+        """Yield a kind's events with the column ``local_ns``. Both it and ``time_ns`` are non-decreasing."""
         if not self.counts[kind]:
             return
         reached_ns = 0
@@ -101,17 +103,19 @@ class Events:
                 reached_ns = int(local[-1])
                 yield rows.append_column("local_ns", pa.array(local))
 
-    def _keep(self, kind: str, pages: Iterable[pa.Table]) -> None:
-        self.counts[kind] = write_batches(map(self._divided, filter(len, pages)), self._folder / kind, "feather")
+    def _write_events(self, kind: str, pages: Iterable[pa.Table]) -> None:
+        self.counts[kind] = write_batches(
+            map(self._update_divisors, filter(len, pages)), self._folder / kind, "feather"
+        )
 
-    def _divided(self, rows: pa.Table) -> pa.Table:
+    def _update_divisors(self, rows: pa.Table) -> pa.Table:
         for name in {"price", "amount", *QUOTE_NUMBERS}.intersection(rows.column_names):
             what = name.rpartition("_")[2]
             numbers = rows[name].unique().drop_null().to_pylist()
-            self._divisors[what] = math.gcd(self._divisors[what], *map(_units, numbers))
+            self._divisors[what] = math.gcd(self._divisors[what], *map(_scaled_integer, numbers))
         return rows.combine_chunks()
 
-    def _usable(self, kind: str, rows: pa.Table) -> pa.Table:
+    def _drop_unusable(self, kind: str, rows: pa.Table) -> pa.Table:
         usable = rows
         for name in {"amount", *QUOTE_NUMBERS}.intersection(rows.column_names):
             usable = usable.filter(pc.equal(pc.sign(usable[name]), 1))
@@ -120,16 +124,16 @@ class Events:
             self.without_side += usable["taker_buy"].null_count
         return usable
 
-    def _surveyed(self, kind: str, rows: pa.Table) -> pa.Table:
-        """Note the delays. Return the rows with a ``received_ns`` of 0 where they were not received live."""
+    def _measure_delays(self, kind: str, rows: pa.Table) -> pa.Table:
+        """Measure the delays of receipt. Return the rows with ``received_ns`` 0 where they were not received live."""
         if not len(rows) or kind == "funding":
-            # A rate is due at its settlement, whenever it was fetched.
-            return _with(rows, "received_ns", np.zeros(len(rows), np.int64))
+            # A funding rate applies at its settlement time, so the time at which it was fetched is ignored.
+            return _with_column(rows, "received_ns", np.zeros(len(rows), np.int64))
         # A single impossible time of receipt must not shift all rows.
         is_live = has_receipt(rows) & (rows["time_ns"].to_numpy() - rows["received_ns"].to_numpy() < OFFSET_MAX_NS)
         is_measured = is_live & ~is_undated(rows)
         if kind == "book":
-            # A snapshot may repeat a book that arrived long before.
+            # Measure only deltas, because a snapshot may repeat a book that arrived long before.
             is_measured &= pc.equal(rows["kind"], "DELTA").to_numpy()
         received = rows["received_ns"].to_numpy()
         delays = (received - rows["time_ns"].to_numpy())[is_measured]
@@ -137,12 +141,12 @@ class Events:
         self._delay_sum_ns += float(delays.sum(dtype=float))
         self._delay_count += len(delays)
         self.without_receipt[kind] += int((~is_live).sum())
-        return _with(rows, "received_ns", np.where(is_live, received, 0))
+        return _with_column(rows, "received_ns", np.where(is_live, received, 0))
 
     def _book_levels(self, read: ReadPage, span: Range) -> Iterator[pa.Table]:
         proved_ns = 0
         for page, proved, _ in update_pages(read, span):
-            updates = self._surveyed("book", page)
+            updates = self._measure_delays("book", page)
             for part in proved:
                 if span.start_ns < proved_ns < min(part.start_ns, span.end_ns):
                     count = int(updates["time_ns"].to_numpy().searchsorted(proved_ns))
@@ -158,27 +162,27 @@ class Events:
 def _levels(updates: pa.Table) -> Iterator[pa.Table]:
     for start in range(0, len(updates), _UPDATES_AT_ONCE):
         part = updates.slice(start, _UPDATES_AT_ONCE)
-        part = _with(part, "number", np.arange(len(part)))
+        part = _with_column(part, "number", np.arange(len(part)))
         levels = level_table(part).select(_LEVELS.names).cast(_LEVELS)
         snapshots = part.filter(pc.equal(part["kind"], "SNAPSHOT")).select(_LEVELS.names[:4]).to_pylist()
-        rows = pa.concat_tables([_clearing(snapshots), levels.filter(levels["side"].is_valid())])
+        rows = pa.concat_tables([_clear_events(snapshots), levels.filter(levels["side"].is_valid())])
         # Removals come first, so that a book which is changed level by level is never crossed in between.
         order = np.lexsort((pc.sign(rows["amount"]).fill_null(-1).to_numpy(), rows["number"].to_numpy()))
         yield rows.take(order)
 
 
 def _hole(time_ns: int) -> pa.Table:
-    return _clearing([{"time_ns": time_ns, "received_ns": 0, "number": 0}])
+    return _clear_events([{"time_ns": time_ns, "received_ns": 0, "number": 0}])
 
 
-def _clearing(heads: Sequence[dict[str, int]]) -> pa.Table:
+def _clear_events(heads: Sequence[dict[str, int]]) -> pa.Table:
     return pa.Table.from_pylist([head | {"is_snapshot": True} for head in heads], _LEVELS)
 
 
-def _with(rows: pa.Table, name: str, cells: object) -> pa.Table:
+def _with_column(rows: pa.Table, name: str, cells: object) -> pa.Table:
     return rows.set_column(rows.schema.get_field_index(name), name, pa.array(cells, pa.int64()))
 
 
-def _units(number: Decimal) -> int:
+def _scaled_integer(number: Decimal) -> int:
     numerator, denominator = number.as_integer_ratio()
     return int(numerator * _SCALE // denominator)

@@ -12,16 +12,16 @@ from relay.protocol.topics import MarketTopic
 from relay.tables.rows.decimal_columns import as_floats
 from relay_client.client import Client
 
-__all__ = ["FUTURES_KINDS", "companions", "futures_rows"]
+__all__ = ["FUTURES_KINDS", "funding_and_mark_ranges", "futures_rows"]
 
 FUTURES_KINDS = (FUNDING.name, MARK.name)
 _PART_NS = 90 * 86_400 * 10**9
-"""Hourly candles are made of stored minutes, of which this much time is read at once."""
+"""The length of the range that is read at once, since hourly candles are built from stored one-minute candles."""
 _PRICES = ("open", "high", "low", "close")
 
 
-def companions(topic: MarketTopic, span: Range) -> dict[MarketTopic, Range]:
-    """Return what a backtest needs besides a topic, if that is the bars of a perpetual."""
+def funding_and_mark_ranges(topic: MarketTopic, span: Range) -> dict[MarketTopic, Range]:
+    """Return the funding and mark topics, with ranges, that a backtest of a perpetual's bars needs; otherwise none."""
     is_perpetual = topic.ticker.settle and "-" not in str(topic.ticker).rpartition(":")[2]
     if topic.kind != "ohlc" or not is_perpetual:
         return {}
@@ -30,7 +30,7 @@ def companions(topic: MarketTopic, span: Range) -> dict[MarketTopic, Range]:
 
 
 def futures_rows(client: Client, topic: MarketTopic, span: Range, timeout: int | None) -> pa.Table:
-    """Return stored rows in the columns of candles, in which every release of freqtrade reads both kinds."""
+    """Return funding rates or mark candles in OHLCV columns, the layout that every release of freqtrade reads."""
     parts = []
     for start_ns in range(align_down_ns(span.start_ns, HOUR_SECONDS), span.end_ns, _PART_NS):
         end_ns = min(span.end_ns, start_ns + _PART_NS)
@@ -47,7 +47,10 @@ def futures_rows(client: Client, topic: MarketTopic, span: Range, timeout: int |
 
 
 def _candles(rows: pa.Table, sources: dict[str, str]) -> pa.Table:
-    """freqtrade joins the two kinds on equal times, and a settlement may be some milliseconds late."""
+    """Return rows as OHLCV columns, with times rounded down to the minute.
+
+    freqtrade joins funding rates and mark candles on equal times, and a settlement may be some milliseconds late.
+    """
     dates = pc.floor_temporal(rows["time"], unit="minute").cast(pa.timestamp("ms", "UTC"))
     zeros = pa.repeat(0.0, len(rows))
     numbers = {name: as_floats(rows[sources[name]]) if name in sources else zeros for name in (*_PRICES, "volume")}

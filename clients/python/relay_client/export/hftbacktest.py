@@ -31,14 +31,14 @@ _FILE_EVENTS = 1_000_000
 
 
 def write_arrays(events: Events, folder: Path) -> None:
-    """Write numbered files. An event is in them once for the exchange and once for the strategy, each at its time."""
-    # Of one time, a trade comes before the change of the book that it has caused.
-    streams = [_arrays(events, kind, seer) for seer in (_EXCHANGE, _LOCAL) for kind in ("tick", "book")]
+    """Write the events to numbered .npz files. Each appears twice: at its exchange time and at its local time."""
+    # At equal times, a trade is ordered before the book update that it caused.
+    streams = [_arrays(events, kind, clock_flag) for clock_flag in (_EXCHANGE, _LOCAL) for kind in ("tick", "book")]
     for number, data in enumerate(_files(_merged(streams))):
         np.savez_compressed(folder / f"{number:06}.npz", data=data)
 
 
-def _arrays(events: Events, kind: str, seer: int) -> Iterator[_Array]:
+def _arrays(events: Events, kind: str, clock_flag: int) -> Iterator[_Array]:
     for rows in events.read(kind):
         if kind == "tick":
             is_buy = rows["taker_buy"]
@@ -49,7 +49,7 @@ def _arrays(events: Events, kind: str, seer: int) -> Iterator[_Array]:
                 [np.asarray(is_buy.is_null()), np.asarray(rows["is_snapshot"])], [_CLEAR, _SNAPSHOT], _DEPTH
             )
         data = np.zeros(len(rows), _EVENT)
-        data["ev"] = seer | codes | pc.if_else(is_buy, _BUY, _SELL).fill_null(0).to_numpy()
+        data["ev"] = clock_flag | codes | pc.if_else(is_buy, _BUY, _SELL).fill_null(0).to_numpy()
         data["exch_ts"] = rows["time_ns"].to_numpy()
         data["local_ts"] = rows["local_ns"].to_numpy()
         for field, name in (("px", "price"), ("qty", "amount")):

@@ -42,7 +42,7 @@ def check_names(topics: Iterable[MarketTopic]) -> None:
 
 
 def with_kind(batches: Iterable[pa.RecordBatch], kind: str) -> Iterator[pa.RecordBatch]:
-    """Yield rows with the column ``kind`` if another kind has the same columns, so that an import can tell."""
+    """Add a ``kind`` column where an import could not identify the data kind by the other columns."""
     alike = [one for one in KINDS.values() if kind in KINDS and one.storage.columns == KINDS[kind].storage.columns]
     for rows in batches:
         yield rows.append_column("kind", pa.repeat(kind, len(rows))) if len(alike) > 1 or kind in LATE_KINDS else rows
@@ -73,7 +73,7 @@ def freqtrade_path(folder: Path, topic: MarketTopic) -> Path:
 
 
 def freqtrade_rows(rows: pa.RecordBatch, unit: AmountUnit = BASE_UNIT) -> pa.RecordBatch:
-    """Return bars or trades as freqtrade stores them, in floats and milliseconds. Both count the base asset."""
+    """Return bars or trades as freqtrade stores them: floats, milliseconds, and amounts in the base asset."""
 
     def floats(name: str) -> pa.Array:
         return as_floats(pa.chunked_array([rows[name]])).combine_chunks()

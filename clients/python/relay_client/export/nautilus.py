@@ -30,19 +30,19 @@ _LAST_FLAG = 128
 _SNAPSHOT_FLAG = 32
 _FOLDERS = {"book": "order_book_deltas", "quote": "quote_tick", "tick": "trade_tick", "funding": "funding_rate_update"}
 _EARLIER_BOOK_FOLDER = "order_book_delta"
-"""Of version 1.221, the last one for Python 3.11."""
+"""The name of the book folder in NautilusTrader 1.221, the last version for Python 3.11."""
 _LIMITS = ("lot_size", "max_quantity", "min_quantity", "max_notional", "min_notional", "max_price", "min_price")
 _Columns = dict[str, pa.Array]
 
 
 def instrument_id(instrument: Instrument) -> str:
-    """Return a name that tells a contract from the spot market, such as ``BTCUSDT-PERP.BINANCE``."""
+    """Return NautilusTrader's id, which distinguishes contracts from spot, such as ``BTCUSDT-PERP.BINANCE``."""
     ticker = instrument.ticker
     expiry = _expiry(instrument)
     if ticker.exchange == "OKX":
         symbol = f"{ticker.base}-{ticker.quote}" + (f"-{expiry or 'SWAP'}" if ticker.settle else "")
         return f"{symbol}.OKX"
-    # Version 1.221 takes a name with an underscore for that of a spread.
+    # Use a hyphen, because NautilusTrader 1.221 treats a name with an underscore as a spread.
     symbol = ticker.base + ticker.quote + (f"-{expiry}" if expiry else "")
     if ticker.exchange == "BYBIT":
         contract = "-INVERSE" if instrument.unit.is_inverse else "-LINEAR"
@@ -66,7 +66,7 @@ def write_catalog(events: Events, instrument: Instrument, folder: Path, *, missi
     for kind, place in _FOLDERS.items():
         if edges := [rows["local_ns"][at].as_py() for rows in events.read(kind) for at in (0, -1)]:
             path = data / place / name / _file_name(edges[0], edges[-1])
-            # The rows of the other kinds show their holes.
+            # Only quotes need their holes in the metadata; for the other kinds, the rows themselves show them.
             holes = missing_metadata(missing_quotes) if kind == "quote" else {}
             write_batches(_batches(events, kind, metadata | holes), path, "parquet")
     if events.counts["book"]:
@@ -138,7 +138,7 @@ def _deltas(rows: pa.RecordBatch) -> _Columns:
     signs = pc.sign(rows["amount"]).fill_null(-1).to_numpy()
     is_last = np.diff(rows["number"].to_numpy(), append=-1) != 0
     actions = np.select([signs < 0, signs == 0, is_snapshot], [_CLEAR, _DELETE, _ADD], _UPDATE)
-    # Version 1.221 ends an update only at a row that has no other flag.
+    # The last row gets no snapshot flag: NautilusTrader 1.221 ends an update only if _LAST_FLAG is set alone.
     flags = np.select([is_last, is_snapshot], [_LAST_FLAG, _SNAPSHOT_FLAG], 0)
     return {
         "action": pa.array(actions, pa.uint8()),

@@ -14,7 +14,7 @@ from relay.model.kinds.storage import STORED_NUMBER
 from relay.model.scaled import INT64_MAX, from_scaled
 from relay.model.venues import AGGREGATE_MARK, has_aggregate_ids
 
-__all__ = ["counting_copies", "tardis_batches"]
+__all__ = ["counting_without_receipt", "tardis_batches"]
 
 _LEVELS = pa.schema(
     {"timestamp": pa.int64(), "local_timestamp": pa.int64(), "is_snapshot": pa.bool_(), "side": pa.string()}
@@ -43,7 +43,9 @@ def tardis_batches(
         )
 
 
-def counting_copies(batches: Iterable[pa.RecordBatch], count: Callable[[int], None]) -> Iterator[pa.RecordBatch]:
+def counting_without_receipt(
+    batches: Iterable[pa.RecordBatch], count: Callable[[int], None]
+) -> Iterator[pa.RecordBatch]:
     """Pass batches on, and count the rows whose ``local_timestamp`` will be a copy of the exchange's time."""
     for rows in batches:
         count(_was_live(rows).false_count)
@@ -56,7 +58,8 @@ def _was_live(rows: pa.RecordBatch) -> pa.Array:
 
 
 def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
-    # Imported and backfilled rows were not received when they happened, and backtests run on the local time.
+    # Imported and backfilled rows get the exchange's time as their local time, because they were not received live and
+    # backtests run on the local time.
     local = pc.if_else(_was_live(rows), rows["received_ns"], rows["time_ns"])
     times = rows["time_ns"]
     if "exchange_time_ns" in rows.schema.names:
@@ -64,9 +67,9 @@ def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
     return {"timestamp": pc.divide(times, 1_000), "local_timestamp": pc.divide(local, 1_000)}
 
 
-def _trades(rows: pa.RecordBatch, mark: str) -> dict[str, pa.Array]:
+def _trades(rows: pa.RecordBatch, id_prefix: str) -> dict[str, pa.Array]:
     ids = pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]).cast(pa.string())
-    ids = pc.binary_join_element_wise(mark, ids, "")
+    ids = pc.binary_join_element_wise(id_prefix, ids, "")
     if "exchange_trade_id" in rows.schema.names:
         ids = pc.coalesce(rows["exchange_trade_id"], ids)
     return _times(rows) | {
@@ -93,12 +96,13 @@ def _level_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, pa.A
 def _levels(batches: Iterable[pa.RecordBatch]) -> Iterator[_Level]:
     """Yield every received level.
 
-    The format cannot state a known range. A snapshot's levels beyond it follow as changes, as in Tardis's own files, so
-    that the snapshot's extent still shows where no level is missing.
+    The format cannot state the price range in which a book is complete. So a snapshot's levels outside that range
+    follow as updates, as in Tardis's own files, and the snapshot covers exactly the complete range.
     """
     local_us = 0
-    for (time_us, received_us, is_snapshot), rows in groupby(_rows(batches), _head):
-        # Updates that waited for a snapshot arrived before it. Readers order rows by this time, and group them by it.
+    for (time_us, received_us, is_snapshot), rows in groupby(_rows(batches), _update_key):
+        # Make the local time strictly increasing, because readers sort and group rows by it, and updates that were
+        # buffered for a snapshot arrived before that snapshot.
         local_us = max(received_us, local_us + 1)
         beyond = []
         for side, price, amount, is_known in chain.from_iterable(map(_row_levels, rows)):
@@ -109,12 +113,12 @@ def _levels(batches: Iterable[pa.RecordBatch]) -> Iterator[_Level]:
         yield from beyond
 
 
-def _head(row: dict[str, Any]) -> tuple[int, int, bool]:
+def _update_key(row: dict[str, Any]) -> tuple[int, int, bool]:
     return row["time_ns"] // 1_000, (row["received_ns"] or row["time_ns"]) // 1_000, row["kind"] != "DELTA"
 
 
 def _row_levels(row: dict[str, Any]) -> Iterator[tuple[str, Decimal, Decimal, bool]]:
-    """Yield side, price and amount, and whether the price lies in the known range."""
+    """Yield each level's side, price and amount, and whether it is in the price range where the book is complete."""
     high = INT64_MAX if row["complete_to"] is None else row["complete_to"]
     for side, known in (("bid", (row["complete_from"] or 0, INT64_MAX)), ("ask", (0, high))):
         for price, amount in zip(row[f"{side}_prices"], row[f"{side}_amounts"], strict=True):

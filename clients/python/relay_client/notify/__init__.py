@@ -1,1 +1,1 @@
-"""``relay notify``: sends a user's events, and news of the relay itself, to chats, mail and webhooks."""
+"""``relay notify``: sends a user's events, and notices about the relay's health, to chats, mail and webhooks."""

@@ -24,7 +24,7 @@ from relay_client.notify.settings import NotifySettings
 
 __all__ = ["command"]
 
-_FAREWELL_S = 20
+_SHUTDOWN_GRACE_S = 20
 _KILLED = Notice("The relay is down", "`relay up` was killed. Nothing is recorded until it runs again.", True)
 _TEST = Notice("Market Relay", "Notifications will arrive here.")
 
@@ -49,17 +49,17 @@ def command(
 ) -> None:
     """Send your alerts to a chat, by mail or to a webhook.
 
-    Sends trigger events, news of recordings and your other events to each Apprise URL, and says when the relay is
-    down. Other users of this machine can see arguments, so prefer RELAY_NOTIFY_URLS for a URL with a token.
+    Sends trigger events, notices about recordings and your other events to each Apprise URL, and reports when the relay
+    is down. Other users of this machine can see arguments, so prefer RELAY_NOTIFY_URLS for a URL with a token.
 
     \b
-    Exit codes: 0 stopped, 2 wrong arguments, 3 refused, 4 a test message was not taken.
+    Exit codes: 0 stopped, 2 wrong arguments, 3 refused, 4 a test message was not accepted.
     """
     settings = load_settings(
         NotifySettings, overrides={"urls": " ".join(urls) or None, "user": user}, config_file=config
     )
     configure_logging(process="notify", level="INFO")
-    with _plain_reasons():
+    with _plain_apprise_log():
         destinations = destinations_of(settings.urls.get_secret_value().split())
         if is_test:
             _test(destinations)
@@ -77,23 +77,23 @@ def command(
         )
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: notifier.stop())
-        watch_parent(parent_pid, lambda: notifier.stop(_KILLED), grace_s=_FAREWELL_S)
+        watch_parent(parent_pid, lambda: notifier.stop(_KILLED), grace_s=_SHUTDOWN_GRACE_S)
         if settings.status_port:
             opened.enter_context(closing(_status_page(settings, notifier)))
         click.echo(f"sending to {', '.join(one.name for one in destinations)}; Ctrl-C stops", err=True)
         notifier.run()
 
 
-class _Reasons(logging.Handler):
+class _PlainLogHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         click.echo(printable(redact(record.getMessage())), err=True)
 
 
 @contextmanager
-def _plain_reasons() -> Iterator[None]:
-    """Print why Apprise refuses or fails as sentences for the person who waits, in place of log lines."""
+def _plain_apprise_log() -> Iterator[None]:
+    """Print Apprise's warnings and errors as plain sentences instead of log lines while the block runs."""
     logger = logging.getLogger("apprise")
-    handler = _Reasons(logging.WARNING)
+    handler = _PlainLogHandler(logging.WARNING)
     logger.addHandler(handler)
     logger.propagate = False
     try:
@@ -106,7 +106,7 @@ def _plain_reasons() -> Iterator[None]:
 def _test(destinations: Sequence[Destination]) -> None:
     failed = [one.name for one in destinations if not one.send(_TEST)]
     if failed:
-        raise RetryableError(f"{', '.join(failed)} did not take the message; check the address and the token")
+        raise RetryableError(f"{', '.join(failed)} did not accept the message; check the address and the token")
     click.echo(f"sent to {', '.join(one.name for one in destinations)}")
 
 

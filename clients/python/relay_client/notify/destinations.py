@@ -1,4 +1,4 @@
-"""The services behind Apprise URLs. A URL holds a password, so messages name only its place and scheme."""
+"""Sends notices to Apprise URLs. A URL contains a password, so messages give only its number and scheme."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+]{0,19}(?=://)")
 
 
 class Destination:
-    """One URL."""
+    """Sends notices to the service of one Apprise URL."""
 
     def __init__(self, url: str, number: int) -> None:
         apprise = extra("apprise", "notify")
@@ -31,7 +31,7 @@ class Destination:
         self._sender = apprise.Apprise(service, asset=asset)
 
     def send(self, notice: Notice) -> bool:
-        """Return whether the service has taken a notice. Apprise logs why not, and escapes text for its format."""
+        """Send a notice, and return whether the service accepted it. Apprise escapes the text and logs failures."""
         kind = "warning" if notice.is_problem else "info"
         return bool(self._sender.notify(notice.body, notice.title, notify_type=kind, body_format="text"))
 

@@ -1,4 +1,4 @@
-"""What is said to a person, as plain text: about one event, or about many at once."""
+"""The plain text of notifications: for one event, or as a summary of many."""
 
 from __future__ import annotations
 
@@ -17,10 +17,13 @@ _BODY_MAX = 1_000
 _PATTERN_MAX = 500
 _LINE_MAX = 160
 _LINES_MAX = 10
-"""With the length of a line, a summary fits the 2,000 characters of the chats with the shortest messages."""
+"""The most lines in a summary. With ``_LINE_MAX``, it fits the strictest chat's limit of 2,000 characters."""
 _MENTION = re.compile(r"(?<![^\W_])@(?=[\w&!])")
 _TITLE_MARKUP = re.compile(r"[<>\[\]`]|=(?=\?)")
-"""Apprise does not escape every service's title, and a mail reader decodes ``=?…?=`` in a subject, even to lines."""
+"""Markup to escape in titles, which Apprise does not do for every service.
+
+A mail reader also decodes ``=?…?=`` in a subject, even into line breaks.
+"""
 _RECORDING_KEYS = frozenset({"stalled_recording", "recovered_recording", "incomplete_recording", "recording"})
 _NAMES_MAX = 3
 _NO_WIDTH = "\N{ZERO WIDTH SPACE}"
@@ -36,9 +39,9 @@ class Notice:
 
     @classmethod
     def of_text(cls, title: str, body: str, *, is_problem: bool = False) -> Notice:
-        """Return a notice whose text can forge no line and call nobody in a chat."""
+        """Return a notice with escaped text, which can neither inject lines nor @-mention anyone in a chat."""
         spelled = _TITLE_MARKUP.sub(lambda found: f"\\x{ord(found[0]):02x}", title)
-        return cls(_inert(spelled, _TITLE_MAX), _inert(body, _BODY_MAX), is_problem)
+        return cls(_escape(spelled, _TITLE_MAX), _escape(body, _BODY_MAX), is_problem)
 
 
 @dataclass(slots=True)
@@ -51,7 +54,7 @@ class PendingNotices:
     _newest: dict[str, Notice] = field(default_factory=dict)
 
     def add(self, notice: Notice) -> None:
-        """Add the newest."""
+        """Queue a notice. Only the first few, and the newest of each recent title, are kept in full."""
         self.count += 1
         if len(self._first) < _LINES_MAX:
             self._first.append(notice)
@@ -59,20 +62,20 @@ class PendingNotices:
         self._newest.pop(notice.title, None)
         self._newest[notice.title] = notice
         if len(self._newest) > _LINES_MAX:
-            # A problem must not drown in a flood of other events.
+            # Drop the oldest notice that is not a problem first, so that many other events cannot displace a problem.
             oldest = min(self._newest.values(), key=lambda one: one.is_problem)
             del self._newest[oldest.title]
             del self._counts[oldest.title]
 
     def message(self) -> Notice:
-        """Return the only notice, a line for each of a few, or the newest of each title."""
+        """Combine the pending notices into one: a line for each, or if there are many, for the newest of each title."""
         if self.count == 1:
             return self._first[0]
         if self.count <= _LINES_MAX:
             lines = [f"{one.title}: {one.body}" for one in self._first]
         else:
             lines = [f"{title} ({self._counts[title]:,}): {one.body}" for title, one in self._newest.items()]
-        lines = [_cut(line, max(_LINE_MAX, _BODY_MAX // len(lines))) for line in lines]
+        lines = [_truncate(line, max(_LINE_MAX, _BODY_MAX // len(lines))) for line in lines]
         if self.count > _LINES_MAX:
             lines.append("Each line has the newest of its kind. `relay events --since TIME` lists the stored events.")
         is_problem = any(one.is_problem for one in self._newest.values())
@@ -80,7 +83,7 @@ class PendingNotices:
 
 
 def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: False) -> Notice:
-    """Describe an event. The platform's own have sentences, and any other shows its payload.
+    """Return an event's notice: a sentence for the platform's own events, and the payload for any other.
 
     Args:
         simulates: returns whether a ticker's prices are simulated.
@@ -93,10 +96,10 @@ def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: 
         late = " It fired late, after missing trades had been fetched." if fields.get("is_late") else ""
         body = f"Fired at {fields['fired_at']}{price} (trigger {fields['trigger_id']}).{late}"
         if pattern := fields.get("pattern"):
-            body = f"{_cut(str(pattern), _PATTERN_MAX)}. {body}"
+            body = f"{_truncate(str(pattern), _PATTERN_MAX)}. {body}"
         simulated = " (simulated prices)" if simulates(str(fields["ticker"])) else ""
         return Notice.of_text(f"Alert on {fields['ticker']}{simulated}", body)
-    if event.type in (EventType.EVENT_ERROR, EventType.CUSTOM) and (notice := _of_recording(fields)) is not None:
+    if event.type in (EventType.EVENT_ERROR, EventType.CUSTOM) and (notice := _recording_notice(fields)) is not None:
         return notice
     text = payload if isinstance(payload, str) else shown["payload"]
     is_problem = event.type in (EventType.EVENT_ERROR, EventType.STRATEGY_ERROR, EventType.POSITION_LIQUIDATED)
@@ -104,14 +107,14 @@ def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: 
 
 
 def is_repeat(event: UserEvent) -> bool:
-    """Return whether an event about a recording only repeats what that of another recording has told."""
+    """Return whether an event only repeats what was already reported for another recording."""
     fields = event.payload
     if event.type not in (EventType.EVENT_ERROR, EventType.CUSTOM) or not isinstance(fields, dict):
         return False
     return fields.get("is_repeat") is True and not _RECORDING_KEYS.isdisjoint(fields)
 
 
-def _of_recording(fields: Mapping[str, object]) -> Notice | None:
+def _recording_notice(fields: Mapping[str, object]) -> Notice | None:
     kind = kind_word(str(fields.get("kind") or ""))
     place = f"{fields.get('ticker') or ''} {kind}".strip()
     others = _other_recordings(fields)
@@ -152,10 +155,10 @@ def _other_recordings(fields: Mapping[str, object]) -> str:
     return f" This also concerns {', '.join(map(str, names[:_NAMES_MAX]))}{more}."
 
 
-def _inert(text: str, length_max: int) -> str:
+def _escape(text: str, length_max: int) -> str:
     printable = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text[: length_max + 1])
-    return _cut(_MENTION.sub(f"@{_NO_WIDTH}", printable), length_max)
+    return _truncate(_MENTION.sub(f"@{_NO_WIDTH}", printable), length_max)
 
 
-def _cut(text: str, length_max: int) -> str:
+def _truncate(text: str, length_max: int) -> str:
     return text if len(text) <= length_max else f"{text[: length_max - 1]}…"

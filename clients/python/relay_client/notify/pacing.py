@@ -1,4 +1,4 @@
-"""When each destination gets a message, and when an event counts as sent. No I/O."""
+"""Rate limits and retries for each destination, and the acknowledgement of events once they are sent. No I/O."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ _UNACKNOWLEDGED_MAX = 10_000
 class _Destination:
     waiting: PendingNotices = field(default_factory=PendingNotices)
     later: PendingNotices | None = None
-    """While a message is on its way, what was added since. ``waiting`` has that too, in case the message fails."""
+    """Notices added since the current send began; None if idle. ``waiting`` has them too, in case the send fails."""
     sent: int = 0
     failures: int = 0
     retry_ns: int = 0
-    rested_ns: int = 0
-    """When its whole burst is allowed again."""
+    full_burst_ns: int = 0
+    """The time at which the rate limit allows this destination a full burst again."""
 
 
 class Pacer:
-    """Destinations are independent: one that fails or hangs holds up no other, and gets a summary when it works."""
+    """Schedules the messages of each destination. One that fails or hangs delays no other, and later gets a summary."""
 
     def __init__(self, destinations: int) -> None:
         self._destinations = [_Destination() for _ in range(destinations)]
@@ -60,30 +60,33 @@ class Pacer:
                 destination.later.add(notice)
 
     def due(self, now_ns: int, *, last_for: Collection[int] = ()) -> Iterator[tuple[int, Notice]]:
-        """Yield each destination that gets a message now. It gets no other until the outcome is given.
+        """Yield (destination index, message) to send now. The next one waits for ``on_sent`` or ``on_failed``.
 
         Args:
-            last_for: the destinations that get their last message, which waits for no pause.
+            last_for: the destinations that get their final message, regardless of rate limit and back-off.
         """
         for index, one in enumerate(self._destinations):
-            allowed_ns = max(one.retry_ns, one.rested_ns - (_BURST - 1) * _EVERY_NS)
+            allowed_ns = max(one.retry_ns, one.full_burst_ns - (_BURST - 1) * _EVERY_NS)
             if one.waiting.count and one.later is None and (index in last_for or now_ns >= allowed_ns):
                 one.later = PendingNotices()
                 yield index, one.waiting.message()
 
     def on_sent(self, index: int, now_ns: int) -> None:
-        """A destination has taken its message."""
-        rested_ns = max(now_ns, self._destinations[index].rested_ns) + _EVERY_NS
+        """Record a successful send, and acknowledge the events that have now been delivered."""
+        full_burst_ns = max(now_ns, self._destinations[index].full_burst_ns) + _EVERY_NS
         later = self._destinations[index].later or PendingNotices()
-        self._destinations[index] = _Destination(waiting=later, sent=self._added - later.count, rested_ns=rested_ns)
-        # With no room left, one working destination is enough, or a dead one would silence all.
+        self._destinations[index] = _Destination(
+            waiting=later, sent=self._added - later.count, full_burst_ns=full_burst_ns
+        )
+        # Acknowledge what all destinations have received. If the queue is full, one destination is enough, so that a
+        # dead one does not block the others.
         pick = min if self.has_room else max
         sent = pick(one.sent for one in self._destinations)
         while self._unacknowledged and self._unacknowledged[0][0] <= sent:
             self._unacknowledged.popleft()[1]()
 
     def on_failed(self, index: int, now_ns: int) -> None:
-        """A destination has not taken its message."""
+        """Record a failed send, and schedule its retry with back-off."""
         destination = self._destinations[index]
         destination.retry_ns = now_ns + backoff_ns(_RETRY_NS, destination.failures, max_ns=_RETRY_MAX_NS)
         destination.failures += 1

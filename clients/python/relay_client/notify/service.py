@@ -31,22 +31,22 @@ from relay_client.values.relay_info import RelayInfo
 __all__ = ["Notifier"]
 
 _LOG = structlog.get_logger(__name__)
-_TURN_S = 0.25
-_EVENTS_A_TURN = 1_000
+_POLL_S = 0.25
+_EVENTS_PER_POLL = 1_000
 _PROBE_S = 5
-_LOOK_EVERY_NS = 5 * 10**9
+_CHECK_EVERY_NS = 5 * 10**9
 _SEND_NS = 120 * 10**9
-"""Apprise limits each read, so an answer that trickles in would last for ever."""
+"""The timeout of a whole send. Apprise limits only each read, so a very slow response could last forever."""
 _LAST_SEND_S = 15
 
 
 class _Attempt(NamedTuple):
-    is_taken: Future[bool]
+    is_accepted: Future[bool]
     deadline_ns: int
 
 
 class Notifier:
-    """Only :meth:`stop` and :meth:`warnings` may be called from other threads."""
+    """Forwards user events and health notices. Only :meth:`stop` and :meth:`warnings` are thread-safe."""
 
     def __init__(
         self,
@@ -67,8 +67,8 @@ class Notifier:
         self._conditions = Conditions(address)
         self._relay: RelayInfo | None = None
         self._stopping = threading.Event()
-        self._farewell: Notice | None = None
-        self._look_ns = 0
+        self._final_notice: Notice | None = None
+        self._next_check_ns = 0
         self._disk_left = "the disk cannot be read"
         self._attempts: dict[int, _Attempt] = {}
         self.counters = Counters()
@@ -77,62 +77,64 @@ class Notifier:
         """Work until :meth:`stop`.
 
         Raises:
-            RelayError: the relay refuses this user for good, which is sent as a last notice.
+            RelayError: the relay permanently refuses this user. The error is also sent as a final notice.
         """
         try:
             while not self._stopping.is_set():
                 self._follow()
         except RelayError as error:
-            self._farewell = Notice.of_text("Notifications have stopped", str(error), is_problem=True)
+            self._final_notice = Notice.of_text("Notifications have stopped", str(error), is_problem=True)
             raise
         finally:
-            self._say_farewell()
+            self._finish_sending()
 
-    def stop(self, farewell: Notice | None = None) -> None:
-        """End :meth:`run`, with a last notice if the end is not wanted."""
-        self._farewell = farewell
+    def stop(self, final_notice: Notice | None = None) -> None:
+        """End :meth:`run`. Pass a final notice to send if the stop is unexpected."""
+        self._final_notice = final_notice
         self._stopping.set()
 
     def warnings(self) -> list[str]:
-        """Return what the status page says."""
-        return [f"{self._destinations[index].name} takes no notification; see its log" for index in self._pacer.failing]
+        """Return a warning for each failing destination, for the status page."""
+        return [
+            f"{self._destinations[index].name} accepts no notification; see its log" for index in self._pacer.failing
+        ]
 
     def _follow(self) -> None:
-        """A session that has been answered once outlasts every outage, so no event is taken twice."""
+        """Run the main loop on one event stream. Once connected, it survives outages, so no event is read twice."""
         with (
             suppress(RetryableError),
             self._client.events(acknowledge=False, user=self._user) as events,
         ):
             while not self._stopping.is_set():
-                self._look()
-                self._collect()
-                self._start()
-                self._take(events)
-            # Closing the session may wait for a relay that is gone.
-            self._say_farewell()
+                self._check_health()
+                self._collect_send_results()
+                self._start_sends()
+                self._queue_events(events)
+            # Send before the stream is closed, because closing may wait for a relay that is down.
+            self._finish_sending()
 
-    def _say_farewell(self) -> None:
-        """Also wait for the messages on their way, whose events would otherwise be sent again at the next start."""
-        farewell = self._farewell
-        self._farewell = None
+    def _finish_sending(self) -> None:
+        """Send the final notice, if any, and wait for running sends, so that a restart does not repeat them."""
+        final_notice = self._final_notice
+        self._final_notice = None
         unsent = set()
-        if farewell is not None:
-            self._pacer.add(farewell)
+        if final_notice is not None:
+            self._pacer.add(final_notice)
             unsent = set(range(len(self._destinations)))
         deadline_s = time.monotonic() + _LAST_SEND_S
         while True:
-            self._collect()
-            unsent -= self._start(last_for=unsent)
-            running = [one.is_taken for one in self._attempts.values()]
+            self._collect_send_results()
+            unsent -= self._start_sends(last_for=unsent)
+            running = [one.is_accepted for one in self._attempts.values()]
             if not wait(running, timeout=deadline_s - time.monotonic(), return_when=FIRST_COMPLETED).done:
                 self._attempts.clear()
                 return
 
-    def _take(self, events: EventStream) -> None:
+    def _queue_events(self, events: EventStream) -> None:
         if not self._pacer.has_room:
-            self._stopping.wait(_TURN_S)
-        for count in range(_EVENTS_A_TURN):
-            if not self._pacer.has_room or (event := events.next(timeout=0 if count else _TURN_S)) is None:
+            self._stopping.wait(_POLL_S)
+        for count in range(_EVENTS_PER_POLL):
+            if not self._pacer.has_room or (event := events.next(timeout=0 if count else _POLL_S)) is None:
                 return
             if is_repeat(event):
                 _acknowledge(event)
@@ -143,32 +145,32 @@ class Notifier:
     def _notice(self, event: UserEvent) -> Notice:
         return notice_of(event, simulates=lambda ticker: self._relay is not None and self._relay.simulates(ticker))
 
-    def _look(self) -> None:
-        if time.monotonic_ns() < self._look_ns:
+    def _check_health(self) -> None:
+        if time.monotonic_ns() < self._next_check_ns:
             return
-        trouble = self._trouble()
+        trouble = self._probe_relay()
         now_ns = time.monotonic_ns()
-        self._look_ns = now_ns + _LOOK_EVERY_NS
-        news = (self._conditions.on_relay(trouble, now_ns), self._disk_news(now_ns), self._log_news(now_ns))
-        for notice in filter(None, news):
+        self._next_check_ns = now_ns + _CHECK_EVERY_NS
+        new_notices = (self._conditions.on_relay(trouble, now_ns), self._disk_notice(now_ns), self._log_notice(now_ns))
+        for notice in filter(None, new_notices):
             self._pacer.add(notice)
         if self._verdicts is not None:
-            for notice, acknowledge in self._verdicts.look(self._disk_left):
+            for notice, acknowledge in self._verdicts.poll(self._disk_left):
                 self._pacer.add(notice, acknowledge)
 
-    def _trouble(self) -> str:
+    def _probe_relay(self) -> str:
         try:
             self._relay = self._client.probe(timeout=_PROBE_S)
         except RetryableError:
             return "no answer"
         return "" if self._relay.manager_available else "its manager is unavailable"
 
-    def _log_news(self, now_ns: int) -> Notice | None:
+    def _log_notice(self, now_ns: int) -> Notice | None:
         if self._data_folder is None:
             return None
         return self._conditions.on_log(replacement_warning(self._data_folder / CHECKPOINTS), now_ns)
 
-    def _disk_news(self, now_ns: int) -> Notice | None:
+    def _disk_notice(self, now_ns: int) -> Notice | None:
         if self._data_folder is None:
             return None
         try:
@@ -179,26 +181,26 @@ class Notifier:
         self._disk_left = f"{disk.free_bytes / 1e9:,.1f} GB of the disk are left{lasting}"
         return self._conditions.on_disk(disk.warning, now_ns, is_full=disk.is_full)
 
-    def _start(self, last_for: Collection[int] = ()) -> set[int]:
-        """Send what is due, and return to whom. Each message has a thread, so that one that hangs delays no other."""
+    def _start_sends(self, last_for: Collection[int] = ()) -> set[int]:
+        """Start the due sends and return their destinations. Each has a thread, so one that hangs delays no other."""
         now_ns = time.monotonic_ns()
         started = set()
         for index, notice in self._pacer.due(now_ns, last_for=last_for):
-            is_taken: Future[bool] = Future()
-            self._attempts[index] = _Attempt(is_taken, now_ns + _SEND_NS)
-            arguments = (self._destinations[index], notice, is_taken)
+            is_accepted: Future[bool] = Future()
+            self._attempts[index] = _Attempt(is_accepted, now_ns + _SEND_NS)
+            arguments = (self._destinations[index], notice, is_accepted)
             threading.Thread(target=_send, args=arguments, name="relay-notify-send", daemon=True).start()
             started.add(index)
         return started
 
-    def _collect(self) -> None:
+    def _collect_send_results(self) -> None:
         now_ns = time.monotonic_ns()
         for index, attempt in list(self._attempts.items()):
-            has_ended = attempt.is_taken.done()
+            has_ended = attempt.is_accepted.done()
             if not has_ended and now_ns < attempt.deadline_ns:
                 continue
             del self._attempts[index]
-            if has_ended and attempt.is_taken.result():
+            if has_ended and attempt.is_accepted.result():
                 self.counters.add("notify.sent")
                 self._pacer.on_sent(index, now_ns)
             else:
@@ -207,15 +209,15 @@ class Notifier:
                 self._pacer.on_failed(index, now_ns)
 
 
-def _send(destination: Destination, notice: Notice, is_taken: Future[bool]) -> None:
+def _send(destination: Destination, notice: Notice, is_accepted: Future[bool]) -> None:
     outcome = False
     try:
         outcome = destination.send(notice)
     finally:
-        is_taken.set_result(outcome)
+        is_accepted.set_result(outcome)
 
 
 def _acknowledge(event: UserEvent) -> None:
-    # After its session has ended, the event stays in the inbox and is sent again.
+    # If the event's stream has closed, this fails; the event stays in the inbox and is sent again.
     with suppress(RelayError):
         event.acknowledge()

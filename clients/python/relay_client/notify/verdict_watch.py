@@ -1,4 +1,4 @@
-"""Reads what the daily verification leaves in a data folder, and notes there which of its notices were sent."""
+"""Reads the daily verification's results from a data folder, and records there which notices were sent."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ from relay.observability.next_verification import read_next_verification
 from relay.observability.replaced_log import CHECKPOINTS
 from relay.observability.verdict_note import read_note
 from relay_client.notify.notices import Notice
-from relay_client.notify.verdict_news import VerdictNews
+from relay_client.notify.verdict_notices import VerdictNotices
 
 __all__ = ["VerdictWatch"]
 
 
 class VerdictWatch:
-    """If its file ``notified.json`` is lost or cannot be written, a restart repeats the last night's notices."""
+    """Polls the daily verification's results, and records the sent notices in ``notified.json``.
+
+    If that file is lost or cannot be written, a restart repeats the last night's notices.
+    """
 
     def __init__(self, data_folder: Path, *, is_daily: bool) -> None:
         self._checkpoints = data_folder / CHECKPOINTS
@@ -27,18 +30,18 @@ class VerdictWatch:
         self._sent: set[str] = set()
         with suppress(OSError, ValueError, TypeError):
             self._sent = set(map(str, json.loads(self._path.read_text())))
-        self._news = VerdictNews(self._sent, is_daily=is_daily, now_s=time.time())
+        self._notices = VerdictNotices(self._sent, is_daily=is_daily, now_s=time.time())
 
-    def look(self, disk: str) -> Iterator[tuple[Notice, Callable[[], None]]]:
+    def poll(self, disk: str) -> Iterator[tuple[Notice, Callable[[], None]]]:
         """Yield each new notice, with what to call once it is sent."""
         note = read_note(self._checkpoints)
-        awaited = read_next_verification(self._checkpoints)
-        for key, notice in self._news.look(note, awaited, disk, time.time()).items():
+        pending = read_next_verification(self._checkpoints)
+        for key, notice in self._notices.poll(note, pending, disk, time.time()).items():
             yield notice, partial(self._on_sent, key)
 
     def _on_sent(self, key: str) -> None:
         self._sent.add(key)
-        self._sent.intersection_update(self._news.told)
+        self._sent.intersection_update(self._notices.reported)
         draft = self._path.with_suffix(".draft")
         with suppress(OSError):
             draft.write_text(json.dumps(sorted(self._sent)))

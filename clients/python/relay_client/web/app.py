@@ -74,7 +74,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
         version=version("market-relay-client"),
         description="Prices and amounts are exact decimal strings. Times are ISO 8601 in UTC.",
         openapi_url="/api/openapi.json",
-        # Both viewers load their code from a CDN.
+        # Swagger UI and ReDoc are disabled, because they load their code from a CDN.
         docs_url=None,
         redoc_url=None,
         lifespan=lifespan,

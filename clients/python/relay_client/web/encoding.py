@@ -88,7 +88,7 @@ def simulated_header(*, is_simulated: bool) -> dict[str, str]:
 
 
 def unit_summary(unit: AmountUnit | None) -> dict[str, str | None]:
-    """Return the entry of a summary that says what the rows' amounts count."""
+    """Return the ``amount_unit`` entry of a response's summary."""
     return {"amount_unit": None if unit is None else str(unit)}
 
 
@@ -105,7 +105,7 @@ def table_response(rows: pa.Table, form: Format, *, name: str, summary: Mapping[
 def pages_response(
     pages: Iterable[pa.Table], form: Format, *, name: str, summary: Mapping[str, Any]
 ) -> StreamingResponse:
-    """Stream one or more pages as one table. They are taken one at a time, on a thread."""
+    """Stream pages of rows as one table. The pages are read one at a time, on a worker thread."""
     head = json.dumps(plain(summary))
     rows = (page.replace_schema_metadata({"market_relay": head}) for page in pages)
     headers = {
@@ -133,7 +133,7 @@ def _json(pages: Iterable[pa.Table], head: str) -> Iterator[str]:
 
 
 def _file(pages: Iterator[pa.Table], container: str) -> Iterator[bytes | str]:
-    """A generator, so that the server runs all of it on a thread."""
+    """Yield the pages as CSV or Parquet. As this is a generator, the server runs all encoding on a worker thread."""
     from relay_client.common.files import encoded
 
     if container == "csv":
@@ -143,7 +143,7 @@ def _file(pages: Iterator[pa.Table], container: str) -> Iterator[bytes | str]:
 
 
 def _with_iso_times(rows: pa.Table) -> pa.Table:
-    """Return the columns that JSON has: ``x_ns`` as ``x`` in ISO 8601, where 0 is no time."""
+    """Replace each column ``x_ns`` with ``x`` in ISO 8601, as in JSON responses. A time of 0 becomes null."""
     import pyarrow as pa
     import pyarrow.compute as pc
 

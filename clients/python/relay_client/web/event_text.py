@@ -21,7 +21,7 @@ _TIME_FIELDS = ("fired_at", "time", "start", "since")
 
 @dataclass(frozen=True, slots=True)
 class FiredAlert:
-    """What the event of a trigger says of its firing. It outlives the trigger."""
+    """The details of a trigger's firing. They come from its event, and so remain after the trigger has ended."""
 
     trigger_id: str
     pattern: str

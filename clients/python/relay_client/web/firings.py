@@ -17,11 +17,11 @@ __all__ = ["RecentFirings"]
 _TRIGGERS_MAX = 500
 _FIRINGS_MAX = 1_000
 _LINGER_S = 60.0
-"""A one-shot trigger can leave the manager's list before its firing arrives."""
+"""How long a trigger is followed after it leaves the manager's list. A one-shot's firing may arrive later."""
 
 
 class RecentFirings:
-    """Follows triggers, starting with their last day in the event log."""
+    """Subscribes to triggers and keeps their newest firings, starting with the last 24 hours of the event log."""
 
     def __init__(self, client: AsyncClient) -> None:
         self._client = client

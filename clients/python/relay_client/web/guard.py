@@ -25,7 +25,7 @@ __all__ = ["BODY_BYTES_MAX", "REQUEST_SECONDS", "Guard"]
 BODY_BYTES_MAX = 4_096
 REQUEST_SECONDS = 10
 _STALLED_SECONDS = 60
-# The chart library injects a style element for its attribution logo.
+# Inline styles are allowed, because the chart library injects a style element for its attribution logo.
 _POLICY = b"default-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'; base-uri 'none'"
 _HEADERS = [
     (b"content-security-policy", _POLICY),
@@ -54,7 +54,7 @@ class Guard:
         try:
             self._check(HTTPConnection(scope))
             if not is_socket:
-                _check_single(HTTPConnection(scope))
+                _refuse_repeated_parameters(HTTPConnection(scope))
                 receive = await _with_bounded_body(receive)
             limit = "sockets_max" if is_socket else "requests_max"
             if scope["path"].startswith("/api/") and self._running[key] >= getattr(self._settings, limit):
@@ -66,7 +66,7 @@ class Guard:
         async def send_guarded(message: Message) -> None:
             if message["type"] == "http.response.start":
                 message["headers"] = [*message["headers"], *_HEADERS]
-            # A client that stops reading would hold its slot and its rows for ever.
+            # Without a timeout, a client that stops reading would count against requests_max and hold its rows forever.
             async with asyncio.timeout(_STALLED_SECONDS):
                 await send(message)
 
@@ -90,10 +90,11 @@ class Guard:
         if not path.startswith("/api/"):
             return
         own = f"{'https' if self._settings.is_https else 'http'}://{authority}"
-        # Browsers send no Origin with an image or a link, and even a GET can start a fetch from an exchange.
+        # Check Sec-Fetch-Site too: browsers send no Origin for an image or a link, and even a GET can start a fetch
+        # from an exchange.
         origin = headers.get("origin", own)
         is_own = origin == own and headers.get("sec-fetch-site", "none") in ("none", "same-origin")
-        # A listed site may use a token, but never the visitor's cookie.
+        # A site in cors_origins may use a bearer token, but never the visitor's cookie.
         is_listed = origin in self._settings.cors_origins and (path == "/api/login" or bearer_of(request) is not None)
         if not (is_own or is_listed):
             raise ApiError(403, "DENIED", f"expected a request from {own}, got one from another site", "Origin")
@@ -116,8 +117,8 @@ class Guard:
             raise ApiError(429, error.code, str(error)) from error
 
 
-def _check_single(request: HTTPConnection) -> None:
-    """The framework would silently keep the last of a repeated parameter."""
+def _refuse_repeated_parameters(request: HTTPConnection) -> None:
+    """Refuse a repeated query parameter, of which FastAPI would silently keep the last value."""
     for name, count in Counter(name for name, _ in request.query_params.multi_items()).items():
         if count > 1 and request.scope["path"].startswith("/api/"):
             text = f"expected {name[:80]} once, got it {count} times; send one request for each value"

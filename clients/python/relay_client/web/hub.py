@@ -27,7 +27,7 @@ _RETAINED = {
     "bar": "bar",
     "derivative": "value",
 }
-"""Kinds whose newest message a later subscriber receives first, and the slot that each occupies."""
+"""The message types that are replayed to a new subscriber, each with a key. The newest message per key is kept."""
 _YIELD_EVERY = 100
 
 
@@ -46,7 +46,7 @@ class _SharedFeed:
                 return
             except RelayError as error:
                 self._publish("error", api_error(error, "topic").problem.model_dump())
-                # An unknown market may be listed later.
+                # Retry even after a permanent error, because an unknown market may be listed later.
                 await asyncio.sleep(1 if isinstance(error, RetryableError) else 30)
 
     async def _forward(self) -> None:
@@ -57,7 +57,7 @@ class _SharedFeed:
                 self._publish(item.kind.name if isinstance(item, Record) else to_snake(type(item).__name__), item)
                 count += 1
                 if count % _YIELD_EVERY == 0:
-                    # A burst must not overflow the outboxes of clients that keep up.
+                    # Let the senders run, so that a burst does not overflow the queues of clients that keep up.
                     await asyncio.sleep(0)
 
     def _publish(self, kind: str, item: object) -> None:

@@ -33,7 +33,7 @@ def bearer_of(request: HTTPConnection) -> str | None:
 
 
 class Logins:
-    """Decides who is logged in: a user of the keys folder, a holder of a token in the file, or else everybody.
+    """Authenticates requests against the keys folder or the tokens file. With neither, everybody is admitted.
 
     A session is a JWT (HS256) whose id must still be known. Its password or token is looked up for every check, so
     changing or revoking that ends the session.
@@ -49,12 +49,12 @@ class Logins:
         self._clock = clock
         self.keys = keys
         self.is_required = file is not None or keys is not None
-        # It loads the cryptography package, whose memory a page without a login does not need.
+        # Import jwt only if needed, because it loads the cryptography package, which costs memory.
         if self.is_required:
             extra("jwt", "web")
         self._secret = secrets.token_bytes(32)
         self._sessions: dict[str, dict[str, _Lookup]] = {}
-        if file is not None and min(map(len, self._lines()), default=0) < _TOKEN_LENGTH_MIN:
+        if file is not None and min(map(len, self._read_tokens()), default=0) < _TOKEN_LENGTH_MIN:
             raise SettingsError(
                 f"expected {file} to be readable, with one token of at least {_TOKEN_LENGTH_MIN} characters a line; "
                 "make one with `openssl rand -hex 32`"
@@ -123,10 +123,10 @@ class Logins:
         if self.keys is not None:
             return self.keys.table().by_token(token, int(self._clock() * 1e9))
         # Comparing digests keeps the comparison's timing from revealing a token.
-        known = {token_hash(line) for line in self._lines() if len(line) >= _TOKEN_LENGTH_MIN}
+        known = {token_hash(line) for line in self._read_tokens() if len(line) >= _TOKEN_LENGTH_MIN}
         return LOCAL if token_hash(token) in known else None
 
-    def _lines(self) -> list[str]:
+    def _read_tokens(self) -> list[str]:
         try:
             text = self._file.read_text("utf-8-sig") if self._file else ""
         except (OSError, UnicodeError):

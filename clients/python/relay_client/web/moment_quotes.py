@@ -1,4 +1,4 @@
-"""Reads the quote of an exchange time, also of a market whose quotes have only their time of receipt."""
+"""Reads the quote at a given exchange time, even for a market whose quotes have only a time of receipt."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ __all__ = ["QuoteReader"]
 
 _CLOCKS_MAX = 8
 _CLOCK_SECONDS = 300
-"""A clock keeps the hours that it has read, which may since have got more rows."""
+"""How long an ``ExchangeClock`` is reused. It caches the hours that it has read, which may get more rows."""
 
 
 class QuoteReader:
-    """Without the conversion, the quote would be as far from the book and the trades as the host's clock is off.
+    """Reads the quote at an exchange time, converting times of receipt to the exchange's clock where needed.
 
-    A clock reads hours of trades, so those of the last markets are kept for the next step.
+    Without the conversion, the quote would be offset from the book and trades by the error of the host's clock. An
+    ``ExchangeClock`` reads hours of trades, so those of the most recent markets are cached.
     """
 
     def __init__(self, context: ClientContext) -> None:
@@ -41,16 +42,16 @@ class QuoteReader:
         stated = None
         if ticker not in self._clocks:
             stated = yield from self._recent(ticker, at_ns)
-            if not _is_undated(stated):
+            if not _lacks_exchange_time(stated):
                 return _with_clock(stated, "exchange")
         clock = yield from self._clock(ticker)
         after_ns = yield from call(lambda: _converted(clock.to_receipt, at_ns + 1))
         if after_ns is not None:
             received = yield from self._recent(ticker, after_ns - 1)
-            if _is_undated(received) or not received.rows:
+            if _lacks_exchange_time(received) or not received.rows:
                 return (yield from call(lambda: _on_exchange_clock(received, clock, at_ns)))
         stated = stated or (yield from self._recent(ticker, at_ns))
-        return _with_clock(stated, "receipt" if _is_undated(stated) else "exchange")
+        return _with_clock(stated, "receipt" if _lacks_exchange_time(stated) else "exchange")
 
     def _recent(self, ticker: str, at_ns: int) -> Flow[Recent]:
         return self._context.read(lambda tables: read_recent(tables, QUOTE, ticker, at_ns, 1), timeout_s=None)
@@ -66,7 +67,7 @@ class QuoteReader:
         return self._clocks[ticker][1]
 
 
-def _is_undated(recent: Recent) -> bool:
+def _lacks_exchange_time(recent: Recent) -> bool:
     return any(row["time_ns"] == row["received_ns"] for row in recent.rows)
 
 
@@ -90,7 +91,7 @@ def _on_exchange_clock(received: Recent, clock: ExchangeClock, at_ns: int) -> Re
 
     previous_ns = received.neighbors.previous_ns
     next_ns = received.neighbors.next_ns
-    # Several receipts can share an estimate, and a step must still move.
+    # Several quotes can get the same estimated time, but the previous and next time must differ from at_ns.
     neighbors = Neighbors(
         previous_ns and min(estimated(previous_ns), at_ns - 1), next_ns and max(estimated(next_ns), at_ns + 1)
     )

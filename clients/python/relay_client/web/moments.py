@@ -30,8 +30,9 @@ class Recent:
     """The last rows of a series up to and including a time, oldest first.
 
     Attributes:
-        missing: the missing range that holds the time, if any. Beyond the outer rows it reaches to 0 or TIME_NS_MAX.
-        missing_before: the missing ranges between the first of the rows and that one.
+        missing: the missing range that contains the time, if any. Before the first stored row it starts at 0, and after
+            the last it ends at TIME_NS_MAX.
+        missing_before: the other missing ranges between the first of ``rows`` and the time.
     """
 
     rows: list[dict[str, Any]]
@@ -41,13 +42,13 @@ class Recent:
 
 
 def read_neighbors(tables: Tables, kind: Kind, ticker: str, at_ns: int) -> Neighbors:
-    """Return the times to which a step leads."""
+    """Return the times of the last row before ``at_ns`` and of the first row after it."""
     before, after = _times_around(tables, kind, ticker, at_ns)
     return Neighbors(max(before, default=None), min(after, default=None))
 
 
 def read_recent(tables: Tables, kind: Kind, ticker: str, at_ns: int, count: int) -> Recent:
-    """Return at most so many rows. Of a kind whose last row is its state, ask for one."""
+    """Return the last ``count`` rows up to ``at_ns``. For the current state, such as a quote, pass 1."""
     before, after = _times_around(tables, kind, ticker, at_ns)
     neighbors = Neighbors(max(before, default=None), min(after, default=None))
     earlier = before
@@ -59,11 +60,11 @@ def read_recent(tables: Tables, kind: Kind, ticker: str, at_ns: int, count: int)
     report, found = read_measured(tables, kind, ticker, span, now_ns=time.time_ns())
     end = int(found["time_ns"].to_numpy().searchsorted(at_ns, "right"))
     rows: list[dict[str, Any]] = found[max(0, end - count) : end].drop_columns(["time"]).to_pylist()
-    # A report leaves out the future, of which nothing is stored either.
+    # The completeness report ends at the present, so add any future time as missing.
     unproved = union([*report.missing_ranges, Range(min(report.span.end_ns, span.end_ns), span.end_ns)])
     missing = next((one for one in unproved if one.start_ns <= at_ns < one.end_ns), None)
     if rows and rows[-1]["time_ns"] == at_ns:
-        # The instant of a run's outer row is never proved, but the row itself is there.
+        # The timestamp of a span's first or last row is never proved complete, but the row exists and is shown.
         missing = None
     if missing is not None:
         missing = Range(missing.start_ns if rows else 0, missing.end_ns if after else TIME_NS_MAX)

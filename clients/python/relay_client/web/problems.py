@@ -44,7 +44,7 @@ class ApiError(Exception):
 
 @contextmanager
 def parameter(name: str) -> Iterator[None]:
-    """Attribute a refusal by the SDK to one parameter."""
+    """Convert SDK errors in the block into API errors that name this parameter."""
     try:
         yield
     except RelayError as error:

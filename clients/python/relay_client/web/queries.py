@@ -48,7 +48,7 @@ def iso_text(field: str, text: str | None) -> str | None:
     """Return a time parameter as the SDK takes it."""
     if text is None:
         return None
-    # The SDK would ask for a unit, which the API does not take.
+    # Refuse numeric times here: the SDK's error would ask for a unit, for which the API has no parameter.
     if re.fullmatch(r"[+-]?[0-9.]+", text.strip()):
         raise ApiError(400, "INVALID_TIME", f"{field}: expected a time such as 2026-01-31T12:00:00Z, got {text}", field)
     # An unescaped plus sign in a URL arrives as a space.

@@ -23,8 +23,8 @@ _KEPT_MAX = 8
 _KEPT_SECONDS = 60
 
 
-class _Answer:
-    """A whole response in a temporary file, which goes with the last reference."""
+class _BufferedResponse:
+    """A whole response, buffered in a temporary file that is deleted when this object is garbage-collected."""
 
     def __init__(self) -> None:
         self.status = 500
@@ -40,7 +40,7 @@ class _Answer:
     def tag(self) -> str:
         return f'"{self._hash.hexdigest()[:32]}"'
 
-    async def take(self, message: Message) -> None:
+    async def capture(self, message: Message) -> None:
         if message["type"] == "http.response.start":
             self.status = message["status"]
             self.headers = [pair for pair in message["headers"] if pair[0] != b"content-length"]
@@ -56,15 +56,15 @@ class _Answer:
 
 
 class Ranges:
-    """ASGI middleware, inside the guard.
+    """ASGI middleware that serves HEAD and Range requests. It runs after ``Guard``.
 
-    A reader takes one file in several requests, and the rows may change between them. So the answer to a HEAD or to a
-    first range is kept for the same caller's next ranges.
+    A client reads one file in several requests, and the rows may change between them. So the response to a HEAD or to a
+    first range is cached for the same caller's next ranges.
     """
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
-        self._kept: dict[tuple[str, bytes, str], _Answer] = {}
+        self._cache: dict[tuple[str, bytes, str], _BufferedResponse] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http" or scope["path"] not in _PATHS or scope["method"] not in ("GET", "HEAD"):
@@ -84,7 +84,7 @@ class Ranges:
                 status = 412
                 span = range(0)
             elif asked and not is_head and headers.get("if-range", answer.tag) == answer.tag:
-                span = _part(span, asked[1], asked[2])
+                span = _byte_range(span, asked[1], asked[2])
                 status = 206 if span else 416
                 extra["content-range"] = f"bytes {f'{span[0]}-{span[-1]}' if span else '*'}/{answer.size}"
         added = [
@@ -96,23 +96,23 @@ class Ranges:
                 await send({"type": "http.response.body", "body": part, "more_body": True})
         return await send({"type": "http.response.body"})
 
-    async def _answer(self, scope: Scope, receive: Receive, *, is_fresh: bool) -> _Answer:
+    async def _answer(self, scope: Scope, receive: Receive, *, is_fresh: bool) -> _BufferedResponse:
         oldest_s = time.monotonic() - _KEPT_SECONDS
         caller = CALLER.get(None)
-        self._kept = {key: one for key, one in list(self._kept.items())[-_KEPT_MAX:] if one.made_s > oldest_s}
+        self._cache = {key: one for key, one in list(self._cache.items())[-_KEPT_MAX:] if one.made_s > oldest_s}
         key = scope["path"], scope["query_string"], caller.name if caller else ""
-        if not is_fresh and (kept := self._kept.get(key)) is not None and kept.caller == caller:
+        if not is_fresh and (kept := self._cache.get(key)) is not None and kept.caller == caller:
             return kept
-        answer = _Answer()
-        await self._app({**scope, "method": "GET"}, receive, answer.take)
-        self._kept.pop(key, None)
+        answer = _BufferedResponse()
+        await self._app({**scope, "method": "GET"}, receive, answer.capture)
+        self._cache.pop(key, None)
         if answer.status == 200:
             answer.made_s = time.monotonic()
-            self._kept[key] = answer
+            self._cache[key] = answer
         return answer
 
 
-def _part(whole: range, first: str, last: str) -> range:
+def _byte_range(whole: range, first: str, last: str) -> range:
     if not first:
         return whole[max(0, len(whole) - int(last)) :]
     return whole[int(first) : int(last) + 1 if last else None]

@@ -12,7 +12,7 @@ from relay_client.web.problems import parameter
 __all__ = ["CALLER", "is_visible", "require"]
 
 CALLER: ContextVar[Caller] = ContextVar("caller")
-"""Set by the guard. It has no default, so a route that the guard did not authenticate fails."""
+"""The request's user, set by ``Guard``. It has no default, so a route that was not authenticated fails."""
 
 
 def require(*roles: Role, ticker: str | None = None) -> Caller:

@@ -49,7 +49,7 @@ class _OrNull:
 
 
 def _schema(kind: Any) -> dict[str, Any]:
-    """Describe a type; a dict of types stands for an object, and a list of one type for an array."""
+    """Return the JSON schema of a type. A dict of types describes an object, and a list of one type an array."""
     if isinstance(kind, _OrNull):
         return {"anyOf": [_schema(kind.kind), _SCALARS[type(None)]]}
     if kind is Range or is_dataclass(kind):
@@ -136,17 +136,17 @@ DERIVATIVE_ROW = {
     "funding_interval_seconds": int | None,
     "funding_time_ns": int,
 }
-_PLACE = {"missing": _OrNull(Range), "previous_ns": int, "next_ns": int}
+_NAVIGATION_FIELDS = {"missing": _OrNull(Range), "previous_ns": int, "next_ns": int}
 MOMENT = _responses(
     {
         "ticker": str,
         "at_ns": int,
         "is_simulated": bool,
-        "book": {"value": _OrNull(_BOOK), **_PLACE},
-        "trades": {"rows": [TRADE_ROW], "missing_before": [Range], **_PLACE},
-        "quote": {"value": _OrNull(QUOTE_ROW), **_PLACE},
-        "derivative": _OrNull({"value": _OrNull(DERIVATIVE_ROW), **_PLACE}),
-        "liquidations": _OrNull({"rows": [LIQUIDATION_ROW], "missing_before": [Range], **_PLACE}),
+        "book": {"value": _OrNull(_BOOK), **_NAVIGATION_FIELDS},
+        "trades": {"rows": [TRADE_ROW], "missing_before": [Range], **_NAVIGATION_FIELDS},
+        "quote": {"value": _OrNull(QUOTE_ROW), **_NAVIGATION_FIELDS},
+        "derivative": _OrNull({"value": _OrNull(DERIVATIVE_ROW), **_NAVIGATION_FIELDS}),
+        "liquidations": _OrNull({"rows": [LIQUIDATION_ROW], "missing_before": [Range], **_NAVIGATION_FIELDS}),
     }
 )
 RANGES = _responses([Range])

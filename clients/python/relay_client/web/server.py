@@ -39,7 +39,7 @@ class _TimedProtocol(H11Protocol):
         previous = self.cycle
 
         def expire() -> None:
-            # A connection that became a WebSocket has left the set.
+            # A connection that was upgraded to a WebSocket is no longer in self.connections, and stays open.
             if self.cycle is previous and self in self.connections:
                 self.transport.close()
 

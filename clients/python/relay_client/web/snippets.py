@@ -22,14 +22,14 @@ _CALLS = {
     "derivative": ("states", "derivative_tickers"),
     "liquidation": ("liquidations", "liquidations"),
 }
-"""The name of the result, and the SDK's call. Other kinds are read with ``records``, because their calls fetch."""
+"""For each data kind, the snippet's variable and SDK method. Other kinds use ``records``, which does not fetch."""
 _BOOK_DEPTH = 25
 _BAR_COLUMNS = ("start", "open", "high", "low", "close", "volume", "incomplete")
 
 
 @dataclass(frozen=True, slots=True)
 class Snippets:
-    """Three ways to the same rows. `sql` is null for a book at one time, which has to be rebuilt from its updates."""
+    """Code that reads the same rows in three ways. `sql` is null for a book at one time, which SQL cannot rebuild."""
 
     python: str
     sql: str | None
@@ -37,9 +37,9 @@ class Snippets:
 
 
 def record_snippets(ticker: str, kind: Kind, span: Range, file: str) -> Snippets:
-    """Return the ways to the rows of a data kind. ``file`` is the name of the export."""
+    """Return the snippets that read the rows of a data kind. ``file`` is the name of the exported file."""
     result, call = _CALLS.get(kind.name, ("rows", "records"))
-    more = {"kind": _text(kind.name)} if call == "records" else {}
+    more = {"kind": _string_literal(kind.name)} if call == "records" else {}
     order = f"time_ns, {kind.storage.number}"
     sql = f"SELECT *\nFROM {kind.storage.table}\n{_where(ticker, 'time', span)}\nORDER BY {order}"
     python = _python(result, call, ticker, _range(span) | more)
@@ -58,14 +58,15 @@ def bar_snippets(
     sources: Mapping[int, Sequence[Range]],
     has_partial_trades: bool,
 ) -> Snippets:
-    """Return the ways to bars.
+    """Return the snippets that read bars.
 
     Args:
-        sources: the buckets that are not stored but can be made, by the period of their parts, or by 0 for trades.
-        has_partial_trades: a missing bucket may have some of its trades.
+        sources: the ranges whose bars are not stored but can be derived, by the period of the shorter source bars (0
+            for trades).
+        has_partial_trades: some trades of a missing bar may be stored.
     """
     name = format_period(period)
-    arguments = _range(span) | {"period": _text(name), "fetch": "False"}
+    arguments = _range(span) | {"period": _string_literal(name), "fetch": "False"}
     python = _python("bars", "history", ticker, arguments)
     if has_partial_trades:
         note = "history() also makes incomplete bars where trades are missing."
@@ -75,9 +76,9 @@ def bar_snippets(
 
 
 def book_snippets(ticker: str, at_ns: int) -> Snippets:
-    """Return the ways to the book at one time."""
+    """Return the snippets that read the book at one time."""
     at = format_ns(at_ns)
-    python = _python("book", "book", ticker, {"at": _text(at), "depth": str(_BOOK_DEPTH)}, shown="book")
+    python = _python("book", "book", ticker, {"at": _string_literal(at), "depth": str(_BOOK_DEPTH)}, shown="book")
     return Snippets(python, None, shlex.join(["relay", "book", ticker, "--at", at, "--depth", str(_BOOK_DEPTH)]))
 
 
@@ -87,7 +88,7 @@ def _python(result: str, call: str, ticker: str, arguments: dict[str, str], show
         "",
         "with Client() as client:",
         f"    {result} = client.{call}(",
-        f"        {_text(ticker)},",
+        f"        {_string_literal(ticker)},",
         *(f"        {name}={value}," for name, value in arguments.items()),
         "    )",
         f"print({shown})" if shown else f'print({result}.to_df())\nprint("missing:", {result}.missing)',
@@ -102,10 +103,10 @@ def _batches(result: str, topic: str, span: Range, note: str) -> str:
 
 
 def _range(span: Range) -> dict[str, str]:
-    return {"start": _text(format_ns(span.start_ns)), "end": _text(format_ns(span.end_ns))}
+    return {"start": _string_literal(format_ns(span.start_ns)), "end": _string_literal(format_ns(span.end_ns))}
 
 
-def _text(value: str) -> str:
+def _string_literal(value: str) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
@@ -118,7 +119,7 @@ def _bar_query(ticker: str, period: int, span: Range, sources: Mapping[int, Sequ
     whole = Range(align_up_ns(span.start_ns, period), align_up_ns(span.end_ns, period))
     columns = ", ".join(_BAR_COLUMNS)
     stored = f"FROM ohlc\n{_where(ticker, 'start', whole)}\n  AND period_seconds = {period}"
-    made = [_made_bars(ticker, period, part, ranges) for part, ranges in sources.items() if ranges]
+    made = [_derived_bars_sql(ticker, period, part, ranges) for part, ranges in sources.items() if ranges]
     if not made:
         return f"SELECT {columns}\n{stored}\nORDER BY start"
     parts = "\nUNION ALL\n".join([f"SELECT {columns}, false AS is_made\n{stored}", *made])
@@ -128,7 +129,7 @@ def _bar_query(ticker: str, period: int, span: Range, sources: Mapping[int, Sequ
     )
 
 
-def _made_bars(ticker: str, period: int, part: int, ranges: Sequence[Range]) -> str:
+def _derived_bars_sql(ticker: str, period: int, part: int, ranges: Sequence[Range]) -> str:
     hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
     if part:
         column = "start"
@@ -154,7 +155,7 @@ def _where(ticker: str, column: str, span: Range) -> str:
     literal = ticker.replace("'", "''")
     lines = [f"WHERE ticker = '{literal}'"]
     if span.start_ns % 1_000 or span.end_ns % 1_000:
-        # DuckDB's timestamps have microseconds.
+        # Compare the integer columns, because DuckDB's timestamps have only microsecond precision.
         lines += [f"{column}_ns >= {span.start_ns}", f"{column}_ns < {span.end_ns}"]
     else:
         lines += [f"{column} >= '{format_ns(span.start_ns)}'", f"{column} < '{format_ns(span.end_ns)}'"]

@@ -20,14 +20,14 @@ __all__ = ["Spool"]
 
 _HELD_BYTES_MAX = 16 << 20
 _FILE_BYTES_MAX = 512 << 20
-"""The file may share its disk with a recording."""
+"""The size limit of the temporary file, which may share its disk with recorded data."""
 
 
 class Spool:
-    """Reads all pages when it is made, which blocks. It yields them again, or one table without rows.
+    """A buffer of pages of rows. The constructor blocks to read them all; iteration yields them, or one empty table.
 
     Raises:
-        ApiError: they are too large.
+        ApiError: the pages exceed the size limit.
         StorageError: the file cannot be written.
     """
 

@@ -1,4 +1,4 @@
-"""Reads the stored rows of a response page by page, so that its memory does not follow its range."""
+"""Reads the stored rows of a response page by page, so that memory use does not grow with the range."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _SAMPLES_MAX = 10_000
 
 @dataclass(frozen=True, slots=True)
 class StoredRows:
-    """The pages of a response, and what it says about them."""
+    """The rows of a response, and their summary: status, missing ranges and amount unit."""
 
     pages: Spool
     summary: dict[str, Any]
@@ -43,7 +43,7 @@ class StoredRows:
 def spool_records(
     context: ClientContext, kind: Kind, report: Completeness, span: Range, *, after_end: bool = False
 ) -> Flow[StoredRows]:
-    """Read what ``records`` does, given the range's report."""
+    """Buffer the rows that ``Client.records`` would return. ``report`` is the completeness of the range."""
     from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
     ticker = report.ticker
@@ -76,7 +76,7 @@ def spool_records(
 
 
 def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[StoredRows]:
-    """Read what ``book_updates`` does, with one row for each update."""
+    """Buffer the updates that ``Client.book_updates`` would return, with one row for each update."""
     from relay.model.books.updates import update_pages
 
     ticker, read = yield from open_book_rows(context, ticker, span, None)
@@ -89,14 +89,14 @@ def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[Stor
 
     spool = yield from call(lambda: Spool(pages(), BOOK.storage.columns))
     incomplete = yield from read_incomplete(context, ticker, span, None)
-    found = yield from _of_book(context, ticker, span, spool, union([*subtract(span, proved), *incomplete]))
+    found = yield from _book_rows(context, ticker, span, spool, union([*subtract(span, proved), *incomplete]))
     if spool.rows and incomplete:
         found.summary["status"] = RequestStatus.PARTIAL
     return found
 
 
 def spool_samples(context: ClientContext, ticker: str, span: Range, *, every_ns: int, depth: int) -> Flow[StoredRows]:
-    """Read what ``book_samples`` does."""
+    """Buffer the rows that ``Client.book_samples`` would return."""
     from relay.model.books.samples import grid_of, sample_table, sample_tables
 
     ticker, read = yield from open_book_rows(context, ticker, span, None)
@@ -115,10 +115,12 @@ def spool_samples(context: ClientContext, ticker: str, span: Range, *, every_ns:
     missing = union(unknown)
     if missing == [Range(times.start, span.end_ns)]:
         missing = [span]
-    return (yield from _of_book(context, ticker, span, spool, missing))
+    return (yield from _book_rows(context, ticker, span, spool, missing))
 
 
-def _of_book(context: ClientContext, ticker: str, span: Range, spool: Spool, missing: list[Range]) -> Flow[StoredRows]:
+def _book_rows(
+    context: ClientContext, ticker: str, span: Range, spool: Spool, missing: list[Range]
+) -> Flow[StoredRows]:
     status = RequestStatus.PARTIAL if missing else RequestStatus.OK
     if missing == [span]:
         status = RequestStatus.NOT_FOUND

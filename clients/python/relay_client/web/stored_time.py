@@ -16,10 +16,10 @@ from relay.tables.port import StoredSeries
 from relay_client.common.times import from_ns, parse_time_ns
 from relay_client.values.recording import RecordingHole
 
-__all__ = ["ALL", "Cell", "State", "StateRange", "cells_of", "columns_of", "day_ns", "fitting", "spans_of"]
+__all__ = ["ALL", "Cell", "State", "StateRange", "cells_of", "columns_of", "day_ns", "enclosing_period", "spans_of"]
 
 State = Literal["stored", "provisional", "lost", "missing", "waiting", "fetching", "absent"]
-"""``missing`` is a hole of which no recording reports; ``absent`` is time before the first or after the last row."""
+"""The state of a time range. ``missing``: a hole that no recording reports; ``absent``: before or after all rows."""
 
 ALL = "all"
 _PRESENT = ("stored", "provisional")
@@ -30,7 +30,7 @@ _SLICES = 24
 
 @dataclass(frozen=True, slots=True)
 class StateRange:
-    """Time in one state. ``hole`` is what a recording says about it."""
+    """A time range with one state. ``hole`` is a recording's report of this range, if it has one."""
 
     within: Range
     state: State
@@ -40,13 +40,13 @@ class StateRange:
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """A year, month, day or hour of a series.
+    """One cell of the calendar: a year, month, day or hour of a series.
 
     Attributes:
-        share: of its time up to now that is stored.
+        share: the stored fraction of the cell's time up to now.
         hole: the state of its worst hole.
-        parts: its 24 equal slices in order, as runs of a state. A slice with a hole has the state of its worst one.
-        times: of an hour, for each of the parts the first time that is well inside its state.
+        parts: the states of its 24 equal slices, run-length encoded. A slice with holes has the state of the worst.
+        times: for a cell of an hour, a time just inside the start of each run in ``parts``.
     """
 
     share: float
@@ -55,8 +55,8 @@ class Cell:
     times: tuple[str, ...] = ()
 
 
-class _Layer:
-    """Ranges that can be asked whether they hold a time."""
+class _RangeSet:
+    """A set of time ranges that supports ``time_ns in ranges``."""
 
     def __init__(self, within: Range, ranges: Iterable[Range]) -> None:
         self.edges = [edge for one in intersect(within, ranges) for edge in (one.start_ns, one.end_ns)]
@@ -70,9 +70,9 @@ def day_ns(day: date) -> int:
     return (day - date(1970, 1, 1)).days * 86_400 * SECOND_NS
 
 
-def fitting(found: Sequence[StoredSeries], today: date) -> str:
+def enclosing_period(found: Sequence[StoredSeries], today: date) -> str:
     """Return the day, the month or the year that holds all rows; otherwise ``ALL``."""
-    days = _outer_days(found)
+    days = _first_and_last_days(found)
     if not days:
         return today.strftime("%Y-%m")
     for form in ("%Y-%m-%d", "%Y-%m", "%Y"):
@@ -93,7 +93,7 @@ def columns_of(within: str, found: Sequence[StoredSeries], today: date) -> dict[
         edges = pairwise(range(first_ns, first_ns + 25 * HOUR_NS, HOUR_NS))
         return {f"{within}T{hour:02}": Range(*own) for hour, own in enumerate(edges)}
     if within == ALL:
-        years = [day.year for day in _outer_days(found) or [today]]
+        years = [day.year for day in _first_and_last_days(found) or [today]]
         starts = [date(year, 1, 1) for year in range(min(years), max(years) + 2)]
         length = len("2024")
     elif "-" in within:
@@ -108,25 +108,26 @@ def columns_of(within: str, found: Sequence[StoredSeries], today: date) -> dict[
 
 
 def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]) -> list[StateRange]:
-    """Return spans that fill a range. ``holes`` are those that recordings report, of any series."""
+    """Divide ``within`` into ranges of one state and source. ``holes`` are those of all recordings and series."""
     name = (series.ticker, series.period_seconds or series.kind)
     own = [hole for hole in holes if (hole.ticker, hole.period_seconds or hole.kind) == name]
-    # The first layer that holds a time decides, so stored time is no hole although a recording still reports one.
-    states: list[tuple[_Layer, State, RecordingHole | None]] = [
-        (_Layer(within, series.covered), "stored", None),
-        (_Layer(within, [*series.provisional, *series.from_ticks]), "provisional", None),
-        *((_Layer(within, [_range_of(hole)]), hole.state, hole) for hole in own),
-        (_Layer(within, series.missing), "missing", None),
-        (_Layer(within, [within]), "absent", None),
+    # The first entry that contains a time decides its state, so stored time overrides a hole that a recording still
+    # reports.
+    states: list[tuple[_RangeSet, State, RecordingHole | None]] = [
+        (_RangeSet(within, series.covered), "stored", None),
+        (_RangeSet(within, [*series.provisional, *series.from_ticks]), "provisional", None),
+        *((_RangeSet(within, [_range_of(hole)]), hole.state, hole) for hole in own),
+        (_RangeSet(within, series.missing), "missing", None),
+        (_RangeSet(within, [within]), "absent", None),
     ]
-    sources = {source.name: _Layer(within, source.ranges) for source in series.sources}
+    sources = {source.name: _RangeSet(within, source.ranges) for source in series.sources}
     layers = [layer for layer, _, _ in states] + list(sources.values())
     spans: list[StateRange] = []
     for start_ns, end_ns in pairwise(sorted({edge for layer in layers for edge in layer.edges})):
         state, hole = next((state, hole) for layer, state, hole in states if start_ns in layer)
         names = tuple(name for name, layer in sources.items() if state in _PRESENT and start_ns in layer)
         span = StateRange(Range(start_ns, end_ns), state, names, hole)
-        if spans and _continues(spans[-1], span):
+        if spans and _can_merge(spans[-1], span):
             last = spans.pop()
             span = replace(last, within=Range(last.within.start_ns, end_ns), sources=last.sources or names)
         spans.append(span)
@@ -165,17 +166,18 @@ def _cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
 
 
 def _inside_ns(span: Range) -> int:
-    """A missing range can begin with the instant of the last row before it."""
+    """Return a time just after a range's start, because a hole can start at the timestamp of the last stored row."""
     return span.start_ns + min(MILLISECOND_NS, (span.end_ns - span.start_ns) // 2)
 
 
-def _continues(last: StateRange, span: StateRange) -> bool:
+def _can_merge(last: StateRange, span: StateRange) -> bool:
     if span.within.end_ns - span.within.start_ns < MICROSECOND_NS:
-        # Nothing proves the instant of an outer row, and a recording's holes are rounded to microseconds.
+        # Merge sub-microsecond ranges. They arise because the timestamp of a first or last row is never proved
+        # complete, and a recording's holes are rounded to microseconds.
         is_rounding = span.state == "missing" and last.hole is not None
         if is_rounding or span.state == "absent":
             return True
-    # Proved time without rows has no source of its own.
+    # A complete range without rows has no source, so it merges with a neighbor of any source.
     has_same_sources = span.sources == last.sources or not span.sources or not last.sources
     return (span.state, span.hole) == (last.state, last.hole) and has_same_sources
 
@@ -184,6 +186,6 @@ def _range_of(hole: RecordingHole) -> Range:
     return Range(parse_time_ns(hole.start, what="start"), parse_time_ns(hole.end, what="end"))
 
 
-def _outer_days(found: Sequence[StoredSeries]) -> list[date]:
+def _first_and_last_days(found: Sequence[StoredSeries]) -> list[date]:
     edges_ns = (edge for one in found for edge in (one.span.start_ns, max(one.span.start_ns, one.span.end_ns - 1)))
     return [from_ns(edge_ns).date() for edge_ns in edges_ns]

@@ -30,7 +30,7 @@ _PUBLISHED = {"live.ticks", *(f"live.{kind}.messages" for kind in KINDS)}
 
 
 class ProcessHealth(BaseModel):
-    """`title` is what people call the process."""
+    """The health of one process. `title` is its display name."""
 
     name: str
     title: str
@@ -66,7 +66,7 @@ class FeedFailure(BaseModel):
 
 
 class SystemReport(BaseModel):
-    """Totals are null while no process reports them."""
+    """The health of the whole platform. A total is null while no process reports it."""
 
     processes: list[ProcessHealth]
     exchanges: list[ExchangeHealth]
@@ -78,13 +78,13 @@ class SystemReport(BaseModel):
     messages: int | None = None
     """Trades and other messages that the ingestors have published since they started."""
     rows: int | None = None
-    """Archived since the jobs started."""
+    """The rows that the jobs have stored since they started."""
     disk: DiskState | None = None
     disk_warning: str = ""
     archive_bytes: int | None = None
-    """Of the tables. Like the disk and the memory, it is known under `relay up`."""
+    """The size of the tables. Like disk and memory, it is known only under `relay up`."""
     memory_bytes: int | None = None
-    """Of all processes, with shared pages counted once."""
+    """The memory of all processes, with shared pages counted once."""
     memory_bytes_max: int | None = None
     failures: list[FeedFailure] = []
 
@@ -101,7 +101,7 @@ async def read_system(http: httpx.AsyncClient, urls: Mapping[str, str], folder: 
 
 
 def read_memory(folder: Path) -> dict[str, int]:
-    """Return the bytes of each process of the platform that runs on a data folder; nothing if none does."""
+    """Return the memory in bytes of each process that runs on a data folder; empty if the platform is not running."""
     try:
         state = read_state(folder)
     except SettingsError:
@@ -112,7 +112,7 @@ def read_memory(folder: Path) -> dict[str, int]:
 def add_memory(report: SystemReport, memory: Mapping[str, int]) -> None:
     """Add the result of :func:`read_memory` to a report."""
     if _OWN_NAME in memory:
-        # It is not among the status pages, but counts in the total.
+        # List the web server itself: it has no status page, but its memory is part of the total.
         report.processes.append(_process(_OWN_NAME, {}))
     for process in report.processes:
         process.memory_bytes = memory.get(process.name)
@@ -122,7 +122,7 @@ def add_memory(report: SystemReport, memory: Mapping[str, int]) -> None:
 
 
 def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
-    """Return the report of status pages by process name; None stands for a process that did not answer."""
+    """Combine status pages, keyed by process name, into a report. A page is None if its process did not answer."""
     answers = [page for page in pages.values() if page]
     # An ingestor names a source for each segment and kind, such as EXCHANGE:linear|book.
     sources = (name for page in answers for name in page.get("feeds", ()))

@@ -15,12 +15,12 @@ __all__ = ["KEPT_SECONDS", "SystemHistory", "SystemPoint"]
 
 KEPT_SECONDS = 86_400
 _SPACING_SECONDS = 10
-"""Rows are committed in batches, so a rate over less time would jump."""
+"""The minimum time between samples. Rows are committed in batches, so a rate over less time would fluctuate."""
 _POINTS_MAX = 180
 
 
 class SystemPoint(BaseModel):
-    """Rates are means since the point before, and null where they are not known."""
+    """One point of the system graphs. Rates are means since the previous point, or null if unknown."""
 
     time: datetime
     messages_per_second: float | None
@@ -64,7 +64,7 @@ class SystemHistory:
         self._samples.append(_Sample(now_s, silent, report.messages, report.rows, *sizes))
 
     def points(self, seconds: int, now_s: float) -> list[SystemPoint]:
-        """Return the last seconds, oldest first."""
+        """Return the graph points of the last ``seconds``, oldest first."""
         chosen: list[_Sample] = []
         for sample in reversed(self._samples):
             if sample.time_s < now_s - seconds:
@@ -76,7 +76,8 @@ class SystemHistory:
 
 def _point(before: _Sample, sample: _Sample) -> SystemPoint:
     def rate(old: int | None, new: int | None) -> float | None:
-        # The counters are sums over the processes that answered, and start again with their process.
+        # The counters are sums over the processes that answered, so there is no rate if one has restarted or a
+        # different set has answered.
         if old is None or new is None or new < old or before.silent != sample.silent:
             return None
         return (new - old) / (sample.time_s - before.time_s)

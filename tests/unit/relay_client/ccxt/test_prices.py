@@ -49,8 +49,8 @@ class SlowRelay:
             self.feeds[topic] = feeds.WatchedTopic(topic, SimpleNamespace(states={topic: self.state}))
         feed = self.feeds[topic]
         feed.running = SimpleNamespace(get=lambda _, start_ns: [start_ns // 10**6, 1, 1, 1, self.now_s, 1])
-        if feed.is_a_state and self.state is FeedState.UP:
-            feed.news.append((1, {"bid": str(self.now_s), "timestamp": self.now_s * 1_000}))
+        if feed.is_state_topic and self.state is FeedState.UP:
+            feed.live_rows.append((1, {"bid": str(self.now_s), "timestamp": self.now_s * 1_000}))
         return feed
 
     def probe(self, **_):
@@ -137,5 +137,5 @@ def test_a_repaired_trade_is_watched_only_if_no_later_one_has_come():
     ticks = [Tick(market_pb2.Tick(trade_id=str(number), timestamp=1), origin) for number, origin in arrivals]
     feed = feeds.WatchedTopic(f"{TICKER}|tick", SimpleNamespace(items=lambda: ticks))
     feeds.Feeds(None)._read(feed)
-    assert [row[1] for _, row in feed.news] == ["99", "100", "101", "102"]
+    assert [row[1] for _, row in feed.live_rows] == ["99", "100", "101", "102"]
     assert [row[1] for row in feed.newest()] == ["98", "99", "100", "101", "102"]

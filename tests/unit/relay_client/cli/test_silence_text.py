@@ -13,7 +13,7 @@ BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 def test_of_topics_without_a_bar_it_is_said_once_and_late_what_may_be_missing() -> None:
     silence = SilenceNotice([BTC, f"{BTC}|ohlc:60", f"{ETH}|ohlc:60"])
     (bar,) = history(["1"])
-    silence.take(bar)
+    silence.on_item(bar)
     assert silence.messages(5) == []
     (told,) = silence.messages(31)
     assert told.startswith(f"{ETH}|ohlc:60: no bar has arrived")

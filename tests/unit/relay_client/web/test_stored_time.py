@@ -9,7 +9,7 @@ from relay.model.ranges import Range
 from relay.tables.port import StoredSeries, StoredSource
 from relay_client.common.times import from_ns
 from relay_client.values.recording import RecordingHole
-from relay_client.web.stored_time import Cell, cells_of, columns_of, day_ns, fitting, spans_of
+from relay_client.web.stored_time import Cell, cells_of, columns_of, day_ns, enclosing_period, spans_of
 
 BTC = "BTC/USDT.BINANCE"
 HOUR_NS = 3_600 * 10**9
@@ -97,7 +97,7 @@ def test_each_part_of_an_hour_has_a_time_inside_its_state():
 )
 def test_the_calendar_opens_on_the_shortest_time_that_holds_every_row(stored, within, first, last, count):
     found = [bars(one) for one in stored]
-    columns = columns_of(fitting(found, TODAY), found, TODAY)
-    assert (fitting(found, TODAY), min(columns), max(columns), len(columns)) == (within, first, last, count)
+    columns = columns_of(enclosing_period(found, TODAY), found, TODAY)
+    assert (enclosing_period(found, TODAY), min(columns), max(columns), len(columns)) == (within, first, last, count)
     ranges = list(columns.values())
     assert [one.end_ns for one in ranges[:-1]] == [one.start_ns for one in ranges[1:]]

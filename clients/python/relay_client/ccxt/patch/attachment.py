@@ -10,7 +10,7 @@ from typing import Any
 from .live import LiveCalls
 from .markets import DEFAULT_DEPTH
 from .state import StateCalls
-from .steps import MethodOutcome, OwnCall, Steps, error_of, run_steps, run_steps_async, span_of
+from .steps import CcxtCall, MethodOutcome, Steps, error_of, run_steps, run_steps_async, span_of
 from .tally import Tally, outermost_method
 from .watching import Watches
 
@@ -21,22 +21,24 @@ _DEFAULT_ROWS = 500
 _DEFAULT_RATES = 100
 _BINANCE_RANGE_CANDLES = 1_000
 _PAGINATED_ROWS = 10_000
-_UNDERSTOOD = {"until", "endTime", "paginate"}
-_OWN_CURSORS = {"BINANCE", "KRAKEN"}
-"""Their spot trades are paged by a cursor that the relay's trades lack: an aggregate's id, or a time in ``info``."""
-_FETCHES = ("fetch_ohlcv", "fetch_trades", "fetch_order_book", "fetch_funding_rate_history")
-_STATES = ("fetch_ticker", "fetch_tickers", "fetch_bids_asks", "fetch_funding_rate", "fetch_open_interest")
-_WATCHES = tuple(f"watch_{what}{many}" for what in ("ohlcv", "trades", "order_book") for many in ("", "_for_symbols"))
+_SUPPORTED_PARAMS = {"until", "endTime", "paginate"}
+_CURSOR_PAGED_EXCHANGES = {"BINANCE", "KRAKEN"}
+"""Exchanges whose spot trades ccxt pages by a cursor that the relay lacks: an aggregate id, or a time in ``info``."""
+_FETCH_METHODS = ("fetch_ohlcv", "fetch_trades", "fetch_order_book", "fetch_funding_rate_history")
+_STATE_METHODS = ("fetch_ticker", "fetch_tickers", "fetch_bids_asks", "fetch_funding_rate", "fetch_open_interest")
+_WATCH_METHODS = tuple(
+    f"watch_{what}{many}" for what in ("ohlcv", "trades", "order_book") for many in ("", "_for_symbols")
+)
 _PRICE_CANDLES = ("fetch_mark_ohlcv", "fetch_index_ohlcv")
-"""ccxt's own methods, which call ``fetch_ohlcv``."""
-_ORDERS = ("create_order", "edit_order", "cancel_order")
+"""Methods that need no replacement, because ccxt implements them by calling ``fetch_ohlcv``."""
+_ORDER_METHODS = ("create_order", "edit_order", "cancel_order")
 
 
 class Attachment(StateCalls, LiveCalls):
-    """The relay's part of one ccxt object.
+    """The replacement methods that serve one ccxt object's market data from the relay.
 
     Args:
-        answer: takes a question, blocks, and returns ``{"result": …}`` or ``{"error": NAME, "text": …}``.
+        answer: sends a request to the relay, blocks, and returns ``{"result": …}`` or ``{"error": NAME, "text": …}``.
         tally: counts the calls.
     """
 
@@ -55,30 +57,31 @@ class Attachment(StateCalls, LiveCalls):
         self._tally = tally
         self._watches = Watches(self._ask)
         self._pages: dict[str, dict[str, int]] = {}
-        """By symbol, the time of each trade id of the last page with trades, if it came from the relay."""
+        """For each symbol, the times by trade id of the last non-empty page of trades, if the relay served it."""
 
     def check(self) -> None:
         """Raise ccxt's error unless the relay can serve this object."""
         self._ask({"call": "check"})
 
     def install(self) -> None:
-        """Replace the methods, under both of their names."""
+        """Replace the ccxt object's market data methods, under their snake_case and camelCase names."""
         is_async = inspect.iscoroutinefunction(type(self._exchange).fetch)
-        names = [*_FETCHES, *_STATES]
-        names += [*_WATCHES, *(f"un_{name}" for name in _WATCHES), "close"] if is_async else []
+        names = [*_FETCH_METHODS, *_STATE_METHODS]
+        names += [*_WATCH_METHODS, *(f"un_{name}" for name in _WATCH_METHODS), "close"] if is_async else []
         names += ["fetch_markets", "fetch_currencies", "fetch_time"] if self._is_simulated else []
         for name in names:
-            self._set(name, self._async_method(name) if is_async else self._sync_method(name))
+            self._replace_method(name, self._async_method(name) if is_async else self._sync_method(name))
         for name in ("set_sandbox_mode", "enable_demo_trading"):
-            self._set(name, self._refuse_sandbox)
+            self._replace_method(name, self._refuse_sandbox)
         if self._is_simulated:
-            # Every REST request passes through the first two, and every socket through the third. Orders
-            # would fail earlier, for what the relay's market list lacks.
-            for name in ("fetch2", "fetch", "client", *_ORDERS):
-                self._set(name, partial(self._refuse_contact, name))
+            # Block all contact with the exchange: every REST request passes through fetch2 and fetch, and every socket
+            # through client. The order methods are blocked too, since they would fail earlier on fields that the
+            # relay's market list lacks.
+            for name in ("fetch2", "fetch", "client", *_ORDER_METHODS):
+                self._replace_method(name, partial(self._refuse_contact, name))
         elif self._tally is not None:
             for name in ("fetch", "watch", "watch_multiple") if is_async else ("fetch",):
-                self._set(name, partial(self._pass_on, name))
+                self._replace_method(name, partial(self._count_and_forward, name))
 
     def fetch_ohlcv(
         self, symbol: str, timeframe: str = "1m", since: Any = None, limit: Any = None, params: Any = None
@@ -86,30 +89,34 @@ class Attachment(StateCalls, LiveCalls):
         params = params or {}
         arguments = ("fetch_ohlcv", symbol, timeframe, since, limit, params)
         price = params.get("price")
-        # Months, premiums and the base volume of inverse contracts are not in the relay.
-        if params.keys() - _UNDERSTOOD - {"price"} or timeframe[-1:] in ("M", "y"):
-            return (yield self._own(*arguments))
+        # Fall back to ccxt for what the relay lacks: monthly and premium candles, and the base volume of inverse
+        # contracts.
+        if params.keys() - _SUPPORTED_PARAMS - {"price"} or timeframe[-1:] in ("M", "y"):
+            return (yield self._ccxt_call(*arguments))
         span = span_of(since, limit or self._default_candles(since, params), params)
         if price in ("mark", "index"):
-            return (yield from self._or_own(self._price_candles(symbol, timeframe, price, span), *arguments))
+            return (yield from self._with_fallback(self._price_candles(symbol, timeframe, price, span), *arguments))
         market = yield from self._market(symbol)
         if price is not None or market.get("inverse"):
-            return (yield self._own(*arguments))
+            return (yield self._ccxt_call(*arguments))
         question = {"call": "candles", "ticker": self._ticker(market), "period": self._period(timeframe)}
         rows = yield question | span | {"skips_pauses": self._name == "BINANCE"}
-        return self._in_base(rows, market)
+        return self._with_base_volume(rows, market)
 
     def fetch_trades(self, symbol: str, since: Any = None, limit: Any = None, params: Any = None) -> Steps:
-        """One sequence of pages comes from one source, also when a later run of the program continues it."""
+        """Return a page of trades, from the relay or from the exchange.
+
+        All pages of a sequence come from the same source, even if a later run of the program continues it.
+        """
         params = params or {}
         if params.get("paginate") and self._name == "BINANCE":
-            # ccxt's loop decides the direction and the number of pages, and asks this method for each. Its loop for
-            # OKX would end after the first, for want of a cursor in ``info``.
-            return (yield self._own("fetch_trades", symbol, since, limit, params))
+            # Use ccxt's pagination loop, which chooses the direction and number of pages and calls this method for
+            # each. For OKX that loop would stop after one page, because the relay's trades have no cursor in ``info``.
+            return (yield self._ccxt_call("fetch_trades", symbol, since, limit, params))
         market = yield from self._market(symbol)
         question: dict[str, Any] = {"call": "trades", "ticker": self._ticker(market)}
         page = self._pages.get(market["symbol"], {})
-        unknown = params.keys() - _UNDERSTOOD - {"fetchTradesMethod"}
+        unknown = params.keys() - _SUPPORTED_PARAMS - {"fetchTradesMethod"}
         is_by_id = self._name == "BINANCE" and unknown == {"fromId"}
         first_ms = _time_of(str(params["fromId"]), page) if is_by_id else None
         if first_ms is not None:
@@ -117,16 +124,16 @@ class Attachment(StateCalls, LiveCalls):
             question["first_id"] = int(params["fromId"])
         elif unknown or (since is not None and self._is_paged_by_exchange(market, int(since))):
             self._pages.pop(market["symbol"], None)
-            return (yield self._own("fetch_trades", symbol, since, limit, params))
+            return (yield self._ccxt_call("fetch_trades", symbol, since, limit, params))
         rows = yield question | span_of(since, limit or _DEFAULT_ROWS, params)
-        # A program that gets no new trade repeats its call.
+        # Keep the previous page after an empty result, because the program will repeat the same call.
         if rows:
             self._pages[market["symbol"]] = {str(number): at for at, number, *_ in rows}
         return [self._trade(row, market) for row in rows]
 
     def fetch_order_book(self, symbol: str, limit: Any = None, params: Any = None) -> Steps:
         if params:
-            return (yield self._own("fetch_order_book", symbol, limit, params))
+            return (yield self._ccxt_call("fetch_order_book", symbol, limit, params))
         market = yield from self._market(symbol)
         book = yield {"call": "book", "ticker": self._ticker(market), "depth": int(limit or DEFAULT_DEPTH)}
         return self._book(book, market)
@@ -137,13 +144,15 @@ class Attachment(StateCalls, LiveCalls):
         if symbol is None and self._is_simulated:
             raise error_of("ArgumentsRequired", "fetch_funding_rate_history() requires a symbol")
         params = params or {}
-        # ccxt gives Deribit's rates for eight hours, and the relay stores those for one.
-        if symbol is None or params.keys() - _UNDERSTOOD or self._name == "DERIBIT":
-            return (yield self._own("fetch_funding_rate_history", symbol, since, limit, params))
+        # Deribit falls back to ccxt, which returns 8-hour rates, whereas the relay stores 1-hour rates.
+        if symbol is None or params.keys() - _SUPPORTED_PARAMS or self._name == "DERIBIT":
+            return (yield self._ccxt_call("fetch_funding_rate_history", symbol, since, limit, params))
         market = yield from self._market(symbol)
         span = span_of(since, limit or (_PAGINATED_ROWS if params.get("paginate") else _DEFAULT_RATES), params)
         rows = yield {"call": "funding", "ticker": self._ticker(market)} | span
-        return [{"info": {}, "symbol": market["symbol"], "fundingRate": rate, **self._stamped(at)} for at, rate in rows]
+        return [
+            {"info": {}, "symbol": market["symbol"], "fundingRate": rate, **self._time_fields(at)} for at, rate in rows
+        ]
 
     def fetch_markets(self, params: Any = None) -> Steps:
         del params
@@ -152,7 +161,7 @@ class Attachment(StateCalls, LiveCalls):
         return [self._exchange.safe_market_structure(fees | one) for one in (yield {"call": "markets"})]
 
     def fetch_currencies(self, params: Any = None) -> Steps:
-        """ccxt derives them from the markets."""
+        """Return no currencies, so that ccxt derives them from the markets."""
         del params
         yield {"call": "check"}
         return {}
@@ -162,7 +171,10 @@ class Attachment(StateCalls, LiveCalls):
         return (yield {"call": "check"})
 
     def _price_candles(self, symbol: str, timeframe: str, price: str, span: dict[str, Any]) -> Steps:
-        """The relay has only closed ones, so with real prices it declines a range that reaches the present."""
+        """Return mark or index candles.
+
+        The relay has only closed candles, so with real prices it refuses a range that reaches the present.
+        """
         market = yield from self._market(symbol)
         question = {"call": "price_candles", "ticker": self._ticker(market), "period": self._period(timeframe)}
         rows = yield question | span | {"kind": price, "needs_newest": not self._is_simulated}
@@ -179,9 +191,9 @@ class Attachment(StateCalls, LiveCalls):
     def _is_paged_by_exchange(self, market: dict[str, Any], since: int) -> bool:
         times = self._pages.get(market["symbol"], {}).values()
         if self._name == "BINANCE" and times and min(times) <= since <= max(times) + 1:
-            # Aggregates would repeat the trades of the relay's page under other ids.
+            # Continue with the relay: Binance's aggregate trades would repeat the last page under other ids.
             return False
-        return self._name in _OWN_CURSORS and not market.get("contract") and not self._is_simulated
+        return self._name in _CURSOR_PAGED_EXCHANGES and not market.get("contract") and not self._is_simulated
 
     def _ask(self, question: dict[str, Any]) -> Any:
         exchange = self._exchange
@@ -195,28 +207,28 @@ class Attachment(StateCalls, LiveCalls):
     def _sync_method(self, name: str) -> Callable[..., Any]:
         def _attached_sync(*arguments: Any, **options: Any) -> Any:
             outcome = run_steps(getattr(self, name)(*arguments, **options), self._ask)
-            return self._counted(name, outcome)
+            return self._count_served(name, outcome)
 
         return _attached_sync
 
     def _async_method(self, name: str) -> Callable[..., Any]:
         async def _attached_async(*arguments: Any, **options: Any) -> Any:
             outcome = await run_steps_async(getattr(self, name)(*arguments, **options), self._ask)
-            return self._counted(name, outcome)
+            return self._count_served(name, outcome)
 
         return _attached_async
 
-    def _counted(self, name: str, outcome: MethodOutcome) -> Any:
-        if self._tally is not None and not isinstance(outcome.last_step, OwnCall):
+    def _count_served(self, name: str, outcome: MethodOutcome) -> Any:
+        if self._tally is not None and not isinstance(outcome.last_step, CcxtCall):
             self._tally.add("served", name)
         return outcome.result
 
-    def _pass_on(self, name: str, /, *arguments: Any, **options: Any) -> Any:
+    def _count_and_forward(self, name: str, /, *arguments: Any, **options: Any) -> Any:
         if self._tally is not None:
             self._tally.add("passed on", outermost_method(self._exchange, name))
         return getattr(type(self._exchange), name)(self._exchange, *arguments, **options)
 
-    def _set(self, name: str, method: Callable[..., Any]) -> None:
+    def _replace_method(self, name: str, method: Callable[..., Any]) -> None:
         first, *rest = name.split("_")
         for one in (name, first + "".join("OHLCV" if word == "ohlcv" else word.capitalize() for word in rest)):
             setattr(self._exchange, one, method)
@@ -230,7 +242,7 @@ class Attachment(StateCalls, LiveCalls):
         if self._tally is not None:
             self._tally.add("refused", method)
         text = f"with simulated prices {self._exchange.id} is never contacted, and the relay does not serve {method}()"
-        if method in (*_FETCHES, *_STATES, *_PRICE_CANDLES):
+        if method in (*_FETCH_METHODS, *_STATE_METHODS, *_PRICE_CANDLES):
             text += " with these arguments"
         else:
             text += "; that call needs the exchange, and so a relay with real prices (relay up --live)"
@@ -238,7 +250,7 @@ class Attachment(StateCalls, LiveCalls):
 
 
 def _time_of(trade_id: str, page: dict[str, int]) -> int | None:
-    """Return from when to look for a trade, if it is in a page or follows it."""
+    """Return the time in ms of a trade in ``page``, or else of the trade just before it; None if neither is there."""
     if trade_id in page or not trade_id.isdecimal():
         return page.get(trade_id)
     return page.get(str(int(trade_id) - 1))

@@ -15,7 +15,7 @@ _CACHE_ROWS = 1_000
 
 
 class LiveCalls(Markets):
-    """Caches are changed in place, because programs keep what a call has returned and expect it to move."""
+    """The ``watch_`` methods. Caches are updated in place, because programs keep a result and expect it to update."""
 
     _watches: Watches
 
@@ -59,7 +59,7 @@ class LiveCalls(Markets):
         return (yield from self.watch_order_book_for_symbols([symbol], limit, params))
 
     def watch_order_book_for_symbols(self, symbols: Any, limit: Any = None, params: Any = None) -> Steps:
-        """A market has one book, as in ccxt, with the greatest depth that was asked for."""
+        """Wait for the next book update. As in ccxt, each market has one book, with the greatest requested depth."""
         caches = {}
         for symbol in symbols:
             market = yield from self._market(symbol)
@@ -74,7 +74,7 @@ class LiveCalls(Markets):
         except Exception:
             if all(f"{ticker}|book:{self._depths[ticker]}" in caches for ticker in map(_ticker_of, caches)):
                 raise
-            # Another call has asked for more levels meanwhile.
+            # Retry, because another call has replaced this subscription with a deeper one.
             return (yield from self.watch_order_book_for_symbols(symbols, limit, params))
         return books[-1]
 
@@ -106,7 +106,7 @@ class LiveCalls(Markets):
 
     def close(self, *arguments: Any, **options: Any) -> Steps:
         self._watches.stop()
-        return (yield self._own("close", *arguments, **options))
+        return (yield self._ccxt_call("close", *arguments, **options))
 
     def _bar_topics(self, symbols_and_timeframes: Any) -> Steps:
         topics = {}
@@ -126,7 +126,7 @@ class LiveCalls(Markets):
 
     def _candle_cache(self, market: dict[str, Any], timeframe: str) -> Cache:
         def put(rows: list[Any]) -> list[Any]:
-            candles = self._in_base(rows, market)
+            candles = self._with_base_volume(rows, market)
             cached = self._exchange.ohlcvs.setdefault(market["symbol"], {}).setdefault(timeframe, [])
             by_time = {row[0]: row for row in (*cached, *candles)}
             cached[:] = sorted(by_time.values())[-_CACHE_ROWS:]

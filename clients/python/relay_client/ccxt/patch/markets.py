@@ -5,12 +5,12 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any
 
-from .steps import OwnCall, Steps, error_of
+from .steps import CcxtCall, Steps, error_of
 
 __all__ = ["DEFAULT_DEPTH", "Markets"]
 
 DEFAULT_DEPTH = 100
-_NAMES = {
+_EXCHANGE_NAMES = {
     "binanceusdm": "BINANCE",
     "binancecoinm": "BINANCE",
     "coinbaseadvanced": "COINBASE",
@@ -19,27 +19,27 @@ _NAMES = {
 
 
 class Markets:
-    """The base of the classes that hold the methods."""
+    """Base class of the replacement methods: maps ccxt symbols to tickers, and converts rows to ccxt's formats."""
 
     def __init__(self, exchange: Any, *, is_simulated: bool) -> None:
         self._exchange = exchange
         self._is_simulated = is_simulated
-        self._name = _NAMES.get(exchange.id, exchange.id.upper())
+        self._name = _EXCHANGE_NAMES.get(exchange.id, exchange.id.upper())
         self._tickers: dict[tuple[str, str], str] = {}
 
-    def _own(self, name: str, *arguments: Any, **options: Any) -> OwnCall:
-        return OwnCall(getattr(type(self._exchange), name), self._exchange, *arguments, **options)
+    def _ccxt_call(self, name: str, *arguments: Any, **options: Any) -> CcxtCall:
+        return CcxtCall(getattr(type(self._exchange), name), self._exchange, *arguments, **options)
 
-    def _or_own(self, steps: Steps, name: str, *arguments: Any) -> Steps:
-        """Leave a call to ccxt if the relay cannot answer it, for example for lack of the market or of a slot."""
+    def _with_fallback(self, steps: Steps, name: str, *arguments: Any) -> Steps:
+        """Run ``steps``; fall back to ccxt's method if the relay fails, as for an unknown market or no free slot."""
         try:
             return (yield from steps)
         except Exception as error:
             if self._is_simulated or not type(error).__module__.startswith("ccxt."):
                 raise
-        return (yield self._own(name, *arguments))
+        return (yield self._ccxt_call(name, *arguments))
 
-    def _stamped(self, at_ms: int | None) -> dict[str, Any]:
+    def _time_fields(self, at_ms: int | None) -> dict[str, Any]:
         return {"timestamp": at_ms, "datetime": self._exchange.iso8601(at_ms)}
 
     def _market(self, symbol: str) -> Steps:
@@ -49,7 +49,8 @@ class Markets:
         if _key(market) not in self._tickers:
             ticker = f"{market['symbol'].upper()}.{self._name}"
             if market.get("spot") and not self._is_simulated:
-                # ccxt's names change with its version, and the relay's never do.
+                # Look up the ticker by market id, because ccxt's symbols change between its versions and tickers do
+                # not.
                 ticker = yield {"call": "ticker", "ticker": ticker, "market_id": str(market["id"])}
             self._tickers[_key(market)] = ticker
         return market
@@ -65,8 +66,8 @@ class Markets:
             pass
         raise error_of("BadRequest", f"expected a timeframe such as 1m, 4h or 1w, got {timeframe!r}")
 
-    def _in_base(self, candles: list[Any], market: dict[str, Any]) -> list[Any]:
-        """OKX's bars count contracts, and ccxt's candles the base asset."""
+    def _with_base_volume(self, candles: list[Any], market: dict[str, Any]) -> list[Any]:
+        """Convert the volume of OKX's candles from contracts to the base asset, which ccxt uses."""
         if self._name != "OKX" or not market.get("contractSize"):
             return candles
         size = Decimal(str(market["contractSize"]))
@@ -74,7 +75,7 @@ class Markets:
 
     def _trade(self, row: list[Any], market: dict[str, Any]) -> Any:
         at, number, side, price, amount = row
-        # Deribit's amounts do not count its contracts, by whose size ccxt would multiply the cost.
+        # Deribit's amounts are not in contracts, so keep ccxt from multiplying the cost by the contract size.
         market = market | {"contractSize": 1} if self._name == "DERIBIT" else market
         fields = {"id": number, "timestamp": at, "datetime": self._exchange.iso8601(at), "symbol": market["symbol"]}
         absent = dict.fromkeys(("order", "type", "takerOrMaker", "cost", "fee"))
@@ -87,5 +88,5 @@ class Markets:
 
 
 def _key(market: dict[str, Any]) -> tuple[str, str]:
-    """After ``load_markets(True)`` a symbol may mean another market."""
+    """Return a market's cache key. It includes the id, as a symbol may name another market after a reload."""
     return market["symbol"], market["id"]

@@ -1,4 +1,4 @@
-"""The methods that ask how a market stands now: tickers, best prices, the funding rate and open interest."""
+"""The ccxt methods for a market's current state: tickers, best prices, the funding rate and open interest."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from .steps import Steps, error_of
 __all__ = ["StateCalls"]
 
 _LIVE_SYMBOLS_MAX = 20
-"""A longer list starts no feeds, which would take the slots of recordings."""
+"""The most symbols for which one call starts live feeds. More would use up slots that recordings need."""
 _AGE_S_MAX = 1
-_UNKNOWN_OF_FUNDING = (
+_UNKNOWN_FUNDING_FIELDS = (
     "interestRate",
     "estimatedSettlePrice",
     *(f"{when}Funding{what}" for when in ("next", "previous") for what in ("Rate", "Timestamp", "Datetime")),
@@ -23,40 +23,44 @@ _QUOTE_FIELDS = ("timestamp", "bid", "bidVolume", "ask", "askVolume")
 
 
 class StateCalls(Markets):
-    """Whatever the relay lacks for a market is left to the exchange."""
+    """Serves tickers, best prices, funding rates and open interest. What the relay lacks is fetched by ccxt."""
 
     def fetch_ticker(self, symbol: str, params: Any = None) -> Steps:
         if params:
-            return (yield self._own("fetch_ticker", symbol, params))
-        return (yield from self._or_own(self._live_ticker(symbol), "fetch_ticker", symbol, {}))
+            return (yield self._ccxt_call("fetch_ticker", symbol, params))
+        return (yield from self._with_fallback(self._live_ticker(symbol), "fetch_ticker", symbol, {}))
 
     def fetch_tickers(self, symbols: Any = None, params: Any = None) -> Steps:
-        steps = self._each(symbols, self._live_ticker, params)
-        return (yield from self._or_own(steps, "fetch_tickers", symbols, params or {}))
+        steps = self._tickers_by_symbol(symbols, self._live_ticker, params)
+        return (yield from self._with_fallback(steps, "fetch_tickers", symbols, params or {}))
 
     def fetch_bids_asks(self, symbols: Any = None, params: Any = None) -> Steps:
-        steps = self._each(symbols, self._best_prices, params)
-        return (yield from self._or_own(steps, "fetch_bids_asks", symbols, params or {}))
+        steps = self._tickers_by_symbol(symbols, self._best_prices, params)
+        return (yield from self._with_fallback(steps, "fetch_bids_asks", symbols, params or {}))
 
     def fetch_funding_rate(self, symbol: str, params: Any = None) -> Steps:
-        # ccxt's rates of Deribit are means of the past.
+        # Deribit falls back to ccxt, whose rates for it are averages over the past.
         if params or self._name == "DERIBIT":
-            return (yield self._own("fetch_funding_rate", symbol, params or {}))
-        return (yield from self._or_own(self._funding_rate(symbol), "fetch_funding_rate", symbol, {}))
+            return (yield self._ccxt_call("fetch_funding_rate", symbol, params or {}))
+        return (yield from self._with_fallback(self._funding_rate(symbol), "fetch_funding_rate", symbol, {}))
 
     def fetch_open_interest(self, symbol: str, params: Any = None) -> Steps:
-        # The relay counts one side, and ccxt passes on what each exchange counts. For these two that is the same.
+        # The relay counts one side of the open positions, and ccxt returns the exchange's own figure. The two agree for
+        # Binance and OKX, so only those are served.
         if params or self._name not in ("BINANCE", "OKX"):
-            return (yield self._own("fetch_open_interest", symbol, params or {}))
-        return (yield from self._or_own(self._open_interest(symbol), "fetch_open_interest", symbol, {}))
+            return (yield self._ccxt_call("fetch_open_interest", symbol, params or {}))
+        return (yield from self._with_fallback(self._open_interest(symbol), "fetch_open_interest", symbol, {}))
 
-    def _each(self, symbols: Any, live: Any, params: Any) -> Steps:
-        """Statistics may be a minute old, so with real prices only the exchange answers for many markets."""
+    def _tickers_by_symbol(self, symbols: Any, live: Any, params: Any) -> Steps:
+        """Return ccxt tickers by symbol: from live feeds for a few symbols, otherwise from the 24-hour statistics.
+
+        Statistics may be a minute old, so with real prices a request for many markets is left to the exchange.
+        """
         if symbols and len(symbols) <= _LIVE_SYMBOLS_MAX and not params:
             began_s = monotonic()
             found = yield from _by_symbol(symbols, live)
             if len(symbols) > 1 and monotonic() - began_s > _AGE_S_MAX:
-                # The first prices have aged while the feeds of the others started.
+                # Read again, because the first prices became stale while the other feeds were starting.
                 found = yield from _by_symbol(symbols, live)
             return found
         if not self._is_simulated:
@@ -64,11 +68,13 @@ class StateCalls(Markets):
         if not self._exchange.markets:
             yield self._exchange.load_markets
         rows = yield {"call": "statistics", "of": self._name}
-        wanted = symbols or [one["symbol"] for one in self._exchange.markets.values() if self._is_default(one, params)]
+        wanted = symbols or [
+            one["symbol"] for one in self._exchange.markets.values() if self._has_requested_type(one, params)
+        ]
         markets = map(self._exchange.market, wanted)
         return {one["symbol"]: self._ticker_of(rows[one["symbol"]], one) for one in markets if one["symbol"] in rows}
 
-    def _is_default(self, market: dict[str, Any], params: Any) -> bool:
+    def _has_requested_type(self, market: dict[str, Any], params: Any) -> bool:
         wanted = (params or {}).get("type") or self._exchange.options.get("defaultType", "spot")
         return bool(market["spot"]) == (wanted in ("spot", "margin"))
 
@@ -84,7 +90,7 @@ class StateCalls(Markets):
         return self._ticker_of({name: quote[name] for name in _QUOTE_FIELDS}, market)
 
     def _ticker_of(self, fields: dict[str, Any], market: dict[str, Any]) -> Any:
-        given = {"symbol": market["symbol"], **fields, **self._stamped(fields["timestamp"]), "info": {}}
+        given = {"symbol": market["symbol"], **fields, **self._time_fields(fields["timestamp"]), "info": {}}
         return self._exchange.safe_ticker(given, market)
 
     def _funding_rate(self, symbol: str) -> Steps:
@@ -95,14 +101,14 @@ class StateCalls(Markets):
         return {
             "info": {},
             "symbol": market["symbol"],
-            **self._stamped(state["timestamp"]),
+            **self._time_fields(state["timestamp"]),
             "markPrice": _number(state["mark_price"]),
             "indexPrice": _number(state["index_price"]),
             "fundingRate": _number(state["funding_rate"]),
             "fundingTimestamp": state["funding_time"],
             "fundingDatetime": self._exchange.iso8601(state["funding_time"]),
             "interval": state["interval"] and f"{state['interval'] // 3_600}h",
-            **dict.fromkeys(_UNKNOWN_OF_FUNDING),
+            **dict.fromkeys(_UNKNOWN_FUNDING_FIELDS),
         }
 
     def _open_interest(self, symbol: str) -> Steps:
@@ -115,7 +121,7 @@ class StateCalls(Markets):
         return {
             "info": {},
             "symbol": market["symbol"],
-            **self._stamped(state["timestamp"]),
+            **self._time_fields(state["timestamp"]),
             "openInterestAmount": _number(state["open_interest"]),
             "openInterestValue": _number(value),
             "baseVolume": _number(base),

@@ -1,4 +1,4 @@
-"""Each method is a generator that yields its questions, so that the sync and the async classes share it."""
+"""Runs the replacement methods. Each is a generator that yields its I/O, so sync and async ccxt classes share it."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 
 __all__ = [
     "Ask",
+    "CcxtCall",
     "MethodOutcome",
-    "OwnCall",
     "Steps",
     "error_of",
     "in_thread",
@@ -24,23 +24,23 @@ __all__ = [
 ]
 
 Steps = Generator[Any, Any, Any]
-"""Yields a question for the relay, or a call of one of ccxt's own methods. It gets the answer, or the error."""
+"""A method as a generator. It yields requests to the relay or calls of ccxt's methods, and is sent each result."""
 Ask = Callable[[dict[str, Any]], Any]
 
 
-class OwnCall(partial):  # type: ignore[type-arg]
-    """The step that leaves a whole call to ccxt."""
+class CcxtCall(partial):  # type: ignore[type-arg]
+    """A call of ccxt's original method, which a replacement yields in order to fall back to the exchange."""
 
 
 class MethodOutcome(NamedTuple):
-    """How a method has ended."""
+    """The return value of a method's generator, and the last step that it yielded."""
 
     result: Any
     last_step: Any
 
 
 def run_steps(steps: Steps, ask: Ask) -> MethodOutcome:
-    """Run a method to its end."""
+    """Run a method's generator to its end, executing each step that it yields."""
     step = None
     try:
         step = next(steps)
@@ -56,7 +56,7 @@ def run_steps(steps: Steps, ask: Ask) -> MethodOutcome:
 
 
 async def run_steps_async(steps: Steps, ask: Ask) -> MethodOutcome:
-    """Do the same without blocking the loop."""
+    """Run a method's generator like :func:`run_steps`, without blocking the event loop."""
     step = None
     try:
         step = next(steps)
@@ -72,7 +72,7 @@ async def run_steps_async(steps: Steps, ask: Ask) -> MethodOutcome:
 
 
 def in_thread(ask: Ask, question: dict[str, Any]) -> asyncio.Future[Any]:
-    """Not the loop's pool, which a few watched topics would fill."""
+    """Send a blocking request in a new thread. A few watched topics would exhaust the event loop's thread pool."""
     future: Future[Any] = Future()
     future.set_running_or_notify_cancel()
 
@@ -89,7 +89,7 @@ def in_thread(ask: Ask, question: dict[str, Any]) -> asyncio.Future[Any]:
 
 
 def span_of(since: Any, limit: Any, params: dict[str, Any]) -> dict[str, Any]:
-    """Return the part of a question that selects rows."""
+    """Return the ``since``, ``until`` and ``limit`` fields of a request to the relay."""
     until = params.get("until", params.get("endTime"))
     if int(limit) < 1:
         raise error_of("BadRequest", f"expected a limit from 1, got {limit}")

@@ -11,7 +11,7 @@ __all__ = ["Tally", "outermost_method"]
 
 
 class Tally:
-    """Any thread may count."""
+    """A thread-safe counter of ccxt calls, by outcome and method."""
 
     def __init__(self) -> None:
         self._counts: Counter[tuple[str, str]] = Counter()
@@ -23,7 +23,7 @@ class Tally:
             self._counts[outcome, method] += 1
 
     def take(self) -> list[tuple[str, str, int]]:
-        """Return the counts since the last time."""
+        """Return the counts as (outcome, method, count), and reset them."""
         with self._lock:
             taken = [(*key, count) for key, count in self._counts.items()]
             self._counts.clear()
@@ -31,7 +31,7 @@ class Tally:
 
 
 def outermost_method(exchange: Any, default: str) -> str:
-    """Return the name of the method of a ccxt object that the program has called, to get to the running code."""
+    """Return the name of the outermost method of ``exchange`` on the call stack, which the program itself called."""
     found = default
     frame = inspect.currentframe()
     while frame is not None:

@@ -17,11 +17,11 @@ _UNREAD_MAX = 10_000
 
 
 class Cache(NamedTuple):
-    """A topic's place in the ccxt object.
+    """The callbacks that update the ccxt object's cache of one topic.
 
     Attributes:
-        put: takes the relay's new rows, and returns them as ccxt gives them.
-        forget: removes what would be taken for current.
+        put: stores the relay's new rows, and returns them in ccxt's format.
+        forget: clears the cache, so that stale rows are not mistaken for current ones.
     """
 
     put: Callable[[list[Any]], list[Any]]
@@ -46,7 +46,7 @@ class Watches:
         self._topics: dict[str, _Topic] = {}
 
     async def next(self, caches: Mapping[str, Cache]) -> tuple[str, list[Any]]:
-        """Wait for rows of one topic that no finished call has returned, so a cancelled call loses nothing."""
+        """Wait until one of the topics has unread rows, and return it with them. A cancelled call loses no rows."""
         for name, cache in caches.items():
             self._start(name, cache)
         # The topic that was served longest ago comes first.
@@ -62,7 +62,7 @@ class Watches:
                         self._remove(name, topic)
                         raise topic.error
                     if topic.count > read[name]:
-                        return name, self._take(name, topic, read[name])
+                        return name, self._read_new_rows(name, topic, read[name])
                 changed.clear()
                 await changed.wait()
         finally:
@@ -77,7 +77,7 @@ class Watches:
 
     def _start(self, name: str, cache: Cache) -> None:
         topic = self._topics.get(name)
-        # The task of an earlier event loop has ended without an error that anybody should hear of.
+        # A task that was cancelled with an earlier event loop is restarted without reporting an error.
         if topic is None or topic.task is None or topic.task.cancelled():
             topic = self._topics[name] = _Topic()
             topic.task = asyncio.ensure_future(self._follow(name, topic, cache))
@@ -103,7 +103,7 @@ class Watches:
             cache.forget()
         _wake(topic)
 
-    def _take(self, name: str, topic: _Topic, read: int) -> list[Any]:
+    def _read_new_rows(self, name: str, topic: _Topic, read: int) -> list[Any]:
         topic.read = topic.count
         if self._remove(name, topic):
             self._topics[name] = topic

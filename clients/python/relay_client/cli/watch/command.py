@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 __all__ = ["command"]
 
-_TURN_S = 0.1
+_POLL_S = 0.1
 _LEVELS_SHOWN = 3
 _BAR_NUMBERS = ("open", "high", "low", "close", "volume")
 
@@ -86,27 +86,27 @@ def command(
     ):
         note_simulation(client)
         is_reported = as_json or (view is None and file is None)
-        items = _noted(_taken(subscription, count, seconds), SilenceNotice(subscription.topics), view)
+        items = _reporting_silence(_poll_items(subscription, count, seconds), SilenceNotice(subscription.topics), view)
         _watch(items, subscription, view, file, is_reported=is_reported, as_json=as_json)
 
 
-def _taken(subscription: Subscription, count: int | None, seconds: int | None) -> Iterator[Any]:
-    """Yield data until the bounds are reached or the subscription ends; None after each quiet moment."""
+def _poll_items(subscription: Subscription, count: int | None, seconds: int | None) -> Iterator[Any]:
+    """Yield items until ``count``, ``seconds`` or the subscription's end. Yield None when a poll times out."""
     end = None if seconds is None else time.monotonic() + seconds
     found = 0
     while (count is None or found < count) and (end is None or time.monotonic() < end):
-        item = subscription.next(timeout=_TURN_S)
+        item = subscription.next(timeout=_POLL_S)
         if item is None and subscription.is_closed:
             return
         found += item is not None
         yield item
 
 
-def _noted(items: Iterator[Any], silence: SilenceNotice, view: WatchView | None) -> Iterator[Any]:
+def _reporting_silence(items: Iterator[Any], silence: SilenceNotice, view: WatchView | None) -> Iterator[Any]:
     """Pass items on, and report topics that stay silent."""
     began = time.monotonic()
     for item in items:
-        silence.take(item)
+        silence.on_item(item)
         for text in silence.messages(time.monotonic() - began):
             if view is not None:
                 view.report(text)
@@ -213,7 +213,7 @@ def _as_text(item: Any) -> str:
 
 
 def _levels_text(levels: list[Level]) -> str:
-    """A snapshot has thousands of levels, and ``--json`` prints them all."""
+    """Return the first few levels as text. A snapshot has thousands, which only ``--json`` prints."""
     shown = [f"{plain_text(level.price)} x {plain_text(level.amount)}" for level in levels[:_LEVELS_SHOWN]]
     if len(levels) > _LEVELS_SHOWN:
         shown.append(f"{len(levels) - _LEVELS_SHOWN:,} more")

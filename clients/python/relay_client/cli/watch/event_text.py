@@ -28,10 +28,12 @@ def event_text(event: FeedEvent) -> str:
 def _line(event: FeedEvent) -> str:
     """Return the event's type and its non-empty values."""
     values = [(one.name, getattr(event, one.name)) for one in fields(event) if getattr(event, one.name) != one.default]
-    reported = [f"{name} {_shown(name, value)}" for name, value in values if value not in ("", None) and name != "text"]
+    reported = [
+        f"{name} {_value_text(name, value)}" for name, value in values if value not in ("", None) and name != "text"
+    ]
     text = getattr(event, "text", "")
     return "  ".join([type(event).__name__, *reported, *([text] if text else [])])
 
 
-def _shown(name: str, value: object) -> str:
+def _value_text(name: str, value: object) -> str:
     return format_ns(value) if name.endswith("_ns") and isinstance(value, int) and value else str(value)

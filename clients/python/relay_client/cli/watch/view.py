@@ -36,7 +36,8 @@ class TickerStats:
     """What is shown of one ticker. Latencies compare clocks of two hosts; on one host they are exact.
 
     Attributes:
-        from_socket, from_publisher: nanoseconds from the exchange's frame, and from its publication, to here.
+        from_socket, from_publisher: latencies in nanoseconds to this client, from the ingestor's receipt of a trade and
+            from its publication.
     """
 
     last: Tick | None = None
@@ -65,7 +66,7 @@ class TickerStats:
         return len(self.arrivals) * 1_000_000_000 // _RATE_NS
 
     def row(self, now_ns: int) -> list[str]:
-        """Return the cells."""
+        """Return the cells of this ticker's table row."""
         price, size = (self.last.price_text, self.last.amount_text) if self.last is not None else ("", "")
         latencies = [_percentiles(self.from_socket), _percentiles(self.from_publisher)]
         return [price, size, str(self.rate(now_ns)), str(self.count), *latencies, str(self.gaps), str(self.lost)]
@@ -83,9 +84,9 @@ class WatchView:
         self._live = Live(get_renderable=self.render, refresh_per_second=4)
 
     def update(self, item: Any, events: Iterable[Any]) -> None:
-        """Take an item of data, or None, and events."""
+        """Update the view with a received item (None if there is none) and with feed events."""
         if isinstance(item, Tick):
-            self._of(item.ticker).add(item, time.time_ns())
+            self._stats_of(item.ticker).add(item, time.time_ns())
         elif isinstance(item, Bar):
             self._bars[item.ticker, item.period_seconds] = item
         elif isinstance(item, Record):
@@ -95,9 +96,9 @@ class WatchView:
         for event in events:
             self._events.extend(filter(None, [event_text(event)]))
             if isinstance(event, Gap):
-                self._of(event.ticker).gaps += event.state == "OPEN" and not is_before_all(event)
+                self._stats_of(event.ticker).gaps += event.state == "OPEN" and not is_before_all(event)
             elif isinstance(event, Loss):
-                self._of(event.topic.partition("|")[0]).lost += event.count
+                self._stats_of(event.topic.partition("|")[0]).lost += event.count
 
     def report(self, text: str) -> None:
         """Show a line among the events."""
@@ -113,7 +114,7 @@ class WatchView:
             table.add_column(name, justify="right", no_wrap=True)
         table.add_column("state", no_wrap=True)
         for ticker in sorted(states):
-            table.add_row(ticker, *self._of(ticker).row(now_ns), states[ticker])
+            table.add_row(ticker, *self._stats_of(ticker).row(now_ns), states[ticker])
         bars = [Text(f"{bar.ticker} {bar.period_seconds} s: {bar.close} ({bar.start})") for bar in self._bars.values()]
         return Group(
             table, *bars, *(Text(repr(record)[:400]) for record in self._records.values()), *map(Text, self._events)
@@ -128,7 +129,7 @@ class WatchView:
     ) -> None:
         self._live.stop()
 
-    def _of(self, ticker: str) -> TickerStats:
+    def _stats_of(self, ticker: str) -> TickerStats:
         return self._stats.setdefault(ticker, TickerStats())
 
 

@@ -34,9 +34,9 @@ __all__ = ["book_routes"]
 
 _SECONDS_MAX = 86_400
 _LEVELS_PER_UPDATE = 20
-"""The updates are counted before they are read, and each becomes about this many rows."""
+"""The assumed rows (levels) per book update, for checking the row limit before the updates are read."""
 _EXPANDED_BYTES = 512 << 10
-"""Of the updates that become rows at once. A level takes ten times as much as a row of its own."""
+"""The bytes of book updates that are expanded at once. With one row per level, they grow tenfold."""
 
 
 class BookQuery(BaseModel):

@@ -1,4 +1,4 @@
-"""The endpoints that say how a program reads what the page shows."""
+"""Endpoints that return code snippets for reading the data that the page shows."""
 
 import time
 from typing import Annotated

@@ -27,7 +27,16 @@ from relay_client.web.queries import KindSpan, SeriesQuery, SpanQuery
 from relay_client.web.rights import require
 from relay_client.web.routes.code_routes import code_routes
 from relay_client.web.routes.verdict_routes import verdict_routes
-from relay_client.web.stored_time import Cell, State, StateRange, cells_of, columns_of, day_ns, fitting, spans_of
+from relay_client.web.stored_time import (
+    Cell,
+    State,
+    StateRange,
+    cells_of,
+    columns_of,
+    day_ns,
+    enclosing_period,
+    spans_of,
+)
 
 __all__ = ["data_routes"]
 
@@ -75,7 +84,10 @@ class Calendar(BaseModel):
 
 
 class SpanSummary(BaseModel):
-    """Time in one state. `sources` gave its rows; `expected` and `reason` are a recording's account of a hole."""
+    """A time range with one state, and the `sources` of its rows.
+
+    A recording adds `expected` and `reason` to a hole.
+    """
 
     start: datetime
     end: datetime
@@ -117,14 +129,14 @@ class RecordingSummary(BaseModel):
 
 
 class FetchedTicks(BaseModel):
-    """`warning` says why some trades could not be fetched."""
+    """The result of fetching trades. `warning` explains why some could not be fetched."""
 
     trades: int
     warning: str
 
 
 class FetchedRecords(BaseModel):
-    """`warning` says why some rows could not be fetched."""
+    """The result of fetching records. `warning` explains why some could not be fetched."""
 
     rows: int
     warning: str
@@ -158,7 +170,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         found = [one for one in stored if caller.may_use(one.ticker)]
         found = await run_async(series_in_life(client._context, found))
         if within == "fit":
-            within = fitting(found, now.date())
+            within = enclosing_period(found, now.date())
         try:
             columns = columns_of(within, found, now.date()) if within else {}
         except ValueError:
@@ -211,7 +223,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
 
 
 async def _with_derived(client: AsyncClient, series: StoredSeries, within: Range) -> StoredSeries:
-    """Add the bars of a range that a read would make, so that the list agrees with the selection's code."""
+    """Add the bars that a read would derive from trades or shorter bars, so the spans agree with the code snippets."""
     period = series.period_seconds
     buckets = Range(align_down_ns(within.start_ns, period), align_up_ns(within.end_ns, period))
     lacking = subtract(buckets, [*series.covered, *series.provisional, *series.from_ticks])
@@ -257,7 +269,8 @@ def _fetch_routes(client: AsyncClient) -> APIRouter:
 def _recording_routes(client: AsyncClient) -> APIRouter:
     router = APIRouter()
 
-    # Recordings made here belong to the web server's key, so a user's own limits would not apply to them.
+    # These routes need the admin role: recordings made here belong to the web server's key, so a user's own limits
+    # would not apply to them.
     @router.get("/recordings")
     async def list_recordings() -> list[RecordingSummary]:
         """The standing recordings of all users. With keys, this needs the role `admin`, and so do changes."""

@@ -85,7 +85,7 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
 
     @router.get("/simulated", include_in_schema=False)
     async def simulated(ticker: _Text) -> dict[str, bool]:
-        """Whether a market's stored prices are invented, and whether its live ones are."""
+        """Whether a market's stored prices are simulated, and whether its live ones are."""
         require(Role.READ, ticker=ticker)
         with parameter("ticker"):
             ticker = checked_ticker(ticker)

@@ -82,25 +82,29 @@ async def _book(client: AsyncClient, ticker: str, at_ns: int) -> dict[str, Any]:
     try:
         book = await client.book(ticker, at=at_ns, unit="ns", depth=_DEPTH)
     except BookUnavailableError as error:
-        return {"value": None, **_place(neighbors, error.gap or _ALL_TIME)}
-    return {"value": book, **_place(neighbors, None)}
+        return {"value": None, **_navigation_fields(neighbors, error.gap or _ALL_TIME)}
+    return {"value": book, **_navigation_fields(neighbors, None)}
 
 
 def _state(recent: Recent, names: Collection[str]) -> dict[str, Any]:
-    """The last row is the state only while no row after it can be missing."""
+    """Return the last row as the value at the requested time, or a null value if a later row may be missing."""
     if not recent.rows:
         recent = replace(recent, missing=Range(0, recent.neighbors.next_ns or TIME_NS_MAX))
     value = None if recent.missing is not None else {name: recent.rows[-1][name] for name in names}
-    return {"value": value, **_place(recent.neighbors, recent.missing)}
+    return {"value": value, **_navigation_fields(recent.neighbors, recent.missing)}
 
 
 def _events(recent: Recent, names: Collection[str]) -> dict[str, Any]:
     rows = [{name: row[name] for name in names} for row in recent.rows]
-    return {"rows": rows, "missing_before": recent.missing_before, **_place(recent.neighbors, recent.missing)}
+    return {
+        "rows": rows,
+        "missing_before": recent.missing_before,
+        **_navigation_fields(recent.neighbors, recent.missing),
+    }
 
 
-def _place(neighbors: Neighbors, missing: Range | None) -> dict[str, Any]:
-    """A time of 0 becomes null."""
+def _navigation_fields(neighbors: Neighbors, missing: Range | None) -> dict[str, Any]:
+    """Return the response's fields for the missing range and the neighboring rows. A time of 0 is encoded as null."""
     edges = None
     if missing is not None:
         edges = {"start_ns": missing.start_ns, "end_ns": 0 if missing.end_ns == TIME_NS_MAX else missing.end_ns}

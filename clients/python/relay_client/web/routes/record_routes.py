@@ -40,7 +40,7 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
             report = await client.completeness(**span)
             query.check_size(report.stored, rows_max(query.format), "ticks")
             found = await run_async(spool_records(client._context, TICK, report, range_of(span)))
-        # More may have been stored since they were counted.
+        # Check the limit again, because more rows may have been stored since they were counted.
         query.check_size(found.pages.rows, rows_max(query.format), "ticks")
         summary = found.summary | {"missing_count": report.missing_count}
         return pages_response(map(_trades, found.pages), query.format, name=file_name(span, "ticks"), summary=summary)

@@ -29,7 +29,7 @@ class Credentials(BaseModel):
 
 
 class Session(BaseModel):
-    """Send it as `Authorization: Bearer`."""
+    """A login session. Send its `access_token` as `Authorization: Bearer`."""
 
     access_token: str
     expires_in: int = SESSION_SECONDS
@@ -79,7 +79,7 @@ def session_routes(logins: Logins, check_password: PasswordCheck, settings: WebS
         else:
             opened = logins.open(given.token)
         if opened is None:
-            # An unknown name may be a password that was typed into the wrong field.
+            # Log only known names: an unknown one may be a password that was typed into the wrong field.
             is_known = logins.keys is not None and given.user in logins.keys.table().users
             logins.audit("login_failed", request, given.user if is_known else "")
             if given.user:

@@ -24,7 +24,7 @@ __all__ = ["stream_routes"]
 _TOPICS_MAX = 100
 _HEARTBEAT_S = 2.0
 _FRAME_INTERVAL_S = 0.05
-"""A frame costs far more than a message, so a busy topic is sent in batches."""
+"""The minimum time between WebSocket frames. A frame costs far more than a message, so messages are batched."""
 _POLICY_VIOLATION = 1008
 
 
@@ -39,7 +39,7 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
         Each frame is a JSON array of messages with `type` and `topic`; an empty array is a heartbeat. A client that
         falls behind gets the newest message of each type, and a `conflated` message with the number dropped.
         """
-        _checked(topic)
+        _checked_topics(topic)
         raise ApiError(426, "INVALID_REQUEST", "expected a WebSocket request", "Upgrade")
 
     @router.websocket("/stream")
@@ -56,8 +56,8 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
             return now is not None and (now.user.roles, now.user.tickers) == (caller.user.roles, caller.user.tickers)
 
         caller = require(Role.SUBSCRIBE)
-        topics = _checked(socket.query_params.getlist("topic"))
-        with _counted(caller, topics, feeds_by_user[caller.name]), hub.subscribed(topics, deliver):
+        topics = _checked_topics(socket.query_params.getlist("topic"))
+        with _within_user_limits(caller, topics, feeds_by_user[caller.name]), hub.subscribed(topics, deliver):
             await socket.accept()
             sender = asyncio.create_task(_send(socket, outbox, ready, is_admitted))
             try:
@@ -70,8 +70,8 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
 
 
 @contextmanager
-def _counted(caller: Caller, topics: list[str], held: list[set[str]]) -> Iterator[None]:
-    """Admit a WebSocket, given the feeds of each one that the user already has."""
+def _within_user_limits(caller: Caller, topics: list[str], held: list[set[str]]) -> Iterator[None]:
+    """Check a new WebSocket against the user's rights and limits. ``held`` has the feeds of each of their open ones."""
     for topic in topics:
         authorize_subscription(caller, topic.encode())
     feeds = {demand.feed for topic in topics if (demand := parse_demand(topic.encode()))}
@@ -89,7 +89,7 @@ def _counted(caller: Caller, topics: list[str], held: list[set[str]]) -> Iterato
         held.remove(feeds)
 
 
-def _checked(topics: list[str]) -> list[str]:
+def _checked_topics(topics: list[str]) -> list[str]:
     if not 1 <= len(topics) <= _TOPICS_MAX:
         raise ApiError(400, "INVALID_TOPIC", f"expected 1 to {_TOPICS_MAX} topics, got {len(topics)}", "topic")
     with parameter("topic"):

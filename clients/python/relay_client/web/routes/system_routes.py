@@ -16,7 +16,7 @@ __all__ = ["SystemMonitor", "system_routes"]
 
 _SAMPLE_SECONDS = 30
 _MEMORY_SECONDS = 60
-"""To measure it, the kernel walks through every page of every process."""
+"""The interval between memory measurements, for which the kernel scans every page of every process."""
 
 
 class SystemMonitor:
@@ -39,7 +39,7 @@ class SystemMonitor:
         return report
 
     async def run(self) -> None:
-        """Keep the history going while nobody looks."""
+        """Read the status periodically, so that the history is also recorded while no page is open."""
         while True:
             await self.read()
             await asyncio.sleep(_SAMPLE_SECONDS)

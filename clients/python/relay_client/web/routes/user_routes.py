@@ -18,7 +18,7 @@ __all__ = ["user_routes"]
 
 
 class Rights(BaseModel, extra="forbid"):
-    """In a change, each field that is given replaces the stored one."""
+    """A user's rights. In an update, each field that is given replaces the stored one."""
 
     roles: tuple[Role, ...] = CLIENT_ROLES
     tickers: tuple[str, ...] = ("*",)

@@ -26,7 +26,7 @@ _Verdict = Literal["agrees", "differs", "unchecked"]
 
 
 class VerdictsQuery(BaseModel):
-    """Days of some markets."""
+    """Selects verdicts by ticker, time range and result."""
 
     model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
 
@@ -45,9 +45,10 @@ class VerdictsQuery(BaseModel):
 
 
 class DayVerdict(BaseModel):
-    """`confirmed_share` is the share of the UTC day that an independent witness has checked.
+    """The verdict on one market, data kind and UTC day.
 
-    `witnessed_share` is the share of the stored time whose values one has checked. `agrees` needs more than half.
+    `confirmed_share` is the share of the day that an independent witness has checked. `witnessed_share` is the share of
+    the stored time whose values a witness has checked; `agrees` needs more than half.
     """
 
     ticker: str
@@ -73,7 +74,7 @@ class ListedDifference(BaseModel):
 
 
 class Verdicts(BaseModel):
-    """A day that is not listed has not been verified. `differences` has the newest 100, newest first."""
+    """The verified days (an unlisted day has not been verified), and the newest 100 differences, newest first."""
 
     days: list[DayVerdict]
     differences: list[ListedDifference]

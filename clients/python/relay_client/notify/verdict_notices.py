@@ -9,51 +9,51 @@ from relay.observability.next_verification import NextVerification
 from relay.observability.verdict_note import VerdictNote
 from relay_client.notify.notices import Notice
 
-__all__ = ["VerdictNews"]
+__all__ = ["VerdictNotices"]
 
 _OVERDUE_HOURS = 12
-"""Several times what the largest day takes."""
+"""The delay after which verification is reported as overdue: several times what the largest day takes."""
 _FORGET_S = 12 * HOUR_SECONDS
-"""A run that is tried again empties the note, and then writes the same lines."""
+"""How long a reported key is remembered after it disappears. A retried run clears its results and rewrites them."""
 _DATE_LENGTH = len("2026-01-31")
 _UNVERIFIED = "unverified "
 
 
-class VerdictNews:
-    """Each notice has a key, and each key is told once. Times are seconds since 1970.
+class VerdictNotices:
+    """Turns the daily verification's results into notices, each reported once by its key. Times are Unix seconds.
 
     Args:
-        told: the keys that an earlier process has sent.
-        is_daily: the line on each verified day is wanted.
+        reported: the keys of the notices that an earlier process has sent.
+        is_daily: also send a one-line summary of each verified day.
     """
 
-    def __init__(self, told: Iterable[str], *, is_daily: bool, now_s: float) -> None:
-        self._seen_s = dict.fromkeys(told, now_s)
+    def __init__(self, reported: Iterable[str], *, is_daily: bool, now_s: float) -> None:
+        self._seen_s = dict.fromkeys(reported, now_s)
         self._is_daily = is_daily
-        self._looked_s = now_s
+        self._polled_s = now_s
         self._watching_since_s = now_s
 
     @property
-    def told(self) -> Collection[str]:
-        """The keys that are still remembered."""
+    def reported(self) -> Collection[str]:
+        """The keys of the reported notices that are still remembered."""
         return self._seen_s.keys()
 
-    def look(self, note: VerdictNote, awaited: NextVerification | None, disk: str, now_s: float) -> dict[str, Notice]:
-        """Return the notices that are news, by their keys."""
-        if abs(now_s - self._looked_s) > HOUR_SECONDS:
-            # The machine was suspended or its clock was set, so the jobs have not had that time.
+    def poll(self, note: VerdictNote, pending: NextVerification | None, disk: str, now_s: float) -> dict[str, Notice]:
+        """Return the notices that have not been reported yet, by their keys."""
+        if abs(now_s - self._polled_s) > HOUR_SECONDS:
+            # Restart the overdue timer: the machine was suspended or its clock was set, so the jobs could not run.
             self._watching_since_s = now_s
-        self._looked_s = now_s
-        present = {} if awaited is None else self._of_awaited(awaited, now_s)
-        present.update(self._of_note(note, disk))
-        news = {key: notice for key, notice in present.items() if key not in self._seen_s}
+        self._polled_s = now_s
+        present = {} if pending is None else self._overdue_notices(pending, now_s)
+        present.update(self._result_notices(note, disk))
+        new_notices = {key: notice for key, notice in present.items() if key not in self._seen_s}
         self._seen_s.update(dict.fromkeys(present, now_s))
         for key, seen_s in list(self._seen_s.items()):
             if now_s - seen_s > _FORGET_S and not key.startswith(_UNVERIFIED):
                 del self._seen_s[key]
-        return news
+        return new_notices
 
-    def _of_note(self, note: VerdictNote, disk: str) -> Iterator[tuple[str, Notice]]:
+    def _result_notices(self, note: VerdictNote, disk: str) -> Iterator[tuple[str, Notice]]:
         for title, lines, is_problem in (
             ("Stored data differ", note.differences, True),
             ("A market could not be verified", note.failures, True),
@@ -64,7 +64,7 @@ class VerdictNews:
         if self._is_daily and note.summary:
             yield note.summary[:_DATE_LENGTH], Notice.of_text("The relay's day", f"{note.summary}; {disk}.")
 
-    def _of_awaited(self, day: NextVerification, now_s: float) -> dict[str, Notice]:
+    def _overdue_notices(self, day: NextVerification, now_s: float) -> dict[str, Notice]:
         if now_s < day.due_s:
             return self._end_alarm()
         if day.failure:
