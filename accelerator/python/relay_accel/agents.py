@@ -38,7 +38,7 @@ class Agent(Protocol):
 
 
 class IdleStrategy(Protocol):
-    """What a loop does after a turn."""
+    """Decides how a work loop waits after each iteration."""
 
     def idle(self, work: int) -> None:
         """Idle if ``work`` is 0; otherwise reset the back-off."""
@@ -59,7 +59,7 @@ class Yielding:
     """Lets other threads run."""
 
     def idle(self, work: int) -> None:
-        """Give up the processor for a moment after a turn without work."""
+        """Yield the processor after an iteration without work."""
         if not work:
             time.sleep(0)
 
@@ -71,7 +71,7 @@ class Sleeping:
         self._time_s = time_ns / 1e9
 
     def idle(self, work: int) -> None:
-        """Sleep after a turn without work."""
+        """Sleep after an iteration without work."""
         if not work:
             time.sleep(self._time_s)
 
@@ -80,7 +80,7 @@ class Backoff:
     """Spins ten times, yields five times, then sleeps from 1 µs, doubling up to 1 ms. Work resets it.
 
     Args:
-        spins_max, yields_max: turns before it yields, and before it sleeps.
+        spins_max, yields_max: how many idle iterations spin, and how many then yield, before it sleeps.
         park_min_ns, park_max_ns: first and longest sleep.
     """
 
@@ -89,24 +89,24 @@ class Backoff:
     ) -> None:
         self._spins_max, self._yields_max = spins_max, yields_max
         self._park_min_ns, self._park_max_ns = park_min_ns, park_max_ns
-        self._turns, self.park_ns = 0, park_min_ns
+        self._idle_count, self.park_ns = 0, park_min_ns
 
     @property
     def is_parking(self) -> bool:
-        """Whether the next turn without work sleeps, for :attr:`park_ns`."""
-        return self._turns >= self._spins_max + self._yields_max
+        """Whether the next iteration without work sleeps, for :attr:`park_ns`."""
+        return self._idle_count >= self._spins_max + self._yields_max
 
     def idle(self, work: int) -> None:
         """Spin, yield or sleep, depending on how long there has been no work."""
         if work:
-            self._turns, self.park_ns = 0, self._park_min_ns
+            self._idle_count, self.park_ns = 0, self._park_min_ns
         elif self.is_parking:
             time.sleep(self.park_ns / 1e9)
             self.park_ns = min(self.park_ns * 2, self._park_max_ns)
         else:
-            if self._turns >= self._spins_max:
+            if self._idle_count >= self._spins_max:
                 time.sleep(0)
-            self._turns += 1
+            self._idle_count += 1
 
 
 class DutyCycle:
@@ -118,7 +118,7 @@ class DutyCycle:
         self._began_ns: int | None = None
 
     def turn(self, now_ns: int, work: int) -> None:
-        """Record the end of a turn, which counts as busy if it did work. The first call only starts the measurement."""
+        """Record the end of a loop iteration, as busy time if it did work. The first call only starts the clock."""
         began_ns, self._began_ns = self._began_ns, now_ns
         if began_ns is None:
             return
@@ -132,7 +132,7 @@ class DutyCycle:
 
     @property
     def busy_ratio(self) -> float:
-        """Share of the time in turns that did work, 0 to 1; 0 before the first turn."""
+        """The share of time spent in iterations that did work, 0 to 1; 0 before the first iteration."""
         whole = self._busy_ns + self._idle_ns
         return self._busy_ns / whole if whole else 0.0
 
@@ -145,7 +145,7 @@ class CompositeAgent:
 
     def on_start(self) -> None:
         """Start all agents, then raise the first error, if any."""
-        self._each("on_start")
+        self._call_on_all("on_start")
 
     def do_work(self) -> int:
         """Run each agent once, then raise the first error, if any."""
@@ -153,21 +153,21 @@ class CompositeAgent:
         for agent in self._agents:
             try:
                 work += agent.do_work()
-            except Exception as error:  # noqa: BLE001 - raised below, when the others have had their turns
+            except Exception as error:  # noqa: BLE001 - raised below, after the other agents have run
                 failed = failed or error
         if failed is not None:
             raise failed
         return work
 
     def on_close(self) -> None:
-        """Close all of them."""
-        self._each("on_close")
+        """Close all agents, then raise the first error, if any."""
+        self._call_on_all("on_close")
 
-    def _each(self, name: str) -> None:
+    def _call_on_all(self, name: str) -> None:
         failed = None
         for agent in self._agents:
             try:
-                getattr(agent, name, _nothing)()
+                getattr(agent, name, _no_op)()
             except Exception as error:  # noqa: BLE001 - raised below
                 failed = failed or error
         if failed is not None:
@@ -180,7 +180,7 @@ class AgentRunner:
     Args:
         agent: its exceptions are counted and logged, and the loop continues. If ``on_start`` raises, the loop does not
             run, but ``on_close`` is still called.
-        idle: what to do after each turn.
+        idle: how to wait after each iteration.
         processors: CPUs to pin the thread to; by default it is not pinned.
 
     Attributes:
@@ -208,7 +208,7 @@ class AgentRunner:
         return self
 
     def stop(self) -> None:
-        """Stop after the current turn, and wait for it and for ``on_close``."""
+        """Stop after the current iteration, and wait for it and for ``on_close``."""
         self._stopping.set()
         if self._thread.is_alive() and self._thread is not threading.current_thread():
             self._thread.join()
@@ -223,23 +223,23 @@ class AgentRunner:
         self.pinning = pin_thread(self._processors)
         if self.pinning.reason:
             _LOG.warning("agent_not_pinned reason=%s", self.pinning.reason)
-        if self._guarded(getattr(self._agent, "on_start", _nothing)):
+        if self._try_call(getattr(self._agent, "on_start", _no_op)):
             while not self._stopping.is_set():
-                work = self._turn()
+                work = self._do_work()
                 self._idle.idle(work)
                 self.duty.turn(time.monotonic_ns(), work)
                 self.work_count += work
-        self._guarded(getattr(self._agent, "on_close", _nothing))
+        self._try_call(getattr(self._agent, "on_close", _no_op))
 
-    def _turn(self) -> int:
+    def _do_work(self) -> int:
         try:
             return self._agent.do_work()
-        except Exception:  # noqa: BLE001 - whatever an agent raises, the next turn follows
+        except Exception:  # noqa: BLE001 - the loop continues whatever an agent raises
             self.error_count += 1
             _LOG.exception("agent_turn_failed")
             return 0
 
-    def _guarded(self, call: object) -> bool:
+    def _try_call(self, call: object) -> bool:
         try:
             call()  # type: ignore[operator]
         except Exception:  # noqa: BLE001 - as above
@@ -249,5 +249,5 @@ class AgentRunner:
         return True
 
 
-def _nothing() -> None:
-    """Stand in for a method that an agent does not have."""
+def _no_op() -> None:
+    """Do nothing. The default for an agent without ``on_start`` or ``on_close``."""

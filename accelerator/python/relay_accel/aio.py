@@ -11,15 +11,15 @@ __all__ = ["Messages", "SleepingReader", "payloads", "ready"]
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
-_BURST = 256
+_YIELD_EVERY = 256
 _END_CHECK_S = 0.1
-_BRIEFLY_S = 0.001
-_LOOK_AGAIN_S = 1.0
-"""A publisher that is out of descriptors cannot wake the reader, so sleeps are bounded."""
+_SHORT_SLEEP_S = 0.001
+_SLEEP_S_MAX = 1.0
+"""The longest sleep before the ring is checked again. A publisher that is out of descriptors cannot wake the reader."""
 
 
 class SleepingReader(Protocol):
-    """A consumer or receiver of a named segment, or a UDP endpoint."""
+    """A reader that can wait on a file descriptor: a consumer or receiver in shared memory, or a UDP endpoint."""
 
     def fileno(self) -> int:
         """Return the descriptor that becomes readable."""
@@ -40,7 +40,7 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
     """Wait until there may be something to read.
 
     Args:
-        reader: of a named ring, used only by this event loop.
+        reader: the reader of a named ring, used only by this event loop.
         timeout: seconds; None waits indefinitely.
 
     Returns:
@@ -56,7 +56,7 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
             if left_s < 0:
                 return False
             try:
-                async with asyncio.timeout(min(left_s, _BRIEFLY_S if armed == 2 else _LOOK_AGAIN_S)):
+                async with asyncio.timeout(min(left_s, _SHORT_SLEEP_S if armed == 2 else _SLEEP_S_MAX)):
                     await woken.wait()
             except TimeoutError:
                 continue
@@ -67,11 +67,11 @@ async def ready(reader: SleepingReader, *, timeout: float | None = None) -> bool
 
 
 class Messages(Generic[T]):
-    """``async for`` over a queue. A generator would be finished by a timeout or an error, and then report an end.
+    """An async iterator over a queue. It is not a generator, because a timeout or an error would end one for good.
 
     Args:
         get: returns the next message without waiting, or raises ``queue.Empty`` or ``EOFError``.
-        reader: to wait on. A ring on the heap has no descriptor and is polled.
+        reader: the reader to wait on; None for a ring on the heap, which has no descriptor and is polled.
     """
 
     def __init__(self, get: _Get[T], reader: SleepingReader | None) -> None:
@@ -82,7 +82,7 @@ class Messages(Generic[T]):
 
     async def __anext__(self) -> T:
         self._count += 1
-        if self._count % _BURST == 0:
+        if self._count % _YIELD_EVERY == 0:
             await asyncio.sleep(0)  # a queue that is never empty must not starve other tasks
         while True:
             try:
@@ -91,7 +91,7 @@ class Messages(Generic[T]):
                 raise StopAsyncIteration from None
             except queue.Empty:
                 pass
-            await (asyncio.sleep(_BRIEFLY_S) if self._reader is None else ready(self._reader, timeout=_END_CHECK_S))
+            await (asyncio.sleep(_SHORT_SLEEP_S) if self._reader is None else ready(self._reader, timeout=_END_CHECK_S))
 
 
 def payloads(consumer: _Queue, has_descriptor: bool) -> Messages[bytes]:

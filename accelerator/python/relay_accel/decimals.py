@@ -62,20 +62,20 @@ class Decimal64:
         Raises:
             EncodeError: as in :meth:`mantissa`.
         """
-        return decimal_mantissa(f"{_text(units)}E{-_whole(decimals)}", self.exponent, rounding)
+        return decimal_mantissa(f"{_text(units)}E{-_checked_integer(decimals)}", self.exponent, rounding)
 
     def decimal(self, mantissa: int) -> Decimal | None:
         """Return the number, with all decimals of the format; None for null."""
-        units = _checked(mantissa)
+        units = _checked_mantissa(mantissa)
         return None if units == self.NULL else Decimal(units).scaleb(self.exponent, _EXACT)
 
     def text(self, mantissa: int) -> str | None:
         """Return the number as the shortest plain text, such as ``-0.5``; None for null."""
-        return decimal_text(_checked(mantissa), self.exponent)
+        return decimal_text(_checked_mantissa(mantissa), self.exponent)
 
     def scaled(self, mantissa: int) -> tuple[int, int] | None:
         """Return the number as a scaled integer (units, decimals); None for null."""
-        units = _checked(mantissa)
+        units = _checked_mantissa(mantissa)
         return None if units == self.NULL else (units, -self.exponent)
 
     def mantissas(
@@ -88,7 +88,7 @@ class Decimal64:
             ImportError: NumPy is not installed (extra ``numpy``).
         """
         numpy = _numpy()
-        texts = [_item(index, number) for index, number in enumerate(numbers)]
+        texts = [_item_text(index, number) for index, number in enumerate(numbers)]
         column: npt.NDArray[np.int64] = numpy.frombuffer(decimal_mantissas(texts, self.exponent, rounding), numpy.int64)
         return column
 
@@ -120,10 +120,10 @@ def _text(number: object) -> str:
             f"expected a decimal number, got the binary float {number!r}, whose digits are not exact "
             f"(0.1 is 0.1000000000000000055…); give its text, a decimal.Decimal or a scaled integer"
         )
-    return str(_whole(number))
+    return str(_checked_integer(number))
 
 
-def _whole(number: object) -> int:
+def _checked_integer(number: object) -> int:
     if isinstance(number, bool) or not hasattr(number, "__index__"):
         kind = type(number).__name__
         raise TypeError(f"expected text, a decimal.Decimal, an int or None, got {kind}")
@@ -133,14 +133,14 @@ def _whole(number: object) -> int:
     return whole
 
 
-def _item(index: int, number: object) -> str | None:
+def _item_text(index: int, number: object) -> str | None:
     try:
         return None if number is None else _text(number)
     except (TypeError, EncodeError) as error:
         raise type(error)(f"item {index}: {error}") from None
 
 
-def _checked(mantissa: int) -> int:
+def _checked_mantissa(mantissa: int) -> int:
     units = operator.index(mantissa)
     if not -(1 << 63) <= units < 1 << 63:
         raise ValueError(f"expected a mantissa of 64 bits, got {units}")

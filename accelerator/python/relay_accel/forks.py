@@ -17,7 +17,7 @@ os.register_at_fork(after_in_child=_count_fork)
 
 
 class Owner:
-    """The process that opened a handle. Check it before taking a lock, which a child may have inherited while held."""
+    """Detects use of a handle after a fork. Check before locking, since a child may inherit a lock that is held."""
 
     __slots__ = ("_forks", "_what")
 
@@ -26,7 +26,7 @@ class Owner:
 
     @property
     def is_current(self) -> bool:
-        """False in a forked child."""
+        """Whether this process opened the handle; False in a forked child."""
         return self._forks == _forks[0]
 
     def check(self) -> None:

@@ -53,7 +53,7 @@ class MappedFile:
         if wait:
             self.data.flush()
             return
-        # msync(MS_ASYNC) does nothing on Linux.
+        # Use sync_file_range, because msync(MS_ASYNC) does nothing on Linux.
         libc, whole = ctypes.CDLL(None, use_errno=True), ctypes.c_int64(0)
         if libc.sync_file_range(self._file.fileno(), whole, whole, _SYNC_FILE_RANGE_WRITE):
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

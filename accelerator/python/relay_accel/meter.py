@@ -14,7 +14,7 @@ _TYPE_IDS = {label: type_id for type_id, label in Counters.standard()}
 
 
 class Meter:
-    """Adds the growth of totals to counters that other objects may share. ``gauges`` are set instead.
+    """Adds each increase of an object's totals to counters, which may be shared. ``gauges`` are set instead.
 
     The first meter of a set also writes ``sys.started_at_ns``.
     """

@@ -102,10 +102,12 @@ def array_over(codec: _Layout, raw: memoryview, base: int) -> npt.NDArray[Any]:
     np, dtype = _numpy(), codec.dtype
     found: npt.NDArray[Any] = np.frombuffer(raw, dtype) if raw.nbytes else np.empty(0, dtype)
     found.flags.writeable = False
-    unknown = _unknown(codec, found)
+    unknown = _find_invalid_enum(codec, found)
     if unknown is not None:
         field, index = unknown
-        raise DecodeError(f"byte {base + index * codec.length + field.offset}: {_says(codec, field, found, index)}")
+        raise DecodeError(
+            f"byte {base + index * codec.length + field.offset}: {_fault_text(codec, field, found, index)}"
+        )
     return found
 
 
@@ -115,10 +117,10 @@ def bytes_of(codec: _Layout, records: npt.NDArray[Any]) -> memoryview:
     if not isinstance(records, np.ndarray) or records.dtype != codec.dtype or records.ndim != 1:
         shown = f"{records.dtype} of {records.ndim} dimensions" if isinstance(records, np.ndarray) else type(records)
         raise ValueError(f"expected one dimension of {codec.dtype}, got {shown}")
-    unknown = _unknown(codec, records)
+    unknown = _find_invalid_enum(codec, records)
     if unknown is not None:
         field, index = unknown
-        raise EncodeError(f"record {index}: {_says(codec, field, records, index)}")
+        raise EncodeError(f"record {index}: {_fault_text(codec, field, records, index)}")
     whole = np.ascontiguousarray(records)
     if any(_octets(whole, codec.length)[:, start:end].any() for start, end in codec.padding):
         clean = np.zeros(len(whole), codec.dtype)
@@ -134,7 +136,7 @@ def _octets(records: npt.NDArray[Any], length: int) -> npt.NDArray[np.uint8]:
     return found
 
 
-def _unknown(codec: _Layout, records: npt.NDArray[Any]) -> tuple[Field, int] | None:
+def _find_invalid_enum(codec: _Layout, records: npt.NDArray[Any]) -> tuple[Field, int] | None:
     """Find the first record with an invalid enum value, in one pass per enum."""
     for field in codec.fields:
         if field.allowed is not None:
@@ -147,7 +149,7 @@ def _unknown(codec: _Layout, records: npt.NDArray[Any]) -> tuple[Field, int] | N
 def _is_known(column: npt.NDArray[Any], allowed: list[Any]) -> npt.NDArray[np.bool_]:
     numpy = _numpy()
     if column.dtype == numpy.uint8:
-        # A look into a table is several times as quick as a search.
+        # A table lookup is several times faster than numpy.isin.
         table = numpy.zeros(256, bool)
         table[allowed] = True
         found: npt.NDArray[np.bool_] = table[column]
@@ -156,7 +158,7 @@ def _is_known(column: npt.NDArray[Any], allowed: list[Any]) -> npt.NDArray[np.bo
     return found
 
 
-def _says(codec: _Layout, field: Field, records: npt.NDArray[Any], index: int) -> str:
+def _fault_text(codec: _Layout, field: Field, records: npt.NDArray[Any], index: int) -> str:
     value = records[field.name][index].tolist()
     return f"{codec.value.__name__}.{field.name} is {value!r}, expected {field.expected}"
 

@@ -37,8 +37,8 @@ __all__ = ["RecordCodec"]
 
 T = TypeVar("T")
 _WORD = 8
-# What the struct module raises for offsets behind the end.
-_BEYOND = (struct.error, IndexError, OverflowError)
+# The exceptions that the struct module raises for an offset past the end of the buffer.
+_OUT_OF_BOUNDS_ERRORS = (struct.error, IndexError, OverflowError)
 
 
 class RecordCodec(Generic[T]):
@@ -63,7 +63,7 @@ class RecordCodec(Generic[T]):
         self._fields = fields_of(value)
         self._length = _length(value.__name__, self._fields, length)
         self._order = "<" if byte_order == "little" else ">"
-        self._struct = struct.Struct(self._order + _codes(self._fields, self._length))
+        self._struct = struct.Struct(self._order + _struct_format(self._fields, self._length))
         self._bytes = struct.Struct(f"{self._length}s")
         self._reads = tuple((i, f.read) for i, f in enumerate(self._fields) if f.read is not None)
         self._writes = tuple((i, f.write) for i, f in enumerate(self._fields) if f.write is not None)
@@ -143,7 +143,8 @@ class RecordCodec(Generic[T]):
         """Write a record into a caller's buffer; return where it ends.
 
         Args:
-            buffer: writable and contiguous: bytearray, memoryview, an array. (A claim takes ``put(encode(record))``.)
+            buffer: writable and contiguous: bytearray, memoryview, an array. For space claimed in a ring, use
+                ``put(encode(record))``.
             offset: of the record, in bytes.
 
         Raises:
@@ -154,7 +155,7 @@ class RecordCodec(Generic[T]):
             raise EncodeError(f"expected an offset of 0 or more, got {offset}")
         try:
             self._bytes.pack_into(buffer, offset, data)
-        except _BEYOND as error:
+        except _OUT_OF_BOUNDS_ERRORS as error:
             raise EncodeError(cut_off(memoryview(buffer).nbytes, offset, self._length)) from error
         return offset + self._length
 
@@ -181,9 +182,9 @@ class RecordCodec(Generic[T]):
             raise DecodeError(f"expected an offset of 0 or more, got {offset}")
         try:
             raw: Any = self._struct.unpack_from(buffer, offset)
-        except _BEYOND as error:
+        except _OUT_OF_BOUNDS_ERRORS as error:
             raise DecodeError(cut_off(memoryview(buffer).nbytes, offset, self._length)) from error
-        return self._made(raw, offset)
+        return self._to_record(raw, offset)
 
     def decode_all(self, buffer: Buffer, offset: int = 0, count: int | None = None) -> list[T]:
         """Return consecutive records; see :meth:`to_numpy` for many.
@@ -196,9 +197,11 @@ class RecordCodec(Generic[T]):
         Raises:
             DecodeError: as in :meth:`decode`, or the last record is truncated.
         """
-        span = self._span(buffer, offset, count)
+        span = self._checked_byte_count(buffer, offset, count)
         rows = self._struct.iter_unpack(_octets(buffer)[offset : offset + span])
-        return [self._made(raw, at) for at, raw in zip(range(offset, offset + span, self._length), rows, strict=True)]
+        return [
+            self._to_record(raw, at) for at, raw in zip(range(offset, offset + span, self._length), rows, strict=True)
+        ]
 
     def to_numpy(self, buffer: Buffer, offset: int = 0, count: int | None = None) -> npt.NDArray[Any]:
         """Return consecutive records as a read-only structured array over the buffer, without a copy.
@@ -215,7 +218,7 @@ class RecordCodec(Generic[T]):
         """
         from relay_accel.record_arrays import array_over
 
-        span = self._span(buffer, offset, count)
+        span = self._checked_byte_count(buffer, offset, count)
         return array_over(self, _octets(buffer)[offset : offset + span], offset)
 
     def from_numpy(self, records: npt.NDArray[Any]) -> memoryview:
@@ -235,7 +238,7 @@ class RecordCodec(Generic[T]):
     def __repr__(self) -> str:
         return f"RecordCodec({self._value.__name__}, {self._length} bytes, {self.byte_order}-endian)"
 
-    def _made(self, raw: Any, offset: int) -> T:
+    def _to_record(self, raw: Any, offset: int) -> T:
         try:
             values = [*raw] if self._reads else raw
             for index, read in self._reads:
@@ -245,7 +248,7 @@ class RecordCodec(Generic[T]):
             raise unreadable(self._value.__name__, self._fields, raw, offset, error) from error
         return made
 
-    def _span(self, buffer: Buffer, offset: int, count: int | None) -> int:
+    def _checked_byte_count(self, buffer: Buffer, offset: int, count: int | None) -> int:
         left = memoryview(buffer).nbytes - offset
         whole = left // self._length if count is None else count
         if offset < 0 or left < 0 or whole < 0 or (count is None and left % self._length):
@@ -277,7 +280,7 @@ def _length(name: str, fields: tuple[Field, ...], wanted: int | None) -> int:
     return length
 
 
-def _codes(fields: tuple[Field, ...], length: int) -> str:
+def _struct_format(fields: tuple[Field, ...], length: int) -> str:
     """Return the ``struct`` format, including padding."""
     parts, end = [], 0
     for field in fields:

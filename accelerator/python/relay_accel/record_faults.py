@@ -27,7 +27,7 @@ def unwritable(record: str, fields: Iterable[Field], values: Iterable[Any]) -> E
         try:
             struct.pack(f"<{field.code}", value if field.write is None else field.write(value))
         except FAULTS as error:
-            shown, why = repr(value), "" if field.write is None else _why(error)
+            shown, why = repr(value), "" if field.write is None else _reason_suffix(error)
             return EncodeError(f"{record}.{field.name}: expected {field.expected}, got {shown:.80}{why}")
     return EncodeError(f"{record}: its values changed while it was written")
 
@@ -43,10 +43,10 @@ def unreadable(
                 field.read(value)
         except FAULTS as error:
             place, shown = f"byte {offset + field.offset}: {record}.{field.name}", repr(value)
-            return DecodeError(f"{place} is {shown:.80}, expected {field.expected}{_why(error)}")
+            return DecodeError(f"{place} is {shown:.80}, expected {field.expected}{_reason_suffix(error)}")
     return DecodeError(f"byte {offset}: {record} refuses {raw!r:.200}: {refusal}")
 
 
-def _why(error: Exception) -> str:
-    """A failed table lookup adds nothing to the message."""
+def _reason_suffix(error: Exception) -> str:
+    """Return the error's text as a suffix for a message; empty for a KeyError, whose text adds nothing."""
     return "" if isinstance(error, KeyError) else f": {error}"

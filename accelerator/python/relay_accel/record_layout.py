@@ -60,11 +60,11 @@ def _field(place: str, name: str, hint: Any, offset: int) -> Field:
             f"Annotated[str, Characters(n)], Annotated[Decimal, Decimal64()]), got {hint!r}, which has a size or a "
             f"pointer that the bytes cannot hold"
         )
-    return _of_kind(place, name, base, kinds[0], offset)
+    return _typed_field(place, name, base, kinds[0], offset)
 
 
-def _of_kind(place: str, name: str, base: Any, kind: Number | Bytes | Characters | Decimal64, offset: int) -> Field:
-    field = _plain(name, kind, offset)
+def _typed_field(place: str, name: str, base: Any, kind: Number | Bytes | Characters | Decimal64, offset: int) -> Field:
+    field = _raw_field(name, kind, offset)
     if isinstance(base, type) and issubclass(base, Enum) and not isinstance(kind, Decimal64):
         return _enum(place, field, base)
     if isinstance(kind, Decimal64):
@@ -83,14 +83,14 @@ def _of_kind(place: str, name: str, base: Any, kind: Number | Bytes | Characters
     return field
 
 
-def _plain(name: str, kind: Number | Bytes | Characters | Decimal64, offset: int) -> Field:
+def _raw_field(name: str, kind: Number | Bytes | Characters | Decimal64, offset: int) -> Field:
     if isinstance(kind, Number):
         length, letter = int(kind.kind[1:]) // 8, kind.kind[0]
         return Field(name, offset, length, CODES[kind.kind], f"{letter}{length}", _expected(letter, 8 * length))
     if isinstance(kind, Decimal64):
         return Field(name, offset, 8, "q", "i8", f"a decimal number in units of 1E{kind.exponent}")
-    letter, says = ("V", "exactly") if isinstance(kind, Bytes) else ("S", "at most")
-    return Field(name, offset, kind.length, f"{kind.length}s", f"{letter}{kind.length}", f"{says} {kind.length} bytes")
+    letter, bound = ("V", "exactly") if isinstance(kind, Bytes) else ("S", "at most")
+    return Field(name, offset, kind.length, f"{kind.length}s", f"{letter}{kind.length}", f"{bound} {kind.length} bytes")
 
 
 def _expected(letter: str, bits: int) -> str:
@@ -131,10 +131,10 @@ def _decimal(place: str, field: Field, base: Any, kind: Decimal64) -> Field:
     write: Convert = kind.mantissa
     if is_optional:
         return replace(field, read=read, write=write)
-    return replace(field, read=lambda raw: _present(read(raw)), write=lambda value: write(_present(value)))
+    return replace(field, read=lambda raw: _not_null(read(raw)), write=lambda value: write(_not_null(value)))
 
 
-def _present(value: Any) -> Any:
+def _not_null(value: Any) -> Any:
     if value is None:
         raise ValueError("null in a field that is not declared as | None")
     return value

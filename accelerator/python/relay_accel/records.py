@@ -157,7 +157,7 @@ def _bytes(layout: RecordCodec[Any] | np.dtype[Any], records: Any) -> bytes | me
         raise ValueError(f"expected records of {layout}, got {records.dtype if is_array else type(records)}")
     import numpy as np
 
-    # Bytes of records are bytes: the ring knows no fields.
+    # Pass the records as raw bytes, because the ring does not interpret fields.
     found: memoryview = np.ascontiguousarray(records).view(np.uint8).data
     return found
 

@@ -1,4 +1,4 @@
-"""Released module paths that have a better name. Aliases of methods are in ``binding/src/released.rs``."""
+"""Aliases for released module paths that were renamed. Aliases of methods are in ``binding/src/released.rs``."""
 
 from __future__ import annotations
 

@@ -148,7 +148,7 @@ class Schema:
 
     @property
     def warnings(self) -> tuple[Fault, ...]:
-        """Constructs that are allowed but doubtful."""
+        """Warnings about constructs in the schema that are allowed but questionable."""
         return tuple(Fault(*row) for row in self._native.warnings)
 
     @property

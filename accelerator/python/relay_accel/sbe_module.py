@@ -16,12 +16,12 @@ _PLAIN = {"int": "int", "float": "float", "text": "str", "bytes": "bytes"} | {
     "ints": "tuple[int, ...]",
     "floats": "tuple[float, ...]",
 }
-# Names that the module itself uses: no class of a schema's may hide them.
-_TAKEN = frozenset(
+# Names that the generated module itself uses, which the schema's classes must not shadow.
+_RESERVED_NAMES = frozenset(
     ("SCHEMA", "Path", "TYPE_CHECKING", "enum", "sbe", "int", "float", "str", "bytes", "bool", "tuple", "memoryview")
 )
-# Methods of the views: they stand before fields of their names.
-_OWN = {"decode", "encode", "from_dict", "to_dict", "to_tuple", "to_json", "to_numpy", "mro"}
+# Method names of the views. They take precedence over fields of the same name.
+_VIEW_METHODS = {"decode", "encode", "from_dict", "to_dict", "to_tuple", "to_json", "to_numpy", "mro"}
 _HEAD = '''"""Messages of schema {package} (id {id}, version {version}), written by `relay sbe generate`."""
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def module_text(messages: list[Any], source: str, *, package: str, schema_id: in
         names="[" + ", ".join(f'"{name}"' for name in names) + "]",
         path="".join(f" / {json.dumps(part)}" for part in source.split("/")),
     )
-    types = _Types(frozenset({*classes, *_TAKEN}))
+    types = _Types(frozenset({*classes, *_RESERVED_NAMES}))
     bodies = []
     for name, layout in zip(classes, layouts, strict=True):
         bodies += [*_block(layout, types, name), ""]
@@ -65,10 +65,10 @@ def module_text(messages: list[Any], source: str, *, package: str, schema_id: in
 
 
 class _Types:
-    """Classes of types, by name, in the order they are needed.
+    """The generated class definitions of a schema's enums, sets and composites, by name, in order of first use.
 
     Args:
-        taken: names that none of them may have.
+        taken: names that the generated classes must not use.
     """
 
     def __init__(self, taken: frozenset[str]) -> None:
@@ -77,7 +77,7 @@ class _Types:
 
     def name_of(self, found: type) -> str:
         """Return what the class of a type is called in the module."""
-        name = _safe(found.__name__)
+        name = _class_name(found.__name__)
         while name in self._taken:
             name += "Type"
         return name
@@ -86,9 +86,9 @@ class _Types:
 def _distinct(names: Iterable[str]) -> list[str]:
     """Return distinct class names."""
     found: list[str] = []
-    for name in map(_safe, names):
+    for name in map(_class_name, names):
         distinct = name
-        while distinct in found or distinct in _TAKEN:
+        while distinct in found or distinct in _RESERVED_NAMES:
             distinct += "_"
         found.append(distinct)
     return found
@@ -96,24 +96,24 @@ def _distinct(names: Iterable[str]) -> list[str]:
 
 def _block(layout: dict[str, Any], types: _Types, class_name: str) -> list[str]:
     body: list[str] = []
-    entries = {group["name"]: _entry(group["name"]) for group in layout["groups"]}
+    entries = {group["name"]: _entry_class_name(group["name"]) for group in layout["groups"]}
     for group in layout["groups"]:
         body += [f"    {line}" if line else "" for line in _block(group, types, entries[group["name"]])]
     body += list(_attributes(layout["fields"], types))
-    groups = [row["name"] for row in _named(layout["groups"])]
+    groups = [row["name"] for row in _attribute_rows(layout["groups"])]
     body += [f"    {name}: sbe.GroupView[{entries[name]}]" for name in groups]
-    data = [(row["name"], "str" if row["kind"] == "text" else "memoryview") for row in _named(layout["data"])]
+    data = [(row["name"], "str" if row["kind"] == "text" else "memoryview") for row in _attribute_rows(layout["data"])]
     body += [f"    {name}: {kind}" for name, kind in data]
     return [f"class {class_name}(sbe.BlockView):", *(body or ["    pass"])]
 
 
-def _named(rows: Iterable[dict[str, Any]]) -> Iterable[dict[str, Any]]:
+def _attribute_rows(rows: Iterable[dict[str, Any]]) -> Iterable[dict[str, Any]]:
     """Rows whose name can be an attribute; the others are reached by ``view["name"]``."""
     return (row for row in rows if _is_attribute(row["name"]))
 
 
 def _is_attribute(name: str) -> bool:
-    is_own = name in _OWN or name.startswith(("sbe_", "__")) or name == "_codec"
+    is_own = name in _VIEW_METHODS or name.startswith(("sbe_", "__")) or name == "_codec"
     return _is_name(name) and not is_own
 
 
@@ -121,10 +121,10 @@ def _attributes(fields: Iterable[dict[str, Any]], types: _Types) -> Iterable[str
     rows = list(fields)
     names = {row["name"] for row in rows}
     found = {row["name"]: _annotation(row, types) for row in rows}
-    for row in _named(rows):
+    for row in _attribute_rows(rows):
         annotation, rest = found[row["name"]].partition(" | ")[::2]
         if annotation in names:
-            # Inside of its class an attribute hides a type of the same name.
+            # Use an alias for the type, because within the class an attribute of the same name would shadow it.
             types.bodies[f"_{annotation}"] = [f"_{annotation} = {annotation}"]
             annotation = f"_{annotation}"
         is_absent = row["is_optional"] or row["note"]["since_version"] > 0
@@ -153,7 +153,7 @@ def _enum_type(found: type[Enum], types: _Types) -> str:
     name, base = types.name_of(found), found.__mro__[1].__name__
     if name not in types.bodies:
         members = found.__members__.items()
-        # What cannot be written here is a member all the same: reached by ``Class["name"]``.
+        # Omit members whose names are not identifiers. They remain accessible as ``Class["name"]``.
         rows = [f"    {key} = {member.value!r}" for key, member in members if _is_name(key)]
         types.bodies[name] = [f"class {name}(enum.{base}):", *(rows or ["    pass"])]
     return name
@@ -163,17 +163,17 @@ def _is_name(name: str) -> bool:
     return name.isidentifier() and not keyword.iskeyword(name)
 
 
-def _entry(group: str) -> str:
+def _entry_class_name(group: str) -> str:
     """Return the class name of a group's entries, which must differ from the group's attribute."""
     cleaned = _cleaned(group)
-    return _safe(f"{cleaned[:1].upper()}{cleaned[1:]}Entry")
+    return _class_name(f"{cleaned[:1].upper()}{cleaned[1:]}Entry")
 
 
 def _cleaned(name: str) -> str:
     return "".join(letter if letter.isalnum() else "_" for letter in name)
 
 
-def _safe(name: str) -> str:
+def _class_name(name: str) -> str:
     """Return a valid class name."""
     cleaned = _cleaned(name)
     if keyword.iskeyword(cleaned):

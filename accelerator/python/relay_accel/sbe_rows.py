@@ -72,7 +72,7 @@ def _plain(value: Any) -> Any:
             return [_plain(item) for item in value]
         case bytes():
             return base64.b64encode(value).decode()
-    # JSON has no word for these.
+    # JSON cannot represent NaN or infinity, so they become strings.
     return str(value) if isinstance(value, float) and not math.isfinite(value) else value
 
 

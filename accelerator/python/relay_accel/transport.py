@@ -24,15 +24,15 @@ class MessageCodec(Protocol[T]):
         """Return the message in these bytes."""
 
 
-class _Raw:
+class _IdentityCodec:
     def encode(self, payload: Any) -> Any:
         return payload
 
     decode = encode
 
 
-class _Decoded(Generic[T]):
-    """Not a generator, which a timeout or an error of the codec would finish."""
+class _DecodingIterator(Generic[T]):
+    """An async iterator of decoded messages. It is not a generator, which a timeout or codec error would end."""
 
     def __init__(self, payloads: AsyncIterator[bytes], codec: MessageCodec[T]) -> None:
         self._payloads, self._codec = payloads, codec
@@ -48,7 +48,7 @@ class Publisher(Generic[T]):
     """Encodes messages into a ``Ring``, ``Channel`` or ``MpscRing``. Without a codec, messages are bytes."""
 
     def __init__(self, producer: Producer, codec: MessageCodec[T] | None = None, *, type_id: int = 1) -> None:
-        self.producer, self._encode, self._type_id = producer, (codec or _Raw()).encode, type_id
+        self.producer, self._encode, self._type_id = producer, (codec or _IdentityCodec()).encode, type_id
 
     def offer(self, message: T) -> int:
         """Write a message without waiting; return an :class:`~relay_accel.Outcome`."""
@@ -80,7 +80,7 @@ class Subscriber(Generic[T]):
 
     def __init__(self, consumer: Consumer, codec: MessageCodec[T] | None = None) -> None:
         self.consumer = consumer
-        self._codec: MessageCodec[T] = codec or _Raw()
+        self._codec: MessageCodec[T] = codec or _IdentityCodec()
 
     def poll(self, limit: int = 1024) -> list[T]:
         """Return up to ``limit`` messages without waiting.
@@ -107,7 +107,7 @@ class Subscriber(Generic[T]):
         return map(self._codec.decode, self.consumer)
 
     def __aiter__(self) -> AsyncIterator[T]:
-        return _Decoded(aiter(self.consumer), self._codec)
+        return _DecodingIterator(aiter(self.consumer), self._codec)
 
     def close(self) -> None:
         """Close the consumer."""
@@ -120,7 +120,7 @@ class Transport:
     Args:
         directory: where the channels are; see :func:`~relay_accel.default_directory`.
         term_length: of the channels that it creates.
-        counters: where all its ends count; a private set by default.
+        counters: the counters that all its publishers and subscribers report to; a private set by default.
     """
 
     def __init__(
@@ -130,19 +130,19 @@ class Transport:
         self._directory, self._term_length, self._opened = directory, term_length, ExitStack()
 
     def publisher(self, name: str, codec: MessageCodec[T] | None = None, *, type_id: int = 1) -> Publisher[T]:
-        """Take the writing end of a channel."""
+        """Open a channel and return its publisher."""
         producer = self._opened.enter_context(self._channel(name).producer())
         producer.count_into(self.counters)
         return Publisher(producer, codec, type_id=type_id)
 
     def subscriber(self, name: str, codec: MessageCodec[T] | None = None) -> Subscriber[T]:
-        """Take the reading end of a channel."""
+        """Open a channel and return its subscriber."""
         consumer = self._opened.enter_context(self._channel(name).consumer())
         consumer.count_into(self.counters)
         return Subscriber(consumer, codec)
 
     def close(self) -> None:
-        """Close all ends, and unlink each channel that is empty and that nobody else is using."""
+        """Close all publishers and subscribers, and unlink each channel that is empty and that nobody else is using."""
         self._opened.close()
 
     def __enter__(self) -> Self:

@@ -14,7 +14,7 @@ PAYLOAD_BYTES_MAX = 64 << 20
 
 
 class Entry(NamedTuple):
-    """A recorded message. ``after_gap`` says that messages were lost since the one that was replayed before it."""
+    """A recorded message. ``after_gap`` is True if messages were lost since the previously replayed one."""
 
     position: int
     timestamp_ns: int

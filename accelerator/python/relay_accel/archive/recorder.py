@@ -49,11 +49,11 @@ class Recorder:
 
     @property
     def is_running(self) -> bool:
-        """False after :meth:`close`, or after a failure that it will raise."""
+        """Whether the thread is recording. False after :meth:`close`, or after a failure, which ``close`` raises."""
         return self._thread.is_alive()
 
     def count_into(self, counters: Counters) -> None:
-        """Add what it stores, past and future, to the standard ``arc.*`` and ``sys.*`` counters. Call it once."""
+        """Report the recorder's totals, past and future, in the ``arc.*`` and ``sys.*`` counters. Call it once."""
         self._owner.check()
         self._meter = Meter(counters, _COUNTERS, lambda: (self.messages, self._bytes, self._sealed(), self._errors))
         self._meter.update()  # the thread may have stored a batch meanwhile
@@ -98,7 +98,7 @@ class Recorder:
         messages: list[tuple[int, bytes | None]] = []
         size = 0
         while len(messages) < _BATCH and size < _BATCH_BYTES:
-            # A broadcast does not say where in a batch it was overtaken.
+            # Read a broadcast one message at a time, because a batch does not show where the writer lapped the reader.
             batch = source.poll_batch(1 if isinstance(source, Receiver) else _BATCH)
             if batch.lapped:
                 messages.append(_GAP)
@@ -112,7 +112,7 @@ class Recorder:
         now_ns, stored = time.time_ns(), 0
         try:
             while stored < len(messages):
-                stored += self._persist(messages[stored:], now_ns)
+                stored += self._store_with_retry(messages[stored:], now_ns)
         finally:
             if stored and isinstance(self._source, Consumer):
                 self._source.release(stored)
@@ -127,8 +127,8 @@ class Recorder:
         if self._meter is not None:
             self._meter.update()
 
-    def _persist(self, messages: Messages, now_ns: int) -> int:
-        """Wait out a full disk. The source fills up meanwhile, and slows its writer or reports a loss."""
+    def _store_with_retry(self, messages: Messages, now_ns: int) -> int:
+        """Store messages, retrying while the disk is full. Meanwhile the source slows its writer or reports a loss."""
         is_reported = False
         while True:
             try:

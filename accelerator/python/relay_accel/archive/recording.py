@@ -22,7 +22,7 @@ __all__ = ["Recording", "recordings"]
 
 _STREAM = "archive"
 _BATCH_BYTES = 512 << 10
-# The log always syncs a segment that it seals.
+# Maps sync policies to the log's relay.sync. "every_segment" needs none, as the log syncs each segment that it seals.
 _SYNC = {"every_batch": "ack", "periodic": "interval", "every_segment": "none", "none": "none"}
 
 
@@ -82,7 +82,7 @@ class Recording:
         before = len(starts)
 
         def sealed() -> int:
-            # The count must survive a log that has failed or was closed.
+            # If the log has failed or was closed, return the last known count.
             with suppress(AccelError, RuntimeError):
                 starts.update(self._segment_starts())
             return len(starts) - before
@@ -101,7 +101,8 @@ class Recording:
     ) -> Replay:
         """Return the messages from a position on that lie in a time range (``end_ns`` excluded) and a stream.
 
-        It ends with what is recorded now. With ``follow`` it continues with each live message as it is recorded.
+        The replay ends at the current end of the recording. With ``follow`` it continues with each live message as it
+        is recorded.
         """
         if not all(0 <= (number or 0) <= FOREVER for number in (start_ns, end_ns, stream_id, limit)):
             raise invalid("expected start_ns, end_ns, stream_id and limit from 0 to 2**63 - 1")
@@ -144,7 +145,7 @@ class Recording:
 
     def _store(self, stream_id: int, messages: Sequence[tuple[int, bytes | None]], time_ns: int) -> range:
         """Store as many of the messages as fit in a batch. A payload of None marks a gap."""
-        # A large message is always the first of its batch.
+        # Checking the first message is enough, because a large message always starts a new batch.
         if (size := len(messages[0][1] or b"")) > PAYLOAD_BYTES_MAX:
             raise invalid(f"expected a payload of at most {PAYLOAD_BYTES_MAX} bytes, got {size}", code="TOO_LARGE")
         batch, headers, time_ms = BatchBuilder(), encode({}, None, time_ns), time_ns // 1_000_000

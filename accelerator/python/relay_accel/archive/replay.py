@@ -25,7 +25,7 @@ class Replay:
     """An iterator of entries, from :meth:`Recording.replay`. Use it from one thread at a time.
 
     Attributes:
-        gaps: places of loss that were read so far, including any after the last entry.
+        gaps: the number of gaps read so far, including any after the last entry.
     """
 
     def __init__(
@@ -38,11 +38,11 @@ class Replay:
         stream_id: int | None = None,
         limit: int | None = None,
     ) -> None:
-        self._log, self._place, self._times, self._stream_id = log, (topic, 0), times, stream_id
+        self._log, self._partition, self._times, self._stream_id = log, (topic, 0), times, stream_id
         self._next, self._end, self._left = positions.start, positions.stop, math.inf if limit is None else limit
         self._ready: deque[Entry] = deque()
         self._after_gap, self.gaps = False, 0
-        # Just after the last entry that was returned, so that a resumed replay meets a pending gap again.
+        # The position just after the last returned entry, so that a resumed replay sees an unreported gap again.
         self._position = positions.start
         self._returned = 0
         self._replayed: Counter | None = None
@@ -60,7 +60,7 @@ class Replay:
         return self._ready.popleft()
 
     def count_into(self, counters: Counters) -> None:
-        """Add the entries that it returns, past and future, to ``arc.records.replayed``. Call it once."""
+        """Count the replayed entries, past and future, in ``arc.records.replayed``. Call it once."""
         self._replayed = Meter(counters, ["arc.records.replayed"], lambda: [self._returned]).counter(0)
 
     @property
@@ -70,7 +70,7 @@ class Replay:
 
     def lag(self) -> int:
         """Return how many positions are recorded but unread. At 0, a following replay is live."""
-        return self._log.topic(self._place[0]).partitions[0].end - (self._position if self._ready else self._next)
+        return self._log.topic(self._partition[0]).partitions[0].end - (self._position if self._ready else self._next)
 
     def poll_batch(self, limit: int = 1024, *, timeout: float | None = 1.0) -> list[Entry]:
         """Return up to ``limit`` entries as soon as there are any; none after the timeout or at the end."""
@@ -86,7 +86,8 @@ class Replay:
         while self._fill(None):
             entry = self._ready[0]
             if isinstance(sink, Producer):
-                # A ring's types are positive, but the session ids that UDP records as types need not be.
+                # A ring's type ids must be positive, but a UDP recording stores session ids as type ids, which may not
+                # be.
                 sink.put(entry.payload, timeout=timeout, type_id=max(1, entry.type_id))
             else:
                 sink.put(entry.payload, timeout=timeout)
@@ -98,26 +99,30 @@ class Replay:
         deadline = monotonic() + (math.inf if timeout is None else timeout)
         while not self._ready and self._left and self._next < self._end:
             wait = max(0.0, min(_WAIT_S, deadline - monotonic()))
-            if not (found := self._log.fetch([(self._place, self._next)], _FETCH_BYTES, wait)):
+            if not (found := self._log.fetch([(self._partition, self._next)], _FETCH_BYTES, wait)):
                 if monotonic() >= deadline:
                     break
                 continue
-            if self._is_too_late(found[1]):
+            if self._is_after_end_time(found[1]):
                 self._next = min(found[1].next_offset, self._end)
                 continue
             for position, time_ns, key, payload, _ in map(found[1].row, range(len(found[1]))):
                 if position >= self._end or not self._left:
                     break
-                self._take(position, time_ns, key, payload)
+                self._on_record(position, time_ns, key, payload)
             if self._left:
                 self._skip_to(min(found[1].next_offset, self._end))
-            # Other streams can keep a following replay busy for ever. In a finite one, no entries must mean the end.
+            # A following replay must time out, since records of other streams can keep it busy forever. A finite replay
+            # must not, because an empty result means that it has ended.
             if self._end == FOREVER and monotonic() >= deadline:
                 break
         return bool(self._ready)
 
-    def _is_too_late(self, records: Records) -> bool:
-        """Times need not rise, so a replay cannot stop at its end time. It passes later records in bulk instead."""
+    def _is_after_end_time(self, records: Records) -> bool:
+        """Return whether a batch is entirely after the end time and has no gaps, so that it can be skipped.
+
+        Timestamps are not monotonic, so a replay cannot simply stop at its end time.
+        """
         count = len(records)
         return (
             0 < count == records.next_offset - self._next
@@ -125,7 +130,7 @@ class Replay:
             and None not in records.values(0, count)
         )
 
-    def _take(self, position: int, time_ns: int, key: bytes | None, payload: bytes | None) -> None:
+    def _on_record(self, position: int, time_ns: int, key: bytes | None, payload: bytes | None) -> None:
         self._skip_to(position)
         self._next += 1
         # Any Kafka client can write to the topic, with any key.

@@ -49,7 +49,7 @@ class GroupInfo(NamedTuple):
 
 
 class Backend(Protocol):
-    """A log. Its methods may be called from several threads."""
+    """The thread-safe interface that ``Log`` and ``RemoteLog`` implement."""
 
     def topic(self, name: str) -> TopicInfo:
         """Describe a topic."""
@@ -71,7 +71,7 @@ class Backend(Protocol):
     def fetch_each(
         self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
     ) -> Iterator[tuple[int, Records]]:
-        """Like :meth:`fetch`, but go on with the later positions whose records came in the same answer."""
+        """Like :meth:`fetch`, but yield the records of every position that is in the same response."""
 
     def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:
         """Return the offset of the first record at or after a time."""
@@ -83,7 +83,7 @@ class Backend(Protocol):
         """Give up the member's partitions."""
 
     def commit(self, group: str, offsets: Mapping[TopicPartition, int | None], *, member: str = "") -> None:
-        """Store where a group continues; None deletes an offset."""
+        """Store the offsets from which a consumer group resumes; None deletes an offset."""
 
     def committed(self, group: str) -> dict[TopicPartition, int]:
-        """Return where a group continues."""
+        """Return a consumer group's committed offsets."""

@@ -30,7 +30,7 @@ def as_text(settings: Settings | None) -> dict[str, str]:
 
 
 def check_offsets(offsets: Mapping[TopicPartition, int | None]) -> None:
-    """Refuse offsets from which no group could continue."""
+    """Refuse negative offsets."""
     for place, offset in offsets.items():
         if offset is not None and offset < 0:
             raise invalid(f"expected an offset of at least 0 for {place}, or None to delete it, got {offset}")
@@ -116,7 +116,7 @@ class Log:
         found = []
         for name in self._handle.topic_names():
             if stream is None or name.startswith(f"{stream}."):
-                with suppress(StorageError):  # Deleted meanwhile.
+                with suppress(StorageError):  # The topic was deleted since it was listed.
                     found.append(self.topic(name))
         return found
 
@@ -129,7 +129,7 @@ class Log:
         return [segments for _, _, segments in self._handle.topic(topic)[2]]
 
     def delete_records(self, topic: str, *, partition: int | None = None, before: int | None = None) -> None:
-        """Delete the records before an offset (default: all) in one partition (default: all). Offsets keep counting."""
+        """Delete the records before an offset (default: all) in a partition (default: all). Offsets are not reset."""
         if before is not None and before < 0:
             raise invalid(f"expected an offset of at least 0, got {before}")
         for index in range(len(self.segments(topic))) if partition is None else [partition]:
@@ -210,11 +210,11 @@ class Log:
         self._handle.leave_group(group, member)
 
     def commit(self, group: str, offsets: Mapping[TopicPartition, int | None], *, member: str = "") -> None:
-        """Store durably where a group continues; None deletes an offset."""
+        """Durably store the offsets from which a consumer group resumes; None deletes an offset."""
         check_offsets(offsets)
         self._handle.commit(group, member, [(*place, offset) for place, offset in offsets.items()])
 
     def committed(self, group: str) -> dict[TopicPartition, int]:
-        """Return where a group continues."""
+        """Return a consumer group's committed offsets."""
         # KafkaJS resets a group by committing -1 or -2, which every client reads as no offset.
         return {place: offset for place, offset in self._handle.committed(group) if offset >= 0}

@@ -27,7 +27,7 @@ _LOG = logging.getLogger("relay_accel.log")
 _BULK_BYTES = 1 << 20
 _RETRY_S = 1.0
 _LINGERING: set[Publisher] = set()
-"""The publishers that may have queued messages. A forked child must not store its parent's."""
+"""The publishers that may have queued messages. Cleared after a fork, so a child does not store them a second time."""
 os.register_at_fork(after_in_child=_LINGERING.clear)
 Value = bytes | bytearray | memoryview | None
 
@@ -42,15 +42,16 @@ class Receipt(NamedTuple):
 class Publisher:
     """Collects messages into batches and stores them in order. Safe to share between threads.
 
-    A message goes to the given partition, else to the CRC-32 of its key modulo the partition count. Batches without
-    either take the partitions in turn. Both use the count at the publisher's creation, so a key keeps its order.
+    A message goes to the given partition, else to the CRC-32 of its key modulo the partition count. Batches with
+    neither are distributed round-robin. The partition count is fixed at the publisher's creation, so that the messages
+    of a key stay in order.
 
     Args:
         topic: must exist.
         linger: seconds that a message may wait for others. With 0, :meth:`publish` stores it before it returns.
         batch_bytes: a batch is stored as soon as it is this large.
         compression: applied to batches of at least ``compression_threshold`` bytes.
-        compression_threshold: smaller batches gain too little.
+        compression_threshold: batches below this size are not compressed, because they would gain too little.
     """
 
     def __init__(
@@ -68,13 +69,13 @@ class Publisher:
         BatchBuilder().build(compression)  # Refuses an unknown codec before any message is accepted.
         described = log.topic(topic)
         self.log, self._topic, self._partitions = log, topic, len(described.partitions)
-        self._known = self._partitions
-        # Compression can enlarge random data.
+        self._latest_partition_count = self._partitions
+        # Stay an eighth below the topic's limit, because compression can enlarge random data.
         limit = int(described.settings.get("max.message.bytes", _BULK_BYTES)) * 7 // 8
         self._batch_bytes, self._bulk_bytes = min(batch_bytes, limit) if linger else 0, min(_BULK_BYTES, limit)
         self._linger, self._compression, self._threshold = linger, compression, compression_threshold
         self._pending: defaultdict[int, BatchBuilder] = defaultdict(BatchBuilder)
-        self._turn = self._messages = self._batches = self._bytes = 0
+        self._next_partition = self._messages = self._batches = self._bytes = 0
         self._lock, self._closed, self._owner = threading.Lock(), threading.Event(), Owner("publisher")
 
     def __enter__(self) -> Self:
@@ -119,10 +120,10 @@ class Publisher:
         values were stored.
         """
         batch, receipts, stored = BatchBuilder(), [], 0
-        count, fill = _source(values, batch)
+        count, fill = _batch_filler(values, batch)
         self._owner.check()
         with self._lock:
-            index = self._choose(key, partition)
+            index = self._choose_partition(key, partition)
             if self._pending.get(index):
                 self._store(index, self._pending[index])
             try:
@@ -156,18 +157,20 @@ class Publisher:
         try:
             self.flush()
         finally:
-            # The caller learns of a failure here, so it is not raised again at exit.
+            # Do not flush again at exit: a failure has already been raised to the caller.
             _LINGERING.discard(self)
 
-    def _choose(self, key: bytes | None, partition: int | None) -> int:
+    def _choose_partition(self, key: bytes | None, partition: int | None) -> int:
         if self._closed.is_set():
             raise RuntimeError("this publisher is closed")
         if partition is None:
-            return self._turn if key is None else zlib.crc32(key) % self._partitions
-        if not (isinstance(partition, int) and 0 <= partition < self._known):
-            self._known = self.log.partition_count(self._topic)
-            if not (isinstance(partition, int) and 0 <= partition < self._known):
-                raise invalid(f"topic {self._topic} has partitions 0 to {self._known - 1}, got {partition!r}")
+            return self._next_partition if key is None else zlib.crc32(key) % self._partitions
+        if not (isinstance(partition, int) and 0 <= partition < self._latest_partition_count):
+            self._latest_partition_count = self.log.partition_count(self._topic)
+            if not (isinstance(partition, int) and 0 <= partition < self._latest_partition_count):
+                raise invalid(
+                    f"topic {self._topic} has partitions 0 to {self._latest_partition_count - 1}, got {partition!r}"
+                )
         return partition
 
     def _queue(
@@ -180,12 +183,12 @@ class Publisher:
     ) -> None:
         self._owner.check()
         with self._lock:
-            while not (batch := self._pending[index := self._choose(key, partition)]).push(
+            while not (batch := self._pending[index := self._choose_partition(key, partition)]).push(
                 value, key, time_ms, headers, self._batch_bytes
             ):
                 self._store(index, batch)
             if batch.nbytes > self._batch_bytes:
-                # Only a single message exceeds the limit, so a refusal concerns no other.
+                # A batch above the limit has only this message, so clearing it after a failure drops no other.
                 try:
                     self._store(index, batch)
                 finally:
@@ -201,8 +204,8 @@ class Publisher:
         self._messages += count
         self._batches += 1
         self._bytes += size
-        if index == self._turn:
-            self._turn = (index + 1) % self._partitions
+        if index == self._next_partition:
+            self._next_partition = (index + 1) % self._partitions
         return offsets
 
     def _flush(self) -> None:
@@ -235,7 +238,7 @@ def flush_publishers(log: Backend | None = None) -> None:
                 each.callback(publisher.close)
 
 
-def _source(values: Any, batch: BatchBuilder) -> tuple[int, Callable[[int, bytes | None, int], int]]:
+def _batch_filler(values: Any, batch: BatchBuilder) -> tuple[int, Callable[[int, bytes | None, int], int]]:
     """Return how many values there are, and a function that moves some into the batch."""
     if isinstance(values, bytes | str):
         raise invalid("expected several values, got one; use publish()")

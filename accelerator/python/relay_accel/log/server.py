@@ -77,11 +77,11 @@ class ServerOptions:
 
     Attributes:
         host: an address beyond loopback needs users or ``trusted_network``.
-        port: of the first shard; further shards take the following ports. 0 picks free ones.
+        port: the port of the first shard; further shards use the following ports. 0 picks free ones.
         advertised_host, advertised_port: the address given to clients; by default the one they connected to.
         shards: ``auto`` (one, not pinned), a count, ``all``, a CPU range ``a..b``, ``numa:auto`` or
             ``numa:nodes=0,1;cores=4;no_ht=true``.
-        num_partitions: of a topic that is created on demand, or without a number of partitions.
+        num_partitions: the default partition count, also for topics that are created on demand.
         pool_bytes: while request and response buffers take this much, large requests and fetches wait.
         idle_seconds: a connection that is silent for this long is closed.
     """

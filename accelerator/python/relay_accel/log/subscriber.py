@@ -20,9 +20,9 @@ __all__ = ["Subscriber"]
 
 _REFRESH_S = 0.1
 _STALL_S = 20.0
-"""A pause after which the group, which waits 30 s, may have dropped the member."""
+"""After this long without a poll, check whether the group has dropped the member. The session timeout is 30 s."""
 _FETCH_BYTES = 512 << 10
-_NOTHING = Records(b"", 0)
+_NO_RECORDS = Records(b"", 0)
 
 
 class Subscriber:
@@ -60,12 +60,12 @@ class Subscriber:
         self._auto_commit, self._commit_every, self._commit_interval = auto_commit, commit_every, commit_interval
         self._topics: list[str] = []
         self._topic_ids: dict[str, uuid.UUID] = {}
-        # The partition that was read last is last, so that all get their turn.
+        # The next offset of each partition, least recently read first, so that no partition is starved.
         self._positions: dict[TopicPartition, int] = {}
-        self._place, self._records, self._row = ("", 0), _NOTHING, 0
-        # What remains of the last answer, and the positions that were asked for.
+        self._place, self._records, self._row = ("", 0), _NO_RECORDS, 0
+        # The unread part of the last fetch response, and the positions that it was requested for.
         self._fetched: Iterator[tuple[int, Records]] = iter(())
-        self._asked: list[tuple[TopicPartition, int]] = []
+        self._fetch_positions: list[tuple[TopicPartition, int]] = []
         # The positions of the last automatic commit, so that the next one sends only changes.
         self._auto_committed: dict[TopicPartition, int] = {}
         # The group's offsets as this member last read or wrote them.
@@ -105,18 +105,18 @@ class Subscriber:
         Raises:
             ArgumentError: retention deleted unread messages (``OFFSET_OUT_OF_RANGE``); :meth:`seek` to continue.
         """
-        rows = self._take(1, timeout)
+        rows = self._next_rows(1, timeout)
         return Message._make(self._place + self._records.row(rows.start)) if rows else None
 
     def poll_batch(self, limit: int = 256, *, timeout: float | None = 1.0) -> MessageBatch:
         """Return up to ``limit`` messages of one partition as soon as there are any; see :meth:`poll`."""
         if limit < 1:
             raise invalid(f"expected a limit of at least 1, got {limit}")
-        rows = self._take(limit, timeout)
+        rows = self._next_rows(limit, timeout)
         return MessageBatch(*self._place, self._records, rows)
 
     def commit(self, processed: Message | MessageBatch | None = None) -> None:
-        """Store that the group continues after a message or batch, or by default after everything returned so far.
+        """Commit the offset after a message or batch, or by default after everything returned so far.
 
         Raises:
             BusyError: the partition has moved to another member (``NOT_ASSIGNED``), which gets the messages again.
@@ -152,7 +152,10 @@ class Subscriber:
     def seek_to_timestamp(self, timestamp_ns: int, *, topic: str | None = None, partition: int | None = None) -> None:
         """Move the matching assigned partitions to their first message at or after a time, or else to their end."""
         self._move(
-            {place: self._find(place, timestamp_ns, end) for place, (_, end) in self._bounds(topic, partition).items()}
+            {
+                place: self._offset_at_time(place, timestamp_ns, end)
+                for place, (_, end) in self._bounds(topic, partition).items()
+            }
         )
 
     def stats(self) -> dict[str, int]:
@@ -173,7 +176,7 @@ class Subscriber:
                 if self._group is not None:
                     self._log.leave_group(self._group, self._member)
 
-    def _take(self, limit: int, timeout: float | None) -> range:
+    def _next_rows(self, limit: int, timeout: float | None) -> range:
         self._owner.check()
         if self._is_closed:
             raise RuntimeError("this subscriber is closed")
@@ -181,7 +184,7 @@ class Subscriber:
         deadline_s = math.inf if timeout is None else now_s + timeout
         while True:
             if now_s >= self._refresh_s:
-                # Before the commit, which would store the old topic's offsets for the new one.
+                # Detect recreated topics before the commit, which would store the old topic's offsets for the new one.
                 self._rewind_recreated()
             if self._auto_commit == "after" and self._is_commit_due(now_s):
                 self._commit_processed()
@@ -204,11 +207,11 @@ class Subscriber:
 
     def _fetch(self, timeout: float) -> bool:
         if not (found := next(self._fetched, None)):
-            self._asked = list(self._positions.items())
-            self._fetched = self._log.fetch_each(self._asked, _FETCH_BYTES, timeout)
+            self._fetch_positions = list(self._positions.items())
+            self._fetched = self._log.fetch_each(self._fetch_positions, _FETCH_BYTES, timeout)
             found = next(self._fetched, None)
         if found:
-            self._place, self._records, self._row = self._asked[found[0]][0], found[1], 0
+            self._place, self._records, self._row = self._fetch_positions[found[0]][0], found[1], 0
             del self._positions[self._place]
             self._positions[self._place] = self._records.offset(0)
         return found is not None
@@ -228,30 +231,31 @@ class Subscriber:
         else:
             assigned = self._log.poll_group(self._group, self._member, topics)
         places = {(topic, index) for topic, indexes in assigned.items() for index in indexes}
-        kept = places - self._overtaken()
+        kept = places - self._committed_by_others()
         if kept != self._positions.keys():
             self._fetched, self._auto_committed = iter(()), {}
         self._positions = {place: offset for place, offset in self._positions.items() if place in kept}
         if self._place not in kept:
-            self._records = _NOTHING
+            self._records = _NO_RECORDS
         if added := sorted(places - self._positions.keys()):
             committed = {} if self._group is None else self._log.committed(self._group)
             self._known_commits.update({place: committed.get(place, -1) for place in added})
             described = {topic: self._log.topic(topic).partitions for topic in assigned}
             for topic, index in added:
                 first, end, _ = described[topic][index]
-                # A partition that was added after the subscription holds only later messages.
+                # A partition that was added after the subscription has only new messages, so it is read from its start.
                 is_new = self._group is None and topic in self._topics
                 self._positions[topic, index] = committed.get(
                     (topic, index), first if self._start == "first" or is_new else end
                 )
             if self._start == "end" and self._auto_commit != "off":
-                # Without a commit, the next owner would start at a later end and miss what lies between.
+                # Commit the start position. Otherwise the partition's next owner would start at its then current end,
+                # and skip the messages in between.
                 with suppress(BusyError):
                     self._commit({place: self._positions[place] for place in added if place not in committed})
         self._topics, self._topic_ids, self._refresh_s = topics, topic_ids, monotonic() + _REFRESH_S
 
-    def _overtaken(self) -> set[TopicPartition]:
+    def _committed_by_others(self) -> set[TopicPartition]:
         """Return the partitions in which another member has committed while this one was stalled."""
         if self._group is None or monotonic() < self._refresh_s + _STALL_S:
             return set()
@@ -266,7 +270,7 @@ class Subscriber:
 
     def _commit_processed(self) -> None:
         if self._auto_commit == "after" and self._received > self._received_at_commit:
-            with suppress(BusyError):  # The new owner repeats these messages.
+            with suppress(BusyError):  # The partition has moved; its new owner reads these messages again.
                 self._commit(dict(self._positions.items() - self._auto_committed.items()))
                 self._auto_committed = self._positions.copy()
                 self._received_at_commit, self._committed_s = self._received, monotonic()
@@ -275,7 +279,7 @@ class Subscriber:
         if self._group is None:
             raise invalid("only a subscriber with a group can commit; pass group=")
         self._auto_committed = {}
-        if (overtaken := self._overtaken()) and (lost := overtaken & offsets.keys()):
+        if (overtaken := self._committed_by_others()) and (lost := overtaken & offsets.keys()):
             error = BusyError(f"another member has read {min(lost)} since the last poll; poll again")
             error.code = "NOT_ASSIGNED"
             raise error
@@ -289,9 +293,9 @@ class Subscriber:
         described = {name: self._log.topic(name).partitions for name in {name for name, _ in places}}
         return {(name, index): described[name][index][:2] for name, index in places}
 
-    def _find(self, place: TopicPartition, time_ns: int, end: int) -> int:
+    def _offset_at_time(self, place: TopicPartition, time_ns: int, end: int) -> int:
         offset = self._log.find_time(*place, max(0, time_ns // 1_000_000))
-        # The index knows milliseconds.
+        # The time index has only millisecond precision, so scan forward to the exact nanosecond.
         while offset is not None and offset < end:
             if found := self._log.fetch([(place, offset)], _FETCH_BYTES // 8, _REFRESH_S):
                 for message in MessageBatch(*place, found[1], range(len(found[1]))):
@@ -302,4 +306,4 @@ class Subscriber:
 
     def _move(self, positions: Mapping[TopicPartition, int]) -> None:
         self._positions.update(positions)
-        self._records, self._fetched = _NOTHING, iter(())
+        self._records, self._fetched = _NO_RECORDS, iter(())

@@ -1,4 +1,4 @@
-"""Starts ``relay-tunnel``, the optional program that speaks TLS and QUIC."""
+"""Starts ``relay-tunnel``, the optional program that implements TLS and QUIC."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Tunnel:
         self._owner = Owner("tunnel")
         self.socket, theirs = socket.socketpair()
         with theirs:
-            # In a process group of its own, so that Ctrl-C reaches only its owner.
+            # Use a separate process group, so that Ctrl-C reaches only this process and not the tunnel.
             self._process = subprocess.Popen(
                 [program, *map(str, arguments)],
                 stdin=theirs.fileno(),

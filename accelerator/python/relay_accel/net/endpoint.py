@@ -15,7 +15,7 @@ __all__ = ["Event", "UdpEndpoint", "countdown", "resolve"]
 
 
 class Event(NamedTuple):
-    """Something that happened, apart from messages.
+    """A change of connection state, a loss or an error at a UDP endpoint.
 
     Attributes:
         kind: ``connected`` and ``disconnected`` are about a receiver or a socket's peer. ``joined``, ``lost``,
@@ -36,7 +36,7 @@ class Event(NamedTuple):
 
 
 class UdpEndpoint:
-    """A UDP socket with a protocol."""
+    """The base class of publications, subscriptions and datagram sockets."""
 
     _handle: _Handle
 

@@ -21,7 +21,7 @@ __all__ = ["Publication", "PublicationState"]
 
 
 class PublicationState(NamedTuple):
-    """A snapshot. ``position`` is the end of the last accepted message; flow control allows sending up to ``limit``."""
+    """A publication's state. ``position`` is the end of the last accepted message; flow control stops at ``limit``."""
 
     session_id: int
     is_connected: bool
@@ -89,7 +89,7 @@ class Publication(UdpEndpoint):
         self._resolved = {name: resolve(name) for name in names}
         destinations, bind = list(self._resolved.values()), bind and resolve(bind)
         self._handle = PublicationHandle(locals())
-        self._linger, self._async_turn = linger, asyncio.Lock()
+        self._linger, self._async_lock = linger, asyncio.Lock()
 
     def offer(self, payload: Buffer) -> int:
         """Send a message without waiting; return an :class:`~relay_accel.Outcome`."""
@@ -116,8 +116,8 @@ class Publication(UdpEndpoint):
         raise queue.Full(f"not sent within {timeout} s: {reason}")
 
     async def put_async(self, payload: Buffer) -> None:
-        """The same for asyncio. Use ``asyncio.timeout`` to limit the wait."""
-        async with self._async_turn:  # an event loop keeps one reader for each descriptor
+        """Send a message like :meth:`put`, in asyncio. Use ``asyncio.timeout`` to limit the wait."""
+        async with self._async_lock:  # Only one task may wait, as an event loop has one reader per descriptor.
             while not self._try_put(payload):
                 await ready(self)
 
@@ -132,7 +132,8 @@ class Publication(UdpEndpoint):
     def forward(self, receiver: Receiver, only: PrefixFilter | None = None) -> None:
         """Publish what a broadcast carries until another thread calls :meth:`close`, without the interpreter lock.
 
-        Records are dropped while nobody listens. An empty message stands for records that were overwritten or too long.
+        Records are dropped while no receiver is connected. An empty message replaces records that were overwritten or
+        too long.
         """
         self._handle.forward(receiver, only)
 

@@ -99,7 +99,7 @@ class _Receiving(_Socket):
 
 
 class Dealer(_Sending, _Receiving):
-    """Sends each message to one peer, in turn, and receives from all. Messages may be lost or reordered."""
+    """Sends each message to one peer, round-robin, and receives from all. Messages may be lost or reordered."""
 
     _kind = "Dealer"
 

@@ -32,7 +32,7 @@ class ImageState(NamedTuple):
 
 
 class SubscriptionState(NamedTuple):
-    """A snapshot. ``window_limited_by`` names the argument or the kernel setting to raise for a larger window."""
+    """A subscription's state. ``window_limited_by`` is the argument or kernel setting to raise for a larger window."""
 
     window: int
     window_limited_by: str

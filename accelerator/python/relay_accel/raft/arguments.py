@@ -42,5 +42,5 @@ def check_bytes(what: str, value: object) -> None:
 
 
 def holds_node(folder: str | os.PathLike[str]) -> bool:
-    """A new folder need not be empty: a volume of its own has ``lost+found``."""
+    """Return whether a folder has a Raft node's files. Other entries, such as ``lost+found``, are ignored."""
     return any(any(Path(folder).glob(name)) for name in ("node", "vote", "wal_*", "snapshot_*"))

@@ -1,4 +1,4 @@
-"""What is replicated, and how to load it without a cluster."""
+"""The interface of a replicated state machine, and its recovery without a cluster."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class StateMachine(Protocol[T_co]):
-    """What is replicated. Its methods are never called concurrently; an exception from one wedges the node."""
+    """The application state that Raft replicates.
+
+    Methods are never called concurrently; an exception stops the node.
+    """
 
     def apply(self, command: bytes, /) -> T_co:
         """Carry out a command, deterministically: no clock, no random numbers. Return a refusal, do not raise it."""
@@ -28,7 +31,7 @@ class StateMachine(Protocol[T_co]):
 
 
 def recover(machine: StateMachine[object], folder: str | os.PathLike[str]) -> None:
-    """Load a stopped node's state without its cluster: the way out when a majority is lost for good.
+    """Load a stopped node's state without its cluster, to recover when a majority is permanently lost.
 
     The whole log is applied, committed or not. Only the last leader is sure to hold every acknowledged command.
     """

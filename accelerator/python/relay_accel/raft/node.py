@@ -31,7 +31,7 @@ _STALL_S_MAX = 86_400
 _COUNTERS = [label for _, label in Counters.standard() if label.startswith("clu.")] + ["sys.errors"]
 _NO_MAJORITY = "is a majority of the cluster running?"
 _BUSY = "the state machine is busy"
-_UNKNOWN = "this node stopped leading before the command was committed; it may still take effect"
+_OUTCOME_UNKNOWN = "this node stopped leading before the command was committed; it may still take effect"
 
 
 class Node(Generic[T]):
@@ -90,8 +90,9 @@ class Node(Generic[T]):
         )
         self._poller = select.poll()
         self._poller.register(self.fileno(), select.POLLIN)
-        # `_changed` guards the pending futures and is held only briefly. The application's code runs under `_held`.
-        self._changed, self._held, self._closed = threading.Condition(), threading.Lock(), threading.Event()
+        # `_changed` guards the pending futures and is held only briefly.
+        # The application's code runs under `_machine_lock`.
+        self._changed, self._machine_lock, self._closed = threading.Condition(), threading.Lock(), threading.Event()
         self._pending: dict[tuple[int, int], Future[Any]] = {}
         self._applied, self._applied_term, self._owner = 0, 0, Owner("node")
         self._meter: Meter | None = None
@@ -127,7 +128,8 @@ class Node(Generic[T]):
         """Replicate a command of up to 1 MiB; return what ``apply`` returned once a majority has it on disk.
 
         Args:
-            term: refuse unless the node leads in this term, for commands decided on what it knew then.
+            term: refuse unless the node is the leader in this term. Use it for a command that depends on state read in
+                that term.
 
         Raises:
             NotLeaderError, BusyError: the command had no effect.
@@ -144,7 +146,7 @@ class Node(Generic[T]):
         """
         self._owner.check()
         with self._changed:
-            self._check()
+            self._raise_if_failed()
             return self._track(self._handle.propose(command, term))
 
     @contextmanager
@@ -155,13 +157,13 @@ class Node(Generic[T]):
             NotLeaderError: this node does not lead, or no majority confirms that it does.
         """
         self._check_may_wait()
-        self._check()
+        self._raise_if_failed()
         deadline, ticket = Deadline(timeout), self._handle.start_read()
         self._wait(lambda: self._handle.read_index(ticket) is not None, deadline)
         index = self._handle.read_index(ticket) or self.status().commit
         self._wait(lambda: self._applied >= index, deadline, _BUSY)
-        with self._holding(deadline):
-            self._check()
+        with self._locking_machine(deadline):
+            self._raise_if_failed()
             yield ticket[0]
 
     def wait_ready(self, timeout: float | None = 30) -> None:
@@ -227,7 +229,7 @@ class Node(Generic[T]):
             WedgedError: the node has stopped.
         """
         self._check_may_wait()
-        with self._holding(None):
+        with self._locking_machine(None):
             self._tick()
 
     def close(self, *, hand_over: bool = True) -> None:
@@ -244,10 +246,10 @@ class Node(Generic[T]):
             self._applier.join()
         if self._saver is not None:
             self._saver.join()
-        with self._holding(None):
+        with self._locking_machine(None):
             with self._changed:
                 self._handle.close()
-                abandoned = self._take_abandoned(None)
+                abandoned = self._pop_abandoned(None)
             self._fail(abandoned)
 
     def __enter__(self) -> Self:
@@ -257,15 +259,15 @@ class Node(Generic[T]):
         self.close()
 
     def _tick(self) -> None:
-        self._check()
+        self._raise_if_failed()
         try:
             self._apply()
         except BaseException as error:
-            # Entries were taken and not applied, so the state cannot be trusted after an interrupt either.
+            # Stop the node even on KeyboardInterrupt: entries were polled but not applied, so its state is invalid.
             with self._changed:
                 failure = self._failure = f"the state machine failed after entry {self._applied}: {error!r}"
                 self._handle.wedge(failure)
-                abandoned = self._take_abandoned(None)
+                abandoned = self._pop_abandoned(None)
             self._fail(abandoned)
             if isinstance(error, Exception):
                 raise WedgedError(failure) from error
@@ -273,10 +275,10 @@ class Node(Generic[T]):
         finally:
             if self._meter is not None and not self._closed.is_set():
                 self._meter.update()
-        self._check()
+        self._raise_if_failed()
 
     def _apply(self) -> None:
-        with self._changed:  # so that every entry polled already has its future
+        with self._changed:  # The lock ensures that every polled entry already has its future.
             steps = self._handle.poll()
         for term, index, is_snapshot, data in steps:
             result = None
@@ -289,7 +291,7 @@ class Node(Generic[T]):
             self._handle.keep_alive(self._stall_ns)
         with self._changed:
             leader_term, is_snapshot_due, self._failure = self._handle.state()
-            abandoned = self._take_abandoned(leader_term)
+            abandoned = self._pop_abandoned(leader_term)
         self._fail(abandoned)
         if is_snapshot_due and not (self._saver and self._saver.is_alive()):
             state = snapshot_of(self._machine)
@@ -311,7 +313,7 @@ class Node(Generic[T]):
         future.set_running_or_notify_cancel()
         return future
 
-    def _take_abandoned(self, leader_term: int | None) -> list[Future[Any]]:
+    def _pop_abandoned(self, leader_term: int | None) -> list[Future[Any]]:
         abandoned = []
         while self._pending and (oldest := next(iter(self._pending)))[0] != leader_term:
             abandoned.append(self._pending.pop(oldest))
@@ -320,22 +322,24 @@ class Node(Generic[T]):
 
     def _fail(self, futures: list[Future[Any]]) -> None:
         for future in futures:
-            future.set_exception(LeadershipLostError(_UNKNOWN) if self._failure is None else WedgedError(self._failure))
+            future.set_exception(
+                LeadershipLostError(_OUTCOME_UNKNOWN) if self._failure is None else WedgedError(self._failure)
+            )
 
     @contextmanager
-    def _holding(self, deadline: Deadline | None) -> Iterator[None]:
-        is_held = self._held.acquire(blocking=deadline is None)
+    def _locking_machine(self, deadline: Deadline | None) -> Iterator[None]:
+        is_held = self._machine_lock.acquire(blocking=deadline is None)
         while deadline is not None and not is_held:
-            is_held = self._held.acquire(timeout=deadline.next_slice(_BUSY))
+            is_held = self._machine_lock.acquire(timeout=deadline.next_slice(_BUSY))
         try:
             self._holder = threading.get_ident()
             yield
         finally:
             self._holder = None
-            self._held.release()
+            self._machine_lock.release()
 
     def _check_may_wait(self) -> None:
-        """The thread that holds the machine would wait for itself, or apply later entries before earlier ones."""
+        """Raise if this thread holds the state machine's lock: waiting would deadlock or apply entries out of order."""
         self._owner.check()
         if self._holder == threading.get_ident():
             raise RuntimeError(
@@ -343,14 +347,14 @@ class Node(Generic[T]):
                 "use submit(), or make this call afterwards"
             )
 
-    def _check(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self._failure is not None:
             raise WedgedError(self._failure)
 
     def _result(self, future: Future[T], deadline: Deadline) -> T:
         if self._applier is None:
             self._wait(future.done, deadline)
-        # On the future itself, so that later commands of the same batch do not delay it.
+        # Wait on the future instead of the condition, so that later commands of the same batch do not delay the result.
         while not future.done():
             left = deadline.next_slice(_NO_MAJORITY if self._holder is None else f"{_BUSY}, or {_NO_MAJORITY}")
             with suppress(TimeoutError):
@@ -363,12 +367,12 @@ class Node(Generic[T]):
             with self._changed:
                 if is_met():
                     return
-                self._check()
+                self._raise_if_failed()
                 left = deadline.next_slice(advice)
                 if self._applier is not None:
                     self._changed.wait(left)
                     continue
-            with self._holding(deadline):
+            with self._locking_machine(deadline):
                 self._poller.poll(left * 1000)
                 self._tick()
 

@@ -38,7 +38,7 @@ class Sequencer:
     """
 
     def __init__(self, streams: int = 1, *, first: int = 0, index_size: int = 65_536) -> None:
-        self._handle = SequencerHandle(_natural(streams), _natural(first), _natural(index_size))
+        self._handle = SequencerHandle(_checked_u64(streams), _checked_u64(first), _checked_u64(index_size))
         self._index_size, self._streams = index_size, streams
         self._ordered: Counter | None = None
 
@@ -50,7 +50,9 @@ class Sequencer:
 
     def assign(self, stream: int = 0, *, offset: int = 0, now_ns: int | None = None) -> Sequenced:
         """Give an event the next number."""
-        event = Sequenced(*self._handle.assign(_natural(stream), offset, time.time_ns() if now_ns is None else now_ns))
+        event = Sequenced(
+            *self._handle.assign(_checked_u64(stream), offset, time.time_ns() if now_ns is None else now_ns)
+        )
         if self._ordered is not None:
             self._ordered.add()
         return event
@@ -61,11 +63,11 @@ class Sequencer:
 
     def reset(self, first: int = 0) -> None:
         """Start again, without statistics or index."""
-        self._handle.reset(_natural(first))
+        self._handle.reset(_checked_u64(first))
 
     def statistics(self, stream: int) -> StreamStatistics:
         """Return the statistics of one stream."""
-        events, last = self._handle.statistics(_natural(stream))
+        events, last = self._handle.statistics(_checked_u64(stream))
         return StreamStatistics(events, Sequenced(*last) if last else None)
 
     def lookup(self, sequence: int) -> Sequenced | None:
@@ -74,11 +76,13 @@ class Sequencer:
 
     def range_from(self, sequence: int, limit: int | None = None) -> list[Sequenced]:
         """Return the indexed events from this number on."""
-        rows = self._handle.range_from(_natural(sequence), self._index_size if limit is None else _natural(limit))
+        rows = self._handle.range_from(
+            _checked_u64(sequence), self._index_size if limit is None else _checked_u64(limit)
+        )
         return [Sequenced(*row) for row in rows]
 
 
-def _natural(number: int) -> int:
+def _checked_u64(number: int) -> int:
     if not 0 <= number < 2**64:
         raise invalid(f"expected an unsigned 64-bit number, found {number}")
     return number

@@ -231,7 +231,7 @@ class ResolutionFrame(WireValue):
     flags: int = 0
 
     @classmethod
-    def _of(cls, values: tuple[Any, ...]) -> Self:
+    def _from_values(cls, values: tuple[Any, ...]) -> Self:
         rows, flags = values
         return cls(tuple(ResolutionEntry(*row) for row in rows), flags)
 
@@ -268,6 +268,6 @@ def walk(datagram: Buffer) -> Iterator[tuple[int, WireValue]]:
     """
     found, error = _wire.walk(datagram)
     for offset, kind, values in found:
-        yield offset, _BY_KIND[kind]._of(values)
+        yield offset, _BY_KIND[kind]._from_values(values)
     if error is not None:
         raise error

@@ -27,7 +27,7 @@ class WireValue:
             WireError: TRUNCATED (the buffer is too short), INVALID (a field has an impossible value) or CHECKSUM.
             ValueError: the offset is outside the buffer.
         """
-        return cls._of(_wire.decode(cls._kind, buffer, offset))
+        return cls._from_values(_wire.decode(cls._kind, buffer, offset))
 
     def encode(self, buffer: Buffer, offset: int = 0) -> int:
         """Write the value at ``offset`` and return its length. On failure the buffer is unchanged.
@@ -56,7 +56,7 @@ class WireValue:
         return _wire.encode(self._kind, self._values())
 
     @classmethod
-    def _of(cls, values: tuple[Any, ...]) -> Self:
+    def _from_values(cls, values: tuple[Any, ...]) -> Self:
         return cls(*values)
 
     def _values(self) -> tuple[Any, ...]:

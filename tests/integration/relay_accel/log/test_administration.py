@@ -81,7 +81,7 @@ def test_creations_that_wait_for_the_disk_stall_no_other_client(log, server, tmp
 
 
 def test_a_change_whose_answer_is_lost_succeeds_and_a_wrong_one_still_fails(log, server, monkeypatch):
-    exchange, attempts = connections._exchange, []
+    exchange, attempts = connections._round_trip, []
 
     def lossy(stream, api, *rest):
         answer = exchange(stream, api, *rest)
@@ -90,7 +90,7 @@ def test_a_change_whose_answer_is_lost_succeeds_and_a_wrong_one_still_fails(log,
             raise ConnectionResetError
         return answer
 
-    monkeypatch.setattr(connections, "_exchange", lossy)
+    monkeypatch.setattr(connections, "_round_trip", lossy)
     log.commit("g", {("t", 0): 0})
     with RemoteLog(server.address) as remote:
         for change in (

@@ -21,7 +21,7 @@ from relay_accel.log.remote.streams import Address  # noqa: E402
 
 
 def test_a_batch_whose_answer_is_lost_is_stored_once(log, server, monkeypatch):
-    exchange, attempts = connections._exchange, []
+    exchange, attempts = connections._round_trip, []
 
     def lossy(stream, api, *rest):
         answer = exchange(stream, api, *rest)
@@ -30,7 +30,7 @@ def test_a_batch_whose_answer_is_lost_is_stored_once(log, server, monkeypatch):
             raise ConnectionResetError
         return answer
 
-    monkeypatch.setattr(connections, "_exchange", lossy)
+    monkeypatch.setattr(connections, "_round_trip", lossy)
     with RemoteLog(server.address) as remote:
         assert [Publisher(remote, "t").publish_batch([b"x"])[0].offsets.start for _ in range(3)] == [0, 1, 2]
     assert (attempts.count(Api.PRODUCE), log.topic("t").partitions[0].end) == (6, 3)

@@ -12,7 +12,8 @@ Assignment = dict[str, list[int]]
 def assign(members: Mapping[str, Assignment], counts: Mapping[str, int]) -> dict[str, Assignment]:
     """Return each member's partitions, given what it owns of each topic that it subscribes to.
 
-    A partition that has to move goes to nobody. Its owner gives it up and joins again, and the next round assigns it.
+    A partition that has to move is first left unassigned. Its owner revokes it and rejoins, and the next rebalance
+    assigns it.
     """
     result: dict[str, Assignment] = {member: {} for member in members}
     for topic, count in sorted(counts.items()):

@@ -33,7 +33,7 @@ _UNKNOWN_TOPIC, _DENIED, _EXISTS, _WRONG_PARTITIONS, _UNKNOWN_GROUP = 3, 31, 36,
 
 
 class RemoteLog:
-    """Connects to ``relay eventlog`` or :meth:`Log.serve`, and stands in for a :class:`Log`. Thread-safe.
+    """A thread-safe client of ``relay eventlog`` or :meth:`Log.serve`, which can be used in place of a :class:`Log`.
 
     Args:
         url: ``[SCHEME://][USER[:PASSWORD]@]HOST:PORT[?OPTION=VALUE]``. The schemes are ``tcp`` (default), ``tls``,
@@ -93,7 +93,7 @@ class RemoteLog:
             raise invalid(f"expected at least 1 partition, got {partitions}")
         topic = (name, partitions, 1, (), as_text(settings).items())
         request = (Api.CREATE_TOPICS, [topic], _TIMEOUT_MS, False)
-        code, text = self._change(request, _EXISTS, lambda: self._count(name) == partitions)
+        code, text = self._admin_request(request, _EXISTS, lambda: self._partitions_or_zero(name) == partitions)
         check(0 if exist_ok and code == _EXISTS else code, f"topic {name}", text)
 
     def update_topic(self, name: str, *, partitions: int | None = None, settings: Settings | None = None) -> None:
@@ -104,12 +104,16 @@ class RemoteLog:
             check(code, f"topic {name}", text)
         if partitions is not None:
             request = (Api.CREATE_PARTITIONS, [(name, partitions, None)], _TIMEOUT_MS, False)
-            code, text = self._change(request, _WRONG_PARTITIONS, lambda: self._count(name) == partitions)
+            code, text = self._admin_request(
+                request, _WRONG_PARTITIONS, lambda: self._partitions_or_zero(name) == partitions
+            )
             check(code, f"topic {name}", text)
 
     def delete_topic(self, name: str) -> None:
         """See :meth:`Log.delete_topic`."""
-        code, _ = self._change((Api.DELETE_TOPICS, [name], _TIMEOUT_MS), _UNKNOWN_TOPIC, lambda: not self._count(name))
+        code, _ = self._admin_request(
+            (Api.DELETE_TOPICS, [name], _TIMEOUT_MS), _UNKNOWN_TOPIC, lambda: not self._partitions_or_zero(name)
+        )
         check(code, f"topic {name}")
 
     def delete_records(self, topic: str, *, partition: int | None = None, before: int | None = None) -> None:
@@ -134,7 +138,7 @@ class RemoteLog:
         found = []
         for name in self._names():
             if stream is None or name.startswith(f"{stream}."):
-                with suppress(StorageError):  # Deleted meanwhile.
+                with suppress(StorageError):  # The topic was deleted since it was listed.
                     found.append(self.topic(name))
         return found
 
@@ -158,7 +162,7 @@ class RemoteLog:
 
     def delete_group(self, group: str) -> None:
         """See :meth:`Log.delete_group`."""
-        code, _ = self._change((Api.DELETE_GROUPS, [group]), _UNKNOWN_GROUP, lambda: not self.committed(group))
+        code, _ = self._admin_request((Api.DELETE_GROUPS, [group]), _UNKNOWN_GROUP, lambda: not self.committed(group))
         check(code, f"group {group}")
 
     def sizes(self) -> dict[TopicPartition, int]:
@@ -195,7 +199,8 @@ class RemoteLog:
             producer = (producer_id, epoch, 0)
         rows = [(topic, [(partition, batch.build(compression, producer))])]
         [[(_, [(_, code, first, *_, text)])]] = self._call(Api.PRODUCE, None, _ALL_ACKS, _TIMEOUT_MS, rows)
-        # A failure drops the producer: another batch with the same sequence number could pass for a repeat.
+        # After a failure the producer is not reused: the server could drop its next batch, which would have the same
+        # sequence number, as a duplicate.
         check(code, subject, text)
         with self._lock:
             advanced = (*producer[:2], (producer[2] + len(batch)) % (1 << 31))
@@ -211,7 +216,7 @@ class RemoteLog:
     def fetch_each(
         self, positions: Sequence[tuple[TopicPartition, int]], bytes_max: int, timeout: float
     ) -> Iterator[tuple[int, Records]]:
-        """See :meth:`Backend.fetch_each`. A partition's records are decompressed when its turn comes."""
+        """See :meth:`Backend.fetch_each`. A partition's records are decompressed only when they are yielded."""
         if not positions:
             time.sleep(timeout)
             return
@@ -259,14 +264,19 @@ class RemoteLog:
         check(code, f"group {group}")
         return {(topic, index): offset for topic, rows in topics for index, offset, _, _ in rows if offset >= 0}
 
-    def _change(self, request: tuple[Any, ...], repeat_code: int, is_done: Callable[[], bool]) -> tuple[int, str]:
-        """Return a request's error, unless it was a retry that failed only because the first attempt had succeeded."""
+    def _admin_request(
+        self, request: tuple[Any, ...], repeat_code: int, is_done: Callable[[], bool]
+    ) -> tuple[int, str]:
+        """Send an admin request, and return its error code and text.
+
+        The code is 0 if a retry failed with ``repeat_code`` only because the first attempt had succeeded.
+        """
         was_done, repeated = is_done(), threading.Event()
         _, [(_, code, *text)] = self._call(*request, on_repeat=repeated.set)
         is_own = code == repeat_code and repeated.is_set() and not was_done and is_done()
         return 0 if is_own else code, "".join(text)
 
-    def _count(self, topic: str) -> int:
+    def _partitions_or_zero(self, topic: str) -> int:
         """Return a topic's number of partitions, or 0 for any error."""
         if len(topic) > _TOPIC_LENGTH_MAX:
             return 0

@@ -33,7 +33,7 @@ class Connections:
         except OSError as error:
             raise ConnectionError(f"cannot connect to {address}: {error}") from error
         self._pid = os.getpid()
-        # At exit, publishers still need the connections for their queued messages.
+        # Do not run the finalizer at exit, when publishers still need the connections to flush their messages.
         weakref.finalize(self, _close_all, self._idle).atexit = False
 
     def call(
@@ -83,7 +83,7 @@ class Connections:
             idle = self._idle.pop() if self._idle else None
         stream, is_kept = idle or self._open(), False
         try:
-            fields = _exchange(stream, api, frame, timeout)
+            fields = _round_trip(stream, api, frame, timeout)
             with self._lock:
                 if is_kept := len(self._idle) < _IDLE_MAX and not self._closed.is_set():
                     self._idle.append(stream)
@@ -98,14 +98,14 @@ class Connections:
             if self._address.user:
                 self._log_in(stream)
             elif is_first:
-                self._demand_no_login(stream)
+                self._check_no_login_needed(stream)
         except BaseException:
             stream.close()
             raise
         return stream
 
-    def _demand_no_login(self, stream: Stream) -> None:
-        """A server with users answers ApiVersions, but hangs up on anything else."""
+    def _check_no_login_needed(self, stream: Stream) -> None:
+        """Raise if the server requires a login. Such a server answers ApiVersions, but disconnects on anything else."""
         self._ask(stream, Api.API_VERSIONS)
         try:
             self._ask(stream, Api.METADATA, 0, [], 0, 0)
@@ -113,7 +113,7 @@ class Connections:
             check(_LOGIN_FAILED, str(self._address), "the server needs a login; give a user with a password or token")
 
     def _ask(self, stream: Stream, api: Api, *fields: Any) -> list[Any]:
-        return _exchange(stream, api, api.request(fields), self._address.timeout)
+        return _round_trip(stream, api, api.request(fields), self._address.timeout)
 
     def _log_in(self, stream: Stream) -> None:
         address = self._address
@@ -135,7 +135,7 @@ class Connections:
 
 
 def _scram(password: str, nonce: str, first: str, challenge: str) -> tuple[str, bytes]:
-    """Return the final message of RFC 5802, and the answer that proves the server."""
+    """Return the client's final SCRAM message (RFC 5802), and the signature that the server must answer with."""
     try:
         fields = dict(field.split("=", 1) for field in challenge.split(","))
         combined, salt, iterations = fields["r"], b64decode(fields["s"]), int(fields["i"])
@@ -152,7 +152,7 @@ def _scram(password: str, nonce: str, first: str, challenge: str) -> tuple[str, 
     return f"{final},p={b64encode(proof).decode()}", b"v=" + b64encode(hmac.digest(server_key, transcript, "sha512"))
 
 
-def _exchange(stream: Stream, api: Api, frame: bytes, timeout: float) -> list[Any]:
+def _round_trip(stream: Stream, api: Api, frame: bytes, timeout: float) -> list[Any]:
     stream.send(frame)
     data = bytearray()
     while len(data) < 4 + (length := int.from_bytes(data[:4])):

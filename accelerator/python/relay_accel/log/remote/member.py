@@ -16,13 +16,13 @@ from relay_accel.log.remote.protocol import ASSIGNMENT, Api, check, decode, enco
 
 __all__ = ["Member"]
 
-_SESSION_S, _ALONE_S = 30, 5
+_SESSION_S, _SOLE_MEMBER_WAIT_S = 30, 5
 _SUBSCRIPTION_0, _SUBSCRIPTION_1 = "h[s]", "h[s]y[s[i]]"
 _ILLEGAL_GENERATION, _UNKNOWN_MEMBER, _REBALANCING, _ID_REQUIRED = 22, 25, 27, 79
 
 
 class Member:
-    """A join waits for all other members, so it runs on a thread while the subscriber goes on reading."""
+    """A consumer group member. It joins on a thread, so that reading continues while it waits for other members."""
 
     def __init__(self, connections: Connections, group: str, partition_count: Callable[[str], int]) -> None:
         self._call, self._group, self._partition_count = connections.call, group, partition_count
@@ -35,7 +35,9 @@ class Member:
         """Send a heartbeat or advance a rebalance, and return the member's partitions."""
         counts = {topic: self._partition_count(topic) for topic in topics}
         if self._joining is None:
-            if self._id and not self._survives(self._call(Api.HEARTBEAT, self._group, self._generation, self._id)[0]):
+            if self._id and not self._handle_group_error(
+                self._call(Api.HEARTBEAT, self._group, self._generation, self._id)[0]
+            ):
                 return {}
             if counts != self._counts:
                 self._start_join(counts)
@@ -43,14 +45,14 @@ class Member:
             joining, self._joining = self._joining, None
             joined_with, self._counts = self._counts, None
             code, assigned = joining.result()
-            if self._survives(code) and not code:
+            if self._handle_group_error(code) and not code:
                 if all(set(owned) <= set(assigned.get(topic, ())) for topic, owned in self._owned.items()):
                     self._counts = joined_with
                 self._owned = assigned
         return {topic: self._owned.get(topic, []) for topic in topics}
 
     def commit(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Store offsets of the member's partitions. One that never polled commits for a group without members."""
+        """Commit offsets of the member's partitions. Before the first poll, this works only for an empty group."""
         for topic, index in offsets:
             if self._id and index not in self._owned.get(topic, ()):
                 check(_ILLEGAL_GENERATION, f"partition {index} of {topic}")
@@ -65,7 +67,8 @@ class Member:
     def leave(self) -> None:
         """Leave the group, which also ends a join that is waiting."""
         if self._id:
-            with suppress(ConnectionError, AccessError):  # The session times out instead.
+            # On failure, the server drops the member at its session timeout.
+            with suppress(ConnectionError, AccessError):
                 self._call(Api.LEAVE_GROUP, self._group, self._id, persist=False)
 
     def _commit(self, offsets: Mapping[TopicPartition, int]) -> None:
@@ -74,8 +77,8 @@ class Member:
             for index, code in partitions:
                 check(code, f"{self._subject}, partition {index} of {topic}")
 
-    def _survives(self, code: int) -> bool:
-        """Note what an answer demands, and return whether the member still owns its partitions."""
+    def _handle_group_error(self, code: int) -> bool:
+        """Handle a group error code, scheduling a rejoin if needed. Return whether the member keeps its partitions."""
         if code:
             self._counts = None
         if code == _UNKNOWN_MEMBER:
@@ -103,7 +106,7 @@ class Member:
         self._joining, self._counts = joining, counts
         threading.Thread(target=run, name="log-rebalance", daemon=True).start()
         if all(member[0] == self._id for member in members):
-            wait([joining], _ALONE_S)
+            wait([joining], _SOLE_MEMBER_WAIT_S)
 
     def _join(self, subscription: bytes) -> list[Any]:
         ms, protocols = _SESSION_S * 1000, [("cooperative-sticky", subscription)]
@@ -114,10 +117,12 @@ class Member:
         if code:
             return code, {}
         self._generation = generation
-        code, data = self._call(Api.SYNC_GROUP, self._group, generation, self._id, self._lead(members), wait=_SESSION_S)
+        code, data = self._call(
+            Api.SYNC_GROUP, self._group, generation, self._id, self._assign(members), wait=_SESSION_S
+        )
         return code, dict(decode(ASSIGNMENT, data)[1]) if data else {}
 
-    def _lead(self, members: list[tuple[str, bytes]]) -> list[tuple[str, bytes]]:
+    def _assign(self, members: list[tuple[str, bytes]]) -> list[tuple[str, bytes]]:
         """Assign the partitions. Only the leader receives the list of members."""
         claims, counts = {}, {}
         for member, data in members:

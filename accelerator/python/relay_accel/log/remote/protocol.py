@@ -145,18 +145,18 @@ class _Reader:
         values = [self._field(field) for field in fields]
         for _ in range(self._varint() if self._flexible else 0):
             self._varint()
-            self._take(self._varint())
+            self._read_bytes(self._varint())
         return values
 
     def _field(self, field: Any) -> Any:
         if isinstance(field, str) and field in _FIXED:
-            return _FIXED[field].unpack(self._take(_FIXED[field].size))[0]
+            return _FIXED[field].unpack(self._read_bytes(_FIXED[field].size))[0]
         count = max(0, self._varint() - 1 if self._flexible else self._field("h" if field == "s" else "i"))
         if isinstance(field, str):
-            return self._take(count).decode(errors="replace") if field == "s" else self._take(count)
+            return self._read_bytes(count).decode(errors="replace") if field == "s" else self._read_bytes(count)
         return [self.fields(field) if len(field) > 1 else self._field(field[0]) for _ in range(count)]
 
-    def _take(self, count: int) -> bytes:
+    def _read_bytes(self, count: int) -> bytes:
         self._at += count
         if self._at > len(self._data):
             raise ConnectionError("the server's response is truncated")
@@ -165,7 +165,7 @@ class _Reader:
     def _varint(self) -> int:
         number = 0
         for shift in range(0, 35, 7):
-            byte = self._take(1)[0]
+            byte = self._read_bytes(1)[0]
             number |= (byte & 127) << shift
             if byte < 128:
                 break

@@ -63,7 +63,7 @@ class Address:
 
 
 class Stream(NamedTuple):
-    """``receive`` takes a timeout and returns the next bytes, or none at the end. Failures are :class:`OSError`."""
+    """A byte stream. ``receive(timeout)`` returns the next bytes, empty at the end. Failures raise :class:`OSError`."""
 
     send: Callable[[bytes], None]
     receive: Callable[[float], bytes]
@@ -99,7 +99,10 @@ def _over_socket(connected: socket.socket, close: Callable[[], None]) -> Stream:
 
 
 def _over_websocket(address: Address, inner: Stream) -> Stream:
-    """Uses the library's sans-I/O layer: its threaded client shares a TLS socket between threads, which is unsafe."""
+    """Wrap a stream in the WebSocket protocol, using the sans-I/O layer of ``websockets``.
+
+    The library's threaded client shares a TLS socket between threads, which is unsafe.
+    """
     try:
         from websockets.client import ClientProtocol
         from websockets.frames import DATA_OPCODES, Frame
