@@ -138,4 +138,4 @@ def test_a_repaired_trade_is_watched_only_if_no_later_one_has_come():
     feed = feeds.WatchedTopic(f"{TICKER}|tick", SimpleNamespace(items=lambda: ticks))
     feeds.Feeds(None)._read(feed)
     assert [row[1] for _, row in feed.live_rows] == ["99", "100", "101", "102"]
-    assert [row[1] for row in feed.newest()] == ["98", "99", "100", "101", "102"]
+    assert [row[1] for row in feed.sorted_trades()] == ["98", "99", "100", "101", "102"]
