@@ -23,14 +23,14 @@ from relay.model.kinds.registry import LOG_TOPICS
 __all__ = ["PARTS", "Admin", "describe_user", "part_of", "split_key_name"]
 
 _SERVERS = ("gateway", "manager", "reader")
-_PART_KEY = "part"
-_LOG_USER = Permissions(server=("read_topics", "poll_messages", "send_messages"))
+_PROCESS_KEY_LABEL = "part"
+_LOG_CLIENT_PERMISSIONS = Permissions(server=("read_topics", "poll_messages", "send_messages"))
 _MARKET_TOPICS = tuple(
     f"*{topic}" for topic in (*LOG_TOPICS, "market-ohlc", "market-past", "symbol-metadata", "market-ticker")
 )
 PARTS: dict[str, tuple[tuple[Role, ...], Permissions]] = {
     "gateway": ((Role.GATEWAY,), Permissions()),
-    "manager": ((), _LOG_USER),
+    "manager": ((), _LOG_CLIENT_PERMISSIONS),
     "reader": ((), Permissions()),
     "job": ((Role.JOB,), Permissions(server=("manage_topics", "poll_messages", "send_messages"))),
     "ingestor": (
@@ -44,27 +44,35 @@ KeyPair = tuple[str, str]
 
 
 class Admin:
-    """Makes changes in the name of ``who``. An invalid change raises :class:`SettingsError` and stores nothing."""
+    """Changes the access table on behalf of ``who``.
+
+    An invalid change raises :class:`SettingsError` and stores nothing.
+    """
 
     def __init__(self, folder: KeysFolder, who: str) -> None:
         self.folder = folder
         self._who = who
 
     def init(self, new_pair: Callable[[], KeyPair], *, root_password: str, host: str = "") -> None:
-        """Create the parts' keys and the user ``root``. The table comes last, so an interrupted run can be repeated."""
+        """Create the server processes' keys and the user ``root``.
+
+        The access table is written last, so an interrupted run can be repeated.
+        """
         if self.folder.table_path.exists():
             raise SettingsError(f"{self.folder.path} already holds keys; add one with `relay keys add USER/DEVICE`")
         if not re.fullmatch(r"[\w.-]*|\[[0-9a-fA-F:.]+\]", host, re.ASCII):
             raise SettingsError(
                 f"expected a host such as relay.example.org or 192.0.2.7, got {host[:100]!r}; leave out scheme and port"
             )
-        root = User(mark=_new_mark(), roles=(*CLIENT_ROLES, Role.ADMIN), password=ScramVerifier.of(root_password))
+        root = User(mark=_new_user_tag(), roles=(*CLIENT_ROLES, Role.ADMIN), password=ScramVerifier.of(root_password))
         users = {"root": root}
         pairs = {part: new_pair() for part in PARTS}
         servers = {part: pairs[part][0] for part in _SERVERS}
         self.folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         for part, (roles, permissions) in PARTS.items():
-            key = KeyFile(f"{part}/{_PART_KEY}", *pairs[part], _new_mark(), servers, password=secrets.token_hex(32))
+            key = KeyFile(
+                f"{part}/{_PROCESS_KEY_LABEL}", *pairs[part], _new_user_tag(), servers, password=secrets.token_hex(32)
+            )
             key.write(self.folder.part_key_path(part))
             users[part] = User(
                 mark=key.mark,
@@ -72,8 +80,8 @@ class Admin:
                 limits=UserLimits.unlimited(),
                 permissions=permissions,
                 password=ScramVerifier.of(key.password),
-                keys={_PART_KEY: Key(public=key.public)},
-                tokens={_PART_KEY: Token(sha256=token_hash(key.password))},
+                keys={_PROCESS_KEY_LABEL: Key(public=key.public)},
+                tokens={_PROCESS_KEY_LABEL: Token(sha256=token_hash(key.password))},
             )
         write_private(self.folder.cluster_secret_path, secrets.token_hex(32))
         self.folder.write(AccessTable(version=1, host=host, users=users))
@@ -102,14 +110,14 @@ class Admin:
         """Add the key ``user/device``. A new user is created, with these fields of :class:`User`."""
         owner, device = split_key_name(name)
         password = secrets.token_hex(32) if part_of(name) else ""
-        if owner in PARTS and owner != "ingestor" and device != _PART_KEY:
+        if owner in PARTS and owner != "ingestor" and device != _PROCESS_KEY_LABEL:
             raise SettingsError(f"the user {owner} is a part of the platform and has its rights; choose another name")
         with self.folder.edit("key_added", who=self._who, detail=_describe(name, fields)) as users:
             keyless = [part for part in _SERVERS if part in users and not users[part]["keys"]]
             if keyless and owner not in _SERVERS:
                 raise SettingsError(
                     f"a key file needs the key of the {keyless[0]}, which is revoked; run: "
-                    f"relay keys add {keyless[0]}/{_PART_KEY}"
+                    f"relay keys add {keyless[0]}/{_PROCESS_KEY_LABEL}"
                 )
             if owner not in users:
                 users[owner] = _new_user(owner, fields)
@@ -138,7 +146,7 @@ class Admin:
     def change(self, name: str, action: str, detail: str = "") -> Iterator[dict[str, Any]]:
         """Yield a user's fields for editing."""
         with self.folder.edit(action, who=self._who, detail=f"{name} {detail}".strip()) as users:
-            yield _existing(users, name, "user")
+            yield _require_entry(users, name, "user")
 
     def update(self, name: str, **fields: object) -> None:
         """Replace fields of a user."""
@@ -147,7 +155,7 @@ class Admin:
 
     def user(self, name: str) -> User:
         """Return a user that must exist."""
-        user: User = _existing(self.folder.table().users, name, "user")
+        user: User = _require_entry(self.folder.table().users, name, "user")
         return user
 
     def grant(self, name: str, rights: list[str], *, stream: str, topic: str, fields: dict[str, object]) -> None:
@@ -155,14 +163,14 @@ class Admin:
         with self.change(name, "granted", _describe(" ".join([*rights, stream or topic or ""]), fields)) as user:
             user.update(fields)
             for right in rights:
-                holder, field = _place_of(user, right, stream, topic)
+                holder, field = _locate_right(user, right, stream, topic)
                 holder[field] = [*dict.fromkeys([*holder.get(field, ()), right])]
 
     def withdraw(self, name: str, rights: list[str], *, stream: str, topic: str) -> None:
         """Remove roles and permission flags."""
         with self.change(name, "withdrawn", " ".join([*rights, stream or topic or ""])) as user:
             for right in rights:
-                holder, field = _place_of(user, right, stream, topic)
+                holder, field = _locate_right(user, right, stream, topic)
                 if right not in holder.get(field, ()):
                     raise SettingsError(f"{name} does not have {right} there; see `relay keys list --json`")
                 holder[field] = [held for held in holder[field] if held != right]
@@ -181,7 +189,7 @@ class Admin:
                 if name in users:
                     raise SettingsError(f"the user {name} exists; leave out --monitor to give it another token")
                 users[name] = _new_user(name, new_user) | {"tokens": {}}
-            user = _existing(users, name, "user")
+            user = _require_entry(users, name, "user")
             if label in user["tokens"]:
                 raise SettingsError(f"the token {name}/{label} exists; revoke it first, or choose another name")
             user["tokens"][label] = {"sha256": token_hash(token), "expires": _expiry(days)}
@@ -191,9 +199,9 @@ class Admin:
         """Remove the key and token ``user/label``, or a whole user."""
         owner, slash, label = name.partition("/")
         with self.folder.edit("revoked", who=self._who, detail=name) as users:
-            user = _existing(users, owner, "user")
+            user = _require_entry(users, owner, "user")
             if slash:
-                _existing({one: kind for kind in kinds for one in user[kind]}, label, "key or token")
+                _require_entry({one: kind for kind in kinds for one in user[kind]}, label, "key or token")
                 for kind in kinds:
                     user[kind].pop(label, None)
                 if part_of(name):
@@ -239,12 +247,12 @@ def split_key_name(name: str) -> tuple[str, str]:
 
 
 def part_of(name: str) -> str:
-    """Return the part of the platform whose own key this names; empty for any other key."""
+    """Return the name of the platform process that owns the key ``name``; empty for any other key."""
     owner, _, device = name.partition("/")
-    return owner if owner in PARTS and device == _PART_KEY else ""
+    return owner if owner in PARTS and device == _PROCESS_KEY_LABEL else ""
 
 
-def _place_of(user: dict[str, Any], right: str, stream: str, topic: str) -> tuple[dict[str, Any], str]:
+def _locate_right(user: dict[str, Any], right: str, stream: str, topic: str) -> tuple[dict[str, Any], str]:
     if stream and topic:
         raise SettingsError("expected either a stream or a topic, got both")
     if stream or topic:
@@ -259,17 +267,17 @@ def _place_of(user: dict[str, Any], right: str, stream: str, topic: str) -> tupl
     return user["permissions"], "server"
 
 
-def _new_mark() -> str:
+def _new_user_tag() -> str:
     return secrets.token_hex(8)[:15]
 
 
 def _new_user(name: str, fields: dict[str, object]) -> dict[str, Any]:
     if name == LOCAL.name:
         raise SettingsError(f"the name {name} is reserved for platforms without keys; choose another")
-    return {"mark": _new_mark(), "roles": CLIENT_ROLES, "keys": {}, **fields}
+    return {"mark": _new_user_tag(), "roles": CLIENT_ROLES, "keys": {}, **fields}
 
 
-def _existing(known: dict[str, Any], name: str, what: str) -> Any:
+def _require_entry(known: dict[str, Any], name: str, what: str) -> Any:
     if name not in known:
         raise SettingsError(f"there is no {what} {name[:60]!r}; `relay keys list` shows them")
     return known[name]

@@ -42,7 +42,7 @@ class AuditLog:
 
     def record(self, action: str, *, who: str = "", detail: str = "") -> None:
         """Write an administrative change at once."""
-        self._append([_change(action, who, detail)])
+        self._append([_change_entry(action, who, detail)])
 
     def require(self, action: str, *, who: str, detail: str) -> None:
         """Write a change that must not happen unrecorded, and flush it to the disk.
@@ -52,7 +52,7 @@ class AuditLog:
         """
         try:
             self._folder.parent.mkdir(parents=True, exist_ok=True)
-            self._write([_change(action, who, detail)], is_synced=True)
+            self._write([_change_entry(action, who, detail)], is_synced=True)
         except OSError as error:
             raise StorageError(f"the audit log {self._folder} cannot be written: {error.strerror}") from error
 
@@ -138,7 +138,7 @@ class AuditLog:
             old.unlink()
 
 
-def _change(action: str, who: str, detail: str) -> dict[str, object]:
+def _change_entry(action: str, who: str, detail: str) -> dict[str, object]:
     return {"action": action, "who": who[:_FIELD_MAX], "detail": detail[:_FIELD_MAX]}
 
 

@@ -1,4 +1,4 @@
-"""The keys folder: ``access.toml``, the parts' key files and the audit log."""
+"""The keys folder: ``access.toml``, the server processes' key files and the audit log."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class KeysFolder:
         self._reload_at = 0.0
 
     def part_key_path(self, part: str) -> Path:
-        """Return where a part's key file is."""
+        """Return the path of a server process's key file."""
         return self.path / "parts" / f"{part}.key"
 
     def table(self) -> AccessTable:
@@ -69,10 +69,11 @@ class KeysFolder:
             return self._table
 
     def write(self, table: AccessTable) -> None:
-        """Replace the file."""
+        """Replace ``access.toml`` with the given table."""
         values = {"format": table.format} | table.model_dump(mode="json", exclude_defaults=True)
         try:
-            import tomlkit  # Late: every part reads the table at its start, and only `relay keys` writes it.
+            # Imported late, because every process loads this module and only `relay keys` writes the table.
+            import tomlkit
 
             write_private(self.table_path, tomlkit.dumps(values), mode=0o640)
         except OSError as error:
@@ -85,7 +86,8 @@ class KeysFolder:
     def edit(self, action: str, *, who: str, detail: str, release: str = "") -> Iterator[dict[str, Any]]:
         """Yield the users as plain dictionaries, under a lock; then validate, store and audit the result.
 
-        Inboxes and trigger notifications go by name, so a removed user's name is reserved until it is released.
+        Inboxes and trigger notifications are addressed by user name, so a removed user's name is reserved until it is
+        released.
         """
         self._read()
         lock = os.open(self.path, os.O_RDONLY)

@@ -1,4 +1,4 @@
-"""The one file that a client or a part needs in order to connect (spec 0027)."""
+"""The key file, which is all that a client or a server process needs in order to connect (spec 0027)."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ class KeyFile:
 
     Attributes:
         name: ``user/device``.
-        mark: of the user's private ids.
-        servers: public keys by part: gateway, manager, reader.
+        mark: the user tag, 15 hex digits that are embedded in the user's request, client and trigger ids.
+        servers: public keys by process: gateway, manager, reader.
         host: where clients reach the gateway, if known.
-        password: a part's login at the event log, and its token for the other parts' status pages.
+        password: a server process's password for the event log, and its token for other processes' status pages.
     """
 
     name: str

@@ -1,4 +1,4 @@
-"""Private ids carry their owner's mark, so any process can tell whose they are without a lookup (spec 0026)."""
+"""Private ids embed a user tag (``mark``), so any process can find their owner without a lookup (spec 0026)."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ def mark_of(text: str) -> str:
 
 
 def new_id(mark: str) -> str:
-    """Return a random id of that owner; an ordinary UUID if the mark is empty."""
+    """Return a random id that embeds the user tag ``mark``; an ordinary UUID if the tag is empty."""
     random = str(uuid.uuid4())
     return _uuid(mark, random[19:]) if mark else random
 
 
 def owned_id(mark: str, chosen: str) -> str:
-    """Map an id without a mark, which the application chose, to one of that owner; always to the same one."""
+    """Map an id that the application chose to one that embeds the user tag ``mark``, deterministically."""
     if not mark or mark_of(chosen):
         return chosen
     return _uuid(mark, str(uuid.UUID(bytes=hashlib.sha256(chosen.encode()).digest()[:16], version=4))[19:])
 
 
 def user_id(mark: str) -> str:
-    """Return the id that stands for the user: the mark, then zeros."""
+    """Return the user's own UUID: the user tag, followed by zeros."""
     return _uuid(mark or "0" * 15, "8000-000000000000")

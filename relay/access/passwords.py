@@ -13,7 +13,7 @@ from relay.errors import SettingsError
 __all__ = ["ScramVerifier", "token_hash"]
 
 _ITERATIONS = 16_384
-"""The most that Kafka's Java client accepts."""
+"""The highest SCRAM iteration count that Kafka's Java client accepts."""
 
 
 class ScramVerifier(BaseModel, frozen=True, extra="forbid"):

@@ -1,4 +1,4 @@
-"""What a caller may request and subscribe to. Checked once, when it asks, and never for a published message."""
+"""What a caller may request and subscribe to. Checked per request or subscription, not per published message."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ _REQUEST_COST = 10
 """The cost of a request, in ticker lookups. The SDK makes one lookup for each ticker that it subscribes to."""
 _EXCESS_PER_SECOND = 100
 _EXCESS_BURST = 1_000
-"""Room for probes and refused requests, which cost the gateway time as well."""
+"""Extra message allowance for probes and refused requests, which also cost the gateway time."""
 _REFUSALS_BURST = 512
-"""What 16 connections of the SDK, with 32 requests in flight each, can send before they see a refusal."""
+"""Refusals tolerated in a burst: 16 SDK connections can send 32 requests each before they see the first refusal."""
 
 
 class RequestRate:
@@ -140,7 +140,7 @@ def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest
         caller.require(Role.SUBSCRIBE)
     if has_fetched_series(entry) or entry.since:
         caller.require(Role.SUBMIT)
-    # The manager narrows a pattern to the ticker list.
+    # A wildcard pattern needs no check here: the manager narrows it to the user's allowed tickers.
     if "*" not in entry.name:
         caller.require_ticker(str(parse_ticker(entry.name)))
 

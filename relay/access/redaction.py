@@ -25,7 +25,7 @@ def remember_secret(secret: str) -> None:
 
 
 def printable(text: str) -> str:
-    """Spell out the control codes in lines for a terminal, which may quote a stranger's file."""
+    """Escape control codes in text for a terminal, because the text may quote an untrusted file."""
     return "".join(one if one.isprintable() or one == "\n" else ascii(one)[1:-1] for one in text)
 
 

@@ -21,7 +21,7 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["CLIENT_ROLES", "LOCAL", "AccessTable", "Caller", "Key", "Role", "Token", "User", "UserLimits"]
 
 
-def _name_of(what: str, length_min: int) -> AfterValidator:
+def _name_validator(what: str, length_min: int) -> AfterValidator:
     def check(name: str) -> str:
         if len(name) < length_min or not re.fullmatch("[a-z0-9][a-z0-9_.-]{0,49}", name):
             raise ValueError(
@@ -33,10 +33,10 @@ def _name_of(what: str, length_min: int) -> AfterValidator:
     return AfterValidator(check)
 
 
-UserName = Annotated[str, _name_of("user", 3)]
-Label = Annotated[str, _name_of("device or token", 1)]
+UserName = Annotated[str, _name_validator("user", 3)]
+Label = Annotated[str, _name_validator("device or token", 1)]
 Mark = Annotated[str, Field(pattern="^[0-9a-f]{15}$")]
-_NOBODY = ScramVerifier(salt="00", iterations=16_384, stored_key="0" * 128, server_key="0" * 128)
+_DUMMY_VERIFIER = ScramVerifier(salt="00", iterations=16_384, stored_key="0" * 128, server_key="0" * 128)
 
 
 class Role(StrEnum):
@@ -100,7 +100,7 @@ class Token(_Expiring, frozen=True):
 
 
 class User(BaseModel, frozen=True, extra="forbid"):
-    """A person, or a part of the platform. ``recipients`` are the other users that it may send events to."""
+    """A person or a platform process. ``recipients`` are the other users that it may send events to."""
 
     mark: Mark
     roles: tuple[Role, ...] = ()
@@ -129,7 +129,7 @@ class Caller:
         return any(role in self.user.roles for role in roles)
 
     def require(self, role: Role) -> None:
-        """Demand a role."""
+        """Raise unless the user has the role."""
         if role not in self.user.roles:
             raise AccessError(
                 f"{self.name} lacks the role {role}; an operator can grant it: relay keys allow {self.name} {role}"
@@ -137,7 +137,7 @@ class Caller:
 
     @property
     def has_all_tickers(self) -> bool:
-        """Whether no ticker list applies."""
+        """Whether the user may use every ticker."""
         return "*" in self.user.tickers
 
     def may_use(self, ticker: str) -> bool:
@@ -149,7 +149,7 @@ class Caller:
         return self.has_all_tickers or f"*.{exchange}" in self.user.tickers
 
     def require_ticker(self, ticker: str) -> None:
-        """Demand a ticker in the unified form."""
+        """Raise unless the user may use the ticker, which must be in the unified form."""
         if not self.may_use(ticker):
             raise self.outside_list(ticker)
 
@@ -161,7 +161,7 @@ class Caller:
         )
 
     def require_own(self, private_id: str) -> None:
-        """Demand that a request, client, trigger or user id carries this user's mark."""
+        """Raise unless a request, client, trigger or user id belongs to this user, or the user is a proxy."""
         if mark_of(private_id) != self.user.mark and Role.PROXY not in self.user.roles:
             raise AccessError(f"the id {private_id[:40]!r} does not belong to {self.name} (mark {self.user.mark})")
 
@@ -174,7 +174,7 @@ class Caller:
         return Role.ADMIN in self.user.roles or self.user.permissions.allows(action, stream=stream, topic=topic)
 
     def require_permission(self, action: GlobalFlag) -> None:
-        """Demand a global permission flag."""
+        """Raise unless the user has a global permission flag."""
         if not self.is_permitted(action):
             raise AccessError(f"{self.name} lacks {action}; an operator can run: relay keys allow {self.name} {action}")
 
@@ -189,7 +189,7 @@ class Caller:
 
 
 LOCAL = Caller("local", User(mark="0" * 15, roles=tuple(Role), limits=UserLimits.unlimited()))
-"""Every caller of a platform without keys."""
+"""The identity, with all rights, that every caller has on a platform without keys."""
 
 
 class AccessTable(BaseModel, frozen=True, extra="forbid"):
@@ -237,7 +237,7 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
 
     @cached_property
     def former_marks(self) -> frozenset[str]:
-        """Marks of removed users. A mark that is merely unknown may belong to a user of a newer table."""
+        """The user tags of removed users. A tag that is merely unknown may belong to a user of a newer table."""
         return frozenset(self.removed_marks).difference(self._marks)
 
     def by_token(self, token: str, now_ns: int) -> Caller | None:
@@ -248,9 +248,9 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
     def by_password(self, name: str, password: str) -> Caller | None:
         """Check a login. An unknown name takes as long as a wrong password."""
         user = self.users.get(name)
-        matches = ((user.password if user else None) or _NOBODY).matches(password)
+        matches = ((user.password if user else None) or _DUMMY_VERIFIER).matches(password)
         return Caller(name, user) if user and matches else None
 
     def owner_of(self, private_id: str) -> Caller | None:
-        """Return the user whose mark an id carries."""
+        """Return the user whose tag is embedded in the id."""
         return self._marks.get(mark_of(private_id))

@@ -1,4 +1,4 @@
-"""The command ``relay``; each part adds its subcommands through the entry-point group ``relay.commands``."""
+"""The command ``relay``; each package adds its subcommands through the entry-point group ``relay.commands``."""
 
 from relay.cli.main import main
 

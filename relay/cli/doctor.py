@@ -47,16 +47,16 @@ def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False,
     if live and fetch:
         raise click.UsageError("--fetch belongs to the check of this machine; run it without --live")
     if live:
-        raise SystemExit(_live(config, record, as_json=as_json))
+        raise SystemExit(_check_exchanges(config, record, as_json=as_json))
     checks: list[Callable[[], list[_Finding]]] = [
-        _python,
-        _zeromq,
-        _packages,
-        lambda: _java_and_jars(fetch),
-        _accelerator,
-        _disk,
-        lambda: _memory(config),
-        lambda: _settings(config),
+        _check_python,
+        _check_zeromq,
+        _check_packages,
+        lambda: _check_java_and_jars(fetch),
+        _check_accelerator,
+        _check_disk,
+        lambda: _check_memory(config),
+        lambda: _check_settings(config),
     ]
     findings = [finding for check in checks for finding in _run(check)]
     if as_json:
@@ -69,11 +69,11 @@ def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False,
     raise SystemExit(0 if all(finding.state in ("ok", "absent") for finding in findings) else 1)
 
 
-def _live(config: Path | None, record: Path | None, *, as_json: bool) -> int:
+def _check_exchanges(config: Path | None, record: Path | None, *, as_json: bool) -> int:
     from relay.supervisor.settings import UpSettings
 
     try:
-        # By name, because the library does not depend on its applications.
+        # Imported by name, because the library must not depend on its applications.
         check_exchanges = import_module("ingestors.doctor.run").check_exchanges
     except ImportError as error:
         text = f"--live needs a part that is not installed ({error}); install market-relay[ingestors]"
@@ -104,13 +104,13 @@ def _run(check: Callable[[], list[_Finding]]) -> list[_Finding]:
         return [_Finding(error.code.lower(), "wrong", str(error))]
 
 
-def _python() -> list[_Finding]:
+def _check_python() -> list[_Finding]:
     found = ".".join(map(str, sys.version_info[:3]))
     state = "ok" if sys.version_info >= (3, 11) else "wrong"
     return [_Finding("python", state, f"{found} at {sys.executable} (3.11 or later)")]
 
 
-def _zeromq() -> list[_Finding]:
+def _check_zeromq() -> list[_Finding]:
     from relay.transport import new_context
     from relay.transport.sockets import library_version
 
@@ -118,7 +118,7 @@ def _zeromq() -> list[_Finding]:
     return [_Finding("zeromq", "ok", library_version())]
 
 
-def _packages() -> list[_Finding]:
+def _check_packages() -> list[_Finding]:
     extras = {
         "confluent-kafka": "kafka",
         "pyiceberg": "tables",
@@ -136,7 +136,7 @@ def _packages() -> list[_Finding]:
     return findings
 
 
-def _java_and_jars(fetch: bool) -> list[_Finding]:
+def _check_java_and_jars(fetch: bool) -> list[_Finding]:
     from relay.supervisor.jars_store import ensure_jars, jars_folder
     from relay.supervisor.java import find_java
 
@@ -153,14 +153,14 @@ def _java_and_jars(fetch: bool) -> list[_Finding]:
     return findings
 
 
-def _accelerator() -> list[_Finding]:
+def _check_accelerator() -> list[_Finding]:
     try:
         return [_Finding("accelerator", "ok", version("relay-accel"))]
     except PackageNotFoundError:
         return [_Finding("accelerator", "absent", "not installed; everything works over plain sockets")]
 
 
-def _settings(config: Path | None) -> list[_Finding]:
+def _check_settings(config: Path | None) -> list[_Finding]:
     """Validate the settings of every installed application. Values that only the supervisor writes may be missing."""
     config = config or (Path(os.environ[CONFIG_FILE_VARIABLE]) if os.environ.get(CONFIG_FILE_VARIABLE) else None)
     tables = read_tables(config) if config is not None else {}
@@ -176,13 +176,13 @@ def _settings(config: Path | None) -> list[_Finding]:
         if not is_set and any(field.is_required() for field in model.model_fields.values()):
             continue
         try:
-            findings += _exposed(name, dict(load_settings(model, config_file=config)))
+            findings += _check_exposed_ports(name, dict(load_settings(model, config_file=config)))
         except RelayError as error:
             findings.append(_Finding(f"settings {name}", "wrong", str(error)))
     return findings or [_Finding("settings", "ok", str(config or "environment and defaults"))]
 
 
-def _exposed(name: str, values: dict[str, object]) -> list[_Finding]:
+def _check_exposed_ports(name: str, values: dict[str, object]) -> list[_Finding]:
     from relay.observability.hosts import exposure_warning
 
     if name not in ("gateway", "manager") or values["keys_folder"] or values["trusted_network"]:
@@ -192,21 +192,21 @@ def _exposed(name: str, values: dict[str, object]) -> list[_Finding]:
     return [_Finding("keys", "absent", text) for one in endpoints if (text := exposure_warning(str(one)))]
 
 
-def _disk() -> list[_Finding]:
+def _check_disk() -> list[_Finding]:
     free_bytes = shutil.disk_usage(Path.cwd()).free
     state = "ok" if free_bytes > 2 * 2**30 else "wrong"
     return [_Finding("disk", state, f"{free_bytes / 2**30:.1f} GiB free (2 needed)")]
 
 
-def _memory(config: Path | None) -> list[_Finding]:
-    """Judge as ``relay up`` does."""
+def _check_memory(config: Path | None) -> list[_Finding]:
+    """Check that the machine has enough memory, by the same rule as ``relay up``."""
     from relay.supervisor.folder.event_log import choose_event_log
     from relay.supervisor.settings import UpSettings
 
     try:
         settings = load_settings(UpSettings, config_file=config)
     except SettingsError:
-        # The check of the settings says what is wrong with them.
+        # Use the defaults here; the settings check reports the error.
         settings = UpSettings.model_construct()
     sizing = settings.sizing()
     event_log = choose_event_log(settings)

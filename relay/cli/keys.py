@@ -84,7 +84,7 @@ def init(admin: Admin, host: str, password_file: Path | None, *, if_missing: boo
     if if_missing and admin.folder.table_path.exists():
         admin.allow_new_topics()
         return
-    password = _checked(password_file.read_text()) if password_file else secrets.token_urlsafe(18)
+    password = _password_from_line(password_file.read_text()) if password_file else secrets.token_urlsafe(18)
     admin.init(new_key_pair, root_password=password, host=host)
     key = replace(admin.add_key("root/local", new_key_pair()), host="127.0.0.1")
     key.write(admin.folder.root_key_path)
@@ -110,11 +110,11 @@ def add(admin: Admin, /, name: str, days: int, output: Path | None, public: str 
     """Add a key, and its user if that is new, and write the key file. `--output -` prints it."""
     pair = (public, "") if public else new_key_pair()
     if public or output == Path("-"):
-        click.echo(admin.add_key(name, pair, days=days, **_lists(rights)).text(), nl=False)
+        click.echo(admin.add_key(name, pair, days=days, **_parse_list_options(rights)).text(), nl=False)
         return
     part = part_of(name)
-    path = admin.folder.part_key_path(part) if part and not output else _new_path(name, output)
-    key = admin.add_key(name, pair, days=days, **_lists(rights))
+    path = admin.folder.part_key_path(part) if part and not output else _new_key_path(name, output)
+    key = admin.add_key(name, pair, days=days, **_parse_list_options(rights))
     try:
         key.write(path)
     except OSError:
@@ -131,7 +131,7 @@ def request(name: str, output: Path | None) -> None:
     """On the user's machine: create a key whose secret never leaves it."""
     split_key_name(name)
     (public, secret) = new_key_pair()
-    path = _new_path(name, output)
+    path = _new_key_path(name, output)
     write_private(path, f'secret = "{secret}"\n')
     click.echo(f"Ask an operator to run this, and append its output to {path}:", err=True)
     click.echo(f"relay keys add {name} --public {public}")
@@ -189,7 +189,7 @@ def release(admin: Admin, user: str) -> None:
 @_pass_admin
 def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topic: str, **lists: str | None) -> None:
     """Grant roles or permission flags, or replace a user's ticker list."""
-    fields = _lists(lists)
+    fields = _parse_list_options(lists)
     if not (rights or fields):
         raise SettingsError(f"expected --tickers, --recipients, a permission flag or a role: {', '.join(Role)}")
     admin.grant(user, _split(",".join(rights)), stream=stream, topic=topic, fields=fields)
@@ -233,9 +233,9 @@ def password(admin: Admin, user: str, *, create: bool) -> None:
     is_typed = sys.stdin.isatty()
     text = click.prompt("Password", hide_input=True, confirmation_prompt=True) if is_typed else sys.stdin.readline()
     if create:
-        admin.add_user(user, _checked(text), roles=())
+        admin.add_user(user, _password_from_line(text), roles=())
     else:
-        admin.set_password(user, _checked(text))
+        admin.set_password(user, _password_from_line(text))
 
 
 @command.command()
@@ -264,7 +264,7 @@ def _split(text: str) -> list[str]:
     return [name.strip() for name in text.split(",") if name.strip()]
 
 
-def _lists(options: dict[str, str | None]) -> dict[str, object]:
+def _parse_list_options(options: dict[str, str | None]) -> dict[str, object]:
     for pattern in _split(options.get("tickers") or ""):
         if re.search("[a-z]", pattern) or not re.search(r"[*?\[]|/.+\.", pattern):
             advice = "use upper case and name the exchange, as in BTC/USDT.BINANCE or BTC/USDT.*"
@@ -272,7 +272,7 @@ def _lists(options: dict[str, str | None]) -> dict[str, object]:
     return {name: _split(text) for name, text in options.items() if text is not None}
 
 
-def _new_path(name: str, output: Path | None) -> Path:
+def _new_key_path(name: str, output: Path | None) -> Path:
     path = output or Path("{}-{}.key".format(*split_key_name(name)))
     if path.exists():
         raise SettingsError(f"{path} exists; move it away, or name another file with --output")
@@ -282,7 +282,7 @@ def _new_path(name: str, output: Path | None) -> Path:
     return path
 
 
-def _checked(line: str) -> str:
+def _password_from_line(line: str) -> str:
     text = line.rstrip("\r\n")
     if len(text) < 12:
         click.echo("warning: a password of fewer than 12 characters is easy to guess", err=True)

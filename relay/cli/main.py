@@ -1,4 +1,4 @@
-"""The root command: finds subcommands by entry point, so that an install without Spark still has its own."""
+"""The root command. It finds subcommands by entry point, so it works with any subset of the packages."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ __all__ = ["SHOWS_ALL", "main", "root"]
 
 _GROUP = "relay.commands"
 SHOWS_ALL = "relay.shows_all_commands"
-_FOR_SCRIPTS = """\
+_SCRIPTING_HELP = """\
 Exit codes: 0 done, 1 failed, 2 wrong arguments or settings, 3 the request was
 refused, 4 try again (a service is unavailable), 130 Ctrl-C.
 Completion: eval "$(_RELAY_COMPLETE=bash_source relay)"  (or zsh_source, fish_source)
 """
-_LARGE_READS = frozenset({"export", "history", "sql", "verify"})
+_MEMORY_HEAVY_COMMANDS = frozenset({"export", "history", "sql", "verify"})
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
 EXIT_REQUEST = 3
@@ -42,7 +42,7 @@ class _EntryPointGroup(SuggestingGroup):
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         del ctx
-        return sorted(_points())
+        return sorted(_command_entry_points())
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the main commands, or with ``--help-all`` every installed one."""
@@ -57,27 +57,27 @@ class _EntryPointGroup(SuggestingGroup):
                     formatter.write_dl([(name.ljust(width), line) for name, line in rows])
         formatter.write_paragraph()
         if ctx.meta.get(SHOWS_ALL):
-            formatter.write(_FOR_SCRIPTS)
+            formatter.write(_SCRIPTING_HELP)
         else:
             more = len(installed) - len(names)
             formatter.write_text(f"`relay COMMAND --help` explains a command. `relay --help-all` lists {more} more.")
 
     def _all_sections(self, ctx: click.Context) -> dict[str, dict[str, str]]:
-        """Only the commands of plugins are loaded for their line."""
+        """Return every command's one-line help by section. Only plugin commands have to be imported for it."""
         known = {name for lines in OVERVIEW.values() for name in lines}
         plugins = {name: self.get_command(ctx, name) for name in self.list_commands(ctx) if name not in known}
         return OVERVIEW | {"Plugins": {name: one.get_short_help_str(60) for name, one in plugins.items() if one}}
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         del ctx
-        point = _points().get(cmd_name)
+        point = _command_entry_points().get(cmd_name)
         if point is None:
             return None
         try:
             with importing():
                 loaded = point.load()
         except ImportError as error:
-            return _broken(cmd_name, error)
+            return _missing_extra_command(cmd_name, error)
         if not isinstance(loaded, click.Command):
             raise SettingsError(f"entry point {point.value} is no click command")
         return loaded
@@ -113,8 +113,11 @@ def root() -> None:
 
 
 @contextmanager
-def _killed_first() -> Iterator[None]:
-    """If memory runs out, the kernel would choose the reader and the jobs, whose scores ``relay up`` has raised."""
+def _raised_oom_score() -> Iterator[None]:
+    """Make this process the OOM killer's first choice, ahead of the platform's reader and jobs.
+
+    Their scores would otherwise be higher, because ``relay up`` raises them.
+    """
     score = Path("/proc/self/oom_score_adj")
     before = ""
     with suppress(OSError):
@@ -129,9 +132,9 @@ def _killed_first() -> Iterator[None]:
 
 def main() -> None:
     """Run the command; errors of the library become one line and an exit code."""
-    is_large_read = not _LARGE_READS.isdisjoint(sys.argv[1:2])
+    is_large_read = not _MEMORY_HEAVY_COMMANDS.isdisjoint(sys.argv[1:2])
     try:
-        with _killed_first() if is_large_read else nullcontext():
+        with _raised_oom_score() if is_large_read else nullcontext():
             # With standalone_mode=False, click returns the code that a command passes to ctx.exit().
             code = root(standalone_mode=False, prog_name="relay")
         sys.exit(code if isinstance(code, int) else 0)
@@ -156,11 +159,11 @@ def main() -> None:
         click.echo(f"relay: {printable(redact(text))} [{ErrorCode.UNAVAILABLE}]", err=True)
         sys.exit(EXIT_FAILED)
     except (OSError, UnicodeError) as error:
-        click.echo(f"relay: {printable(_of_the_machine(error))} [{ErrorCode.STORAGE}]", err=True)
+        click.echo(f"relay: {printable(_describe_os_error(error))} [{ErrorCode.STORAGE}]", err=True)
         sys.exit(EXIT_FAILED)
 
 
-def _of_the_machine(error: OSError | UnicodeError) -> str:
+def _describe_os_error(error: OSError | UnicodeError) -> str:
     """Describe an operating-system error in one line, if no more specific handler has."""
     if isinstance(error, UnicodeError):
         return f"expected text in UTF-8, got something else ({error}); save the file, or set the variable, as UTF-8"
@@ -177,11 +180,11 @@ def _exit_code(error: RelayError) -> int:
     return EXIT_RETRY if isinstance(error, RetryableError) else EXIT_FAILED
 
 
-def _points() -> dict[str, EntryPoint]:
+def _command_entry_points() -> dict[str, EntryPoint]:
     return {point.name: point for point in entry_points_of(_GROUP)}
 
 
-def _broken(name: str, error: ImportError) -> click.Command:
+def _missing_extra_command(name: str, error: ImportError) -> click.Command:
     text = f"{name} needs a part that is not installed ({error}); install market-relay[all] or the part's extra"
 
     @click.command(name, help=text, context_settings={"ignore_unknown_options": True})

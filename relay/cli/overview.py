@@ -5,7 +5,7 @@ from __future__ import annotations
 __all__ = ["MAIN_COMMANDS", "OVERVIEW"]
 
 MAIN_COMMANDS = ("up", "down", "record", "status", "verify", "data", "history", "export", "backup", "restart", "doctor")
-"""What someone who records needs, in about the order of first use."""
+"""The commands that ``relay --help`` lists: those needed for recording, roughly in the order of first use."""
 
 OVERVIEW = {
     "Market data": {

@@ -31,7 +31,7 @@ def command() -> None:
 @click.option("--warnings", is_flag=True, help="Also show warnings.")
 def show(*, schema: Path, warnings: bool) -> None:
     """Show the byte layout of a schema's messages."""
-    found = _loaded(schema)
+    found = _load_schema(schema)
     click.echo(str(found), nl=False)
     if warnings:
         for fault in found.warnings:
@@ -52,7 +52,7 @@ def generate(*, schema: Path, language: str, output: Path | None) -> None:
     """
     from relay_accel import sbe
 
-    found = _loaded(schema)
+    found = _load_schema(schema)
     if language == "rust":
         text = sbe.generate_rust(found)
     else:
@@ -65,7 +65,7 @@ def generate(*, schema: Path, language: str, output: Path | None) -> None:
     click.echo(f"{output}: {len(text.splitlines())} lines")
 
 
-def _loaded(path: Path) -> Schema:
+def _load_schema(path: Path) -> Schema:
     try:
         from relay_accel import sbe
     except ImportError as error:

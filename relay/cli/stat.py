@@ -1,4 +1,4 @@
-"""``relay stat``: the counters of every running part."""
+"""``relay stat``: the counters of every running process."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def command(
 
     Exit codes: 0 shown, 1 nothing answers, or there is no such process.
     """
-    source = _Source(data_folder, urls, wanted, match)
+    source = _CounterSource(data_folder, urls, wanted, match)
     found = source.read()
     for text in source.unknown():
         click.echo(text, err=True)
@@ -79,8 +79,8 @@ def _show(found: Mapping[str, Values], match: str | None, *, is_reported: bool) 
         click.echo(f"nothing answers; start it with: {own_command()} up, or name a part's --url", err=True)
 
 
-class _Source:
-    """Where counters come from, and which of them are wanted."""
+class _CounterSource:
+    """Reads counters from shared memory or status endpoints, filtered by process and counter name."""
 
     def __init__(
         self, data_folder: Path | None, urls: tuple[str, ...], wanted: tuple[str, ...], match: str | None
@@ -94,50 +94,50 @@ class _Source:
         if not urls or read_state(self._settings.data_folder) is not None:
             chosen_folder(self._settings, data_folder)
         self._urls = urls
-        self._wanted = wanted
+        self._selected_processes = wanted
         self._match = match
-        self._known: set[str] = set()
+        self._known_processes: set[str] = set()
 
     def read(self) -> dict[str, Values]:
-        """Return the counters of every part that answers."""
+        """Return the counters of every process that answers."""
         from relay.supervisor.folder.data_folder import read_state
         from relay.supervisor.planning.keys import status_token
 
         token = status_token(self._settings)
         state: dict[str, Any] = read_state(self._settings.data_folder) or {"parts": []}
-        shared = _shared(self._settings.shared_memory)
+        shared = _read_shared_memory(self._settings.shared_memory)
         found: dict[str, Values] = {}
         for part in state["parts"]:
             values = shared.pop(part["pid"], None)
             if values is None and part["ready_url"]:
-                values = _asked(part["ready_url"].rpartition("/")[0] + "/status", token)
+                values = _fetch_counters(part["ready_url"].rpartition("/")[0] + "/status", token)
             if values is not None:
                 found[part["name"]] = values
-        found |= {url: values for url in self._urls if (values := _asked(url, token)) is not None}
+        found |= {url: values for url in self._urls if (values := _fetch_counters(url, token)) is not None}
         if state["parts"]:
             # Clients belong to no data folder, but show them too while a platform is running.
             found |= dict(shared.named_clients())
-        self._known = {part_title(part["name"]) for part in state["parts"]} | set(map(part_title, found))
-        shown = set(map(part_title, (*self._wanted, *self._urls) if self._wanted else found))
+        self._known_processes = {part_title(part["name"]) for part in state["parts"]} | set(map(part_title, found))
+        shown = set(map(part_title, (*self._selected_processes, *self._urls) if self._selected_processes else found))
         return {name: self._matching(values) for name, values in found.items() if part_title(name) in shown}
 
     def unknown(self) -> list[str]:
-        """Return an error line for each requested part that the last read did not find; none if nothing is running."""
-        if not self._known:
+        """Return an error line for each requested process that the last read did not find; none if nothing runs."""
+        if not self._known_processes:
             return []
-        known = ", ".join(sorted(self._known))
+        known = ", ".join(sorted(self._known_processes))
         return [
             f"expected a part of {known}; got {name}. A job that was started alone answers at its own status port: "
             "relay stat --url http://127.0.0.1:PORT/status"
-            for name in self._wanted
-            if part_title(name) not in self._known
+            for name in self._selected_processes
+            if part_title(name) not in self._known_processes
         ]
 
     def _matching(self, values: Values) -> Values:
         return {name: value for name, value in values.items() if not self._match or self._match in name}
 
 
-class _Shared(dict[int, Values]):
+class _SharedCounters(dict[int, Values]):
     """Counters in shared memory, by process id."""
 
     def __init__(self, found: Mapping[tuple[str, int], Values]) -> None:
@@ -148,18 +148,18 @@ class _Shared(dict[int, Values]):
         return sorted(self._clients.items())
 
 
-def _shared(folder: str) -> _Shared:
+def _read_shared_memory(folder: str) -> _SharedCounters:
     from relay.observability.shared_counters import SHARED_MEMORY_OFF, read_shared_counters
 
     if folder == SHARED_MEMORY_OFF:
-        return _Shared({})
+        return _SharedCounters({})
     try:
-        return _Shared(read_shared_counters(shared_memory=folder))
+        return _SharedCounters(read_shared_counters(shared_memory=folder))
     except ImportError:
-        return _Shared({})
+        return _SharedCounters({})
 
 
-def _asked(url: str, token: str) -> Values | None:
+def _fetch_counters(url: str, token: str) -> Values | None:
     from relay.supervisor.children import get_json
 
     try:
@@ -168,7 +168,7 @@ def _asked(url: str, token: str) -> Values | None:
         return None
 
 
-def _watch(source: _Source, before: dict[str, Values], interval_s: float, *, as_json: bool) -> None:
+def _watch(source: _CounterSource, before: dict[str, Values], interval_s: float, *, as_json: bool) -> None:
     at_s = time.monotonic()
     with updating(screen=not as_json) as show:
         if not as_json:

@@ -8,7 +8,7 @@ import click
 
 __all__ = ["SuggestingGroup"]
 
-_MEANT = {
+_SYNONYMS = {
     "start": "up",
     "stop": "down",
     "upgrade": "restart",
@@ -21,11 +21,11 @@ _MEANT = {
     "ls": "list",
     "remove": "delete",
 }
-"""Words for a command that do not look like its name."""
+"""Synonyms of command names, which a search for similar spellings would not find."""
 
 
 class SuggestingGroup(click.Group):
-    """Click's own suggestions leave out commands that are loaded on demand."""
+    """A command group that suggests a similar name. Click's own suggestions omit lazily loaded commands."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -40,5 +40,5 @@ class SuggestingGroup(click.Group):
 def _suggestion(typed: str, ctx: click.Context, names: list[str]) -> str:
     if typed == "help":
         return f" Did you mean '{ctx.command_path} --help'?"
-    similar = [_MEANT[typed]] if _MEANT.get(typed) in names else get_close_matches(typed, names, n=1)
+    similar = [_SYNONYMS[typed]] if _SYNONYMS.get(typed) in names else get_close_matches(typed, names, n=1)
     return f" Did you mean '{ctx.command_path} {similar[0]}'?" if similar else ""

@@ -28,9 +28,9 @@ __all__ = [
 
 DEFAULT_FOLDER = Path(".data")
 SCOPE_VARIABLE = "MARKET_RELAY_SCOPE"
-"""A command sees the platforms that were started with the same value. Test runs set it to stay apart."""
+"""A command only sees platforms started with the same value of this variable. It isolates test runs."""
 _LOCK_FILE = ("run", "lock")
-_IS_NAMED = "relay.data_folder_is_named"
+_FOLDER_PRINTED_KEY = "relay.data_folder_is_named"
 
 
 class _Settings(Protocol):
@@ -42,10 +42,10 @@ class _Settings(Protocol):
 
 
 def chosen_folder(settings: _Settings, option: Path | None, *, is_quiet: bool = False) -> Path:
-    """Return the absolute data folder of a command, and name it on standard error unless the command line did.
+    """Return a command's absolute data folder, and print it on standard error unless ``--data`` was given.
 
     Args:
-        settings: those of ``relay up``, read with the option.
+        settings: the settings of ``relay up``, with ``option`` applied.
         option: the value of ``--data``.
         is_quiet: the command names the folder in its own output.
 
@@ -56,8 +56,8 @@ def chosen_folder(settings: _Settings, option: Path | None, *, is_quiet: bool = 
         refuse_if_another_runs()
     folder = settings.data_folder.resolve()
     context = click.get_current_context(silent=True)
-    if option is None and not is_quiet and context is not None and not context.meta.get(_IS_NAMED):
-        context.meta[_IS_NAMED] = True
+    if option is None and not is_quiet and context is not None and not context.meta.get(_FOLDER_PRINTED_KEY):
+        context.meta[_FOLDER_PRINTED_KEY] = True
         click.echo(f"data folder: {folder}", err=True)
     return folder
 

@@ -12,7 +12,7 @@ def allow_descriptors(wanted: int) -> int:
     """Raise this process's soft limit of descriptors to ``wanted``, as far as the hard limit allows.
 
     Args:
-        wanted: descriptors.
+        wanted: the number of file descriptors needed.
 
     Returns:
         The limit in force, or ``wanted`` if it is unlimited.

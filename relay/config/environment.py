@@ -31,10 +31,10 @@ class EnvironmentSource(EnvSettingsSource):
         return {name: value for name, value in super()._load_env_vars().items() if name not in files}
 
     def decode_complex_value(self, field_name: str, field: FieldInfo, value: Any) -> Any:
-        """Return the value that a text stands for.
+        """Parse the text of an environment variable into a list or a dictionary.
 
         Raises:
-            SettingsError: says what is expected, by an example.
+            SettingsError: the text cannot be parsed. The message shows a valid example.
         """
         text = str(value).strip()
         is_list = get_origin(field.annotation) in _LISTS

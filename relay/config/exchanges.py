@@ -34,7 +34,7 @@ _EXCHANGES = {
 
 
 class PublicData(NamedTuple):
-    """Hosts that an exchange offers beside its ordinary ones, under terms of their own."""
+    """An exchange's public data hosts, which are separate from its API and have their own terms of use."""
 
     exchange: str
     hosts: str
@@ -51,11 +51,11 @@ PUBLIC_DATA = {
     "okx-archive": PublicData("OKX", "static.okx.com", "https://www.okx.com/help/terms-of-service"),
     "deribit-archive": PublicData("DERIBIT", "history.deribit.com", _DERIBIT_TERMS),
 }
-"""By the name that switches them on in ``ingestor.public_data``."""
+"""The public data hosts, by the name that enables them in ``ingestor.public_data``."""
 SHARED_SEQUENCES = frozenset({"BINANCE"})
-"""Their quotes have every change of the best levels, with the book's sequence number."""
+"""Exchanges whose quotes report every change of the best levels, with the order book's sequence number."""
 RELEASED_PUBLIC_DATA = ("binance.vision",)
-"""What releases up to 0.3.0 used without being asked."""
+"""The public data hosts that releases up to 0.3.0 used by default."""
 
 
 @cache

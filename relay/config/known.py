@@ -26,13 +26,17 @@ APPLICATIONS = {
     "web": "relay_client.web.settings:WebSettings",
     "notify": "relay_client.notify.settings:NotifySettings",
 }
-"""Import paths as text, so that an uninstalled application is still known and no layer is crossed."""
+"""Each application's settings class.
+
+The import paths are strings, so that an uninstalled application is still known and this package imports no higher
+layer.
+"""
 SHARED_VARIABLES = {"RELAY_KEYS": "keys_folder", "RELAY_TRUSTED_NETWORK": "trusted_network"}
 _PREFIX = "RELAY_"
 _OTHER_VARIABLES = frozenset(
     {CONFIG_FILE_VARIABLE, *SHARED_VARIABLES, "RELAY_CACHE", "RELAY_RECORDED_DATA", "RELAY_VERSION"}
 )
-_OF_A_CLUSTER = re.compile(r"RELAY_(SERVICE_(HOST|PORT)|PORT)(_.*)?")
+_KUBERNETES_VARIABLE = re.compile(r"RELAY_(SERVICE_(HOST|PORT)|PORT)(_.*)?")
 """Variables that Kubernetes puts into every container if a service is named relay."""
 
 
@@ -100,4 +104,6 @@ def check_variables(prefix: str, fields: Iterable[str]) -> None:
 
 
 def _is_known(name: str, prefixes: Iterable[str]) -> bool:
-    return name in _OTHER_VARIABLES or name.startswith(tuple(prefixes)) or _OF_A_CLUSTER.fullmatch(name) is not None
+    return (
+        name in _OTHER_VARIABLES or name.startswith(tuple(prefixes)) or _KUBERNETES_VARIABLE.fullmatch(name) is not None
+    )

@@ -14,7 +14,7 @@ __all__ = ["LogClientSettings"]
 
 
 class LogClientSettings(PartSettings):
-    """Settings of every part that connects to the event log."""
+    """Settings of every process that connects to the event log."""
 
     log_security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"] = "PLAINTEXT"
     """Kafka's ``security.protocol``."""
@@ -61,7 +61,7 @@ class LogClientSettings(PartSettings):
                 f'org.apache.kafka.common.security.{module} required username="{user}" password="{password}";'
             )
         if self.log_ca_file:
-            # As text, so that executors on other machines need no copy of the file.
+            # Pass the certificates as text, so that executors on other machines need no copy of the file.
             options |= {"ssl.truststore.type": "PEM", "ssl.truststore.certificates": self.log_ca_file.read_text()}
         if self.log_certificate_file:
             options |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": str(self.log_certificate_file.resolve())}

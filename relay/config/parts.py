@@ -17,7 +17,7 @@ __all__ = ["PartSettings"]
 
 
 class PartSettings(ApplicationSettings):
-    """Where a part finds its keys."""
+    """Settings that tell a server process where its keys are."""
 
     keys_folder: Path | None = None
     """Folder from ``relay keys init``; with it, every port requires keys. ``RELAY_KEYS`` sets it for all processes."""
@@ -32,11 +32,11 @@ class PartSettings(ApplicationSettings):
         return {name: os.environ[one] for one, name in SHARED_VARIABLES.items() if os.environ.get(one)} | values
 
     def own_key_path(self) -> Path | None:
-        """Return where this part's key file is; None without keys."""
+        """Return the path of this process's key file; None without keys."""
         return self.key or (KeysFolder(self.keys_folder).part_key_path(self.application) if self.keys_folder else None)
 
     def own_key(self) -> KeyFile | None:
-        """Read this part's key file; None without keys."""
+        """Read this process's key file; None without keys."""
         return KeyFile.read(path) if (path := self.own_key_path()) else None
 
     def open_keys(self) -> KeysFolder | None:

@@ -1,4 +1,4 @@
-"""The default public data of a folder: none for a new folder, and the earlier default for an older one."""
+"""Which public data hosts a data folder uses by default: none if it is new, else the earlier release's default."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def keep_public_data(folder: Path, names: Iterable[str]) -> None:
 
 
 def inherited_notice(names: Iterable[str], exchanges: Collection[str]) -> str:
-    """Return what to tell a user who has not chosen the names in use; empty if none concerns the exchanges."""
+    """Return a notice about public data hosts inherited from an earlier release; empty if ``exchanges`` use none."""
     return "; ".join(
         f"this folder is from an earlier release and still uses {PUBLIC_DATA[name].hosts}, whose terms are at "
         f"{PUBLIC_DATA[name].terms_url}; set {VARIABLE}={name} to go on without this notice, or {VARIABLE}=[] to use "

@@ -1,4 +1,4 @@
-"""A standing recording in a settings file."""
+"""A recording that is defined in a settings file."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class RecordingSetting(BaseModel, frozen=True, extra="forbid"):
         return self
 
     def message(self) -> Recording:
-        """Return the entry."""
+        """Return the recording as a protobuf message."""
         return Recording(
             name=self.ticker.upper(),
             kinds=[kind_name(word) for word in self.kinds],

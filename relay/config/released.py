@@ -1,4 +1,4 @@
-"""Released names of settings. Each stays a field of its model and always has the value of its current name."""
+"""Former names of renamed settings. Each remains a field of its model, with the same value as the current name."""
 
 from typing import Final
 

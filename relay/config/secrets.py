@@ -53,7 +53,7 @@ def read_secret_files(model: type[BaseSettings], table: dict[str, Any]) -> dict[
 
 
 def remember_secrets(settings: BaseSettings) -> None:
-    """Register the values for masking. Of URLs and property tables, only the secret parts are."""
+    """Register the secret settings for masking. In URLs and property tables, only the secret parts are masked."""
     for path, field in leaf_fields(type(settings)):
         if not is_secret(field):
             continue

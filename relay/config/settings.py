@@ -26,7 +26,7 @@ from relay.errors import SettingsError
 __all__ = ["ApplicationSettings", "load_settings"]
 
 _OFF = "off"
-"""The value of ``shared_memory`` that disables shared memory in every part."""
+"""The value of ``shared_memory`` that disables shared memory in every process."""
 _LOADING: ContextVar[tuple[type | None, Path | None]] = ContextVar("loading", default=(None, None))
 """The model that ``load_settings`` is reading, and its file. pydantic passes no arguments to a model's sources."""
 
@@ -109,7 +109,7 @@ def load_settings(
     try:
         values = model(**given)
     except ValidationError as error:
-        lines = [_wrong(model, found) for found in error.errors(include_url=False)]
+        lines = [_describe_error(model, found) for found in error.errors(include_url=False)]
         # Not chained, because the original error could show a secret.
         raise SettingsError("invalid settings: " + "; ".join(lines)) from None
     except ValueError as error:
@@ -120,7 +120,7 @@ def load_settings(
     return values
 
 
-def _wrong(model: type[ApplicationSettings], error: ErrorDetails) -> str:
+def _describe_error(model: type[ApplicationSettings], error: ErrorDetails) -> str:
     place = [str(part) for part in error["loc"]]
     name = place[0] if place else ""
     field = model.model_fields.get(name)

@@ -1,4 +1,4 @@
-"""Shares a data folder's disk budget out: raw messages give way first, then the log, and the tables never. No I/O."""
+"""Allocates a data folder's disk budget. Raw messages are deleted first, then the log, never the tables. No I/O."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from rich.filesize import decimal
 __all__ = ["Budget", "Segment", "Usage", "segments_to_delete", "share_out"]
 
 _FILLED_SHARE = 0.9
-"""The rest of a budget is for what is written between two measurements, and for compaction."""
+"""The share of the budget to fill. The rest is headroom for compaction and for writes between two measurements."""
 _LOG_KEPT_NS = 300 * 10**9
-"""Clients repair a loss of live data from the log's newest records."""
+"""Log records younger than this are never deleted for space, because clients repair their losses from them."""
 
 
 class Usage(NamedTuple):
@@ -27,12 +27,12 @@ class Usage(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """What a data folder may hold.
+    """A data folder's disk limit, its usage, and the shares of raw messages and the event log.
 
     Attributes:
-        is_set: the limit is the user's; otherwise it follows the free space.
-        raw_bytes_max: None if the user has set their retention.
-        yielding_bytes: of raw messages and the log, as far as they would make way for the tables.
+        is_set: whether the user has set the limit; otherwise it is derived from the free space.
+        raw_bytes_max: the limit for raw messages; None if the user has set their retention.
+        yielding_bytes: bytes of raw messages and of the log that may be deleted to make room for the tables.
     """
 
     limit_bytes: int
@@ -45,7 +45,7 @@ class Budget:
 
     @property
     def warning(self) -> str:
-        """What an operator should be told; empty within the budget."""
+        """The warning for the operator; empty while usage is within the budget."""
         if self.used_bytes <= self.limit_bytes:
             return ""
         budget = f"the disk budget of {decimal(self.limit_bytes)}"
@@ -67,9 +67,9 @@ def share_out(
     """Return the budget of a folder.
 
     Args:
-        wanted_bytes: the user's limit. It counts as far as the disk has the room.
-        floor_bytes: raw messages and the log give way to keep so much of the disk free.
-        holds_raw, holds_log: the user has set that retention.
+        wanted_bytes: the user's limit, which is lowered if the disk has less room.
+        floor_bytes: free disk space to maintain by deleting raw messages and log records.
+        holds_raw, holds_log: whether the user has set a fixed retention for raw messages, or for the log.
     """
     used_bytes = sum(usage)
     target_bytes = used_bytes + free_bytes - floor_bytes
@@ -104,10 +104,10 @@ class Segment(NamedTuple):
 def segments_to_delete(
     segments: Iterable[Segment], stored: Mapping[str, Mapping[int, int]], *, excess_bytes: int, now_ns: int
 ) -> dict[str, dict[int, int]]:
-    """Return, by topic and partition, the offset before which records go, so that the oldest segments are freed.
+    """Return, by topic and partition, the offset before which to delete records to free the oldest segments.
 
     Args:
-        stored: the offsets before which no job needs a record. A topic that it lacks does not give way.
+        stored: the offsets before which no job needs a record. Nothing is deleted from a topic that is not listed.
     """
     offsets: dict[str, dict[int, int]] = {}
     for one in sorted(segments):

@@ -9,8 +9,9 @@ Every limit is a number of steps, and a step is 1/64 of the disk, at most 64 MiB
     2            no log server is started
     1            Kafka is ended
 
-The reserve is four steps, and is given up only below two. So it lets the log, the jobs and a deletion work, but never
-the feeds. Only an operator's command gives it up: whatever has filled the disk would take it too.
+The reserve file takes four steps and is deleted only when fewer than two are free. That frees enough for the log, the
+jobs and a deletion, but not for the feeds. Only an operator's command deletes it, because whatever has filled the disk
+would use up that space too.
 """
 
 from __future__ import annotations
@@ -39,18 +40,18 @@ __all__ = [
 ]
 
 FREE_BY_HAND = "remove other files from that disk first (docs/operations.md#a-full-disk)"
-_STEPS_A_DISK = 64
+_STEPS_PER_DISK = 64
 _STEP_BYTES_MAX = 64 * 2**20
 _STEP_INODES_MAX = 256
 _RESERVE_STEPS = 4
 RESERVE_FILE = "reserve"
-_LOOK_EVERY_S = 0.05
+_CHECK_INTERVAL_S = 0.05
 _FLOOR_SHARE = 0.1
 _FLOOR_BYTES_MAX = 10 * 2**30
 
 
 class SpaceNeed(IntEnum):
-    """The free steps that an activity needs."""
+    """The free disk space that an activity needs, in steps of 1/64 of the disk (at most 64 MiB each)."""
 
     LOG_RUNNING = 1
     LOG_START = 2
@@ -60,22 +61,22 @@ class SpaceNeed(IntEnum):
     NEW_RESERVE = 12
 
     def bytes_on(self, total_bytes: int) -> int:
-        """Return the free bytes that it needs on a disk of this size."""
+        """Return the free bytes that the activity needs on a disk of this size."""
         return self * _step_bytes(total_bytes)
 
 
 class RoomWatch:
-    """:func:`has_room` for a caller that asks with every record."""
+    """Caches :func:`has_room` briefly, for callers that check the disk before every record."""
 
     def __init__(self, folder: Path, need: SpaceNeed) -> None:
         self._folder = folder
         self._need = need
-        self._look_at_s = float("-inf")
+        self._next_check_s = float("-inf")
         self._has_room = True
 
     def __call__(self) -> bool:
-        if (now_s := time.monotonic()) >= self._look_at_s:
-            self._look_at_s = now_s + _LOOK_EVERY_S
+        if (now_s := time.monotonic()) >= self._next_check_s:
+            self._next_check_s = now_s + _CHECK_INTERVAL_S
             self._has_room = has_room(self._folder, self._need)
         return self._has_room
 
@@ -86,25 +87,25 @@ def has_room(folder: Path, need: SpaceNeed) -> bool:
 
 
 def lack_of_room(folder: Path, need: SpaceNeed) -> str:
-    """Return how much room is expected and how much there is; empty if it suffices."""
+    """Return a message with the required and the actual free space; empty if there is enough."""
     free_bytes, total_bytes = _usage(folder)
     needed_bytes = need.bytes_on(total_bytes)
     if free_bytes < needed_bytes:
         return f"expected {decimal(needed_bytes)} free on the disk of {folder}, found {decimal(free_bytes)}"
     free_inodes, total_inodes = _inodes(folder)
-    needed_inodes = need * min(total_inodes // _STEPS_A_DISK, _STEP_INODES_MAX)
+    needed_inodes = need * min(total_inodes // _STEPS_PER_DISK, _STEP_INODES_MAX)
     if free_inodes < needed_inodes:
         return f"expected room for {needed_inodes:,} more files on the disk of {folder}, found {free_inodes:,} inodes"
     return ""
 
 
 def floor_bytes(total_bytes: int) -> int:
-    """Return the free bytes below which raw messages and stored log records give way."""
+    """Return the free bytes below which raw messages and already stored log records are deleted."""
     return max(min(int(total_bytes * _FLOOR_SHARE), _FLOOR_BYTES_MAX), SpaceNeed.NEW_RESERVE.bytes_on(total_bytes))
 
 
 def write_padded(path: Path, text: str, size_bytes: int) -> None:
-    """Replace a file by a text that is padded to a size, so that a full disk has the blocks for every later one.
+    """Write a text file padded to a fixed size, so that it can be rewritten in place when the disk is full.
 
     Raises:
         OSError: the disk is broken, or has been full since the first try.
@@ -124,7 +125,7 @@ def write_padded(path: Path, text: str, size_bytes: int) -> None:
 
 
 def keep_reserve(folder: Path) -> None:
-    """Create the reserve, if it is missing and the feeds would still have room."""
+    """Create the file that reserves emergency disk space, if it is missing and the feeds would still have room."""
     path = folder / RESERVE_FILE
     size_bytes = _RESERVE_STEPS * _step_bytes(_usage(folder)[1])
     with suppress(OSError):
@@ -139,19 +140,19 @@ def keep_reserve(folder: Path) -> None:
 
 
 def give_up_reserve(folder: Path) -> None:
-    """Free the reserve if the disk is full."""
+    """Delete the file that reserves emergency space, if the disk is full."""
     if not has_room(folder, SpaceNeed.LOG_START):
         remove_reserve(folder)
 
 
 def remove_reserve(folder: Path) -> None:
-    """Free the reserve."""
+    """Delete the file that reserves emergency space."""
     with suppress(OSError):
         (folder / RESERVE_FILE).unlink()
 
 
 def _step_bytes(total_bytes: int) -> int:
-    return min(total_bytes // _STEPS_A_DISK, _STEP_BYTES_MAX)
+    return min(total_bytes // _STEPS_PER_DISK, _STEP_BYTES_MAX)
 
 
 def _usage(folder: Path) -> tuple[int, int]:

@@ -42,7 +42,7 @@ MAKE_ROOM = (
 )
 SAMPLE_EVERY_S = 3_600
 _WINDOW_S = 7 * DAY_SECONDS
-"""Long enough to even out compaction and the log's retention, which free space in steps."""
+"""The window for estimating growth: long enough to even out compaction and log retention, which free space in steps."""
 _WARN_DAYS = 14
 _WARN_SHARE = 0.1
 _BUDGET_FILE = Path("run", "budget.json")
@@ -59,11 +59,11 @@ class _Sample(NamedTuple):
 class DiskState:
     """The disk of a data folder.
 
-    Growth counts whatever fills it, except what the budget would delete again. It is None before an hour has been
-    observed. Only a running ``relay up`` has a budget.
+    Growth includes everything that fills the disk, except data that the budget would delete again. It is None before an
+    hour has been observed. Only a running ``relay up`` has a budget.
 
     Attributes:
-        other_bytes_per_day: at least so much of the growth lies outside the data folder.
+        other_bytes_per_day: a lower bound on the growth outside the data folder.
     """
 
     free_bytes: int
@@ -91,17 +91,17 @@ class DiskState:
 
     @property
     def room_bytes(self) -> int:
-        """What the tables can still take: the free space, and what would give way."""
+        """The bytes available to the tables: free space, plus raw messages and log records that may be deleted."""
         return _room_bytes(self.free_bytes, self.budget)
 
     @property
     def is_full(self) -> bool:
-        """Whether the ingestors have stopped writing."""
+        """Whether the disk is so full that the ingestors stop writing."""
         return self.free_bytes < SpaceNeed.FEEDS.bytes_on(self.total_bytes)
 
     @property
     def warning(self) -> str:
-        """What an operator should be told; empty while there is room."""
+        """The warning for the operator; empty while the disk has room."""
         if self.is_full:
             needed = decimal(SpaceNeed.FEEDS.bytes_on(self.total_bytes))
             return f"the disk is full ({self}), so nothing new is stored until {needed} are free; {MAKE_ROOM}"
@@ -143,10 +143,10 @@ def disk_state(folder: Path, now_s: float) -> DiskState:
 
 
 def note_free_space(folder: Path, now_s: float, sizes: Mapping[str, int]) -> None:
-    """Add a sample, with the sizes of the subfolders. On a full disk there is none."""
+    """Save a sample of the free space and the subfolders' sizes. Nothing is saved if the disk is full."""
     with suppress(OSError):
         room_bytes = _room_bytes(shutil.disk_usage(folder).free, read_budget(folder))
-        # A sample without sizes is of a release that had no budget, and counted the room differently.
+        # Drop samples without sizes: they come from an earlier release, which computed the room differently.
         earlier = [one for one in _samples(folder, now_s) if one.sizes]
         unfinished = _path(folder).with_suffix(".new")
         unfinished.write_text(json.dumps([*earlier, _Sample(now_s, room_bytes, dict(sizes))]))
@@ -157,7 +157,7 @@ def read_budget(folder: Path) -> Budget | None:
     """Return the budget that a data folder's supervisor has published; None if there is none."""
     try:
         found = json.loads((folder / _BUDGET_FILE).read_text())
-        # After `relay restart` the supervisor can be of another release than the parts.
+        # Read only known fields: after `relay restart`, the supervisor may run another release than this process.
         return Budget(**{field.name: found[field.name] for field in fields(Budget)})
     except (OSError, ValueError, KeyError, TypeError):
         return None
@@ -173,13 +173,13 @@ def write_budget(folder: Path, budget: Budget) -> None:
 
 
 def remove_budget(folder: Path) -> None:
-    """Withdraw a budget that nobody keeps current any more."""
+    """Delete the budget file, once the supervisor no longer updates it."""
     with suppress(OSError):
         (folder / _BUDGET_FILE).unlink()
 
 
 def folder_sizes(folder: Path, lake_bytes: int = 0) -> dict[str, int]:
-    """Return the bytes that each subfolder occupies, largest first. With ``lake_bytes``, that one is not listed."""
+    """Return each subfolder's size in bytes, largest first. Passing ``lake_bytes`` saves scanning ``lake``."""
     sizes = {}
     for path in filter(Path.is_dir, folder.iterdir()):
         sizes[path.name] = lake_bytes if path.name == "lake" and lake_bytes else occupied_bytes(path)
@@ -198,7 +198,7 @@ def folder_growth(folder: Path, sizes: Mapping[str, int], now_s: float) -> dict[
 def occupied_bytes(folder: Path) -> int:
     """Return the bytes of all files below a folder; 0 if it does not exist."""
     total = 0
-    # Files come and go meanwhile. Blocks are counted, because Kafka's index files are sparse.
+    # Files may be deleted during the scan. Blocks are counted, because Kafka's index files are sparse.
     with suppress(OSError), os.scandir(folder) as entries:
         for entry in entries:
             with suppress(OSError):
@@ -208,7 +208,10 @@ def occupied_bytes(folder: Path) -> int:
 
 
 def _own_bytes_per_day(before: _Sample, budget: Budget, now_s: float) -> int:
-    """Return the data folder's growth, or that of its tables while raw messages and the log give way to them."""
+    """Return the daily growth of the data folder, or of its tables alone if that is larger.
+
+    The tables grow faster than the folder while raw messages and log records are deleted to make room.
+    """
     folder_bytes = budget.used_bytes - sum(before.sizes.values())
     tables_bytes = budget.tables_bytes - before.sizes.get("lake", 0)
     return round(max(0, folder_bytes, tables_bytes) * DAY_SECONDS / (now_s - before.at_s))

@@ -1,4 +1,4 @@
-"""The durable event log behind a port. Only this package uses the Kafka client."""
+"""The durable event log's interface and implementations. Only this package uses the Kafka client."""
 
 from relay.eventlog.port import (
     BOOK_TOPICS,

@@ -14,8 +14,8 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["append_acknowledged", "offsets_since", "read_range"]
 
 _READ_RECORDS = 5_000
-_ACKNOWLEDGED_S = 30.0
-_CALLBACKS_S = 5.0
+_ACK_TIMEOUT_S = 30.0
+_CALLBACK_TIMEOUT_S = 5.0
 
 
 def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Mapping[int, int]) -> Iterator[LogRecord]:
@@ -32,7 +32,7 @@ def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Ma
     """
     oldest = log.start_offsets(topic)
     parts = [
-        _timed(_read_partition(log, topic, p, start=max(starts.get(p, 0), oldest[p]), end=end))
+        _with_ascending_times(_read_partition(log, topic, p, start=max(starts.get(p, 0), oldest[p]), end=end))
         for p, end in ends.items()
     ]
     return (record for _, record in heapq.merge(*parts, key=itemgetter(0)))
@@ -52,7 +52,7 @@ def _read_partition(log: EventLog, topic: str, partition: int, *, start: int, en
         start = records[-1].position.offset + 1
 
 
-def _timed(records: Iterable[LogRecord]) -> Iterator[tuple[int, LogRecord]]:
+def _with_ascending_times(records: Iterable[LogRecord]) -> Iterator[tuple[int, LogRecord]]:
     """Yield records with the running maximum of their times, so that a clock set back does not reorder them."""
     time_ns = 0
     for record in records:
@@ -69,16 +69,16 @@ def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes
     """Append records (key, value) and wait until the log has acknowledged all.
 
     Args:
-        records: those of one key stay in order.
-        what: names them in the error.
+        records: key and value pairs. Records with the same key stay in order.
+        what: a description of the records for the error message.
 
     Raises:
-        RetryableError: the log does not take them all; some may be there.
+        RetryableError: not all records were acknowledged; some may have been appended.
     """
     waiting = list(records)
     if not waiting:
         return
-    # One event for all: a future for each costs more than the record.
+    # All records share one event, because a future for each would cost more than appending the record.
     left = len(waiting)
     is_over = threading.Event()
     lock = threading.Lock()
@@ -96,8 +96,8 @@ def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes
     for key, value in waiting:
         log.append_then(topic, key=key, value=value, done=done)
     # The last acknowledgements may have left the queue before their callbacks have run.
-    queued = log.flush(_ACKNOWLEDGED_S)
-    if queued or not is_over.wait(_CALLBACKS_S):
+    queued = log.flush(_ACK_TIMEOUT_S)
+    if queued or not is_over.wait(_CALLBACK_TIMEOUT_S):
         raise RetryableError(f"the log has not acknowledged {queued or left} {what}", code=ErrorCode.UNAVAILABLE)
     if refused:
         raise refused[0]

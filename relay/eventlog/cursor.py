@@ -1,7 +1,7 @@
 """A reader's offsets in a topic, in a form that reveals when the log has lost its tail.
 
 After a power cut or a restore, a broker assigns the lost offsets again under the same topic id, and may be past the
-reader's offsets before the reader returns. The new records give themselves away by their append times.
+reader's offsets before the reader returns. The new records are recognized by their later append times.
 """
 
 from __future__ import annotations

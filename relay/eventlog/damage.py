@@ -12,7 +12,7 @@ _LOG = logging.getLogger(__name__)
 
 
 def is_damage(message: Message) -> bool:
-    """Return whether a message stands for a damaged batch, and log it if so."""
+    """Return whether a message reports a damaged batch, and log it if so."""
     error = message.error()
     if error is None or error.code() != KafkaError._BAD_MSG or (message.offset() or 0) < 0:
         return False
@@ -30,7 +30,8 @@ def step_over(consumer: Consumer, damage: Message, reached: int) -> int:
     """
     offset = max(reached, damage.offset() or 0) + 1
     place = TopicPartition(damage.topic() or "", damage.partition() or 0, offset)
-    # Not a seek, which is refused once the misread rest of the answer has stopped the partition's fetcher.
+    # Reassign the partition instead of seeking. A seek fails once the damaged response has stopped the partition's
+    # fetcher.
     consumer.incremental_unassign([place])
     consumer.incremental_assign([place])
     return offset

@@ -39,7 +39,7 @@ _LOG.addFilter(RepeatFilter())
 _ADMIN_TIMEOUT_S = 10.0
 _READ_TIMEOUT_S = 10.0
 _PREPARE_TIMEOUT_S = 2.0
-"""Short, because the caller retries and its process cannot exit during the call."""
+"""The timeout for loading a topic's metadata. It is short, because the caller retries and cannot exit meanwhile."""
 _STALE_EPOCH = (KafkaError.FENCED_LEADER_EPOCH, KafkaError.UNKNOWN_LEADER_EPOCH)
 _NO_LEADER_YET = (
     KafkaError.NOT_LEADER_FOR_PARTITION,
@@ -54,10 +54,11 @@ class KafkaEventLog:
     Args:
         bootstrap_servers: ``host:port[,host:port]``.
         client_id: shown in the broker's logs.
-        buffer_bytes_max: bound of what waits for acknowledgement; over it ``append`` refuses.
+        buffer_bytes_max: the limit on unacknowledged bytes, above which ``append`` refuses.
         options: further librdkafka options for every connection, such as SASL and TLS.
         linger_ms: how long a record waits for others to share its request.
-        held_topics: those that this process stores. The broker keeps their records until :meth:`trim` deletes them.
+        held_topics: topics that this process stores in tables. The broker keeps their records until :meth:`trim`
+            deletes them.
         disk: a folder on the log's disk. While that is nearly full, ``append`` refuses.
     """
 
@@ -90,12 +91,12 @@ class KafkaEventLog:
             | {
                 "enable.idempotence": True,
                 "acks": "all",
-                # A broker takes any first sequence number (KAFKA-15591). If it refused a first batch and took the next
-                # one in flight, librdkafka would report both as stored.
+                # One batch in flight, because a broker accepts any first sequence number (KAFKA-15591). If it refused
+                # the first batch and accepted the next, librdkafka would report both as stored.
                 "max.in.flight": 1,
                 # Records wait for the log indefinitely; the caller decides when to give up.
                 "message.timeout.ms": 0,
-                # A few milliseconds together make one request of many records: less work for us and for the broker.
+                # A short wait batches many records into one request, which saves work here and in the broker.
                 "linger.ms": linger_ms,
                 "compression.type": "lz4",
                 "message.max.bytes": RECORD_BYTES_MAX,
@@ -117,7 +118,7 @@ class KafkaEventLog:
         wanted = []
         for spec in topics:
             found = existing.get(spec.name)
-            # It may have grown since it was last asked for.
+            # Drop the cached partition count, because partitions may have been added.
             self._partitions.pop(spec.name, None)
             if found is None:
                 config = {
@@ -158,10 +159,11 @@ class KafkaEventLog:
                 time.sleep(0.02)
 
     def trim(self, topic: str, stored: Callable[[], Mapping[int, int]], *, now_ns: int) -> int:
-        """Delete the records of a held topic that are both stored and past its retention; return how many.
+        """Delete the records that are both stored in tables and past the topic's retention; return how many.
 
         Args:
-            stored: returns, by partition, the offset before which every record is stored. Called only if one is old.
+            stored: returns, by partition, the offset before which every record is stored. Called only if some record
+                has expired.
 
         Raises:
             RetryableError: the log refuses, or does not answer.
@@ -171,10 +173,10 @@ class KafkaEventLog:
             found_ms = read_retention(admin, [topic], timeout_s=_ADMIN_TIMEOUT_S)[topic]
             keep_ms = wanted_ms(found_ms)
             if keep_ms == found_ms:
-                # The topic is not held, as after a change with the broker's own tools.
+                # The broker deletes by age again, as after a change with its own tools. Suspend that once more.
                 update_retention(admin, [TopicSpec(topic, 0, keep_ms)], held=[topic], timeout_s=_ADMIN_TIMEOUT_S)
                 return 0
-            # The ends come first: a record that is appended in between is young.
+            # Read the end offsets first, so that a record appended between the two calls is not treated as expired.
             expired = dict(enumerate(self.end_offsets(topic)))
             expired.update(self.offsets_at(topic, now_ns - keep_ms * 1_000_000))
             starts = self.start_offsets(topic)
@@ -295,7 +297,7 @@ class KafkaEventLog:
     def identity(self, topic: str) -> LogIdentity:
         admin = self._admin_client()
         try:
-            # Not describe_cluster: librdkafka aborts the process when a fenced broker lists no broker.
+            # Avoid describe_cluster: librdkafka aborts the process when a fenced broker returns an empty broker list.
             cluster = admin.list_topics(topic, timeout=_ADMIN_TIMEOUT_S)
             described = admin.describe_topics(TopicCollection([topic]), request_timeout=_ADMIN_TIMEOUT_S)
             found = described[topic].result()
@@ -319,7 +321,7 @@ class KafkaEventLog:
     def _list_offsets(self, topic: str, time_ms: int, *, is_retry: bool = False) -> list[int]:
         """Return each partition's offset at a time, in one request.
 
-        Kafka's earliest and latest markers count as times.
+        ``time_ms`` may also be ``OFFSET_BEGINNING`` or ``OFFSET_END``.
         """
         partitions = range(self._partition_count(topic))
         with self._bounds_lock:
@@ -329,7 +331,8 @@ class KafkaEventLog:
         try:
             return _offsets(consumer, topic, partitions, time_ms)
         except KafkaException as error:
-            # A consumer can keep wrong metadata for good: after a broker's restart, a topic's recreation or a pause.
+            # Discard the consumer: its metadata can stay stale after a broker's restart, a topic's recreation or a
+            # pause.
             self._bounds_consumer = None
             if error.args[0].code() in _STALE_EPOCH and not is_retry:
                 return self._list_offsets(topic, time_ms, is_retry=True)
@@ -370,7 +373,7 @@ class KafkaEventLog:
         consumer.assign([place])
         records: list[LogRecord] = []
         deadline = time.monotonic() + _READ_TIMEOUT_S
-        # The position, not the last message, says where the end is: transaction markers take offsets too.
+        # Detect the end by the consumer's position, not the last message: transaction markers occupy offsets too.
         while len(records) < limit and _position(consumer, place) < end:
             for message in consumer.consume(min(limit, 1_000), timeout=0.1):
                 if message.error() is not None:

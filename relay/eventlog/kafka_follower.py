@@ -19,15 +19,15 @@ CONSUMER_CONFIG = {
     "group.id": "unused",
     "enable.auto.commit": False,
     "isolation.level": "read_committed",
-    # Off by default, which would turn a flipped bit into another price.
+    # CRC checks are off by default, so a flipped bit could change a price unnoticed.
     "check.crcs": True,
     # Records that retention removes during a read are an error: the caller decides where to continue.
     "auto.offset.reset": "error",
 }
 _ANSWER_S = 5.0
-_TURN_S = 0.1
-_TURN_MESSAGES = 1_000
-_AHEAD = {
+_POLL_TIMEOUT_S = 0.1
+_POLL_MESSAGES_MAX = 1_000
+_READ_AHEAD_CONFIG = {
     "fetch.message.max.bytes": 1024 * 1024,
     "queued.max.messages.kbytes": 16 * 1024,
     "queued.min.messages": 30_000,
@@ -39,7 +39,7 @@ _AHEAD = {
 _AHEAD_MAX = 100_000
 """The most records kept from beyond the end offsets, which pile up while another partition does not answer."""
 
-_Place = tuple[str, int]
+_PartitionKey = tuple[str, int]
 
 
 class KafkaFollower:
@@ -51,10 +51,12 @@ class KafkaFollower:
     """
 
     def __init__(self, connection: Mapping[str, Any], starts: Mapping[str, Mapping[int, int]]) -> None:
-        self._consumer = Consumer({**connection, **CONSUMER_CONFIG, **_AHEAD})
-        self._reached: dict[_Place, int] = {(t, p): o for t, offsets in starts.items() for p, o in offsets.items()}
+        self._consumer = Consumer({**connection, **CONSUMER_CONFIG, **_READ_AHEAD_CONFIG})
+        self._next_offsets: dict[_PartitionKey, int] = {
+            (t, p): o for t, offsets in starts.items() for p, o in offsets.items()
+        }
         self._ahead: list[Message] = []
-        self._consumer.assign([TopicPartition(topic, p, offset) for (topic, p), offset in self._reached.items()])
+        self._consumer.assign([TopicPartition(topic, p, offset) for (topic, p), offset in self._next_offsets.items()])
 
     def take(self, ends: Mapping[str, Mapping[int, int]]) -> LogColumns:
         wanted = {(topic, p): end for topic, offsets in ends.items() for p, end in offsets.items()}
@@ -62,23 +64,23 @@ class KafkaFollower:
         before = self._ahead
         self._ahead = []
         try:
-            self._sort(before, wanted, found)
+            self._collect_until_ends(before, wanted, found)
         except KafkaException as error:
             raise RetryableError(f"following the log: {error}", code=ErrorCode.UNAVAILABLE) from error
         deadline = time.monotonic() + _ANSWER_S
-        while left := self._left(wanted):
+        while left := self._remaining_counts(wanted):
             try:
-                messages = self._consumer.consume(min(sum(left.values()), _TURN_MESSAGES), timeout=_TURN_S)
-                self._sort(messages, wanted, found)
+                messages = self._consumer.consume(min(sum(left.values()), _POLL_MESSAGES_MAX), timeout=_POLL_TIMEOUT_S)
+                self._collect_until_ends(messages, wanted, found)
                 if not messages:
-                    self._pass_markers(left)
+                    self._skip_transaction_markers(left)
             except KafkaException as error:
                 raise RetryableError(f"following the log: {error}", code=ErrorCode.UNAVAILABLE) from error
             if len(self._ahead) > _AHEAD_MAX:
                 text = f"following the log: {len(self._ahead)} records lie ahead and {sum(left.values())} are missing"
                 raise RetryableError(text, code=ErrorCode.UNAVAILABLE)
             # Records beyond the end offsets are no progress: they keep coming while other partitions are written to.
-            if self._left(wanted) != left:
+            if self._remaining_counts(wanted) != left:
                 deadline = time.monotonic() + _ANSWER_S
             elif time.monotonic() > deadline:
                 text = f"following the log: no answer within {_ANSWER_S:.0f} s, {sum(left.values())} records missing"
@@ -93,12 +95,16 @@ class KafkaFollower:
     def close(self) -> None:
         self._consumer.close()
 
-    def _left(self, wanted: Mapping[_Place, int]) -> dict[_Place, int]:
-        return {place: end - self._reached[place] for place, end in wanted.items() if end > self._reached[place]}
+    def _remaining_counts(self, wanted: Mapping[_PartitionKey, int]) -> dict[_PartitionKey, int]:
+        return {
+            place: end - self._next_offsets[place] for place, end in wanted.items() if end > self._next_offsets[place]
+        }
 
-    def _sort(self, messages: Iterable[Message], wanted: Mapping[_Place, int], found: LogColumns) -> None:
+    def _collect_until_ends(
+        self, messages: Iterable[Message], wanted: Mapping[_PartitionKey, int], found: LogColumns
+    ) -> None:
         """Collect the records before the ends, and keep the others for the next call."""
-        damaged: dict[_Place, Message] = {}
+        damaged: dict[_PartitionKey, Message] = {}
         for message in messages:
             topic = message.topic() or ""
             partition = message.partition() or 0
@@ -113,9 +119,9 @@ class KafkaFollower:
                 continue
             if offset >= wanted[place]:
                 self._ahead.append(message)
-                self._reached[place] = max(self._reached[place], wanted[place])
+                self._next_offsets[place] = max(self._next_offsets[place], wanted[place])
                 continue
-            self._reached[place] = max(self._reached[place], offset + 1)
+            self._next_offsets[place] = max(self._next_offsets[place], offset + 1)
             found.topics.append(topic)
             found.partitions.append(partition)
             found.offsets.append(offset)
@@ -123,12 +129,12 @@ class KafkaFollower:
             found.keys.append(message.key())
             found.values.append(message.value())
         for place, message in damaged.items():
-            self._reached[place] = step_over(self._consumer, message, self._reached[place])
+            self._next_offsets[place] = step_over(self._consumer, message, self._next_offsets[place])
 
-    def _pass_markers(self, places: Iterable[_Place]) -> None:
+    def _skip_transaction_markers(self, places: Iterable[_PartitionKey]) -> None:
         """Advance past offsets that hold no record, such as transaction markers, using the consumer's position."""
         for reported in self._consumer.position([TopicPartition(*place) for place in places]):
             if reported.error is not None and reported.error.code() != KafkaError.NO_ERROR:
                 raise KafkaException(reported.error)
             place = (reported.topic, reported.partition)
-            self._reached[place] = max(self._reached[place], reported.offset)
+            self._next_offsets[place] = max(self._next_offsets[place], reported.offset)

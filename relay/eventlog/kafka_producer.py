@@ -33,7 +33,7 @@ _PRODUCER_ERRORS = (
 )
 """Delivery errors that are the producer's fault, not the record's."""
 _NO_TOPIC = (
-    # For what was queued when the topic came back with another id.
+    # Reported for records that were queued when the topic was recreated with another id.
     KafkaError._DESTROY,
     KafkaError._UNKNOWN_TOPIC,
     KafkaError._UNKNOWN_PARTITION,
@@ -63,7 +63,7 @@ class RecoveringProducer:
             BufferError: the queue is full, or the producer is being replaced.
             KafkaException: the record is refused.
         """
-        # Asked before the lock too, which a replacement holds while it sends everything again.
+        # Check before locking too, because the lock is held while a replacement producer resends all records.
         if self._failure is not None:
             raise BufferError
         with self._lock:
@@ -78,7 +78,7 @@ class RecoveringProducer:
                 if isinstance(error, KafkaException) and error.args[0].code() == KafkaError._FATAL:
                     raise BufferError from error
                 if isinstance(error, KafkaException) and error.args[0].code() in _NO_TOPIC:
-                    # This producer would not ask for the topic again for minutes.
+                    # Replace the producer, because it would not refresh the topic's metadata for minutes.
                     self._fail(self.client, error)
                     raise BufferError from error
                 raise

@@ -1,4 +1,4 @@
-"""In-memory twin of the event log, for tests of its users and for the conformance suite."""
+"""An in-memory event log, for tests and for the conformance suite."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class MemoryEventLog:
                     )
 
     def grow(self, topic: str, partitions: int) -> None:
-        """Give a topic more partitions, as its operator may; keys move."""
+        """Add partitions to a topic, as an operator may. Keys then map to other partitions."""
         with self._lock:
             self._topics[topic] += [[] for _ in range(partitions - len(self._topics[topic]))]
 

@@ -1,4 +1,4 @@
-"""The event log's port: append, flush, read, identity. Kafka stands behind it, and an in-memory twin for tests."""
+"""The event log's interface: append, flush, read, identity. It is implemented on Kafka, and in memory for tests."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ __all__ = [
 ]
 
 RECORD_BYTES_MAX = 1_000_000
-"""A record of more bytes, key and value, is refused: the log's batches are bounded."""
+"""The maximum size of a record's key plus value, because the log limits the size of a batch."""
 HELD_MS = 10**15
 """Added to the ``retention.ms`` of a topic whose records a job deletes itself, once it has stored them."""
 HISTORY_TOPIC = "market-ohlc"
@@ -46,7 +46,7 @@ TICK_TOPIC = TICK.log_topic
 BOOK_TOPICS = BOOK.log_topic, QUOTE.log_topic
 """Books, and quotes with the data of contracts, key = ticker. They are far larger than trades."""
 PAST_TOPIC = "market-past"
-"""PastRows, key = ticker. Not the topic of ticks, so that a large fetch delays neither bars nor triggers."""
+"""PastRows, key = ticker. It is separate from live ticks, so that a large fetch delays neither bars nor triggers."""
 TICKER_STATS_TOPIC = "market-ticker"
 CONTROL_TOPIC = "market-control"
 """DataRequest: which periods of a ticker's bars are wanted, key = ticker; republished while they are.
@@ -63,7 +63,8 @@ class TopicSpec:
         name: topic name, prefix included.
         partitions: count at creation; the key decides the partition, so keys move when a topic grows.
         retention_ms: how long records are kept; -1 forever.
-        updates_retention: an existing topic gets it too. Otherwise what an operator has set on the broker stays.
+        updates_retention: whether to apply ``retention_ms`` to an existing topic too. Otherwise the broker's setting is
+            kept.
     """
 
     name: str
@@ -119,17 +120,17 @@ class LogFollower(Protocol):
     """Reads some topics continuously; used by one thread at a time."""
 
     def take(self, ends: Mapping[str, Mapping[int, int]]) -> LogColumns:
-        """Return all records from the ends of the previous call up to these.
+        """Return all records from the previous call's end offsets up to ``ends``.
 
         Args:
-            ends: by topic and partition, the offset after the last record that is wanted; of all that are followed.
+            ends: the exclusive end offset of every followed partition, by topic and partition.
 
         Raises:
             RetryableError: the log is unavailable or has removed a record; the follower must be closed.
         """
 
     def has_news(self, timeout_s: float) -> bool:
-        """Return whether a record or an error waits for :meth:`take`. May wait this long, and asks the log nothing."""
+        """Wait up to ``timeout_s`` for a record or an error; return whether one is pending. Sends no request."""
 
     def close(self) -> None:
         """Close the connection."""
@@ -166,7 +167,7 @@ class EventLog(Protocol):
     def append_then(
         self, topic: str, *, key: bytes, value: bytes, done: Callable[[BaseException | None], None]
     ) -> None:
-        """Like :meth:`append`, for thousands of records a second: ``done`` is called instead of ending a future.
+        """Like :meth:`append`, but cheaper at high rates: calls ``done`` instead of resolving a future.
 
         Args:
             topic, key, value: as for :meth:`append`.
@@ -204,7 +205,7 @@ class EventLog(Protocol):
 
         Args:
             starts: first offset by topic and partition.
-            is_patient: records may come half a second late, which takes far fewer requests.
+            is_patient: allow records to arrive up to half a second late, which needs far fewer requests.
         """
 
     def start_offsets(self, topic: str) -> Sequence[int]:

@@ -1,4 +1,4 @@
-"""The retention of topics, and how a job holds it back for the records that it has yet to store.
+"""Topic retention, and how a job keeps the broker from deleting records that it has not stored yet.
 
 A broker deletes by age alone. So a job that stores a topic *holds* it: it adds ``HELD_MS`` to the topic's
 ``retention.ms``, and deletes the records itself. The wanted retention stays readable in the sum, whoever has set it.
@@ -16,7 +16,7 @@ from relay.eventlog.port import HELD_MS, TopicSpec, is_held
 
 __all__ = ["read_retention", "retention_config", "update_retention", "wanted_ms"]
 
-_SEGMENTS_A_RETENTION = 7
+_SEGMENTS_PER_RETENTION = 7
 _SEGMENT_MS_MIN = 600_000
 _LOG = structlog.get_logger(__name__)
 
@@ -31,7 +31,7 @@ def retention_config(keep_ms: int, *, holds: bool) -> dict[str, str]:
     if not (holds and 0 <= keep_ms < HELD_MS):
         return {"retention.ms": str(keep_ms)}
     # Deleting records frees only closed segments.
-    segment_ms = max(keep_ms // _SEGMENTS_A_RETENTION, _SEGMENT_MS_MIN)
+    segment_ms = max(keep_ms // _SEGMENTS_PER_RETENTION, _SEGMENT_MS_MIN)
     return {"retention.ms": str(HELD_MS + keep_ms), "segment.ms": str(segment_ms)}
 
 
@@ -49,7 +49,10 @@ def read_retention(admin: AdminClient, names: Sequence[str], *, timeout_s: float
 def update_retention(
     admin: AdminClient, topics: Sequence[TopicSpec], *, held: Collection[str], timeout_s: float
 ) -> None:
-    """Apply the retention that was set, and hold topics. A refusal is logged, because the jobs work without it."""
+    """Apply the configured retention, and suspend the broker's deletion by age for the topics in ``held``.
+
+    A refusal is only logged, because the jobs work without these changes.
+    """
     concerned = {topic.name: topic for topic in topics if topic.updates_retention or topic.name in held}
     if not concerned:
         return
@@ -58,10 +61,10 @@ def update_retention(
         for name, found_ms in read_retention(admin, list(concerned), timeout_s=timeout_s).items():
             topic = concerned[name]
             keep_ms = topic.retention_ms if topic.updates_retention else wanted_ms(found_ms)
-            # A job of another process may hold it.
+            # Keep the broker's deletion suspended if it is already: a job in another process may rely on that.
             config = retention_config(keep_ms, holds=name in held or is_held(found_ms))
             if config["retention.ms"] != str(found_ms):
-                changes.append(_change(name, config))
+                changes.append(_config_change(name, config))
         if changes:
             for done in admin.incremental_alter_configs(changes, request_timeout=timeout_s).values():
                 done.result()
@@ -70,6 +73,6 @@ def update_retention(
         _LOG.error("retention_not_set", topics=sorted(concerned), error=f"{error.args[0].str()}; {advice}")
 
 
-def _change(name: str, config: Mapping[str, str]) -> ConfigResource:
+def _config_change(name: str, config: Mapping[str, str]) -> ConfigResource:
     entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in config.items()]
     return ConfigResource(ResourceType.TOPIC, name, incremental_configs=entries)

@@ -16,7 +16,7 @@ def closed_segments(folder: Path, topics: Collection[str]) -> Iterator[Segment]:
     """Yield all but the newest segment of each partition: ``TOPIC-PARTITION/FIRST_OFFSET.log``.
 
     Args:
-        folder: holds the partitions, itself or in ``data``.
+        folder: contains the partition folders, directly or under ``data``.
     """
     for place in (*folder.glob("*-*"), *folder.glob("data/*-*")):
         topic, _, partition = place.name.rpartition("-")

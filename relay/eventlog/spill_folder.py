@@ -7,8 +7,8 @@ from pathlib import Path
 __all__ = ["SEGMENT_SUFFIX", "give_segments", "given_segments"]
 
 SEGMENT_SUFFIX = ".spill"
-_GIVEN = "adopted"
-"""Only a spill's owner numbers its segments, so others put theirs into this subfolder."""
+_ADOPTED_FOLDER = "adopted"
+"""The subfolder for segments from other spills. They wait there because only a spill's owner numbers its segments."""
 
 
 def give_segments(source: Path, target: Path) -> None:
@@ -18,12 +18,12 @@ def give_segments(source: Path, target: Path) -> None:
         OSError: the disk refuses. What was not moved stays.
     """
     for segment in sorted(source.glob(f"*{SEGMENT_SUFFIX}")):
-        inbox = target / _GIVEN
+        inbox = target / _ADOPTED_FOLDER
         inbox.mkdir(parents=True, exist_ok=True)
-        # A spill's numbers begin again when it is empty, but no two files have one inode.
+        # The inode makes the name unique, because segment numbers restart whenever a spill is empty.
         segment.rename(inbox / f"{source.name}-{segment.stem}-{segment.stat().st_ino}{SEGMENT_SUFFIX}")
 
 
 def given_segments(folder: Path) -> list[Path]:
     """Return the segments that were given to a spill, those of one source in their order."""
-    return sorted((folder / _GIVEN).glob(f"*{SEGMENT_SUFFIX}"))
+    return sorted((folder / _ADOPTED_FOLDER).glob(f"*{SEGMENT_SUFFIX}"))

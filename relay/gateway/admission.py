@@ -26,7 +26,7 @@ from relay.transport.connections import AcceptedConnection
 __all__ = ["Admission", "port_rules"]
 
 _CHEAP_TYPES = (bytes([MessageType.PROBE]), bytes([MessageType.SYMBOL_QUERY]))
-"""These may cost less than a whole request."""
+"""Message types that may cost less than a whole request under the rate limit."""
 Handler = Callable[[list[bytes]], Iterable[Command]]
 
 
@@ -41,7 +41,7 @@ def port_rules(settings: GatewaySettings) -> tuple[PortRules, PortRules, PortRul
 
 
 class Admission:
-    """Receives one message for each of the given turns, and passes on what its senders may do."""
+    """Receives client and ingestor messages, and passes on only those that the sender is authorized to send."""
 
     def __init__(self, authenticator: Authenticator, engine: GatewayEngine, counters: Counters) -> None:
         self._authenticator = authenticator
@@ -55,13 +55,13 @@ class Admission:
         self._table: AccessTable | None = None
 
     def release_closed(self) -> list[Command]:
-        """Release what closed connections held."""
+        """Release the subscriptions of closed connections."""
         for connection in [one for one in self._subscribers if not one.is_open]:
             self._subscribers.pop(connection).close()
         return self._holders.take_changes()
 
     def checks_ingestors(self) -> bool:
-        """Return whether an ingestor has a ticker list."""
+        """Return whether any ingestor is restricted to a ticker list, so that its messages must be checked."""
         if (table := self._authenticator.table) is not self._table:
             self._table = table
             self._checks_ingestors = any(Role.INGEST in u.roles and "*" not in u.tickers for u in table.users.values())
@@ -109,7 +109,8 @@ class Admission:
                 yield from handle(frames)
             if self._is_misaligned and not xpub.poll(0):
                 self._is_misaligned = False
-                # Only now: a canary mark that is repeated at once would keep the queue from ever emptying.
+                # Request the canary's marker only once the queue is empty; repeating it at once would keep the queue
+                # from emptying.
                 canary.ask()
 
     def ticks(self, fast_path: Socket, messages_max: int) -> Iterator[list[bytes]]:
@@ -142,7 +143,7 @@ class Admission:
     ) -> Iterator[Command]:
         if connection not in self._subscribers:
             yield from self.release_closed()
-            # The web server subscribes for many users at once.
+            # A proxy such as the web server subscribes for many users, so its subscriptions get no user tag.
             mark = "" if Role.PROXY in caller.user.roles else caller.user.mark
             holds = partial(self._holders.count, mark)
             self._subscribers[connection] = Subscriber(self._tickers[caller.user.mark], holds)
@@ -154,7 +155,7 @@ class Admission:
         elif error := subscriber.subscribe(caller, frame[1:]):
             self._refuse(xpub, received, error)
         else:
-            # First, so that the manager never sees the demand without its holder.
+            # Report the user first, so that the manager never sees a subscription without knowing whose it is.
             yield from self._holders.take_changes()
             yield from handle(received.frames)
         yield from self._holders.take_changes()

@@ -31,7 +31,7 @@ class _Producer(NamedTuple):
 
 
 class DirectDelivery:
-    """One SUB for each producer, so that what arrives on it can only reach that producer's user."""
+    """Forwards producers' events to user sessions. Each producer has its own SUB, so it can reach only its user."""
 
     def __init__(
         self, context: Context, router: Socket, poller: Poller, counters: Counters, may_send: Callable[[str, str], bool]
@@ -75,11 +75,11 @@ class DirectDelivery:
         # The gateway is the connecting side here, so the authenticator does not cut a revoked key off.
         if not self._may_send(public_key, user):
             self._counters.add("events.fast.rejected")
-            self._leave(source)
+            self._disconnect_producer(source)
             return
         if self._rates[source].take(now_ns):
             self._counters.add("events.fast.over_rate")
-            self._leave(source)
+            self._disconnect_producer(source)
             return
         try:
             event = checked(decode(frames, Channel.USER_EVENT, limits=LIMITS).message)
@@ -93,18 +93,18 @@ class DirectDelivery:
             self._counters.add("events.fast.sent" if is_sent else "events.fast.dropped")
 
     def expire(self, now_ns: int) -> None:
-        """Forget silent sessions, and leave the producers that are gone or have no session."""
+        """Drop expired sessions, and disconnect from producers that have expired or whose user has no session."""
         alive = {user: {p: end for p, end in peers.items() if end > now_ns} for user, peers in self._sessions.items()}
         self._sessions = {user: peers for user, peers in alive.items() if peers}
         for source, producer in list(self._producers.items()):
             if producer.user not in self._sessions or self._leases[producer] <= now_ns:
-                self._leave(source)
+                self._disconnect_producer(source)
 
     def close(self) -> None:
         for source in self._producers:
             source.close(0)
 
-    def _leave(self, source: Socket) -> None:
+    def _disconnect_producer(self, source: Socket) -> None:
         del self._leases[self._producers.pop(source)], self._rates[source]
         self._poller.remove(source)
         source.close(0)

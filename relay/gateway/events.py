@@ -135,7 +135,7 @@ class EventPort:
             self._policy.check(received.caller, request, time.monotonic_ns())
             request.DiscardUnknownFields()
             if isinstance(request, ProducerHello):
-                # Only the connection's own address, so that a message cannot aim gateways at a third party.
+                # Use the connection's own address, so that a message cannot make gateways connect to a third party.
                 request.address = address
                 request.public_key = received.public
                 request.gateway_host = socket.gethostname() if is_loopback(address) else ""
@@ -176,7 +176,7 @@ def _bind(settings: GatewaySettings, authenticator: Authenticator) -> Socket:
     is_guarded = authenticator.has_keys or settings.trusted_network
     if not host.startswith("tcp://") or (exposure_warning(settings.request_endpoint) and not is_guarded):
         host = "tcp://127.0.0.1"
-    # Someone who has moved the other ports may have given 5571 to another process.
+    # Use 5571 only with the default ports: a user who has moved them may have given 5571 to another process.
     if port == "5559" and f":{_PORT}" not in settings.model_dump_json():
         with suppress(SettingsError):
             return bind(f"{host}:{_PORT}")

@@ -67,7 +67,7 @@ _RECHECKS = 4
 _TICK_MS = 100
 _POLL_NS = 50_000_000
 _SUBSCRIPTION_BYTES_MAX = 512
-"""libzmq keeps a trie node for each byte of a topic, even a refused one: 128 KiB would cost 6 MiB."""
+"""The size limit of a subscription. libzmq keeps a trie node for each byte, even if refused: 128 KiB cost 6 MiB."""
 _RECONNECT_NS = 5_000_000_000
 
 
@@ -75,8 +75,8 @@ class GatewayLoop:
     """Owns the gateway's sockets; one thread.
 
     Args:
-        broadcast: to clients on this host, where there is one; it stays the caller's.
-        udp: likewise, to clients on the network.
+        broadcast: the shared-memory transport to clients on this host, if any. The caller closes it.
+        udp: the UDP transport to clients on the network, if any. The caller closes it.
     """
 
     def __init__(
@@ -157,8 +157,8 @@ class GatewayLoop:
             broadcast=broadcast,
             is_native=settings.native_forwarding,
         )
-        self._turn_fast_path = self._fast_path_turn()
-        self._unsure: set[bytes] = set()
+        self._forward_fast_path = self._choose_fast_path_forwarder()
+        self._topics_to_recheck: set[bytes] = set()
         self._poll_due_ns = 0
         self._heartbeats = ReconnectTimer(_RECONNECT_NS)
 
@@ -228,7 +228,7 @@ class GatewayLoop:
                 count("fast_path.by_ring", rings.turn_all(_BURST))
             if self.fast_path in ready:
                 used = self.xpub, self.fast_path
-                count("fast_path.forwarded", self._turn_fast_path(_BURST)[1])
+                count("fast_path.forwarded", self._forward_fast_path(_BURST)[1])
             if self.published in ready:
                 used = *used, self.published
                 self._forward_published()
@@ -270,7 +270,7 @@ class GatewayLoop:
                 return
             self._execute(handle(frames))
 
-    def _fast_path_turn(self) -> Callable[[int], tuple[int, int]]:
+    def _choose_fast_path_forwarder(self) -> Callable[[int], tuple[int, int]]:
         """Return the function that serves the fast path.
 
         The forwarder does not see senders, so it is bypassed while some ingestor has a ticker list.
@@ -299,14 +299,14 @@ class GatewayLoop:
             self._heartbeats.worked()
 
     def _poll(self, now_ns: int, poller: Poller) -> None:
-        """Do the periodic work. It is not done on every turn, because ticks cause thousands of turns a second."""
+        """Do the periodic work, which is too costly for each of the thousands of loop iterations a second."""
         if self._rings is not None:
             self._poll_rings(self._rings, poller)
         self._poll_due_ns = time.monotonic_ns() + _POLL_NS
         self._execute(self._engine.on_timer(now_ns))
         self._watch_heartbeats(now_ns)
         self._managers.poll()
-        self._turn_fast_path = self._fast_path_turn()
+        self._forward_fast_path = self._choose_fast_path_forwarder()
         self._counters.set("topics.upstream", self._engine.topics_upstream)
         if self._broadcast is not None:
             self._counters.set("broadcast.topics", self._broadcast.topics)
@@ -325,7 +325,7 @@ class GatewayLoop:
             poller.remove(reader.descriptor)
             reader.close()
         if rings.last_error != self._ring_error:
-            # Rings that are open go on; a new ingestor uses the socket meanwhile.
+            # Open rings keep working during the error; a new ingestor uses the socket instead.
             self._ring_error = rings.last_error
             _LOG.warning(
                 "tick_rings_not_seen" if rings.last_error else "tick_rings_seen_again", reason=rings.last_error
@@ -354,11 +354,11 @@ class GatewayLoop:
         return commands
 
     def _recheck(self) -> list[Command]:
-        """Ask about topics that are in doubt; at most once for many unsubscriptions."""
-        # A share of the backlog, so that the backlog stays bounded however fast topics are dropped.
-        count = min(len(self._unsure), _RECHECKS + len(self._unsure) // 512)
-        unsure = [self._unsure.pop() for _ in range(count)]
-        if self._unsure:
+        """Check whether recently unsubscribed topics still have subscribers, once for many unsubscriptions."""
+        # Check a share of the backlog, so that it stays bounded however fast topics are dropped.
+        count = min(len(self._topics_to_recheck), _RECHECKS + len(self._topics_to_recheck) // 512)
+        unsure = [self._topics_to_recheck.pop() for _ in range(count)]
+        if self._topics_to_recheck:
             self._canary.ask()
         commands: list[Command] = []
         for topic in unsure:
@@ -370,7 +370,7 @@ class GatewayLoop:
             )
         return commands
 
-    def _switch(self, topic: bytes, *, on: bool, is_sbe: bool) -> None:
+    def _set_broadcast(self, topic: bytes, *, on: bool, is_sbe: bool) -> None:
         """Start or stop broadcasting a topic. The native forwarders look it up again at its next message."""
         if self._broadcast is None:
             return
@@ -395,10 +395,10 @@ class GatewayLoop:
                     if self._udp is None or not self._udp.serve(self._requester, port, topics):
                         self._counters.add("udp.refused")
                 case Recheck(topic):
-                    self._unsure.add(topic)
+                    self._topics_to_recheck.add(topic)
                     self._canary.ask()
                 case Broadcast(topic, on, is_sbe):
-                    self._switch(topic, on=on, is_sbe=is_sbe)
+                    self._set_broadcast(topic, on=on, is_sbe=is_sbe)
                 case UpstreamSubscription(topic, on, is_for_manager):
                     self._subscribe_upstream(topic, on=on, is_for_manager=is_for_manager)
 

@@ -26,7 +26,7 @@ class ManagerLinks:
     """Sends requests to the only manager, or to the leader of several.
 
     Args:
-        sockets: a connected DEALER for each endpoint; they stay the caller's.
+        sockets: a connected DEALER for each endpoint. The caller closes them.
     """
 
     def __init__(self, sockets: Mapping[str, Socket], engine: GatewayEngine, counters: Counters) -> None:
@@ -40,12 +40,12 @@ class ManagerLinks:
         self._is_cluster = len(sockets) > 1
 
     def send(self, frames: Sequence[bytes]) -> bool:
-        """Return whether a request went out."""
+        """Send a request to the leading manager; return whether it was sent."""
         leader = self._tracker.leader(time.monotonic_ns()) if self._is_cluster else 0
         return leader is not None and self._send(leader, frames)
 
     def poll(self) -> None:
-        """Ask who leads. A new leader also tells everyone who has asked, at once."""
+        """Periodically ask the managers which one leads. A new leader also notifies all earlier askers at once."""
         if self._is_cluster and time.monotonic_ns() >= self._query_due_ns:
             self._query_due_ns = time.monotonic_ns() + _QUERY_NS
             for manager in range(len(self.sockets)):

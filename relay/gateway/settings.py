@@ -77,7 +77,7 @@ class GatewaySettings(PartSettings):
     """How many clients may each get a UDP stream of their own, where multicast does not reach them."""
     drain_ms: int = Field(2_000, ge=0, le=60_000, description="how long SIGTERM waits for replies in flight")
     events_endpoint: str = Field(default="", pattern=r"^(tcp://[^\s/]+:(\d{1,5}|\*))?$")
-    """ROUTER for user events. Empty: 5571 beside 5559, else a free port; clients look it up."""
+    """ROUTER for user events. Empty: port 5571 if requests use 5559, else a free port; clients look it up."""
     readers: tuple[Endpoint, ...] = ()
     """Where clients reach ``relay reader``; ``tcp://*:5562`` means the host at which they reach this gateway."""
     catalog_uri: str = Field("", description="Iceberg catalog as a client reaches it, without secrets")

@@ -15,14 +15,17 @@ __all__ = ["SubscriptionQueue", "is_stray"]
 def is_stray(frames: list[bytes]) -> bool:
     """Return whether a message of an XPUB is neither a subscription nor an unsubscription.
 
-    libzmq queues a peer for each subscription, but takes one off for each message. After a stray one, accepting a
-    subscription would therefore give the topic to a different peer, until the queue is empty.
+    libzmq queues the sender of each subscription, but dequeues one for every message. After a stray message, accepting
+    a subscription would therefore apply it to the wrong peer, until the queue is empty.
     """
     return len(frames) != 1 or frames[0][:1] not in (b"\x00", b"\x01")
 
 
 class SubscriptionQueue:
-    """Peers whose messages wait behind a stray one are disconnected; libzmq reconnects and subscribes again."""
+    """Reads the XPUB's subscriptions, and recovers from messages that are not subscriptions.
+
+    Peers whose messages are queued behind such a message are disconnected; libzmq reconnects and resubscribes them.
+    """
 
     def __init__(self, xpub: Socket, endpoint: str, canary: SubscriptionCanary, engine: GatewayEngine) -> None:
         self._xpub = xpub
@@ -46,5 +49,6 @@ class SubscriptionQueue:
                 yield from self._engine.on_subscription(frames)[2]
             if self._is_misaligned and not self._xpub.poll(0):
                 self._is_misaligned = False
-                # Only now: a canary mark that is repeated at once would keep the queue from ever emptying.
+                # Request the canary's marker only once the queue is empty; repeating it at once would keep the queue
+                # from emptying.
                 self._canary.ask()

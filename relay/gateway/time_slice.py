@@ -1,4 +1,4 @@
-"""Bounds a socket's turn by time, because one message can cost a hundred times as much as another."""
+"""Limits the time spent on one socket per loop iteration, because messages differ a hundredfold in cost."""
 
 import time
 from collections.abc import Iterator

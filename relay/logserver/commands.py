@@ -38,7 +38,7 @@ _ADVICE = {
 _json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 
 
-def _chosen(_context: click.Context, _option: click.Parameter, given: Path | None) -> Path:
+def _resolve_log_folder(_context: click.Context, _option: click.Parameter, given: Path | None) -> Path:
     if given is not None:
         return given
     folder = unnamed_folder("eventlog")
@@ -47,7 +47,10 @@ def _chosen(_context: click.Context, _option: click.Parameter, given: Path | Non
 
 
 _folder = click.option(
-    "--data", type=click.Path(path_type=Path), callback=_chosen, help="The folder.  [default: .data/eventlog]"
+    "--data",
+    type=click.Path(path_type=Path),
+    callback=_resolve_log_folder,
+    help="The folder.  [default: .data/eventlog]",
 )
 
 
@@ -60,7 +63,7 @@ command.add_command(acknowledge)
 
 
 @contextmanager
-def _reported(busy_advice: str = "; reach a running server with --server") -> Iterator[None]:
+def _translated_errors(busy_advice: str = "; reach a running server with --server") -> Iterator[None]:
     require_accelerator()
     from relay_accel import AccelError
 
@@ -99,13 +102,13 @@ def _with_log(function: Callable[..., None]) -> Callable[..., None]:
     @click.option("--data", type=click.Path(path_type=Path), help="Open this folder instead of connecting to a server.")
     @wraps(function)
     def run(server: str | None, user: str | None, data: Path | None, **arguments: Any) -> None:
-        with _reported():
+        with _translated_errors():
             from relay_accel.log import Log, RemoteLog
 
             if data and function.__name__ != "create":
                 _require_log(data)
             password = click.prompt("Password", hide_input=True, err=True) if user else None
-            # The server's retention defaults are not known here, so nothing may expire by ours.
+            # Disable the default retention: the server's defaults are unknown here, so ours must not expire any record.
             with (
                 Log(data, topic_defaults={"retention.ms": -1})
                 if data
@@ -116,7 +119,7 @@ def _with_log(function: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
-def _pairs(_: object, __: object, given: Sequence[str]) -> dict[str, str]:
+def _parse_pairs(_: object, __: object, given: Sequence[str]) -> dict[str, str]:
     if any("=" not in pair for pair in given):
         raise click.BadParameter("expected NAME=VALUE")
     return dict(pair.split("=", 1) for pair in given)
@@ -140,7 +143,7 @@ def _show(columns: Sequence[str], rows: Iterable[Sequence[object]], as_json: boo
 @command.command()
 @click.argument("topic")
 @click.option("--partitions", type=click.IntRange(1, 1000), default=1, show_default=True, help="Number of partitions.")
-@click.option("--set", "settings", multiple=True, callback=_pairs, metavar="NAME=VALUE", help="A topic setting.")
+@click.option("--set", "settings", multiple=True, callback=_parse_pairs, metavar="NAME=VALUE", help="A topic setting.")
 @_with_log
 def create(log: Log | RemoteLog, topic: str, partitions: int, settings: dict[str, str]) -> None:
     """Create a topic."""
@@ -171,7 +174,9 @@ def list_topics(log: Log | RemoteLog, stream: str | None, as_json: bool) -> None
 @click.argument("messages", nargs=-1)
 @click.option("--key", help="The messages' key, which chooses their partition.")
 @click.option("--partition", type=int, help="Write to this partition.")
-@click.option("--header", "headers", multiple=True, callback=_pairs, metavar="NAME=VALUE", help="A message header.")
+@click.option(
+    "--header", "headers", multiple=True, callback=_parse_pairs, metavar="NAME=VALUE", help="A message header."
+)
 @_with_log
 def append(log: Log | RemoteLog, topic: str, messages: Sequence[str], key: str | None, **options: Any) -> None:
     """Append MESSAGES, or else each line of standard input."""
@@ -218,7 +223,7 @@ def tail(
             _seek(reader, start)
             reader.commit()
         ends = [partition.end for partition in log.topic(topic).partitions]
-        for message in islice(reader if follow else _until(reader, ends), count):
+        for message in islice(reader if follow else _read_until(reader, ends), count):
             if as_json:
                 click.echo(json.dumps(message_json(message)))
             else:
@@ -240,7 +245,7 @@ def _seek(reader: Subscriber, start: Any) -> None:
         raise click.UsageError(f"expected --from first, end, a number or an ISO time, got {start[:50]!r}") from error
 
 
-def _until(reader: Subscriber, ends: list[int]) -> Iterator[Message]:
+def _read_until(reader: Subscriber, ends: list[int]) -> Iterator[Message]:
     if not reader.positions():
         raise PeerError("the group has other members; use --follow to share the topic with them", code="GROUP_IN_USE")
     while any(index < len(ends) and offset < ends[index] for (_, index), offset in reader.positions().items()):
@@ -281,7 +286,7 @@ def delete_group(log: Log | RemoteLog, group: str) -> None:
 @command.command()
 @click.argument("topic")
 @click.option("--partitions", type=click.IntRange(1, 1_000_000), help="Add partitions until there are this many.")
-@click.option("--set", "settings", multiple=True, callback=_pairs, metavar="NAME=VALUE", help="A topic setting.")
+@click.option("--set", "settings", multiple=True, callback=_parse_pairs, metavar="NAME=VALUE", help="A topic setting.")
 @click.option("--release", is_flag=True, help="Delete by age alone again, also what no job has stored.")
 @_with_log
 def alter(
@@ -341,7 +346,7 @@ def sizes(log: Log | RemoteLog, as_json: bool) -> None:
     _show(("topic", "partition", "bytes"), [(*place, size) for place, size in sorted(found.items())], as_json)
 
 
-def _server(log: Log | RemoteLog) -> RemoteLog:
+def _require_server(log: Log | RemoteLog) -> RemoteLog:
     from relay_accel.log import RemoteLog
 
     if not isinstance(log, RemoteLog):
@@ -354,7 +359,7 @@ def _server(log: Log | RemoteLog) -> RemoteLog:
 @_with_log
 def clients(log: Log | RemoteLog, as_json: bool) -> None:
     """List the server's connections, including this command's."""
-    _show(("client", "server"), _server(log).clients().items(), as_json)
+    _show(("client", "server"), _require_server(log).clients().items(), as_json)
 
 
 @command.command()
@@ -362,7 +367,7 @@ def clients(log: Log | RemoteLog, as_json: bool) -> None:
 @_with_log
 def stats(log: Log | RemoteLog, as_json: bool) -> None:
     """Show the server's counters since its start."""
-    _show(("counter", "value"), _server(log).stats().items(), as_json)
+    _show(("counter", "value"), _require_server(log).stats().items(), as_json)
 
 
 @command.command()
@@ -370,7 +375,7 @@ def stats(log: Log | RemoteLog, as_json: bool) -> None:
 @click.option("--dry-run", is_flag=True, help="Only report what is damaged and what would be lost.")
 def repair(data: Path, dry_run: bool) -> None:
     """Repair a stopped log: keep every readable message at its offset, and report what is lost."""
-    with _reported(busy_advice=""):
+    with _translated_errors(busy_advice=""):
         from relay_accel import log
 
         if not any(data.glob("*-*/synced")):
@@ -386,7 +391,7 @@ def repair(data: Path, dry_run: bool) -> None:
 @_folder
 def verify(data: Path) -> None:
     """Check every batch in a log's folder, also while a server runs. Exits with 1 if any is damaged."""
-    with _reported():
+    with _translated_errors():
         from relay_accel import log
 
         _require_log(data)

@@ -24,15 +24,15 @@ from relay_accel.log import Log, Server, ServerOptions
 __all__ = ["run_log_server"]
 
 _LOG = structlog.get_logger()
-_TURN_S = 0.25
+_POLL_INTERVAL_S = 0.25
 _DESCRIPTORS = 1 << 22
-_TROUBLES = {
+_WARNING_BY_EVENT = {
     "damage_found": "has skipped damaged records",
     "records_lost": "has lost records",
     "offsets_skipped": "may have lost records in a power cut",
     "write_refused": "has refused writes",
 }
-_AUDITED = {
+_AUDIT_ACTION_BY_EVENT = {
     "login_succeeded": "login",
     "login_failed": "refused",
     "login_required": "refused",
@@ -103,7 +103,7 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
         # Imported on demand: asyncio and TLS would lengthen every start.
         from relay.logserver.transports.running import Transports
 
-        # A server of their own tells Kafka clients the TLS address, and keeps its limits apart from the platform's.
+        # The transports get a separate server, which advertises the TLS address and has its own connection limits.
         inner = replace(options, host="127.0.0.1", port=0, shards="auto")
         inner = replace(inner, advertised_host=settings.server_names[0], advertised_port=settings.tls_port)
         servers.append(log.serve(inner, users=log_users(table) if table else None))
@@ -127,7 +127,7 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
     while (
         all(part.is_running for part in servers)
         and (not transports or transports.is_running)
-        and not stopping.wait(_TURN_S)
+        and not stopping.wait(_POLL_INTERVAL_S)
     ):
         if keys is not None and keys.table() is not table:
             table = keys.table()
@@ -158,12 +158,14 @@ def _report(
         counters.set("eventlog." + name.replace("_", "."), value)
     for event, detail in log.take_events():
         (_LOG.info if event == "login_succeeded" else _LOG.warning)(event, detail=detail)
-        if event in _TROUBLES:
+        if event in _WARNING_BY_EVENT:
             at = time.strftime("%FT%TZ", time.gmtime())
-            troubles[event] = f"the event log {_TROUBLES[event]}, last at {at}: {detail}"
-        if keys is not None and event in _AUDITED:
+            troubles[event] = f"the event log {_WARNING_BY_EVENT[event]}, last at {at}: {detail}"
+        if keys is not None and event in _AUDIT_ACTION_BY_EVENT:
             caller, _, reason = detail.partition(": ")
             who, _, address = caller.rpartition(" from ")
-            keys.audit.report(_AUDITED[event], who=who, address=address, port="eventlog", detail=reason or event)
+            keys.audit.report(
+                _AUDIT_ACTION_BY_EVENT[event], who=who, address=address, port="eventlog", detail=reason or event
+            )
     if keys is not None:
         keys.audit.flush()

@@ -11,7 +11,7 @@ from relay_accel.log import Permission, Scram, User
 
 __all__ = ["log_users"]
 
-# A stream is nothing but its topics, so its flags apply to them.
+# A stream is only a group of topics, so its flags grant the same permissions as topic flags.
 _GRANTS = {
     "manage_server": Permission.INSPECT,
     "read_server": Permission.INSPECT,

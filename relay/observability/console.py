@@ -22,7 +22,7 @@ _WRAPPED_WIDTH_MIN = 20
 """Shorter texts, such as a date with its time, stay on one line."""
 
 
-class _Measured(NamedTuple):
+class _ColumnWidths(NamedTuple):
     """A column, the width at which none of its words is broken, and the width at which nothing is wrapped."""
 
     column: Column
@@ -31,47 +31,47 @@ class _Measured(NamedTuple):
 
 
 class _TerminalConsole(Console):
-    """Continues a table that is too wide in another one below. Rich would cut tickers, paths and numbers."""
+    """A console that splits a table that is too wide into several. Rich would truncate tickers, paths and numbers."""
 
     def print(self, *objects: Any, **options: Any) -> None:
         parts: list[Any] = []
         for one in objects:
-            parts += self._fitted(one) if isinstance(one, Table) else [one]
+            parts += self._split_to_fit(one) if isinstance(one, Table) else [one]
         super().print(*parts, **options)
 
-    def _fitted(self, table: Table) -> list[Table]:
-        columns = [self._measured(column) for column in table.columns]
-        if sum(one.wanted for one in columns) <= self._room(table, len(columns)):
+    def _split_to_fit(self, table: Table) -> list[Table]:
+        columns = [self._measure_column(column) for column in table.columns]
+        if sum(one.wanted for one in columns) <= self._text_width(table, len(columns)):
             return [table]
         keys = columns[: _key_count(table)]
         groups = [list(keys)]
         for one in columns[len(keys) :]:
             group = [*groups[-1], one]
-            is_full = sum(member.needed for member in group) > self._room(table, len(group))
+            is_full = sum(member.needed for member in group) > self._text_width(table, len(group))
             if is_full and len(groups[-1]) > len(keys):
                 groups.append(list(keys))
             groups[-1].append(one)
-        parts = [self._part(table, group) for group in groups]
+        parts = [self._subtable(table, group) for group in groups]
         for part in parts[1:]:
             part.title = None
         return parts
 
-    def _measured(self, column: Column) -> _Measured:
+    def _measure_column(self, column: Column) -> _ColumnWidths:
         unlimited = self.options.update_width(_WIDTH_MAX)
         word, line = measure_renderables(self, unlimited, [column.header, *column.cells])
         needed = line if column.no_wrap else min(line, max(word, _WRAPPED_WIDTH_MIN))
-        return _Measured(column, needed, line)
+        return _ColumnWidths(column, needed, line)
 
-    def _room(self, table: Table, column_count: int) -> int:
+    def _text_width(self, table: Table, column_count: int) -> int:
         """Return the width that padding and borders leave for text."""
         _, right, _, left = table.padding
         return self.width - column_count * (left + right + 1) - 1
 
-    def _part(self, table: Table, group: list[_Measured]) -> Table:
+    def _subtable(self, table: Table, group: list[_ColumnWidths]) -> Table:
         widths = [one.wanted for one in group]
         needs = [one.needed for one in group]
         places = range(len(group))
-        for _ in range(sum(widths) - self._room(table, len(group))):
+        for _ in range(sum(widths) - self._text_width(table, len(group))):
             # A word is broken over lines only when no other text can be wrapped any more.
             wrappable = [place for place in places if widths[place] > needs[place]]
             widths[max(wrappable or places, key=widths.__getitem__)] -= 1
@@ -84,7 +84,7 @@ class _TerminalConsole(Console):
 
 
 def _key_count(table: Table) -> int:
-    """Return how many columns each part repeats: the first, and the second too if the first repeats a name."""
+    """Return how many leading columns each piece of a split table repeats: one, or two if the first is not unique."""
     names = [str(cell) for column in table.columns[:1] for cell in column.cells]
     return 1 if len(set(names)) == len(names) else 2
 
@@ -98,7 +98,7 @@ def table_console() -> Console:
 
 @contextmanager
 def updating(*, screen: bool = False) -> Iterator[Callable[[RenderableType], None]]:
-    """Yield a function that replaces what a terminal shows. Into a pipe it prints each, where Rich would print none.
+    """Yield a function that redraws the terminal's output. To a pipe it prints every update, which Rich would not.
 
     Args:
         screen: fill the terminal, and draw at each call instead of ten times a second.

@@ -14,13 +14,13 @@ class CounterCell(Protocol):
     """The storage of one counter's value. A cell in shared memory can be read by other processes."""
 
     def add(self, amount: int = 1) -> None:
-        """Add."""
+        """Add to the value."""
 
     def set(self, value: int) -> None:
-        """Set it."""
+        """Replace the value."""
 
     def get(self) -> int:
-        """Return its value."""
+        """Return the value."""
 
 
 def shown_name(name: str, *, encoding: str = "utf-8") -> str:
@@ -29,7 +29,7 @@ def shown_name(name: str, *, encoding: str = "utf-8") -> str:
     return line.encode(encoding, "replace").decode(encoding)
 
 
-class _OwnCell:
+class _LocalCell:
     """A counter of unbounded size that only this process sees."""
 
     __slots__ = ("_value",)
@@ -69,7 +69,7 @@ class _AliasedCell:
 
 
 class Counters:
-    """Named whole numbers. Counting costs a look into a dictionary and one addition; reading takes a copy.
+    """Named integer counters and gauges. An increment costs one dictionary lookup and one addition.
 
     Names are dotted lower-case (``relay.requests.forwarded``). Increments come from one thread (the owner's loop),
     reads from any.
@@ -86,14 +86,14 @@ class Counters:
         """Add to a counter; it starts at zero."""
         cell = self._cells.get(name)
         if cell is None:
-            cell = self._begin(name)
+            cell = self._create_cell(name)
         cell.add(amount)
 
     def set(self, name: str, value: int) -> None:
         """Set a gauge."""
         cell = self._cells.get(name)
         if cell is None:
-            cell = self._begin(name)
+            cell = self._create_cell(name)
         cell.set(value)
 
     def get(self, name: str) -> int:
@@ -105,9 +105,9 @@ class Counters:
         """Return a sorted copy of all values."""
         return {name: cell.get() for name, cell in sorted(self._cells.copy().items())}
 
-    def _begin(self, name: str) -> CounterCell:
+    def _create_cell(self, name: str) -> CounterCell:
         made = self._new_cell(name) if self._new_cell is not None else None
-        cell: CounterCell = made if made is not None else _OwnCell()
+        cell: CounterCell = made if made is not None else _LocalCell()
         if (alias := released_name(name)) is not None:
-            cell = _AliasedCell(cell, self._begin(alias))
+            cell = _AliasedCell(cell, self._create_cell(alias))
         return self._cells.setdefault(name, cell)

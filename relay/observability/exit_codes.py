@@ -1,4 +1,4 @@
-"""Says in words how a process has ended."""
+"""Describes a process's exit code in words."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import signal
 __all__ = ["how_ended"]
 
 _WRAPPED_KILL = 128 + signal.SIGKILL
-"""The exit code of a shell or a guard whose program was killed."""
+"""The exit code of a shell or another wrapper process whose child was killed by SIGKILL."""
 
 
 def how_ended(code: int) -> str:
-    """Return the words that follow the name of a process, for a return code of ``subprocess``."""
+    """Describe a ``subprocess`` return code as a phrase, such as "was killed (signal 15)"."""
     if code in (-signal.SIGKILL, _WRAPPED_KILL):
         return "was killed (signal 9), perhaps for lack of memory"
     if code < 0:

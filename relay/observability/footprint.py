@@ -1,4 +1,4 @@
-"""Keeps a long-running part from loading what it never uses, and from holding memory that it has freed."""
+"""Keeps a long-running process from loading what it never uses, and from holding memory that it has freed."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ __all__ = ["keep_pandas_out", "release_freed_memory"]
 
 
 class _NoPandas:
-    """A finder by which an import of pandas fails in the thread that has made it."""
+    """An import finder that makes ``import pandas`` fail, only in the thread that created the finder."""
 
     def __init__(self) -> None:
         self._thread = threading.get_ident()
@@ -20,22 +20,22 @@ class _NoPandas:
 
 
 def release_freed_memory() -> None:
-    """Return to the system what pyarrow's allocator keeps of freed rows, if pyarrow is loaded."""
-    # Another thread may be in the middle of importing it.
+    """Return pyarrow's unused memory to the operating system, if pyarrow is loaded."""
+    # The attribute may be missing while another thread is still importing pyarrow.
     pool_of = getattr(sys.modules.get("pyarrow"), "default_memory_pool", None)
     if pool_of is not None:
         pool_of().release_unused()
 
 
 def keep_pandas_out() -> None:
-    """Tell pyarrow that there is no pandas, which it would load with its first array, and which takes about 25 MiB.
+    """Keep pyarrow from importing pandas when it builds its first array, which saves about 25 MiB.
 
     A plugin can still import pandas, and ``to_pandas`` then looks for it again.
     """
     import pyarrow as pa
 
     refusal = _NoPandas()
-    # A new list, because another thread may be going through the present one.
+    # Assign a new list, because another thread may be iterating over the current one.
     sys.meta_path = [refusal, *sys.meta_path]
     try:
         pa.array([])

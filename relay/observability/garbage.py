@@ -17,7 +17,7 @@ def collect_seldom() -> None:
 
 @contextmanager
 def importing() -> Iterator[None]:
-    """Collect no garbage in a block of large imports, where that finds none and takes up to a third of the time."""
+    """Disable garbage collection during large imports, where it frees nothing and costs up to a third of the time."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:

@@ -13,8 +13,8 @@ from relay.access.redaction import redact
 
 __all__ = ["configure_logging"]
 
-_TALKATIVE = ("httpx", "httpcore", "py4j", "aiohttp.access", "pyiceberg")
-"""Libraries that log each request; counters serve for that."""
+_VERBOSE_LIBRARIES = ("httpx", "httpcore", "py4j", "aiohttp.access", "pyiceberg")
+"""Libraries that log every request. Only their warnings and errors are logged, since counters track requests."""
 
 
 class _RedactingFormatter(structlog.stdlib.ProcessorFormatter):
@@ -64,7 +64,7 @@ def configure_logging(*, process: str, level: str = "INFO") -> None:
         threading.excepthook = _print_uncaught_in_thread
     logging.captureWarnings(capture=True)
     logging.basicConfig(handlers=[handler], level=level, force=True)
-    for name in _TALKATIVE:
+    for name in _VERBOSE_LIBRARIES:
         logging.getLogger(name).setLevel(max(logging.WARNING, logging.getLevelNamesMapping()[level]))
     structlog.configure(
         processors=[*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter],

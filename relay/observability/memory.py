@@ -23,13 +23,16 @@ def tree_memory_bytes(pid: int | None) -> int:
 
 
 def usable_memory_bytes() -> int:
-    """Return the machine's memory, or its control group's limit. What is free now would change with every start."""
+    """Return the machine's total memory, or its control group's limit.
+
+    Unlike free memory, it is stable across starts.
+    """
     total_bytes = int(psutil.virtual_memory().total)
     return min(total_bytes, cgroup_limit_bytes(Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")) or total_bytes)
 
 
 def spare_memory_bytes() -> int:
-    """Return what the machine's other processes leave at present, within the control group's limit."""
+    """Return the memory that is currently available, capped at the control group's limit."""
     return min(int(psutil.virtual_memory().available), usable_memory_bytes())
 
 
@@ -42,7 +45,7 @@ def cgroup_limit_bytes(membership: Path, mounts: Path) -> int | None:
     """
     limits = []
     for path in _limit_files(membership, mounts):
-        # No limit is written as "max". A container sees only the lower end of its path, mounted as the root.
+        # Skip "max", which means no limit, and missing files: a container sees only its own group, mounted as the root.
         with suppress(OSError, ValueError):
             limits.append(int(path.read_text()))
     return min(limits, default=None)

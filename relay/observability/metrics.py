@@ -37,7 +37,7 @@ class _CounterCollector(Collector):
         for name, value in self._counters.snapshot().items():
             metric = f"market_{_NOT_IN_A_METRIC.sub('_', name)}"
             text, before = metrics.get(metric, (shown_name(name), 0))
-            # A name that came twice would make the whole text invalid.
+            # Sum counters that map to the same metric name, because a duplicate would make the whole output invalid.
             metrics[metric] = (text, before + value)
         for metric, (text, value) in metrics.items():
             yield GaugeMetricFamily(metric, text, value=value)

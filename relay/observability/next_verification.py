@@ -13,10 +13,10 @@ _NAME = "awaited-day.json"
 
 @dataclass(frozen=True, slots=True)
 class NextVerification:
-    """The file ``awaited-day.json`` in the jobs' folder. It is disposable.
+    """The next day to be verified, stored as ``awaited-day.json`` in the jobs' folder. The file is safe to delete.
 
     Attributes:
-        due_s: when its verification should start, in seconds since 1970.
+        due_s: when the day's verification should start, in seconds since 1970.
         failure: how the last try has ended, such as "was killed"; empty if none has failed.
     """
 
@@ -37,7 +37,7 @@ def write_next_verification(checkpoints: Path, day: NextVerification | None) -> 
 
 
 def read_next_verification(checkpoints: Path) -> NextVerification | None:
-    """Return the day; None if the file is absent or damaged."""
+    """Return the next scheduled verification; None if its file is absent or damaged."""
     try:
         fields = json.loads((checkpoints / _NAME).read_text())
         return NextVerification(str(fields["date"]), int(fields["due_s"]), str(fields["failure"]))

@@ -1,4 +1,4 @@
-"""Released metric names. Each is exported beside its current name, so existing dashboards keep working."""
+"""Former names of renamed metrics. Each is exported beside its current name, so existing dashboards keep working."""
 
 from __future__ import annotations
 

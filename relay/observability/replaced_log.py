@@ -21,10 +21,10 @@ _SUFFIX = ".replaced"
 
 
 def note_topic(checkpoints: Path, topic: str, identity: str, *, at: str) -> bool:
-    """Note a topic's identity; return whether it had another one.
+    """Save a topic's identity; return whether a different one was saved before.
 
     Raises:
-        OSError: it cannot be noted. A later call finds the replacement again.
+        OSError: the identity cannot be saved. A later call detects the replacement again.
     """
     path = checkpoints / _FOLDER / topic
     known = path.read_text() if path.exists() else ""
@@ -38,9 +38,9 @@ def note_topic(checkpoints: Path, topic: str, identity: str, *, at: str) -> bool
 
 
 def replacement_warning(checkpoints: Path) -> str:
-    """Return what an operator has yet to acknowledge; empty if there is nothing."""
+    """Return the warning about a replaced event log that no operator has acknowledged yet; empty if there is none."""
     times = {}
-    for path in _notes(checkpoints):
+    for path in _replacement_files(checkpoints):
         with suppress(OSError):
             times[path.stem] = path.read_text()
     if not times:
@@ -52,14 +52,14 @@ def replacement_warning(checkpoints: Path) -> str:
 
 
 def acknowledge_replacement(checkpoints: Path) -> list[str]:
-    """End the warning; return the topics that it named."""
-    notes = _notes(checkpoints)
+    """Clear the warning about a replaced event log; return the topics that it named."""
+    notes = _replacement_files(checkpoints)
     for path in notes:
         path.unlink(missing_ok=True)
     return [path.stem for path in notes]
 
 
-def _notes(checkpoints: Path) -> list[Path]:
+def _replacement_files(checkpoints: Path) -> list[Path]:
     with suppress(OSError):
         return sorted((checkpoints / _FOLDER).glob(f"*{_SUFFIX}"))
     return []

@@ -19,7 +19,7 @@ __all__ = ["SHARED_MEMORY_OFF", "SharedSet", "new_counters", "read_shared_counte
 SHARED_MEMORY_OFF = "off"
 _PREFIX = "counters."
 _SIZE = 512
-"""The most shared counters of one process. Further ones are private to it."""
+"""The maximum number of shared counters per process. Further counters are visible only inside the process."""
 _TYPE_ID = 1_000
 _NUMBERS = itertools.count()
 _NAMES_TRIED_MAX = 64
@@ -31,12 +31,12 @@ class SharedSet:
     """The segment of one process's counters; removed when it is closed.
 
     Args:
-        part: what the process is (``gateway``); letters, digits, ``-`` and ``_``.
-        folder: where segments lie; empty for the accelerator's own place of this user.
+        part: the process's name, such as ``gateway``; letters, digits, ``-`` and ``_``.
+        folder: the folder for shared-memory segments; empty for this user's default.
 
     Raises:
         ImportError: the accelerator is not installed.
-        relay_accel.AccelError: no shared memory can be had; the text says why.
+        relay_accel.AccelError: shared memory is unavailable; the message gives the reason.
     """
 
     def __init__(self, part: str, *, folder: str = "") -> None:
@@ -60,7 +60,7 @@ class SharedSet:
 
 
 def new_counters(part: str, *, shared_memory: str = "") -> tuple[Counters, SharedSet | None]:
-    """Return the counters of this process, in shared memory where that can be had.
+    """Return the counters of this process, in shared memory if that is available.
 
     Args:
         shared_memory: folder, empty for the usual one, :data:`SHARED_MEMORY_OFF` for none.
@@ -80,13 +80,13 @@ def new_counters(part: str, *, shared_memory: str = "") -> tuple[Counters, Share
 
 
 def read_shared_counters(*, shared_memory: str = "") -> Mapping[tuple[str, int], Mapping[str, int]]:
-    """Return what the processes of this user count now, by part and process id.
+    """Return the current counters of this user's processes, by process name and process id.
 
     Args:
-        shared_memory: as of :func:`new_counters`.
+        shared_memory: as for :func:`new_counters`.
 
     Returns:
-        Nothing where shared memory cannot be reached. A name has at most 64 characters and no control characters,
+        Empty if shared memory is unavailable. A name has at most 64 characters and no control characters,
         whatever was written there: U+FFFD replaces characters that our names never have.
 
     Raises:
@@ -97,12 +97,12 @@ def read_shared_counters(*, shared_memory: str = "") -> Mapping[tuple[str, int],
     living: dict[tuple[str, int], dict[str, int]] = {}
     unknown: dict[tuple[str, int], dict[str, int]] = {}
     with suppress(relay_accel.AccelError):
-        for name, counters in _sets(shared_memory):
+        for name, counters in _open_counter_sets(shared_memory):
             part, pid, _ = name.removeprefix(_PREFIX).rsplit(".", 2)
             if not counters.is_stale and pid.isdigit():
                 found = living if counters.creator()[0] == "alive" else unknown
                 _add_up(found.setdefault((part, int(pid)), {}), counters)
-    # Process 1 of a container that ended long ago must not be counted with process 1 of this one.
+    # Prefer live processes: an ended container's process 1 must not be added to this container's process 1.
     return unknown | living
 
 
@@ -127,7 +127,7 @@ def _create(part: str, folder: str) -> relay_accel.Counters:
 
 
 def _unlink(counters: relay_accel.Counters, pid: int) -> None:
-    """Remove a name; a forked child leaves its parent's alone."""
+    """Unlink the counters' segment, unless this is a forked child of the process that created it."""
     import relay_accel
 
     if os.getpid() == pid:
@@ -135,13 +135,13 @@ def _unlink(counters: relay_accel.Counters, pid: int) -> None:
             counters.unlink()
 
 
-def _sets(folder: str) -> Iterator[tuple[str, relay_accel.Counters]]:
+def _open_counter_sets(folder: str) -> Iterator[tuple[str, relay_accel.Counters]]:
     import relay_accel
 
     place: dict[str, Any] = {"directory": folder or None}
     for name in relay_accel.segment_names(**place):
         if name.startswith(_PREFIX) and name.count(".") >= 3:
-            # Another process may end, and take its counters along, at any time.
+            # Another process may exit and remove its counters at any time.
             with suppress(relay_accel.AccelError):
                 yield name, relay_accel.Counters.open(name, **place)
 
@@ -151,7 +151,7 @@ def _remove_stale(folder: str) -> None:
     import relay_accel
 
     wait_s = _LOCK_WAIT_S
-    for _, counters in _sets(folder):
+    for _, counters in _open_counter_sets(folder):
         if counters.is_stale:
             try:
                 counters.unlink(timeout=wait_s)

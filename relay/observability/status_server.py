@@ -71,7 +71,7 @@ class StatusServer:
             web page cannot read it through DNS rebinding.
         ticker_gauges: by metric name, a function that returns values by ticker; served with a ``ticker`` label.
         disk: a path whose file system's size and free space are served as metrics.
-        keys: with them, everything but ``/health`` needs a token.
+        keys: if given, every path but ``/health`` needs a token.
 
     Raises:
         SettingsError: the port is taken.

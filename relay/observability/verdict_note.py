@@ -13,10 +13,10 @@ _NAME = "verified.json"
 
 @dataclass(frozen=True, slots=True)
 class VerdictNote:
-    """The file ``verified.json`` in the jobs' folder. It is disposable.
+    """The last verification's findings, stored as ``verified.json`` in the jobs' folder. The file is safe to delete.
 
     Attributes:
-        differences: a line for each of the first days that have begun to differ.
+        differences: a line for each of the first few days whose verdict has newly become `differs`.
         summary: one line on the newest finished day; empty until all of it is verified. It begins with the date.
         conventions: a line for each probable convention of an exchange's candles that is new or has grown.
         failures: a line for each market that could not be verified, while the others were.

@@ -78,8 +78,8 @@ def compile_pattern(pattern: trigger_pb2.Pattern) -> CompiledPattern:
     within_ns = duration_ns("within_ms", pattern.within_ms, max_ms=WINDOW_MS_MAX, is_optional=True)
     after_match = choice("after_match", _AfterMatch, pattern.after_match)
     table = ConditionTable()
-    steps = [_read(index, step, table) for index, step in enumerate(pattern.steps)]
-    stages, ending = _joined(steps, table)
+    steps = [_parse_step(index, step, table) for index, step in enumerate(pattern.steps)]
+    stages, ending = _build_stages(steps, table)
     return CompiledPattern(
         conditions=table.conditions,
         stages=tuple(stages),
@@ -90,7 +90,7 @@ def compile_pattern(pattern: trigger_pb2.Pattern) -> CompiledPattern:
     )
 
 
-def _read(index: int, step: trigger_pb2.PatternStep, table: ConditionTable) -> _Step:
+def _parse_step(index: int, step: trigger_pb2.PatternStep, table: ConditionTable) -> _Step:
     place = f"steps[{index}]"
     contiguity = choice(f"{place}.contiguity", _Contiguity, step.contiguity)
     within_ns = duration_ns(f"{place}.within_ms", step.within_ms, max_ms=WINDOW_MS_MAX, is_optional=True)
@@ -107,8 +107,8 @@ def _read(index: int, step: trigger_pb2.PatternStep, table: ConditionTable) -> _
     return _Step(index, contiguity, 1 << table.add_step(place, step), within_ns)
 
 
-def _joined(steps: Sequence[_Step], table: ConditionTable) -> tuple[list[Stage], list[_Step]]:
-    """Return the events of a match, and the negations after the last of them."""
+def _build_stages(steps: Sequence[_Step], table: ConditionTable) -> tuple[list[Stage], list[_Step]]:
+    """Group the steps into stages, one per event to match; also return the negations after the last stage."""
     stages: list[Stage] = []
     waiting: list[_Step] = []
     for step in steps:
@@ -116,7 +116,7 @@ def _joined(steps: Sequence[_Step], table: ConditionTable) -> tuple[list[Stage],
             waiting.append(step)
             continue
         for negation in waiting:
-            _check_inner(negation, step)
+            _check_inner_negation(negation, step)
         is_next = step.contiguity is _Contiguity.NEXT
         not_next, not_between = _masks(waiting)
         stages.append(
@@ -127,14 +127,14 @@ def _joined(steps: Sequence[_Step], table: ConditionTable) -> tuple[list[Stage],
                 not_next=not_next,
                 not_between=not_between,
                 within_ns=step.within_ns,
-                absent=_claimed(table, is_strict=is_next or not_next != 0, not_between=not_between),
+                absent=_absence_sources(table, is_strict=is_next or not_next != 0, not_between=not_between),
             )
         )
         waiting = []
     return stages, waiting
 
 
-def _check_inner(negation: _Step, following: _Step) -> None:
+def _check_inner_negation(negation: _Step, following: _Step) -> None:
     if negation.within_ns:
         raise PatternError(
             f"{negation.place}.within_ms",
@@ -162,7 +162,7 @@ def _tail(ending: Sequence[_Step], table: ConditionTable, pattern_ns: int) -> Ta
             "expected a window: a pattern that ends with NOT_FOLLOWED_BY is matched when the window is over; "
             "set it here or as the pattern's within_ms",
         )
-    absent = _claimed(table, is_strict=not_next != 0, not_between=not_between)
+    absent = _absence_sources(table, is_strict=not_next != 0, not_between=not_between)
     return Tail(ending[-1].index, not_next, not_between, within_ns, absent)
 
 
@@ -176,6 +176,6 @@ def _masks(negations: Sequence[_Step]) -> tuple[int, int]:
     return not_next, not_between
 
 
-def _claimed(table: ConditionTable, *, is_strict: bool, not_between: int) -> tuple[Source, ...]:
+def _absence_sources(table: ConditionTable, *, is_strict: bool, not_between: int) -> tuple[Source, ...]:
     """Return the sources in which a step requires that some event did not happen."""
     return table.sources() if is_strict else table.sources(not_between)

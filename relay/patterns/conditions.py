@@ -40,12 +40,12 @@ from relay.protocol.v1 import trigger_pb2
 
 __all__ = ["ConditionTable"]
 
-_HOLDERS = trigger_pb2.PatternStep | trigger_pb2.PatternCondition
+_ConditionMessage = trigger_pb2.PatternStep | trigger_pb2.PatternCondition
 _FALL_PERCENT_MAX = 100
 
 
 class ConditionTable:
-    """Conditions by signal, in the order in which they were met."""
+    """A pattern's distinct conditions in order of appearance. A condition's index is called its signal."""
 
     def __init__(self) -> None:
         self._signals: dict[Condition, int] = {}
@@ -56,7 +56,7 @@ class ConditionTable:
         return tuple(self._signals)
 
     def sources(self, mask: int = -1) -> tuple[Source, ...]:
-        """Return the sources that the signals of a mask look at, sorted."""
+        """Return the sorted event sources of the conditions that a bit mask selects."""
         found: set[Source] = set()
         conditions = self.conditions
         for signal, condition in enumerate(conditions):
@@ -71,10 +71,10 @@ class ConditionTable:
         return tuple(sorted(found))
 
     def add_step(self, place: str, step: trigger_pb2.PatternStep) -> int:
-        """Read a step's condition; return its signal.
+        """Add a step's condition to the table; return its index.
 
         Raises:
-            PatternError: it is wrong, or one too many.
+            PatternError: the condition is invalid, or the pattern has too many conditions or sources.
         """
         kind = step.WhichOneof("condition")
         if kind == "n_of_m":
@@ -120,7 +120,7 @@ class ConditionTable:
         return Repeat(n, self._add(f"{place}.condition", leaf), of_events, window_ns)
 
 
-def _leaf(place: str, holder: _HOLDERS) -> Leaf:
+def _leaf(place: str, holder: _ConditionMessage) -> Leaf:
     match holder.WhichOneof("condition"):
         case "threshold":
             return _cross(f"{place}.threshold", holder.threshold)

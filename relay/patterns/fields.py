@@ -35,11 +35,11 @@ def units(place: str, text: str, *, decimals: int = LEVEL_DECIMALS, scale: int, 
 
     Args:
         text: plain decimal notation.
-        decimals: at most so many after the point.
+        decimals: the maximum number of digits after the point.
         positive_max: when given, the number is above 0 and at most this.
 
     Raises:
-        PatternError: it is no such number.
+        PatternError: the text is not a decimal number within these limits.
     """
     match = _DECIMAL.fullmatch(text)
     if match is None:
@@ -59,10 +59,10 @@ def units(place: str, text: str, *, decimals: int = LEVEL_DECIMALS, scale: int, 
 
 
 def duration_ns(place: str, milliseconds: int, *, max_ms: int, is_optional: bool = False) -> int:
-    """Return a duration in nanoseconds; 0 stands for none where it is optional.
+    """Validate a duration and return it in nanoseconds. If it is optional, 0 means no limit.
 
     Raises:
-        PatternError: it is 0 though it is needed, or too long.
+        PatternError: the duration is too long, or is 0 although it is required.
     """
     if not (is_optional or milliseconds > 0) or milliseconds > max_ms:
         low = "0 (no limit)" if is_optional else "1"
@@ -74,7 +74,7 @@ def whole(place: str, number: int, *, low: int, high: int) -> int:
     """Return a whole number inside its bounds.
 
     Raises:
-        PatternError: it is outside.
+        PatternError: the number is out of bounds.
     """
     if not low <= number <= high:
         raise PatternError(place, f"expected a whole number of {low} to {high}, got {number}")
@@ -109,7 +109,7 @@ def choice(place: str, kind: type[E], number: int) -> E:
     """Return the member of an enumeration; proto3 lets any number through.
 
     Raises:
-        PatternError: the number means nothing.
+        PatternError: the enumeration has no member with that number.
     """
     try:
         return kind(number)  # type: ignore[call-arg]

@@ -18,10 +18,12 @@ _RATIO_DECIMALS = 18
 
 
 class Series(NamedTuple):
-    """The kind whose messages carry it. ``value`` returns a message's units and decimals, or None if it has none.
+    """A numeric series, such as the mid price, that is computed from the messages of one data kind.
+
+    ``value`` returns a message's value as units and decimals, or None if the message has none.
 
     Attributes:
-        is_slow: it crosses a level rarely, so a crossing during a gap fires afterwards.
+        is_slow: the series rarely crosses a level, so a crossing during a gap still fires after the gap.
     """
 
     kind: Kind
@@ -29,7 +31,7 @@ class Series(NamedTuple):
     is_slow: bool = False
 
 
-def _of_quote(value: Callable[[int, int, int], _Value]) -> Series:
+def _quote_series(value: Callable[[int, int, int], _Value]) -> Series:
     def read(quote: Any) -> _Value:
         is_two_sided = quote.bid_amount and quote.ask_amount and quote.bid_price + quote.ask_price > 0
         return value(quote.bid_price, quote.ask_price, quote.price_decimals) if is_two_sided else None
@@ -37,7 +39,7 @@ def _of_quote(value: Callable[[int, int, int], _Value]) -> Series:
     return Series(QUOTE, read)
 
 
-def _of_derivative(name: str, *, is_slow: bool = False) -> Series:
+def _derivative_series(name: str, *, is_slow: bool = False) -> Series:
     def read(state: Any) -> _Value:
         try:
             number = stored_number(getattr(state, name))
@@ -50,13 +52,13 @@ def _of_derivative(name: str, *, is_slow: bool = False) -> Series:
 
 
 SERIES: Mapping[str, Series] = {
-    "mid": _of_quote(lambda bid, ask, decimals: (5 * (bid + ask), decimals + 1)),
-    "spread": _of_quote(lambda bid, ask, decimals: (ask - bid, decimals)),
-    "spread_bps": _of_quote(
+    "mid": _quote_series(lambda bid, ask, decimals: (5 * (bid + ask), decimals + 1)),
+    "spread": _quote_series(lambda bid, ask, decimals: (ask - bid, decimals)),
+    "spread_bps": _quote_series(
         lambda bid, ask, _: ((ask - bid) * 20_000 * 10**_RATIO_DECIMALS // (bid + ask), _RATIO_DECIMALS)
     ),
-    **{name: _of_derivative(name) for name in ("mark_price", "index_price")},
-    **{name: _of_derivative(name, is_slow=True) for name in ("funding_rate", "open_interest")},
+    **{name: _derivative_series(name) for name in ("mark_price", "index_price")},
+    **{name: _derivative_series(name, is_slow=True) for name in ("funding_rate", "open_interest")},
 }
 SERIES_TOPICS = tuple(dict.fromkeys(one.kind.log_topic for one in SERIES.values()))
 

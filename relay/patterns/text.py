@@ -1,4 +1,4 @@
-"""Patterns of triggers in words, on one line; also those that a newer version wrote."""
+"""Describes a trigger's pattern in one line of text, even if a newer version wrote the pattern."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _Step = trigger_pb2.PatternStep
 _Bar = trigger_pb2.BarCondition
 _Cross = trigger_pb2.ThresholdCondition
 
-_JOINED: Mapping[int, str] = {
+_CONTIGUITY_WORDS: Mapping[int, str] = {
     _Step.FOLLOWED_BY: "then",
     _Step.NEXT: "then next",
     _Step.NOT_FOLLOWED_BY: "then not",
@@ -37,7 +37,7 @@ def pattern_text(pattern: trigger_pb2.Pattern) -> str:
     """Return a pattern in words, such as ``X crosses above 50, then Y falls 2.5 % in 10m within 5m``."""
     text = ""
     for index, step in enumerate(pattern.steps):
-        joined = f", {_name(_JOINED, step.contiguity)} " if index else ""
+        joined = f", {_name(_CONTIGUITY_WORDS, step.contiguity)} " if index else ""
         text += joined + _condition(step) + (f" within {_time(step.within_ms)}" if step.within_ms else "")
     if pattern.within_ms:
         text += f"; all within {_time(pattern.within_ms)}"

@@ -1,7 +1,8 @@
 """A pattern as the matcher reads it: immutable, whole numbers only, every condition once.
 
-A *signal* is one condition's number; sets of signals are bit masks. Leaves look at the events of one source, derived
-conditions count what leaves say. Prices, amounts and counts of trades are compared in units of ``10^-EXACT_DECIMALS``.
+A *signal* is a condition's index; sets of signals are bit masks. Leaf conditions test the events of one source, and
+derived conditions count the matches of leaves. Prices, amounts and trade counts are compared in units of
+``10^-EXACT_DECIMALS``.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ RATIO_DECIMALS = 6
 """Decimals of a percentage and of a multiple."""
 LEVEL_DECIMALS = 18
 LEVEL_DIGITS = 20
-"""Decimals and digits before the point of a level, as of stored numbers."""
+"""The most digits of a threshold after and before the decimal point, the same as for stored numbers."""
 
 STEPS_MAX = 16
 MEMBERS_MAX = 16
@@ -197,7 +198,7 @@ Leaf = Cross | Move | TickSurge | BarSurge | BarTest | Silence
 
 @dataclass(frozen=True, slots=True)
 class NOfM:
-    """At least ``n`` different member signals have matched within a window."""
+    """A condition that holds when at least ``n`` different member conditions have matched within a window."""
 
     n: int
     members: tuple[int, ...]
@@ -206,12 +207,12 @@ class NOfM:
 
 @dataclass(frozen=True, slots=True)
 class Repeat:
-    """The member signal has matched ``n`` times.
+    """A condition that holds when another condition has matched ``n`` times.
 
     Attributes:
-        member: a leaf's signal.
-        of_events: among so many last events of its source; 0 for any number.
-        window_ns: inside a window; 0 for any time.
+        member: the index of the leaf condition to count.
+        of_events: count only within this many latest events of the source; 0 for no limit.
+        window_ns: count only within this time window; 0 for no limit.
     """
 
     n: int
@@ -229,12 +230,12 @@ class Stage:
     """One event of a match, and the events that must not precede it.
 
     Attributes:
-        signals: mask of what it waits for.
-        is_next: only the very next event will do.
-        not_next: mask of what the very next event must not be.
-        not_between: mask of what must not come before it.
-        within_ns: it comes less than this after the event before; 0 for no limit.
-        absent: sources of which it is claimed that something did not happen.
+        signals: bit mask of the conditions that the stage waits for.
+        is_next: only the event directly after the previous stage's can match.
+        not_next: bit mask of the conditions that the very next event must not match.
+        not_between: bit mask of the conditions that must not match before this stage does.
+        within_ns: the event must occur less than this long after the previous stage's; 0 for no limit.
+        absent: the sources in which the stage requires that some event did not happen.
     """
 
     step: int
@@ -275,11 +276,11 @@ class CompiledPattern:
     """A checked pattern.
 
     Attributes:
-        conditions: each once, the members of a derived one before it; a signal is an index into it.
+        conditions: the distinct conditions; a derived one follows its members. A signal is an index into this tuple.
         stages: events of a match, in order; at least one.
         tail: negation at the end, or None.
         within_ns: the last event comes less than this after the first; 0 for no limit.
-        skips_past_last: a match ends everything that began at or before its last event.
+        skips_past_last: a match discards all partial matches that began at or before its last event.
         sources: all sources that the leaves look at, sorted.
     """
 

@@ -1,1 +1,1 @@
-"""The wire contract: the leaf that every part shares. No socket, clock, thread, file or environment."""
+"""The wire contract that every process shares. It uses no socket, clock, thread, file or environment."""

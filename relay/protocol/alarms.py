@@ -1,4 +1,4 @@
-"""When a person is told that a problem has begun, and that it has ended."""
+"""Decides when to notify a person that a problem has begun or ended."""
 
 from __future__ import annotations
 
@@ -8,15 +8,17 @@ from relay.protocol.backoff import backoff_ns
 __all__ = ["Alarm"]
 
 _CALM_MAX_NS = 3_600 * SECOND_NS
-"""A problem that returns within this time is a relapse."""
+"""The longest healthy period that clearing an alarm needs. A problem that returns within this time is a relapse."""
 
 
 class Alarm:
-    """An alarm ends only after a calm, which doubles with each relapse. So a problem that comes and goes is one.
+    """An alarm that clears only after a healthy period, so that a flapping problem raises it once.
+
+    The required period doubles each time that the problem returns soon after the alarm has cleared.
 
     Args:
-        calm_ns: how long a first problem must stay away.
-        is_raised: by an earlier process.
+        calm_ns: the healthy period that clears the alarm the first time.
+        is_raised: whether an earlier process has already raised the alarm.
     """
 
     def __init__(self, calm_ns: int, *, is_raised: bool = False) -> None:
@@ -27,7 +29,7 @@ class Alarm:
         self._relapses = 0
 
     def sound(self, now_ns: int) -> bool:
-        """Note a problem that deserves an alarm; return whether that is news."""
+        """Raise the alarm; return whether it was not raised before."""
         self.disturb()
         if self.is_raised:
             return False
@@ -37,14 +39,14 @@ class Alarm:
         return True
 
     def disturb(self) -> None:
-        """Note trouble that ends the calm, but raises no alarm."""
+        """Restart the healthy period that clears the alarm, without raising the alarm."""
         self._calm_since_ns = None
 
     def rest(self, now_ns: int, *, may_clear: bool = True, early_ns: int = 0) -> int | None:
-        """Note a moment without trouble. If that ends the alarm, return when the calm began.
+        """Record that all is well now. If that clears the alarm, return when the healthy period began.
 
         Args:
-            early_ns: by so much the calm may be too short.
+            early_ns: the alarm may clear this much before the required healthy period is over.
         """
         if not self.is_raised:
             return None

@@ -8,7 +8,7 @@ __all__ = ["ErrorCode", "RejectReason"]
 
 
 class ErrorCode(StrEnum):
-    """What an answer or an outcome says in ``error_code``."""
+    """The values of ``error_code`` in replies and job outcomes."""
 
     # The request is wrong.
     INVALID_ENVELOPE = "INVALID_ENVELOPE"
@@ -82,7 +82,7 @@ class ErrorCode(StrEnum):
     """The exchange failed in another way; the message quotes it."""
     BAD_ANSWER = "BAD_ANSWER"
     """The exchange's answer cannot be read, or contradicts itself."""
-    # Ends of jobs.
+    # Why a job has ended without a result.
     ATTEMPTS_EXHAUSTED = "ATTEMPTS_EXHAUSTED"
     """Every attempt at the job failed; the message has the last failure."""
     DEADLINE = "DEADLINE"

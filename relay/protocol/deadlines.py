@@ -7,23 +7,23 @@ from itertools import pairwise
 from relay.model.periods import SECOND_NS
 
 READ_DELAY_NS = SECOND_NS // 10
-"""How long a busy connection's successor waits, so that its messages are repeats by then."""
+"""How long reads of a busy connection's replacement are delayed, so that its messages are duplicates by then."""
 SKEW_NS = SECOND_NS // 2
 """The exchange may send a message this much later on one connection than on another."""
 PING_AFTER_NS = 1_200_000_000
-"""A silent connection is pinged. The heartbeats of Kraken and Coinbase, one a second, make that needless."""
+"""The silence after which a connection is pinged. Kraken and Coinbase send a heartbeat each second, so need none."""
 PROMPT_NS = 2_250_000_000
-"""A stale connection must be less late than this, so that a link near the limit does not flap."""
+"""A stale connection recovers once its lag is below this. The margin to ``STALE_NS`` prevents flapping."""
 STALE_NS = 2_750_000_000
-"""A connection that is so late or silent is stale. That leaves a quarter second to tell the user within three."""
+"""The lag or silence that makes a connection stale. It leaves 0.25 s to notify the user within 3 s."""
 REPLACED_NS = 3 * SECOND_NS
-"""How long a connection's messages wait for the one that it replaces."""
+"""How long a new connection's messages are buffered while the connection that it replaces catches up."""
 DRAIN_MAX_NS = 120 * SECOND_NS
-"""How long they wait while that one is late, and still delivers."""
+"""How long a new connection's messages are buffered at most, while the replaced one lags but still delivers."""
 FAR_BEHIND_NS = 5 * SECOND_NS
-"""A connection that stays so late is replaced."""
+"""A connection whose lag stays above this is replaced."""
 CATCH_UP_NS = 5 * SECOND_NS
-"""For so long after a pause of the process, silence and delay say nothing about a connection."""
+"""For this long after the process was paused, a connection's silence and lag are ignored."""
 QUIET_MARGIN_NS = 5 * SECOND_NS
 """How long the exchange may take to send an update of a book."""
 
@@ -34,20 +34,23 @@ PRESENT_NS = SECOND_NS
 GONE_NS = 2 * SECOND_NS
 """The standbys take over from an ingestor that is silent for so long."""
 WORK_HEARTBEAT_NS = 5 * SECOND_NS
-"""Between two heartbeats of a job."""
+"""The interval between a job's heartbeats."""
 LEASE_NS = 15 * SECOND_NS
-"""Unless the manager's settings say otherwise."""
+"""The default duration of an attempt's lease; the manager's settings can override it."""
 HOLD_NS = 30 * SECOND_NS
 """How long a shadow keeps messages."""
 
 IN_USE_HEARTBEAT_NS = 5 * SECOND_NS
-"""As ``IDLE_HEARTBEAT_NS``, for the trades of a subscriber or a trigger."""
+"""Replaces ``IDLE_HEARTBEAT_NS`` for trade feeds that a subscriber or a trigger uses."""
 IDLE_HEARTBEAT_NS = 10 * SECOND_NS
-"""Between two heartbeats of a feed when nobody waits for them, in a process with many feeds."""
+"""The interval between a feed's heartbeats when nobody waits for them, in a process with many feeds."""
 RELEASE_NS = 35 * SECOND_NS
-"""How long a released feed waits to pass its successor's start: for an idle connection's ping, or a quiet row."""
+"""How long the old attempt of a handover waits for its data to pass its successor's start.
+
+On a quiet market that needs an idle connection's ping, or a row that records the quiet time.
+"""
 RESTART_NS = 180 * SECOND_NS
-"""A feed that does not work for so long gets a new attempt. That is the last remedy, after the ingestor's own."""
+"""A feed that fails for this long gets a new attempt: the last resort, after the ingestor's own recovery."""
 
 ORDERS = {
     "a successor that waits is no later than any connection may be": (READ_DELAY_NS, SKEW_NS),
@@ -66,7 +69,7 @@ ORDERS = {
     "an idle book can prove its quiet time for a release": (IDLE_HEARTBEAT_NS + QUIET_MARGIN_NS, RELEASE_NS),
     "a release ends before the watchdog acts": (RELEASE_NS, RESTART_NS),
 }
-"""By reason, times that must ascend."""
+"""Sequences of deadlines that must be strictly ascending, keyed by the reason. They are checked on import."""
 
 for _reason, _times_ns in ORDERS.items():
     if any(earlier >= later for earlier, later in pairwise(_times_ns)):

@@ -41,7 +41,7 @@ __all__ = [
 VERSION = 1
 VERSION_FRAME = bytes([VERSION])
 SBE_VERSION = 2
-"""Of a record whose body is one message in Simple Binary Encoding, on ways where the reader asked for it (0018)."""
+"""The version byte of a record in Simple Binary Encoding, sent only to readers that ask for it (spec 0018)."""
 SBE_VERSION_FRAME = bytes([SBE_VERSION])
 LOG_RECORD_BYTES_MAX = 900_000
 LOG_RECORD_ROWS_MAX = 1_000
@@ -58,7 +58,7 @@ class EnvelopeLimits:
 
 
 class EnvelopeError(PeerError):
-    """Bytes that are no message of this channel.
+    """The received bytes are not a valid message of their channel.
 
     Attributes:
         reason: the named reason under which the rejection is counted.
@@ -129,8 +129,8 @@ def decode(frames: Sequence[bytes], channel: Channel, *, limits: EnvelopeLimits 
 
     Args:
         frames: all frames without a SUB topic; those before the last two are routing.
-        channel: where the message travelled, which says which type ids have a meaning.
-        limits: bounds to check first; none for peers of our own.
+        channel: the channel that the message arrived on, which determines the valid type ids.
+        limits: size limits to check first; None for the platform's own processes.
 
     Raises:
         EnvelopeError: with a named reason and the routing frames; never anything else.

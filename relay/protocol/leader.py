@@ -6,9 +6,9 @@ __all__ = ["LeaderTracker"]
 
 
 class LeaderTracker:
-    """Follows the claim with the highest term. Times are monotonic.
+    """Tracks the leading manager: the one that claims leadership with the highest term. Times are monotonic.
 
-    A leader that is silent for ``silence_ns`` is forgotten with its term, because a new cluster counts from the start.
+    A leader that is silent for ``silence_ns`` is forgotten with its term, because a new cluster's terms start over.
     """
 
     def __init__(self, silence_ns: int) -> None:
@@ -22,13 +22,13 @@ class LeaderTracker:
         return self._leader if now_ns < self._until_ns else None
 
     def claim(self, manager: int, term: int, now_ns: int) -> None:
-        """A manager says that it leads."""
+        """Record a manager's claim to be the leader in a term."""
         if term > self.term or self.leader(now_ns) in (None, manager):
             self._leader = manager
             self.term = term
             self._until_ns = now_ns + self._silence_ns
 
     def resign(self, manager: int) -> None:
-        """A manager says that it does not lead."""
+        """Record that a manager has reported that it is not the leader."""
         if manager == self._leader:
             self._leader = None

@@ -61,7 +61,7 @@ def encode_body(body: bytes, symbol_id: int) -> bytes:
 
     Args:
         body: type id and protobuf, as they go through the sockets.
-        symbol_id: of its ticker; 0 where that is empty.
+        symbol_id: the number of the message's ticker; 0 if the ticker is empty.
 
     Raises:
         KeyError: the message has no form in SBE.
@@ -78,7 +78,7 @@ def encode_known(body: bytes, symbol_ids: dict[str, int]) -> bytes | None:
     """Return a message's record, using known ticker numbers; None if its ticker has no number yet.
 
     Raises:
-        KeyError, EnvelopeError: as of :func:`encode_body`.
+        KeyError, EnvelopeError: as for :func:`encode_body`.
     """
     try:
         return market.to_sbe_by(body[0], body[1:], symbol_ids)

@@ -1,7 +1,7 @@
 """Numbers of tickers in SBE market data: given by a publisher, learnt by a reader. No socket, clock or thread.
 
-A stream has one publisher at a time. A symbol_id is ``(epoch & 0xFFFFFFFF) << 32 | n`` with n from 1 on, so that a
-number of an earlier epoch is never taken for one of this. Specification: ``proto/spec/0018-market-data-in-sbe.md``.
+A stream has one publisher at a time. A symbol_id is ``(epoch & 0xFFFFFFFF) << 32 | n`` with n from 1 on, so that an
+earlier epoch's number is never mistaken for a current one. Specification: ``proto/spec/0018-market-data-in-sbe.md``.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from relay.protocol.market_sbe import (
 __all__ = ["SYMBOLS_MAX", "SbeMarketDecoder", "SbeMarketEncoder", "SbeOutcome"]
 
 SYMBOLS_MAX = 65_536
-"""How many tickers a publisher numbers, and a reader keeps, of one epoch."""
+"""The most tickers that a publisher numbers, and that a reader remembers, in one epoch."""
 _EPOCH_MASK = 0xFFFF_FFFF
 
 
@@ -43,7 +43,7 @@ class SbeMarketEncoder:
     """The publisher's side: numbers each ticker, and sends the definition before its first use and to new readers.
 
     Args:
-        epoch: of the publisher's start: random, u64.
+        epoch: the random u64 that identifies this start of the publisher.
 
     Raises:
         EnvelopeError: from :meth:`encode`: no protobuf, or the message does not fit SBE; it uses up no number.
@@ -58,7 +58,7 @@ class SbeMarketEncoder:
         return len(self._symbol_ids)
 
     def encode(self, body: bytes) -> tuple[bytes, ...]:
-        """Return the records of a Tick, OHLC, Gap or Heartbeat: its own, after the definition of a new ticker.
+        """Return the SBE record of a Tick, OHLC, Gap or Heartbeat, preceded by a definition if its ticker is new.
 
         Args:
             body: type id and protobuf, as they go through the sockets.
@@ -67,7 +67,7 @@ class SbeMarketEncoder:
             KeyError: the message has no form in SBE.
         """
         record = encode_known(body, self._symbol_ids)
-        return self._first(body) if record is None else (record,)
+        return self._encode_new_ticker(body) if record is None else (record,)
 
     def known(self, ticker: str) -> bytes | None:
         """Return the definition of a ticker; None when it has no number yet: it gets one with its first message."""
@@ -78,9 +78,9 @@ class SbeMarketEncoder:
         """Return the definitions of all tickers so far, for a reader that joins."""
         return tuple(self._definition(*item) for item in self._symbol_ids.items())
 
-    def _first(self, body: bytes) -> tuple[bytes, bytes]:
+    def _encode_new_ticker(self, body: bytes) -> tuple[bytes, bytes]:
         ticker = ticker_of(body)
-        symbol_id = self._new(ticker)
+        symbol_id = self._next_symbol_id(ticker)
         records = self._definition(ticker, symbol_id), encode_body(body, symbol_id)
         self._symbol_ids[ticker] = symbol_id
         return records
@@ -88,7 +88,7 @@ class SbeMarketEncoder:
     def _definition(self, ticker: str, symbol_id: int) -> bytes:
         return encode_definition(SymbolDefinition(symbol_id, self.epoch, ticker))
 
-    def _new(self, ticker: str) -> int:
+    def _next_symbol_id(self, ticker: str) -> int:
         if len(self._symbol_ids) >= SYMBOLS_MAX:
             text = f"expected at most {SYMBOLS_MAX} tickers of one epoch in SBE; send {ticker[:80]!r} as protobuf"
             raise EnvelopeError(RejectReason.INVALID_FIELD, text)

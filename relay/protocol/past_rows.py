@@ -9,7 +9,7 @@ __all__ = ["covered_by", "row_count"]
 
 
 def row_count(record: PastRows) -> int:
-    """Return the number of its rows."""
+    """Return the number of rows in the record."""
     return len(record.messages) + len(record.taker_buys)
 
 

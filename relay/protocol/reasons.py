@@ -1,4 +1,4 @@
-"""Tells whether feeds fail for the same reason, although each text names its own market, times and counts."""
+"""Groups feeds that fail for the same reason, although each error text names its own market, times and counts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _SEPARATORS = re.compile(r"[-/_]")
 
 
 def general_reason(reason: str, ticker: str) -> str:
-    """Return a key for grouping, which is not meant to be shown. An HTTP status stays a part of it."""
+    """Return a grouping key, not for display: the reason without its ticker and numbers, except an HTTP status."""
     text = _SEPARATORS.sub("", _PREFIX.sub("", reason)).lower()
     name = _SEPARATORS.sub("", ticker).lower()
     pair = name.rpartition(".")[0].partition(":")[0]
@@ -25,5 +25,5 @@ def general_reason(reason: str, ticker: str) -> str:
 
 
 def says_waiting(reason: str) -> bool:
-    """Return whether a reason names only a step of a feed's start, and not why it had to start again."""
+    """Return whether a feed's status text only names a start-up step, such as "connecting", and no failure."""
     return _PREFIX.sub("", reason).startswith((FEED_STARTING, "connecting", "waiting for"))

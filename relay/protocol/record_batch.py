@@ -21,12 +21,12 @@ RECORD_BATCH_PREFIX = b"\x04"
 
 
 def batch_head(type_id: int) -> bytes:
-    """Return how a batch of a type begins."""
+    """Return the two header bytes of a batch with messages of this type."""
     return RECORD_BATCH_PREFIX + bytes([type_id])
 
 
 def framed(body: bytes) -> bytes:
-    """Return a serialized message as it stands in a batch."""
+    """Return a serialized message with the length prefix that it has in a batch."""
     return len(body).to_bytes(4, "little") + body
 
 
@@ -39,7 +39,7 @@ def batch_bodies(value: bytes) -> Iterator[bytes]:
     """Yield the serialized messages of a record batch.
 
     Raises:
-        EnvelopeError: at the first one that is cut short.
+        EnvelopeError: a message is truncated.
     """
     end = 2
     while True:
@@ -56,7 +56,7 @@ def batch_messages(value: bytes) -> Iterator[Message]:
     """Yield the messages of a record batch.
 
     Raises:
-        EnvelopeError: at the first one that is cut short or cannot be decoded.
+        EnvelopeError: a message is truncated or cannot be decoded.
     """
     for body in batch_bodies(value):
         yield decode_body(value[1:2] + body, Channel.EVENT_LOG)[1]

@@ -1,4 +1,4 @@
-"""What a standing recording may name (spec 0031)."""
+"""Validation of recordings, and the status texts of their feeds (spec 0031)."""
 
 from __future__ import annotations
 
@@ -32,29 +32,32 @@ __all__ = [
 ]
 
 BARS = "ohlc"
-"""Stands for bars where a data kind is expected."""
+"""The name for bars where a data kind is expected."""
 EXPIRED = "the contract has expired"
 FEED_STARTING = "starting"
-"""The problem of a feed until its attempt has said whether it works."""
+"""A feed's status text until its attempt has reported whether it works."""
 FROM_SETTINGS = "settings"
-"""The owner of the entries in the manager's settings."""
+"""The owner tag of recordings that are defined in the manager's settings."""
 STARTING_NS = 30 * SECOND_NS
-"""Not promised: a new feed proves nothing before its first record, and that wait is not worth a day's file."""
+"""The time at the start of a new feed that need not be complete.
+
+A feed proves nothing before its first record, and that short wait is not worth fetching a day's archive file.
+"""
 _SNAPSHOT_WAIT = "no book: waiting for a snapshot; the exchange's rate limit allows the rest in about {} {}"
 _SNAPSHOT_WAIT_PATTERN = re.compile(_SNAPSHOT_WAIT.format(r"(\d{1,4})", "(min|s)"))
 _IN_MINUTES_SECONDS = 180
-"""A shorter wait would be far off in whole minutes."""
+"""Waits from this length on are shown in minutes; rounding would distort shorter ones."""
 
 
 def snapshot_wait_notice(seconds: int) -> str:
-    """Return the notice of a book that waits for its turn in the request budget."""
+    """Return the status text of a book whose snapshot request is queued behind the exchange's rate limit."""
     if seconds < _IN_MINUTES_SECONDS:
         return _SNAPSHOT_WAIT.format(seconds + -seconds % 5, "s")
     return _SNAPSHOT_WAIT.format(round(seconds / 60), "min")
 
 
 def planned_wait_seconds(notice: str) -> int:
-    """Return how long a feed expects to wait for its turn; 0 if its notice is of anything else."""
+    """Return the wait in a :func:`snapshot_wait_notice`; 0 for any other text."""
     found = _SNAPSHOT_WAIT_PATTERN.match(notice)
     if found is None:
         return 0
@@ -67,7 +70,7 @@ def says_ended(notice: str) -> bool:
 
 
 def no_past_text(exchange: str, noun: str) -> str:
-    """Return how a refusal begins that is true of all markets of one type."""
+    """Return the start of the error text for a data kind whose history is not served for a whole market type."""
     return f"{exchange} serves no past {noun} here; load its files with `relay import`"
 
 
@@ -77,7 +80,7 @@ def says_no_past(text: str) -> bool:
 
 
 def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
-    """Return an entry in its normal form. One that names neither kinds nor periods records trades.
+    """Validate and normalize a recording. If it names neither kinds nor periods, it records trades.
 
     Raises:
         PeerError: with the code of the first field that is wrong.
@@ -117,12 +120,12 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
 
 
 def live_kinds(entry: Recording) -> list[str]:
-    """Return the kinds of an entry that a feed brings. An unknown one counts, and is refused later."""
+    """Return a recording's data kinds that have a live feed. Unknown kinds are included, and refused later."""
     return [kind for kind in entry.kinds if kind not in KINDS or not KINDS[kind].no_feed]
 
 
 def has_fetched_series(entry: Recording) -> bool:
-    """Return whether an entry names bars, or a kind without a feed."""
+    """Return whether a recording includes data that can only be fetched: bars, or a kind without a live feed."""
     return bool(entry.periods) or len(live_kinds(entry)) < len(entry.kinds)
 
 

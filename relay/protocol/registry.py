@@ -163,8 +163,8 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
     }
 )
 
-_OF_FEEDS = (*(kind.type_id for kind in KINDS.values()), _T.HEARTBEAT)
-_LOG_AND_MARKET = (*_OF_FEEDS, _T.OHLC, _T.MARKET, _T.CEP_TRIGGER_EVENT, _T.TICKER_24H)
+_FEED_TYPE_IDS = (*(kind.type_id for kind in KINDS.values()), _T.HEARTBEAT)
+_LOG_AND_MARKET = (*_FEED_TYPE_IDS, _T.OHLC, _T.MARKET, _T.CEP_TRIGGER_EVENT, _T.TICKER_24H)
 _PUBLISHED = (*_LOG_AND_MARKET, _T.HISTORY_READY, _T.SYMBOL_METADATA_UPDATED, _T.PROBE)
 _REQUESTS = (
     _T.CEP_TRIGGER_REQUEST,
@@ -192,7 +192,7 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
             _T.RECORDING_REPLY,
         ),
         Channel.MARKET_DATA: (*_PUBLISHED, _T.REFUSAL),
-        Channel.FAST_PATH: _OF_FEEDS,
+        Channel.FAST_PATH: _FEED_TYPE_IDS,
         Channel.NOTIFICATION: _PUBLISHED,
         Channel.WORK_TO_INGESTOR: (_T.DATA_REQUEST, _T.INGESTOR_CONTROL, _T.BROKER_PING, _T.WORK_STOP),
         Channel.WORK_TO_BROKER: (
@@ -228,7 +228,7 @@ _BY_CHANNEL: Mapping[Channel, Mapping[int, type[Message]]] = MappingProxyType(
     {channel: MappingProxyType({int(i): _CLASSES[i] for i in ids}) for channel, ids in _IDS.items()}
     | {Channel.USER_EVENT: _USER_EVENTS}
 )
-_ID_OF: Mapping[type[Message], int] = MappingProxyType(
+_ID_BY_CLASS: Mapping[type[Message], int] = MappingProxyType(
     {cls: int(i) for i, cls in _CLASSES.items()} | {cls: int(i) for i, cls in _USER_EVENTS.items()}
 )
 ALL_IDS = frozenset(_CLASSES) | frozenset(_USER_EVENTS)
@@ -245,4 +245,4 @@ def type_id_of(message: Message) -> int:
     Raises:
         KeyError: the class has no id of its own (it only travels inside others).
     """
-    return _ID_OF[type(message)]
+    return _ID_BY_CLASS[type(message)]

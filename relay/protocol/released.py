@@ -19,7 +19,7 @@ RELEASED_TYPES = {
     "TRADES_COST": ("PAST_COST", TICK.name),
     "FUNDING": ("PAST", FUNDING.name),
 }
-"""By name: the type that replaces it, and the data kind. Requests, work and stored jobs use the same names."""
+"""Maps each type name of 0.3.0 to its current type and data kind. Requests, work and stored jobs share the names."""
 _REQUESTS = {SubmitHistoricalRequest.Type.Value(name): current for name, current in RELEASED_TYPES.items()}
 _WORK = {DataRequest.Type.Value(name): current for name, current in RELEASED_TYPES.items()}
 
@@ -33,7 +33,7 @@ def current_request(request: SubmitHistoricalRequest) -> tuple[SubmitHistoricalR
 
 
 def current_work(request: DataRequest) -> DataRequest:
-    """Return what a manager of any release asks for."""
+    """Convert a work request from a manager of any release to the current form."""
     if request.type not in _WORK:
         return request
     name, kind = _WORK[request.type]
@@ -45,7 +45,7 @@ def current_work(request: DataRequest) -> DataRequest:
 
 
 def current_record(message: Message) -> Message:
-    """Return a record that an ingestor of any release has written to ``market-past``."""
+    """Convert a ``market-past`` record from an ingestor of any release to the current form."""
     if isinstance(message, PastTrades):
         record = PastRows.FromString(message.SerializeToString())
         record.kind = TICK.name
@@ -61,12 +61,13 @@ def current_record(message: Message) -> Message:
 
 
 def answer_as_released(outcome: HistoryReadyNotification, request_type: int) -> None:
-    """Change an outcome into what a client expects that asked with a type of 0.3.0."""
+    """Rewrite an outcome in place for a client that used a request type of 0.3.0."""
     if request_type == SubmitHistoricalRequest.TRADES_COST and outcome.cost:
         outcome.error_message = outcome.cost
     is_short = outcome.error_code in (ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING)
     if request_type == SubmitHistoricalRequest.FUNDING and is_short:
-        # Such a client takes any code for a failure, and would wait for a span that is named like the message.
+        # Clear both: a 0.3.0 client treats any error code as a failure, and the message as the name of a span to wait
+        # for.
         outcome.status = outcome.OK if outcome.row_count else outcome.NOT_FOUND
         outcome.error_code = ""
         outcome.error_message = ""

@@ -24,7 +24,7 @@ STAMPED_IDS = frozenset(i for i, c in channel_types(Channel.MARKET_DATA).items()
 
 
 class Stamper:
-    """Counts messages of each topic under one publisher epoch.
+    """Stamps published messages with the publisher's epoch, a sequence number per topic, and the time.
 
     Args:
         epoch: random for each start of the publisher.

@@ -31,7 +31,7 @@ HEADER = struct.Struct("<2sQ")
 """The prefix and the publisher's epoch."""
 ROW = struct.Struct("<qqqqqqqqBBB")
 ROWS_MAX = 100
-"""Jobs limit a micro-batch by its records, so this bounds their memory."""
+"""The most trades in a batch. It bounds the jobs' memory, because they limit a micro-batch by record count."""
 TAKER_BUY = 1
 BACKFILL = 2
 
@@ -66,7 +66,7 @@ def batch_rows(value: bytes) -> Iterator[TickRow]:
     """Return the rows of a record that starts with :data:`BATCH_PREFIX`.
 
     Raises:
-        EnvelopeError: its length is not that of a batch.
+        EnvelopeError: the record's length is invalid for a batch.
     """
     count, rest = divmod(len(value) - HEADER.size, ROW.size)
     if rest or not 1 <= count <= ROWS_MAX:

@@ -62,13 +62,14 @@ HEARTBEAT = b"HEARTBEAT"
 MANAGER_HEARTBEAT = b"HEARTBEAT:MANAGER"
 METADATA_UPDATE = b"METADATA_UPDATE"
 REFETCH_PREFIX = b"REFETCH:"
-"""From a job to the manager, with a ticker: a Gap whose trades the log has lost."""
+"""Prefix of the topic, followed by a ticker, on which a job sends the manager a Gap for trades that the log has lost.
+"""
 DEMAND_PREFIX = b"@"
 SBE_DEMAND_PREFIX = b"@@"
-"""Demand of a topic whose messages shall be written in SBE (0018)."""
+"""The subscription prefix that requests a topic's broadcast in SBE (spec 0018)."""
 
 SNAPSHOT_MARK = b"|snapshot:"
-"""Part of the topics on which one late joiner gets a feed's current value (0032)."""
+"""Marks the topics on which a newly joined client gets a feed's current value (spec 0032)."""
 DEPTH_LEVELS = (5, 10, 25, 100)
 DEPTH_INTERVALS_MS = (0, 100, 1000)
 
@@ -79,14 +80,14 @@ _CEP = b"CEP:"
 _PROBE = b"PROBE:"
 _OUTCOME = b"OUTCOME:"
 RING_TOPIC = b"RING:"
-"""The topic that a relay subscribes to so that publishers write into its shared memory (0013). Clients may not."""
+"""The topic that a gateway subscribes to so that publishers use its shared memory (spec 0013). Clients may not."""
 _HOLDER = b"HOLDER:"
 _INTERNAL = (_OUTCOME, RING_TOPIC, _HOLDER)
 _DEMAND_KINDS = frozenset({*KINDS, "ohlc", "depth"})
-_NO_FIRST_BYTES = b"\xff@"
+_FORBIDDEN_FIRST_BYTES = b"\xff@"
 _PRIVATE = (_RESPONSE, _HISTORY_READY, _CEP, _PROBE)
 NOTIFICATION_PREFIXES = (_RESPONSE, _HISTORY_READY, _CEP, METADATA_UPDATE, MANAGER_HEARTBEAT)
-"""What the relay always subscribes upstream, so that the subscription barrier needs one hop only."""
+"""Topics that the gateway always subscribes to upstream, so that a client's subscription is effective after one hop."""
 
 _NEVER_BROADCAST = (*NOTIFICATION_PREFIXES, _PROBE, _OUTCOME, HEARTBEAT, DEMAND_PREFIX)
 
@@ -111,7 +112,7 @@ class MarketTopic:
 
     @property
     def feed(self) -> str:
-        """The name of the feed that publishes it, or whose ticks it is made from."""
+        """The name of the feed that publishes this topic, or whose ticks it is derived from."""
         return feed_name(self.ticker, KINDS.get(self.kind, BOOK if self.depth else TICK).feed)
 
     def __str__(self) -> str:
@@ -138,7 +139,7 @@ class StatisticsTopic:
 
     @property
     def kind(self) -> str:
-        """What it carries."""
+        """The kind of data on this topic."""
         return "ticker24h"
 
     def __str__(self) -> str:
@@ -166,12 +167,12 @@ def trigger_topic(trigger_id: str) -> str:
 
 
 def probe_topic(nonce: str) -> str:
-    """Topic on which the relay sends a probe back."""
+    """Topic on which the gateway sends a probe back."""
     return f"PROBE:{nonce}"
 
 
 def outcome_topic(job_id: str) -> str:
-    """Topic of the Spark job's hint to the manager; never published."""
+    """Topic on which a Spark job notifies the manager of a job's outcome; never published to clients."""
     return f"OUTCOME:{job_id}"
 
 
@@ -263,7 +264,7 @@ def is_whole_in_sbe(topic: bytes) -> bool:
 
 
 def wanted_topic(subscription: bytes) -> bytes:
-    """Return the topic that a subscription demands: without ``@`` or ``@@``."""
+    """Return a subscription's topic without the broadcast prefix ``@`` or ``@@``."""
     prefix = SBE_DEMAND_PREFIX if subscription.startswith(SBE_DEMAND_PREFIX) else DEMAND_PREFIX
     return subscription.removeprefix(prefix)
 
@@ -276,17 +277,17 @@ def parse_demand(topic: bytes) -> MarketTopic | None:
         parsed = parse_market_topic(topic.decode())
     except (PeerError, UnicodeDecodeError):
         return None
-    # Only the form that publishers use: an alias would be a demand that nobody can serve.
+    # Accept only the canonical spelling, because nothing is published under an alias.
     return parsed if parsed.kind in _DEMAND_KINDS and str(parsed).encode() == topic else None
 
 
 def holder_topic(mark: str, feed: str) -> bytes:
-    """Return what a gateway subscribes at the manager while a user subscribes to a feed."""
+    """Return the topic that a gateway subscribes to at the manager to report that a user is using a feed."""
     return _HOLDER + f"{mark}:{feed}".encode()
 
 
 def parse_holder_topic(topic: bytes) -> tuple[str, str] | None:
-    """Return the mark and the feed of such a topic; None for any other."""
+    """Return the user tag and the feed of a :func:`holder_topic`; None for any other topic."""
     if not topic.startswith(_HOLDER):
         return None
     mark, _, feed = topic.removeprefix(_HOLDER).decode(errors="replace").partition(":")
@@ -301,7 +302,12 @@ def is_refused_subscription(topic: bytes) -> bool:
     ``@`` and ``@@``, where a private topic has no place at all.
     """
     wanted = wanted_topic(topic)
-    if len(topic) > TOPIC_BYTES_MAX or not wanted or wanted[0] in _NO_FIRST_BYTES or wanted.startswith(_INTERNAL):
+    if (
+        len(topic) > TOPIC_BYTES_MAX
+        or not wanted
+        or wanted[0] in _FORBIDDEN_FIRST_BYTES
+        or wanted.startswith(_INTERNAL)
+    ):
         return True
     for prefix in _PRIVATE:
         if prefix.startswith(wanted):

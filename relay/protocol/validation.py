@@ -1,4 +1,4 @@
-"""Field checks of client requests: what the relay refuses by itself, without asking anybody."""
+"""Validates the fields of client requests, so that the gateway can refuse invalid ones without the manager."""
 
 from __future__ import annotations
 

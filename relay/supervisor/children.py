@@ -33,17 +33,17 @@ _WRONG_SETTINGS = 2
 _START_ATTEMPTS = 2
 _OOM_SCORE_MAX = 1_000
 _OOM_SCORES = {"reader": 900, "web": 900, "archive": 900, "history": 500}
-"""Short of memory, the kernel kills what serves reads first, then the jobs, which catch up, and the recording last."""
-_DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-"""A token must not travel through the environment's proxy."""
+"""Raises OOM scores so that the kernel kills readers first, then the jobs, which can catch up, and recording last."""
+_NO_PROXY_OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+"""A URL opener that ignores the environment's proxy, which must not see the token."""
 
 
 class Child:
-    """One part as it runs now.
+    """A supervised process, with its log file and restart state.
 
     Attributes:
-        is_retiring: it was told to end, and is not started again.
-        inherited: the environment to which the part's own is added.
+        is_retiring: the process was asked to stop, and will not be restarted.
+        inherited: the base environment, to which the process's own variables are added.
     """
 
     def __init__(self, part: Part, log: Path) -> None:
@@ -56,7 +56,7 @@ class Child:
         self.ready = False
         self.is_retiring = False
         self._log_start = 0
-        self._counted_to = 0
+        self._errors_counted_offset = 0
         self._errors = 0
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -81,14 +81,14 @@ class Child:
         if self.part.name in _OOM_SCORES:
             with contextlib.suppress(OSError):
                 score = Path(f"/proc/{self._process.pid}/oom_score_adj")
-                # It inherits the supervisor's, which a container engine may have raised.
+                # Add to the score inherited from the supervisor, which a container engine may have raised.
                 score.write_text(str(min(int(score.read_text()) + _OOM_SCORES[self.part.name], _OOM_SCORE_MAX)))
         self.policy.started(now_s)
         self.start_at_s = None
         self.ready = False
 
     def renew(self, part: Part) -> None:
-        """Reuse this child for another part and reset its back-off. Its process must have ended."""
+        """Give this child a new process specification and reset its back-off. Its process must have ended."""
         self.part = part
         self.policy = RestartPolicy()
         self.start_at_s = 0.0
@@ -99,14 +99,17 @@ class Child:
         """Ask the process to end without a handover."""
         self.signal(signal.SIGTERM)
         if self.part.hands_over:
-            # A different signal, because two of the same kind may be delivered as one.
+            # A second signal skips the handover. It must differ, because two equal signals may be delivered as one.
             self.signal(signal.SIGINT)
 
     def rotate_log(self) -> None:
-        """Put a large log aside. It is copied and truncated, because the process keeps it open for appending."""
+        """Rotate the log if it is large.
+
+        It is copied and truncated, because the process keeps it open for appending.
+        """
         with contextlib.suppress(OSError):
             if self.log.stat().st_size > _LOG_BYTES_MAX:
-                # On a full disk the copy fails, and the room matters more than the old lines.
+                # Truncate even if the copy fails: on a full disk, the space matters more than the old lines.
                 with contextlib.suppress(OSError):
                     shutil.copyfile(self.log, self.log.with_suffix(".log.1"))
                 os.truncate(self.log, 0)
@@ -134,7 +137,7 @@ class Child:
             return f"its log cannot be read: {error}"
 
     def is_late(self, watch: StartWatch, now_s: float) -> bool:
-        """Return whether to give up waiting for it to be ready."""
+        """Return whether to stop waiting for the process to become ready."""
         if watch.is_due(now_s):
             self._count_errors()
             watch.look(Effort(self._cpu_s(), self.policy.deaths + self._errors), now_s)
@@ -143,12 +146,12 @@ class Child:
     def _count_errors(self) -> None:
         with contextlib.suppress(OSError), self.log.open("rb") as log:
             size = self.log.stat().st_size
-            log.seek(max(self._log_start, min(self._counted_to, size), size - _TAIL_BYTES))
+            log.seek(max(self._log_start, min(self._errors_counted_offset, size), size - _TAIL_BYTES))
             self._errors += error_count(log.read().decode(errors="replace"))
-            self._counted_to = log.tell()
+            self._errors_counted_offset = log.tell()
 
     def _cpu_s(self) -> float:
-        """Return the time that the process and its descendants have calculated, or have waited for the disk."""
+        """Return the CPU and I/O wait time of the process and its descendants."""
         total_s = 0.0
         if (pid := self.pid) is None:
             return total_s
@@ -169,7 +172,7 @@ class Child:
                 self._process.send_signal(number)
 
     def wait(self, until_s: float) -> bool:
-        """Wait for the end; return whether it came."""
+        """Wait until the process exits or the deadline passes; return whether it has exited."""
         if self._process is None:
             return True
         try:
@@ -180,7 +183,7 @@ class Child:
 
 
 def check_can_start(child: Child) -> None:
-    """Give up on a part that has refused its settings, or has died again after a restart."""
+    """Raise if the process has rejected its settings, or has died again after a restart."""
     code = child.exit_code()
     if code is None or child.start_at_s is None:
         return
@@ -190,21 +193,21 @@ def check_can_start(child: Child) -> None:
 
 
 def get_json(url: str, token: str = "", *, timeout_s: float = 2) -> dict[str, Any]:
-    """Return the answer of a part's own status endpoint.
+    """Return the JSON response of a process's status endpoint.
 
     Raises:
-        OSError: it does not answer, or answers that it is not ready (``urllib.error.HTTPError``).
+        OSError: the process does not answer, or is not ready (``urllib.error.HTTPError``).
     """
     request = urllib.request.Request(url)  # noqa: S310 - our own http address
     if token:
         request.add_unredirected_header("Authorization", f"Bearer {token}")
-    with _DIRECT.open(request, timeout=timeout_s) as answer:
+    with _NO_PROXY_OPENER.open(request, timeout=timeout_s) as answer:
         found = json.load(answer)
     return found if isinstance(found, dict) else {}
 
 
 def is_ready(part: Part, pid: int | None) -> bool:
-    """Return whether a part is ready. A port counts only if the part's process, or a child, holds it."""
+    """Return whether a process is ready. An open port proves that only if the process or its child listens on it."""
     if pid is None:
         return False
     if part.ready_url:
@@ -234,7 +237,7 @@ def _listens(pid: int, port: int) -> bool:
 
 
 def stop_all(children: Iterable[Child], *, within_s: float) -> list[str]:
-    """Stop all children, rank by rank; return the names of those that had to be killed."""
+    """Stop all children in the order of their ``stop_rank``; return the names of those that had to be killed."""
     children = list(children)
     deadline_s = time.monotonic() + within_s
     ranks = sorted({child.part.stop_rank for child in children})
@@ -243,7 +246,7 @@ def stop_all(children: Iterable[Child], *, within_s: float) -> list[str]:
         of_rank = [child for child in children if child.part.stop_rank == rank]
         for child in of_rank:
             child.ask_to_stop()
-        # The later ranks keep their share of the time.
+        # Reserve a fifth of the timeout for each rank that stops later.
         until_s = deadline_s - within_s * 0.2 * (len(ranks) - position)
         for child in of_rank:
             if not child.wait(until_s):

@@ -48,9 +48,9 @@ from relay.supervisor.supervise import Supervisor
 __all__ = ["down", "restart", "service", "status", "up"]
 
 _EXAMPLE_TICKERS = ("BTC/USD.KRAKEN", "BTC/USD.COINBASE", "BTC/USD:BTC.DERIBIT", "BTC/USDC:USDC.HYPERLIQUID")
-"""Bitcoin's market where it is not BTC/USDT."""
+"""Example tickers for the exchanges whose Bitcoin market is not BTC/USDT."""
 _OWN_VARIABLES = ("RELAY_CONFIG", "RELAY_CLIENT_")
-"""These say how a command finds the platform, so a restart does not pass them on."""
+"""Prefixes of variables that only configure this command, so ``relay restart`` does not pass them to the platform."""
 _DATA = click.option("--data", "data_folder", type=click.Path(path_type=Path), help="Data folder.  [default: .data]")
 _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [up]).")
 
@@ -97,7 +97,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     _check_replay(settings)
     if settings.replay_file is not None and is_capture(settings.replay_file):
         _check_capture(settings.replay_file, settings)
-        # A capture's history is only what has been replayed.
+        # Skip the first request, because a capture has no history until some of it has been replayed.
         settings = settings.model_copy(update={"replay_speed": settings.replay_speed or "1"})
         no_first_request = True
     elif settings.replay_file is not None:
@@ -159,13 +159,13 @@ def down(*, config: Path | None, **overrides: Any) -> None:
 @_DATA
 @_CONFIG
 def restart(*, config: Path | None, **overrides: Any) -> None:
-    """Replace the parts of a running ``relay up`` with the installed code and the current settings.
+    """Replace the processes of a running ``relay up`` with the installed code and the current settings.
 
-    They are replaced one at a time, and feeds go on meanwhile. The options of ``relay up`` stay, its settings file and
-    the data folder's file ``environment`` are read again, and the RELAY_ variables of this command are added.
+    They are replaced one at a time, and feeds continue meanwhile. The options of ``relay up`` stay, its settings file
+    and the data folder's file ``environment`` are read again, and the RELAY_ variables of this command are added.
 
     \b
-    Exit codes: 0 all replaced, 1 a new part failed or the platform is not running, 2 refused before any change,
+    Exit codes: 0 all replaced, 1 a new process failed or the platform is not running, 2 refused before any change,
     4 refused because the disk is full.
     """
     settings = _settings(overrides, config, is_quiet=False)
@@ -182,7 +182,7 @@ def restart(*, config: Path | None, **overrides: Any) -> None:
         for name, value in os.environ.items()
         if name.startswith("RELAY_") and not name.startswith(_OWN_VARIABLES)
     }
-    # systemd gives a reload this variable, and the journal in which the supervisor writes the same lines.
+    # systemd sets MAINPID for a reload. Print nothing then: the supervisor writes the same lines to the journal.
     is_reload = os.environ.get("MAINPID") == str(state["pid"])
     started_s = time.monotonic()
     with closing(ask_for_restart(folder, state["pid"], variables)) as lines:
@@ -220,7 +220,7 @@ def service(
 @click.command("status")
 @_DATA
 @_CONFIG
-@click.option("--all", "shows_all", is_flag=True, help="Also list every part, job and live feed that works.")
+@click.option("--all", "shows_all", is_flag=True, help="Also list every process, job and live feed that works.")
 @click.option("--json", "as_json", is_flag=True, help="Print everything as JSON.")
 def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: Any) -> None:
     """Say whether the platform works, list what does not, and show how long the disk will last.
@@ -326,7 +326,7 @@ def _example_tickers(settings: UpSettings) -> list[str]:
 
 
 def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) -> int:
-    """Ask for history by the client's own command: the supervisor only starts processes."""
+    """Run ``relay history`` as a subprocess and return its exit code. The supervisor itself contains no client."""
     ticker = settings.replay_ticker or _example_tickers(settings)[0]
     command = [*RELAY, "history", ticker, *_first_range(settings)]
     report(f"first request: relay {' '.join(command[3:])}")

@@ -1,4 +1,4 @@
-"""Finds in a part's output why it failed."""
+"""Finds the reason for a process's failure in its output."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def failure_reason(output: str) -> str:
 
 
 def error_count(output: str) -> int:
-    """Return how many lines of such an output are errors."""
+    """Return the number of error lines in a process's output."""
     return sum(1 for line in _lines(output) if _error_in(line))
 
 

@@ -18,12 +18,12 @@ _Fields = Mapping[str, Any]
 
 
 def failing_feeds(part: _Fields) -> int:
-    """Return how many feeds of a described part fail. That of a delisted or expired market does not."""
+    """Return how many feeds fail in a process's status, not counting delisted or expired markets."""
     return sum(1 for feed in part.get("tickers", {}).values() if feed.get("reason") and not feed.get("has_ended"))
 
 
 def tickers_table(parts: Iterable[_Fields], *, shows_all: bool = True) -> Table | None:
-    """Return a row for each live feed, or else for each reason why some fail or lag; None when there is none."""
+    """Return a table of all live feeds, or without ``shows_all`` a row per reason for failure or lag; None if empty."""
     rows: defaultdict[tuple[str, str], list[_Fields]] = defaultdict(list)
     for part in parts:
         for name, feed in part.get("tickers", {}).items():
@@ -61,7 +61,7 @@ def recordings_table(parts: Iterable[_Fields]) -> Table | None:
 
 
 def _group_of(reason: str, ticker: str) -> tuple[str, str]:
-    """Two exchanges that give the same answer have two outages."""
+    """Return the key that groups failures: the exchange and the normalized reason."""
     return ticker.rpartition(".")[2], general_reason(reason, ticker)
 
 

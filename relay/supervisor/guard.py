@@ -2,8 +2,8 @@
 
 ``python -m relay.supervisor.guard [--disk FOLDER] PARENT_PID COMMAND …``; SIGTERM is passed on, the exit code too.
 
-``--disk`` is for Kafka, whose recovery takes a failed write for a damaged segment, and empties it. So it is killed as
-soon as its disk is about to be full. A kill loses nothing that it has written.
+``--disk`` kills the program when its disk is about to be full. Kafka needs that, because its recovery mistakes a failed
+write for a damaged segment, and empties the segment. A kill loses nothing that it has written.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from relay.observability.orphan import watch_parent
 __all__ = ["main"]
 
 _PR_SET_PDEATHSIG = 1
-_LOOK_EVERY_S = 0.02
+_DISK_CHECK_INTERVAL_S = 0.02
 
 
 def main(arguments: list[str]) -> int:
@@ -34,7 +34,7 @@ def main(arguments: list[str]) -> int:
         disk = Path(arguments[1])
         arguments = arguments[2:]
         if lack := lack_of_room(disk, SpaceNeed.LOG_START):
-            _complain(f"not started: {lack}")
+            _print_error(f"not started: {lack}")
             return 1
     parent_pid = int(arguments[0])
     command = arguments[1:]
@@ -46,7 +46,7 @@ def main(arguments: list[str]) -> int:
         for child in started:
             child.terminate()
 
-    # Installed first: a signal during the start would otherwise end the guard and leave the program.
+    # Install the handlers first: a signal during the start would otherwise end the guard and orphan the program.
     signal.signal(signal.SIGTERM, stop)
     signal.signal(signal.SIGINT, stop)
     # No other thread runs yet, so the function between fork and exec is safe.
@@ -63,12 +63,12 @@ def main(arguments: list[str]) -> int:
 
 def _kill_when_full(child: subprocess.Popen[bytes], disk: Path) -> None:
     while not (lack := lack_of_room(disk, SpaceNeed.LOG_RUNNING)):
-        time.sleep(_LOOK_EVERY_S)
+        time.sleep(_DISK_CHECK_INTERVAL_S)
     child.kill()
-    _complain(f"ended: {lack}")
+    _print_error(f"ended: {lack}")
 
 
-def _complain(text: str) -> None:
+def _print_error(text: str) -> None:
     with contextlib.suppress(OSError):
         os.write(sys.stderr.fileno(), f"relay: {text}\n".encode())
 

@@ -55,7 +55,10 @@ def ensure_jars(group: str, java: Java, *, report: Callable[[str], None]) -> Pat
 
 
 def jars_folder(group: str) -> Path:
-    """Return where a group's jars are; the name changes with the pins, so a folder that exists is whole."""
+    """Return the folder of a group's jars.
+
+    Its name depends on the pinned checksums, so if it exists, it is complete.
+    """
     pins = hashlib.sha256((_DEFINITIONS / f"{group}.sha256").read_bytes()).hexdigest()
     return cache_folder() / "jars" / f"{group}-{pins[:12]}"
 

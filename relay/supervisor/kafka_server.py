@@ -18,7 +18,7 @@ from relay.supervisor.java import Java
 __all__ = ["JAVA_ENVIRONMENT", "KafkaServer", "is_prepared", "property_text"]
 
 JAVA_ENVIRONMENT = {"LC_ALL": "C.UTF-8"}
-"""Java names files in the locale's encoding: under plain C it can open none that is not ASCII."""
+"""Gives Java a UTF-8 locale. Under the plain C locale it cannot open files with non-ASCII names."""
 
 _PROPERTIES = """\
 process.roles=broker,controller
@@ -69,7 +69,7 @@ logger.server.level = info
 
 
 def property_text(value: str) -> str:
-    """Return a value as a Java properties file spells it: Latin-1, so that everything else is escaped in UTF-16."""
+    """Escape a value for a Java properties file, which is Latin-1 with UTF-16 escapes for other characters."""
     units = value.encode("utf-16-be")
     codes = [int.from_bytes(units[i : i + 2]) for i in range(0, len(units), 2)]
     return "".join(chr(c) if 0x20 < c < 0x7F and c != 0x5C else f"\\u{c:04x}" for c in codes)
@@ -81,7 +81,10 @@ def is_prepared(folder: Path) -> bool:
 
 
 def _sasl_properties(logins: Mapping[str, str]) -> str:
-    """PLAIN suffices on loopback, and unlike SCRAM it can be turned on for storage that is already formatted."""
+    """Return the broker properties that require a SASL PLAIN login.
+
+    PLAIN suffices on loopback, and unlike SCRAM it can be turned on for storage that is already formatted.
+    """
     name, password = next(iter(logins.items()))
     users = " ".join(f'user_{user}="{secret}"' for user, secret in logins.items())
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
@@ -104,7 +107,7 @@ class KafkaServer:
     Attributes:
         jars: folder with Kafka's jars.
         folder: data and settings; survives restarts.
-        port, controller_port: on ``host``.
+        port, controller_port: the TCP ports of the broker and of its controller.
         host: loopback address.
     """
 
@@ -125,7 +128,7 @@ class KafkaServer:
 
         Args:
             logins: hex passwords by user, the broker's own first; with them, both ports demand SASL.
-            budget_bytes: of the data folder, if the user has set one.
+            budget_bytes: the data folder's disk budget, if the user has set one.
 
         Raises:
             StorageError: the storage cannot be formatted; includes Kafka's output.

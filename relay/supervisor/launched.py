@@ -23,7 +23,7 @@ def launched_pid(folder: Path) -> int | None:
 
 
 def _folder_of(process: psutil.Process) -> Path | None:
-    """Return None for another command, and if a settings file may name the folder."""
+    """Return the data folder of a ``relay up`` process; None for other commands, or if a settings file may name it."""
     words = [part for word in process.cmdline() for part in (word.split("=", 1) if word.startswith("--") else [word])]
     following = dict(pairwise(words))
     if not any(after == "up" and Path(word).name == "relay" for word, after in following.items()):

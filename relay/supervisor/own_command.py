@@ -14,7 +14,7 @@ def own_command(program: Path | None = None, *, search_path: str | None = None) 
     """Return what to type for ``relay`` in the shell that this process was started from, quoted for it.
 
     Args:
-        program: the program; else the one beside this interpreter.
+        program: the path of ``relay``; by default, the one beside this interpreter.
         search_path: folders that the shell looks in, as in ``PATH``; else those of the environment.
     """
     program = Path(sys.executable).with_name("relay") if program is None else program

@@ -13,16 +13,16 @@ __all__ = ["Part", "guarded", "part_title"]
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One process of the platform.
+    """How to start, check and stop one process of the platform.
 
     Attributes:
-        name: identifies it in JSON, and to a later release that replaces it.
-        ready_url: answers 200 when the part is ready; empty when readiness is a TCP port.
-        ready_port: TCP port that is open when the part is ready.
-        environment: added to the supervisor's own.
-        stop_rank: parts of a lower rank are stopped first.
-        hands_over: an ingestor. At one signal it hands its feeds over, and at a second it stops.
-        is_kept: a restart leaves it running.
+        name: identifies the process in JSON, and to a later release that replaces it.
+        ready_url: answers 200 when the process is ready; empty if ``ready_port`` is used instead.
+        ready_port: TCP port that is open when the process is ready.
+        environment: variables that are added to the supervisor's own.
+        stop_rank: processes of a lower rank are stopped first.
+        hands_over: true for an ingestor, which hands its feeds over on the first signal and stops on the second.
+        is_kept: ``relay restart`` leaves the process running.
     """
 
     name: str
@@ -36,12 +36,12 @@ class Part:
 
     @property
     def title(self) -> str:
-        """What messages and the log's file name call it."""
+        """The process's name in messages and in its log file's name."""
         return part_title(self.name)
 
 
 def part_title(name: str) -> str:
-    """Return what people read for a part's name. The process of all jobs was released under the name of its first."""
+    """Return a process's display name. The process that runs all jobs is "history" in JSON, for compatibility."""
     return "jobs" if name == "history" else name
 
 

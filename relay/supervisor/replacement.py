@@ -1,4 +1,4 @@
-"""Replaces the parts of a running platform one at a time. Steps are generators, so supervision goes on meanwhile."""
+"""Replaces a running platform's processes one at a time. Steps are generators, so supervision continues meanwhile."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def new_layout(
     """Run the installed code to plan the platform. Return the layout and the supervisor's own new settings.
 
     Raises:
-        SettingsError: it refuses, or does not run.
+        SettingsError: the installed code rejects the change, or fails to run.
     """
     with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         given.write(json.dumps(request, default=str).encode())
@@ -63,12 +63,12 @@ def new_layout(
 
 
 class Replacement:
-    """One restart.
+    """One run of ``relay restart``, which replaces the platform's processes one at a time.
 
     Args:
-        children: the supervisor's list, which it goes on polling.
-        token: for the parts' status pages.
-        environment: which the new parts inherit.
+        children: the supervisor's list of processes, which it keeps polling.
+        token: the token for the processes' status pages.
+        environment: the environment that the new processes inherit.
     """
 
     def __init__(
@@ -89,10 +89,11 @@ class Replacement:
         self._report = report
 
     def run(self, layout: PlatformLayout) -> Iterator[None]:
-        """Replace the parts in the order of an upgrade, the ingestors last.
+        """Replace the processes in upgrade order, the ingestors last.
 
         Raises:
-            RelayError: a new part did not become ready. It has its former settings again; later parts are untouched.
+            RelayError: a new process did not become ready. Its former settings are restored; later processes are
+                untouched.
         """
         former_config = self._config_file.read_text()
         self._write_config(layout.config)
@@ -132,14 +133,14 @@ class Replacement:
         for part in parts:
             try:
                 yield from self._replace(part)
-            except _StaysError:
-                yield from self._dismiss(SPARE)
+            except _HandoverFailedError:
+                yield from self._stop_and_remove(SPARE)
                 raise
             except RelayError as error:
                 raise RelayError(f"{error}; {SPARE} goes on recording") from error
         wanted = {part.name for part in parts}
         for name in [one.part.name for one in self._children if one.part.hands_over and one.part.name not in wanted]:
-            yield from self._dismiss(name)
+            yield from self._stop_and_remove(name)
 
     def _add(self, part: Part) -> Iterator[None]:
         child = Child(part, self._config_file.parents[1] / "logs" / f"{part.title}.log")
@@ -152,7 +153,7 @@ class Replacement:
             self._children.remove(child)
             raise
 
-    def _dismiss(self, name: str) -> Iterator[None]:
+    def _stop_and_remove(self, name: str) -> Iterator[None]:
         if (child := self._child(name)) is not None:
             yield from self._stop(child)
             self._children.remove(child)
@@ -189,7 +190,7 @@ class Replacement:
         child.ready = False
 
     def _hand_over(self, child: Child) -> Iterator[None]:
-        """Wait while the ingestor says that it is handing over. It has its own deadline."""
+        """Ask an ingestor to hand over its feeds, and wait while it reports progress. It enforces its own deadline."""
         name = child.part.name
         stays = self._status(child).get("handovers_given_up", 0)
         child.signal(_HAND_OVER_OR_STAY)
@@ -200,7 +201,7 @@ class Replacement:
             status = self._status(child)
             if status.get("handovers_given_up", stays) > stays:
                 child.is_retiring = False
-                raise _StaysError(
+                raise _HandoverFailedError(
                     f"no other ingestor got all feeds of {name} working in time, so {name} was not replaced and "
                     f"goes on recording; the others' logs are in {child.log.parent}"
                 )
@@ -224,5 +225,5 @@ class Replacement:
         draft.replace(self._config_file)
 
 
-class _StaysError(RelayError):
-    """An ingestor has kept its feeds."""
+class _HandoverFailedError(RelayError):
+    """An ingestor has given up its handover and keeps its feeds."""

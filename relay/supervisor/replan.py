@@ -26,7 +26,7 @@ from relay.supervisor.settings import UpSettings
 __all__ = ["NEEDS_A_STOP", "fixed_settings", "replan"]
 
 NEEDS_A_STOP = "nothing was changed; use relay down and relay up"
-_FIXED = (
+_FIXED_SETTINGS = (
     "host",
     "listen",
     "event_log",
@@ -39,13 +39,13 @@ _FIXED = (
     "spark_workers",
     "spark_worker_mebibytes",
 )
-"""Old and new parts must agree on these, or they belong to a part that a restart leaves running."""
+"""Settings that a restart cannot change: old and new processes must agree on them, or their process keeps running."""
 
 
 def fixed_settings(settings: UpSettings) -> dict[str, str]:
-    """Return what cannot change while the platform runs, by the name that a refusal gives it."""
+    """Return the settings that cannot change while the platform runs, keyed by their names in error messages."""
     keys = open_keys(settings)
-    fixed = {f"up.{name}": str(getattr(settings, name)) for name in _FIXED}
+    fixed = {f"up.{name}": str(getattr(settings, name)) for name in _FIXED_SETTINGS}
     ports = settings.ports.model_dump(exclude={*OPTIONAL_PORTS, "web"})
     fixed |= {f"up.ports.{name}": str(port) for name, port in ports.items()}
     fixed["up.data_folder"] = str(settings.data_folder.resolve())

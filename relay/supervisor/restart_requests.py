@@ -23,7 +23,7 @@ __all__ = ["RestartRequest", "ask_for_restart", "forget_requests", "next_request
 
 
 class RestartRequest:
-    """A request that the supervisor has taken.
+    """A ``relay restart`` request that the supervisor has read and removed from the data folder.
 
     Attributes:
         environment: the settings in the command's environment.
@@ -37,13 +37,13 @@ class RestartRequest:
             path.unlink(missing_ok=True)
 
     def tell(self, text: str, exit_code: int | None = None) -> None:
-        """Pass a line on to the command. With an exit code it is the last."""
+        """Send a progress line to the waiting ``relay restart``. A line with an exit code is the last."""
         with suppress(OSError), self._progress.open("a") as progress:
             progress.write(json.dumps({"text": text, "exit_code": exit_code}) + "\n")
 
 
 def next_request(folder: Path) -> RestartRequest | None:
-    """Take the oldest request, if there is one."""
+    """Remove and return the oldest restart request, if there is one."""
     for path in sorted((folder / "run").glob("restart-*.request")):
         with suppress(OSError, ValueError, LookupError, TypeError):
             return RestartRequest(path)
@@ -51,13 +51,13 @@ def next_request(folder: Path) -> RestartRequest | None:
 
 
 def forget_requests(folder: Path) -> None:
-    """Remove what was meant for an earlier supervisor."""
+    """Delete the restart requests and progress files that are left from an earlier supervisor."""
     for path in (folder / "run").glob("restart-*"):
         path.unlink(missing_ok=True)
 
 
 def ask_for_restart(folder: Path, pid: int, environment: Mapping[str, str]) -> Generator[tuple[str, int | None]]:
-    """Leave a request, and yield each line of the answer with its exit code.
+    """Write a restart request, and yield the supervisor's progress lines; the last one has an exit code.
 
     Raises:
         RelayError: the supervisor has ended meanwhile.

@@ -1,4 +1,4 @@
-"""When a part that died is started again: at once, then with growing pauses; pure."""
+"""The back-off before a process that has died is started again. No I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["RestartPolicy"]
 
 @dataclass(slots=True)
 class RestartPolicy:
-    """Back-off of one part.
+    """The restart back-off of one process.
 
     ::
 
@@ -26,11 +26,11 @@ class RestartPolicy:
     _started_at_s: float = 0.0
 
     def started(self, now_s: float) -> None:
-        """Note a start."""
+        """Record that the process has started."""
         self._started_at_s = now_s
 
     def died(self, now_s: float) -> float:
-        """Note a death; return when to start again."""
+        """Record that the process has died; return when to start it again."""
         if now_s - self._started_at_s >= self.forgiven_after_s:
             self.deaths = 0
         pause_ns = backoff_ns(round(self.first_pause_s * 1e9), self.deaths, max_ns=round(self.longest_pause_s * 1e9))

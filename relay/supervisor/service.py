@@ -26,7 +26,7 @@ _STOP_MARGIN_S = 20
 def source_options(
     settings: UpSettings, config: Path | None, given: Mapping[str, Any], *, is_simulated: bool
 ) -> tuple[str, ...]:
-    """Return what ``relay up`` needs besides, to serve the prices that are meant.
+    """Return the extra ``relay up`` options that select the intended prices: ``--live``, or none.
 
     Args:
         given: the parsed options of ``relay up``.
@@ -37,12 +37,12 @@ def source_options(
     """
     folder = check_data_folder(settings.data_folder)
     held = FolderSource.read(folder).kind
-    is_live = bool(given["live"]) or _is_true(_lasting_setting("live", folder, config))
+    is_live = bool(given["live"]) or _is_true(_service_setting("live", folder, config))
     if is_simulated and (is_live or held == "live"):
         raise SettingsError(f"expected --simulated without --live, and on a folder without real prices, got {folder}")
     if is_live and held not in ("", "live"):
         raise SettingsError(f"expected a folder for real prices, but {folder} holds {held} data; pass another --data")
-    if is_live or is_simulated or given["replay_file"] or _lasting_setting("replay_file", folder, config):
+    if is_live or is_simulated or given["replay_file"] or _service_setting("replay_file", folder, config):
         return ()
     if held == "live":
         return ("--live",)
@@ -52,8 +52,8 @@ def source_options(
     )
 
 
-def _lasting_setting(name: str, folder: Path, config: Path | None) -> object:
-    """Return a setting as the service will find it, which is not as this shell has it."""
+def _service_setting(name: str, folder: Path, config: Path | None) -> object:
+    """Return a setting as the service will see it: from the environment file or settings file, not this shell."""
     variables = {key.upper(): value for key, value in (read_environment_file(folder) or {}).items()}
     table = {} if config is None else read_tables(config).get("up", {})
     return variables.get(f"RELAY_UP_{name.upper()}", table.get(name))
@@ -67,11 +67,11 @@ def _is_true(value: object) -> bool:
 
 
 def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str], *, is_user: bool) -> str:
-    """Return the unit.
+    """Return the text of the systemd unit file.
 
     Args:
-        options: further ones of ``relay up``.
-        is_user: for the user's own service manager, which must not be told a user.
+        options: additional options for ``relay up``.
+        is_user: the unit is for ``systemctl --user``, so it must have no ``User=`` line.
 
     Raises:
         SettingsError: ``relay up`` would refuse the data folder, or a unit cannot name the current folder.
@@ -81,15 +81,15 @@ def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str],
     place = ["--data", str(folder), *(["--config", str(config.resolve())] if config else [])]
     lines = [
         "[Unit]",
-        f"Description=Market Relay in {_literal(str(folder))}",
+        f"Description=Market Relay in {_escape_for_unit(str(folder))}",
         "Wants=network-online.target",
         "After=network-online.target time-sync.target",
         "",
         "[Service]",
         *([] if is_user else [f"User={getpass.getuser()}"]),
-        f"WorkingDirectory={_literal(str(Path.cwd()))}",
+        f"WorkingDirectory={_escape_for_unit(str(Path.cwd()))}",
         "# Settings as RELAY_… variables, and JAVA_HOME if Java is not on the system's PATH.",
-        f"EnvironmentFile=-{_literal(str(folder / ENVIRONMENT_FILE))}",
+        f"EnvironmentFile=-{_escape_for_unit(str(folder / ENVIRONMENT_FILE))}",
         f"ExecStart={_command(relay, 'up', '--no-first-request', *place, *options)}",
         f"ExecReload={_command(relay, 'restart', *place)}",
         "# This also limits a reload, which takes as long as the handover of all books.",
@@ -128,8 +128,8 @@ def variables_notice(settings: UpSettings, environment: Mapping[str, str]) -> st
     )
 
 
-def _literal(text: str) -> str:
-    # A backslash at its end would join the next line to it.
+def _escape_for_unit(text: str) -> str:
+    # A trailing backslash would continue the line in a unit file.
     if not text.isprintable() or text.endswith("\\"):
         raise SettingsError(f"expected a path that fits one line of a unit, got {text!r}; use another folder")
     return text.replace("%", "%%")
@@ -138,7 +138,7 @@ def _literal(text: str) -> str:
 def _command(*words: str) -> str:
     """Quote as systemd.service(5) asks: C escapes in double quotes, with ``%`` and ``$`` doubled."""
     quoted = (word if _is_plain(word) else json.dumps(word, ensure_ascii=False) for word in words)
-    return _literal(" ".join(quoted)).replace("$", "$$")
+    return _escape_for_unit(" ".join(quoted)).replace("$", "$$")
 
 
 def _is_plain(word: str) -> bool:

@@ -100,14 +100,14 @@ class UpSettings(ApplicationSettings):
         None,
         ge=0.1,
         le=1_000_000,
-        description="size of the data folder, for which raw messages and stored log records give way; "
+        description="size of the data folder, kept by deleting raw messages and stored log records; "
         "unset: what the disk has room for",
     )
     memory_mebibytes: int | None = Field(
         None,
         ge=256,
         le=2**24,
-        description="memory that the parts are sized for; unset: the machine's, or its control group's limit",
+        description="memory that the processes are sized for; unset: the machine's, or its control group's limit",
     )
     managers: int = Field(
         1, ge=1, le=7, description="run a cluster of managers, on ports from ports.manager_cluster up"
@@ -136,7 +136,7 @@ class UpSettings(ApplicationSettings):
         return None if self.disk_budget_gigabytes is None else round(self.disk_budget_gigabytes * 10**9)
 
     def sizing(self) -> Sizing:
-        """Return the choices for the memory that the platform may use."""
+        """Return the heap, batch and buffer sizes that suit the memory available to the platform."""
         return Sizing(usable_memory_bytes() if self.memory_mebibytes is None else self.memory_mebibytes * 2**20)
 
     def tables(self) -> TableSettings:
@@ -156,7 +156,7 @@ class UpSettings(ApplicationSettings):
 
 
 def unread_tables_notice(config_file: Path) -> str:
-    """Return a warning if a settings file has tables for the parts, which get a file of their own from ``relay up``."""
+    """Return a warning if a settings file has tables other than ``[up]``, which ``relay up`` ignores."""
     try:
         tables = [name for name in tomllib.loads(config_file.read_text(encoding="utf-8-sig")) if name != "up"]
     except (OSError, ValueError):

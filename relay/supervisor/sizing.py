@@ -1,4 +1,4 @@
-"""What the parts get on a machine of some memory, and how much they need. No I/O."""
+"""Sizes the processes' heaps and buffers for the machine's memory, and checks that there is enough. No I/O."""
 
 from __future__ import annotations
 
@@ -9,39 +9,45 @@ __all__ = ["Sizing"]
 
 _MIB = 2**20
 _SMALL_BELOW_MEBIBYTES = 3_584
-"""A machine that is sold with 4 GB reports a little more than this, and has room for the parts' own defaults."""
+"""Below this much memory, reduced sizes apply. A 4 GB machine reports slightly more, and can use the defaults."""
 _NEEDED_MEBIBYTES = {"embedded": 1_792, "kafka": 2_304}
-"""Calculated from the peak of a recording that catches up, with the embedded log; see docs/sizing.md."""
+"""The minimum memory by event log, derived from a recording's peak while it catches up with the embedded log.
+
+See docs/sizing.md.
+"""
 _DRIVER_HEAP_MEBIBYTES = 480
-"""Spark refuses less than 450 MiB, of which the collector keeps a part to itself."""
+"""The Spark driver's heap on a small machine. Spark needs 450 MiB beyond what the garbage collector reserves."""
 _BATCH_RECORDS = 4_000
 _BATCH_LIMITS = ("ticks_per_batch_max", "bars_records_per_batch_max", "triggers_records_per_batch_max")
 
 
 @dataclass(frozen=True, slots=True)
 class Sizing:
-    """The choices for an amount of memory. Unless it is small, every part keeps its defaults."""
+    """Heap, batch and buffer sizes for an amount of memory. Unless it is small, every process keeps its defaults."""
 
     memory_bytes: int
 
     @property
     def is_small(self) -> bool:
-        """Whether speed is given up for memory."""
+        """Whether memory is so scarce that the processes trade speed for a smaller footprint."""
         return self.memory_bytes < _SMALL_BELOW_MEBIBYTES * _MIB
 
     @property
     def uses_class_archive(self) -> bool:
-        """It shortens Spark's start, but adds about 50 MiB to the driver, and a second Java has to write it."""
+        """Whether to use a JVM class archive.
+
+        It speeds up Spark's start, but costs 50 MiB and a second JVM to write it.
+        """
         return not self.is_small
 
     @property
     def kafka_heap(self) -> str:
-        """As Java's ``-Xmx`` takes it."""
+        """Kafka's maximum heap size, in the format of Java's ``-Xmx``."""
         return "256m" if self.is_small else "512m"
 
     @property
     def environment(self) -> dict[str, str]:
-        """Variables for every part, by which the allocators return freed memory at once."""
+        """Environment variables that make allocators release freed memory at once; empty unless memory is small."""
         if not self.is_small:
             return {}
         return {"MALLOC_ARENA_MAX": "2", "ARROW_DEFAULT_MEMORY_POOL": "system", "MALLOC_TRIM_THRESHOLD_": str(_MIB)}
@@ -57,9 +63,10 @@ class Sizing:
                 "records_per_batch_max": 300,
                 "maintenance_target_file_mebibytes": 8,
                 "maintenance_small_file_mebibytes": 2,
-                # A Python worker and its daemon take more than the driver needs for such a batch.
+                # Process batches up to this size in the driver, which needs less memory than a Python worker and its
+                # daemon.
                 "driver_ticks_max": 150_000,
-                # Each task at a time has a Python worker.
+                # Run one task at a time, because each concurrent task needs its own Python worker.
                 "master": "local[1]",
             },
             "reader": {"scans_max": 1, "page_rows": 50_000, "buffer_bytes_max": 32 * _MIB},
@@ -68,7 +75,7 @@ class Sizing:
         }
 
     def lack(self, event_log: str) -> str:
-        """Return how much memory is expected and how much there is; empty if it suffices."""
+        """Return a message with the required and the actual memory; empty if there is enough."""
         needed = {name: mebibytes * _MIB for name, mebibytes in _NEEDED_MEBIBYTES.items()}
         if self.memory_bytes >= needed[event_log]:
             return ""

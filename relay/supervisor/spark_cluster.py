@@ -26,7 +26,7 @@ _HOST = "127.0.0.1"
 _SMALL_JVM = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
 _DAEMON_OPTIONS = (
     _SMALL_JVM,
-    # Both would let anybody who reaches a port start or end applications.
+    # Disable the REST API and the UI's kill button: anybody who reaches their ports could start or end applications.
     "-Dspark.master.rest.enabled=false",
     "-Dspark.ui.killEnabled=false",
     # A stream job runs for months, so it must outlive any number of executors, and their logs must not fill the disk.

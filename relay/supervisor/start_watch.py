@@ -1,4 +1,4 @@
-"""Whether a part that is not ready yet is worth waiting for; pure."""
+"""Decides how long to wait for a starting process to become ready. No I/O."""
 
 from __future__ import annotations
 
@@ -6,17 +6,20 @@ from typing import NamedTuple
 
 __all__ = ["Effort", "StartWatch"]
 
-_LOOKS = 3
-_PATIENCE = 10
+_SAMPLES_PER_TIMEOUT = 3
+_BUSY_TIMEOUT_FACTOR = 10
 _BUSY_SHARE = 0.02
-"""Of one core. A part that waits for something uses less, and one that works gets more on an overloaded machine."""
+"""The share of one core above which a starting process is busy.
+
+A waiting process uses less, and a working one gets more even on an overloaded machine.
+"""
 
 
 class Effort(NamedTuple):
-    """What a part has done so far.
+    """A starting process's CPU time and failures so far.
 
     Attributes:
-        failures: its deaths, and the errors that it has logged.
+        failures: the number of times that the process has died or logged an error.
     """
 
     cpu_s: float = 0.0
@@ -24,26 +27,26 @@ class Effort(NamedTuple):
 
 
 class StartWatch:
-    """A part gets ``seconds``, and up to ten times as long while it works without failing."""
+    """A start timeout of ``seconds``, extended up to tenfold while the process is busy and reports no failure."""
 
     def __init__(self, seconds: float, now_s: float) -> None:
         self._seconds = seconds
         self._began_s = now_s
-        self._looked_s = now_s
+        self._sampled_s = now_s
         self._effort = Effort()
         self._is_working = False
 
     def is_due(self, now_s: float) -> bool:
         """Return whether it is time for :meth:`look`."""
-        return now_s - self._looked_s >= self._seconds / _LOOKS
+        return now_s - self._sampled_s >= self._seconds / _SAMPLES_PER_TIMEOUT
 
     def look(self, effort: Effort, now_s: float) -> None:
-        """Judge the time since the last look."""
-        is_busy = effort.cpu_s - self._effort.cpu_s > _BUSY_SHARE * (now_s - self._looked_s)
+        """Record whether the process has been busy and free of failures since the previous sample."""
+        is_busy = effort.cpu_s - self._effort.cpu_s > _BUSY_SHARE * (now_s - self._sampled_s)
         self._is_working = is_busy and effort.failures == self._effort.failures
         self._effort = effort
-        self._looked_s = now_s
+        self._sampled_s = now_s
 
     def is_late(self, now_s: float) -> bool:
-        """Return whether to give up."""
-        return now_s - self._began_s > self._seconds * (_PATIENCE if self._is_working else 1)
+        """Return whether the start has timed out."""
+        return now_s - self._began_s > self._seconds * (_BUSY_TIMEOUT_FACTOR if self._is_working else 1)

@@ -1,4 +1,4 @@
-"""What ``relay status`` shows of a running platform: its parts, and how far the streaming queries are."""
+"""What ``relay status`` shows of a running platform: its processes, and the progress of the streaming queries."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ __all__ = [
 
 _STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings", "log_failure")
 _NO_STATUS_PAGE = (403, 404)
-"""The simulation and the web server have none. Behind a proxy, the web server refuses all but its health check."""
+"""HTTP statuses that mean that a process has no status page, like the simulation and the web server.
+
+Behind a proxy, the web server answers 403 to all but its health check.
+"""
 _SECONDS_SHOWN_MAX = 120
 _FOLDERS_SHOWN = 4
 _DEATH_SHOWN_NS = 86_400 * 10**9
@@ -45,21 +48,21 @@ _CONTENTS = {
     **dict.fromkeys(LOG_FOLDERS.values(), "event log"),
 }
 _ANSWER_WAIT_S = 15
-"""A healthy part can take seconds to answer on a busy machine."""
+"""The timeout of status requests. A healthy process can take seconds to answer on a busy machine."""
 
 
 def describe_parts(parts: Iterable[Mapping[str, Any]], token: str = "") -> list[dict[str, Any]]:
-    """Describe parts concurrently, so that the waits for silent ones do not add up."""
+    """Fetch the processes' status concurrently, so that the timeouts of unresponsive ones do not add up."""
     with ThreadPoolExecutor(32) as pool:
         return list(pool.map(lambda part: describe_part(part, token), parts))
 
 
 def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
-    """Return a part's health, memory, restarts and log; and its streaming queries or live tickers.
+    """Return a process's health, memory, restarts and log; and its streaming queries or live tickers.
 
     Args:
-        part: as the supervisor notes it in the data folder.
-        token: for the status page of a part with keys.
+        part: the process's entry in the supervisor's state file.
+        token: the token for the status page, if the platform has keys.
     """
     described = {name: part[name] for name in ("name", "pid", "deaths", "log")}
     if death := part.get("last_death"):
@@ -70,7 +73,7 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
         return described
     status = _status(part["ready_url"], token, _ANSWER_WAIT_S)
     if isinstance(status, str):
-        # Its feeds and recordings may be failing.
+        # An unreadable status page is unhealthy, because it may hide failing feeds and recordings.
         return described | {"health": status}
     described |= {name: status[name] for name in _STATUS_FIELDS if status.get(name)}
     if any(query.get("error") for query in status.get("queries", {}).values()):
@@ -79,7 +82,7 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
 
 
 def tables_of(parts: Sequence[Mapping[str, Any]], *, shows_all: bool) -> list[Table]:
-    """Return the tables that have a row: of what is wrong, or of everything."""
+    """Return the non-empty status tables. They list only problems, unless ``shows_all`` is set."""
     tables = (
         _parts_table(parts, shows_all=shows_all),
         _managers_table(parts) if shows_all else None,
@@ -147,7 +150,7 @@ def _queries_table(parts: Iterable[Mapping[str, Any]], *, shows_all: bool) -> Ta
 
 
 def _lag(query: Mapping[str, Any]) -> str:
-    """Return the age of a job's newest stored row, and whether newer ones wait: in a quiet topic, age is no delay."""
+    """Describe a job's lag: its newest stored row's age, and its backlog, since age alone may mean a quiet topic."""
     age_s = query.get("newest_age_seconds")
     age = "unknown" if age_s is None else _duration(age_s)
     waiting = query.get("waiting")
@@ -167,7 +170,7 @@ def _duration(seconds: int) -> str:
 
 
 def death_lines(parts: Iterable[Mapping[str, Any]], now_ns: int) -> list[str]:
-    """Return a line for each part that has died within a day, which says how."""
+    """Return a line with the time and cause for each process that has died within the last day."""
     return [
         f"at {format_ns(death['at_ns'])}, {part_title(part['name'])} {printable(death['how'])}"
         for part in parts
@@ -193,12 +196,12 @@ def disk_lines(folder: Path, disk: DiskState, sizes: Mapping[str, int], growth: 
 
 
 def is_working(part: Mapping[str, Any]) -> bool:
-    """Return whether a described part is ready, and none of its feeds or recordings has failed."""
+    """Return whether a process is ready, and none of its feeds or recordings has failed."""
     return not _faults(part)
 
 
 def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = (), *, is_disk_full: bool = False) -> str:
-    """Return the line that explains the exit code, and says if something needs a look although that is 0."""
+    """Return the summary line of ``relay status``: "not ok" with the faults, or "ok" with any warning counts."""
     if not parts:
         return "not ok: no part has started yet"
     faults = ["the disk is full"] if is_disk_full else []
@@ -241,14 +244,14 @@ def _health(part: Mapping[str, Any]) -> str:
 
 
 def query_errors(ready_url: str, token: str = "") -> list[str]:
-    """Return one line for each streaming query of a part that is stopped by an error."""
+    """Return one line for each streaming query of a process that is stopped by an error."""
     status = _status(ready_url, token)
     queries = {} if isinstance(status, str) else status.get("queries", {})
     return [f"job {name} is stopped: {one['error']}" for name, one in queries.items() if one.get("error")]
 
 
 def _status(ready_url: str, token: str, timeout_s: float = 2) -> dict[str, Any] | str:
-    """Return a part's status page, which is empty if it has none, or why it cannot be read."""
+    """Return a process's status page (empty if it has none), or a text with the reason why it cannot be read."""
     if not ready_url:
         return {}
     try:

@@ -1,4 +1,4 @@
-"""The supervisor: starts the parts, waits until they are ready, restarts what dies, stops all."""
+"""The supervisor: starts the processes, waits until they are ready, restarts those that die, and stops them."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ __all__ = ["Supervisor"]
 
 Reporter = Callable[[str], None]
 _LEFTOVERS_S = 15.0
-"""Parts notice that their supervisor was killed, and end within this time."""
+"""The time within which processes notice that their supervisor was killed, and exit."""
 _WARN_EVERY_S = 86_400
 _STEADY_ROOM_S = 2.0
-"""Room that has just appeared may be taken again by whatever has filled the disk."""
+"""How long disk space must stay free before a log server starts, since whatever filled the disk may do so again."""
 
 
 class Supervisor:
@@ -63,7 +63,7 @@ class Supervisor:
     Args:
         settings: what to run and where.
         report: receives progress messages.
-        overrides, config: from which the settings were read; a restart reads them again.
+        overrides, config: the command-line values and the file that the settings came from; a restart reads them again.
 
     Raises:
         SettingsError: another supervisor holds the folder, a port is taken, or Java is missing.
@@ -97,7 +97,7 @@ class Supervisor:
         self._is_full = False
         self._is_log_waiting = False
         self._is_state_due = False
-        self._disk_trouble = ""
+        self._last_disk_error = ""
         self._children: list[Child] = []
         self._archiving: Child | None = None
         self._archive = ""
@@ -152,7 +152,10 @@ class Supervisor:
             )
 
     def _check_memory(self, settings: UpSettings) -> None:
-        """Refuse only a new folder: one that has been recording may get by, with few markets or with swap."""
+        """Check the memory. Too little is an error for a new folder, and a warning for an existing one.
+
+        A folder that has been recording may get by, with few markets or with swap.
+        """
         sizing = settings.sizing()
         lack = sizing.lack(settings.event_log or "kafka")
         if lack and not log_folder(settings).is_dir():
@@ -162,16 +165,16 @@ class Supervisor:
             self._report(f"warning: {lack}")
 
     def start(self, *, needs_jobs: bool = True) -> None:
-        """Start every part and wait until all are ready.
+        """Start every process and wait until all are ready.
 
         Args:
-            needs_jobs: if false, late jobs do not fail the start, nor does any late part once an ingestor works. They
-                catch up from the log and the spill, whereas a stop would lose books and quotes.
+            needs_jobs: if false, late jobs do not fail the start, nor does any late process once an ingestor works.
+                They catch up from the log and the spill, whereas a stop would lose books and quotes.
 
         Raises:
-            RetryableError: names the parts that are not ready in time, with their last errors.
-            SettingsError: a part refuses its settings.
-            RelayError: a part keeps failing; carries that part's own reason.
+            RetryableError: names the processes that are not ready in time, with their last errors.
+            SettingsError: a process rejects its settings.
+            RelayError: a process keeps failing; includes that process's own error.
         """
         self._is_state_due = True
         self._watch_disk()
@@ -191,7 +194,8 @@ class Supervisor:
                 self._report(f"the jobs are still starting (log: {waiting[0].log}); feeds are recorded meanwhile")
                 return
             late = [child for child in waiting if child.is_late(watches[child], now_s)]
-            # The others may be waiting for one that is still at work, such as a log that checks its files.
+            # Give up only when all have timed out: they may be waiting for a busy one, such as a log that checks its
+            # files.
             if len(late) == len(waiting):
                 logs = "; ".join(f"{child.part.title}: {child.failure_reason()}" for child in waiting)
                 if not needs_jobs and any(child.ready and child.part.hands_over for child in self._children):
@@ -204,7 +208,7 @@ class Supervisor:
             self._stopping.wait(0.1)
 
     def poll(self) -> None:
-        """Start the parts that are due, notice exits and check readiness. A full disk is reported, not fatal."""
+        """Start the processes that are due, notice exits and check readiness. A full disk is reported, not fatal."""
         now_s = time.monotonic()
         for child in self._children:
             try:
@@ -213,28 +217,28 @@ class Supervisor:
                 child.start_at_s = child.policy.died(now_s)
                 self._report_disk_error(error, f"{child.part.title} cannot be started")
         if self._is_state_due:
-            parts = [_described(child) for child in self._children]
+            parts = [_state_entry(child) for child in self._children]
             try:
                 self._data.write_state(parts, is_restarting=self._restart is not None)
             except OSError as error:
                 self._report_disk_error(error, "what relay status shows is out of date")
             else:
                 self._is_state_due = False
-                self._disk_trouble = ""
+                self._last_disk_error = ""
 
     def _poll_child(self, child: Child, now_s: float) -> None:
         if child.is_retiring:
             return
         if child.start_at_s is not None:
             if child.part.name in LOG_PARTS:
-                self._hold_log(child, now_s)
+                self._postpone_log_start(child, now_s)
             if now_s >= child.start_at_s:
                 if child.part.name == "kafka":
                     self._restore_kafka()
                 child.start(now_s)
                 self._is_state_due = True
         elif (code := child.exit_code()) is not None:
-            # Its own children would keep the data locked against its successor.
+            # Kill the dead process's children, which would keep its data locked against the restarted process.
             child.signal(signal.SIGKILL, group=True)
             child.start_at_s = child.policy.died(now_s)
             child.ready = False
@@ -248,8 +252,8 @@ class Supervisor:
                 self._report(error)
             self._is_state_due = True
 
-    def _hold_log(self, child: Child, now_s: float) -> None:
-        """Put a log server's start off while there is no room for its recovery."""
+    def _postpone_log_start(self, child: Child, now_s: float) -> None:
+        """Postpone a log server's start while the disk has no room for its recovery."""
         lack = lack_of_room(self._folder / child.part.name, SpaceNeed.LOG_START)
         if lack:
             child.start_at_s = now_s + _STEADY_ROOM_S
@@ -290,7 +294,7 @@ class Supervisor:
             self._archiving = None
 
     def stay(self) -> None:
-        """Supervise the parts until :meth:`request_stop`."""
+        """Supervise the processes until :meth:`request_stop`."""
         warned_s = float("-inf")
         while not self._stopping.wait(0.25 if self._restart is None else 0.05):
             self._continue_restart()
@@ -350,7 +354,7 @@ class Supervisor:
         )
         yield from replacement.run(layout)
         self._environment = environment
-        # Any sooner, a new disk budget would delete what a retention of the same restart is meant to keep.
+        # Apply the settings last. Otherwise a new disk budget could delete data that a new retention is meant to keep.
         self._settings = settings
         self._file_variables = edited
         self._remember_exchanges(settings)
@@ -396,7 +400,7 @@ class Supervisor:
 
     @property
     def is_ready(self) -> bool:
-        """Whether every part has become ready since it was last started."""
+        """Whether every process has become ready since it was last started."""
         return all(child.ready for child in self._children)
 
     @property
@@ -405,7 +409,7 @@ class Supervisor:
         return self._stopping.is_set()
 
     def stop(self) -> None:
-        """Stop all parts and release the folder."""
+        """Stop all processes and release the folder."""
         if self._restart is not None:
             self._restart.close()
         if self._archiving is not None:
@@ -417,7 +421,7 @@ class Supervisor:
         self._data.release(killed)
 
     def _port_holder(self, port: int, *, until_s: float) -> str:
-        """Return who holds a port; parts that a killed supervisor has left behind get the time to end."""
+        """Describe the process that holds a port, after waiting until ``until_s`` for leftover processes to exit."""
         is_reported = False
         while holder := port_holder(f"tcp://{self._settings.host}:{port}"):
             if self._stopping.is_set() or time.monotonic() > until_s:
@@ -439,16 +443,16 @@ class Supervisor:
         """Report a disk error once, not at every poll."""
         what = "disk full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else f"disk error ({error.strerror})"
         text = f"{what} at {self._folder}: {consequence}; free some space, the parts then continue by themselves"
-        if text != self._disk_trouble:
+        if text != self._last_disk_error:
             self._report(text)
-        self._disk_trouble = text
+        self._last_disk_error = text
 
 
 class _RefusedError(RelayError):
     """A restart was refused before anything was touched."""
 
 
-def _described(child: Child) -> dict[str, object]:
+def _state_entry(child: Child) -> dict[str, object]:
     return {
         "name": child.part.name,
         "pid": child.pid,

@@ -63,7 +63,7 @@ __all__ = [
     "unsubscribe",
 ]
 
-# Released names.
+# Aliases that keep the names of earlier releases importable.
 Passage = SocketForwarder
 RingIntake = RingReceiver
 redial = reconnect

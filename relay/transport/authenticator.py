@@ -1,4 +1,4 @@
-"""Binds sockets that demand keys, tells who sent a message, and disconnects revoked or abusive peers.
+"""Binds sockets that require keys, identifies each message's sender, and disconnects revoked or abusive peers.
 
 One thread answers libzmq's authentication requests (ZAP, RFC 27) and watches the connections, so none of this is on the
 path of published messages. It ends when the context is terminated.
@@ -44,7 +44,7 @@ _REFUSALS_BURST = 10_000
 _ADMITTED = b"200"
 _REFUSED = b"400"
 _OVER_LIMIT = b"500"
-"""libzmq passes only the status on to the peer, and not even that for 300."""
+"""The ZAP status for a key over its limit. libzmq sends the peer no reason text, and for 300 not even the status."""
 
 
 class Received(NamedTuple):
@@ -58,7 +58,7 @@ class Received(NamedTuple):
 
 
 class Authenticator:
-    """One for each context. Without keys it starts no thread, and every caller is ``LOCAL``.
+    """Authenticates the peers of one ZeroMQ context. Without keys it starts no thread, and every caller is ``LOCAL``.
 
     Args:
         context: from ``new_context(key=...)``; end it with ``term``.
@@ -66,8 +66,8 @@ class Authenticator:
         trusted_network: allow ports beyond loopback without keys.
 
     Attributes:
-        table: the one in force.
-        warnings: about ports that are exposed without keys.
+        table: the access table in force.
+        warnings: a message for each port that is exposed without keys.
     """
 
     def __init__(
@@ -159,7 +159,7 @@ class Authenticator:
         return Received(frames, caller, address, public, connection)
 
     def refused(self, socket: Socket, message: Received, reason: object) -> None:
-        """Put a refusal into the audit log, and suspend a key that causes them without pause."""
+        """Write a refusal to the audit log, and suspend a key that causes refusals at too high a rate."""
         if not self.has_keys:
             return
         who = message.caller or self.table.key_names.get(message.public, message.public)
@@ -184,7 +184,7 @@ class Authenticator:
             connection.disconnect()
 
     def status(self, *other_versions: int) -> dict[str, object]:
-        """Return the fields for ``/status``, with the oldest table that is in force in the process."""
+        """Return the fields for ``/status``, including the oldest access table version in use in this process."""
         if self.has_keys:
             return {"access_version": min([self.table.version, *other_versions])}
         return {"warnings": self.warnings} if self.warnings else {}
@@ -207,7 +207,8 @@ class Authenticator:
                 zmq.zmq_poll([(one, zmq.POLLIN) for one in (handler, *self._monitors)], _WATCH_MS)
                 request = receive(handler)
                 with self._lock:
-                    # After the receive, so that a connection is always tracked before it is admitted.
+                    # Read the monitors after receiving the request, so that a connection is always tracked before it is
+                    # admitted.
                     self._read_monitors()
                     if request is not None:
                         send(handler, [*request[:4], *self._answer(request), b""])

@@ -1,8 +1,8 @@
-"""Market data from a relay to clients on its host, through one broadcast in shared memory (proto/spec/0013).
+"""Market data from a gateway to clients on its host, through one broadcast in shared memory (proto/spec/0013).
 
-The relay makes one segment a start, named by its epoch, and writes there what some client wants by ``@topic``, before
-it sends it. A client finds the name in the answer to its probe; that it can open the segment proves that memory is
-shared. A record is the very message: topic, version and body as they go through the sockets.
+At each start the gateway creates one segment, named by its epoch. Messages that some client subscribes to as ``@topic``
+are written there before they are sent over TCP. A client gets the segment's name in the probe reply; being able to open
+it proves that memory is shared. A record holds the same topic, version and body as the socket message.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _RECEIVE_MAX = 1_024
 
 
 def record_of(topic: bytes, body: bytes, *, version: bytes = VERSION_FRAME) -> bytes:
-    """Return a message as it is in rings: topic length (u16, little-endian), topic, version, body."""
+    """Encode a message as a ring record: topic length (u16, little-endian), topic, version, body."""
     return len(topic).to_bytes(2, "little") + topic + version + body
 
 
@@ -41,19 +41,19 @@ def split_record(record: bytes) -> tuple[bytes, bytes, bytes]:
 
 
 class ClientBroadcast:
-    """The relay's writing end. One thread.
+    """The gateway's writing end of the shared-memory broadcast to local clients. Not thread-safe.
 
     Args:
-        relay_epoch: of the relay's start.
-        folder: of shared memory; empty for the usual one.
-        length: bytes at least; more where one message would not fit otherwise, and always a power of two.
-        body_bytes_max: longest body that comes by sockets.
+        relay_epoch: the random id of this start of the gateway.
+        folder: the shared-memory folder; empty for the default.
+        length: the minimum buffer size in bytes. It is raised to fit the largest message, and to a power of two.
+        body_bytes_max: the largest message body that the sockets accept.
         is_shared: False keeps it inside this process, for UDP alone; it then has no name.
 
     Attributes:
         host_id: see :func:`~relay.transport.segments.memory_token`.
-        transmitter: for the native way.
-        refused: how many records it did not take; readers miss their stamps and ask for a replay.
+        transmitter: the buffer's writer, which the native forwarders use directly.
+        refused: how many records the buffer has rejected; readers detect the loss by the stamps and repair it.
 
     Raises:
         LookupError: memory cannot be shared; the text says why.
@@ -101,7 +101,7 @@ class ClientBroadcast:
         return self._receiver.another()
 
     def want(self, topic: bytes, *, on: bool, is_sbe: bool = False) -> None:
-        """Note that clients want a topic here, or that no client does any more; in SBE, or as it comes."""
+        """Start or stop broadcasting a topic, either in SBE or in its original encoding."""
         if not is_sbe:
             (self._topics.add if on else self._topics.discard)(topic)
         elif on:
@@ -110,15 +110,17 @@ class ClientBroadcast:
             self._sbe.end(topic)
 
     def has(self, topic: bytes) -> bool:
-        """Return whether a topic's messages go here."""
+        """Return whether a topic is broadcast, in either encoding."""
         return topic in self._topics or topic in self._sbe
 
     def is_converted(self, topic: bytes) -> bool:
-        """Return whether a topic's messages have to be offered one by one: SBE is not written natively."""
+        """Return whether a topic is converted to SBE. The native forwarder cannot do that, so Python handles each
+        message.
+        """
         return topic in self._sbe
 
     def offer(self, topic: bytes, body: bytes) -> None:
-        """Write a message where its topic is wanted."""
+        """Write a message in each encoding in which its topic is broadcast, if any."""
         if topic in self._topics:
             self._offer(record_of(topic, body))
         if topic in self._sbe:
@@ -146,18 +148,18 @@ class ClientBroadcast:
 
 
 class BroadcastReader:
-    """A client's reading end; it begins behind the last record. One thread.
+    """A client's reading end of the shared-memory broadcast. It starts after the last record. Not thread-safe.
 
     Args:
-        name: of the segment, as the relay reported it.
-        relay_epoch: of the relay that reported it.
-        host_id: as the relay reported it; empty where it did not.
-        folder: of shared memory; empty for the usual one.
+        name: the segment's name, as the gateway reported it.
+        relay_epoch: the epoch of the gateway that reported the segment.
+        host_id: the gateway's identifier of its shared memory; empty if it reported none.
+        folder: the shared-memory folder; empty for the default.
         is_spinning: busy-wait instead of sleeping, so no wake-up descriptor is created.
 
     Attributes:
         descriptor: becomes readable when there is something to read, after :meth:`arm`; None when spinning.
-        is_lapped, is_corrupt: whether records were overwritten before they were read; whether it is of no use any more.
+        is_lapped, is_corrupt: whether records were overwritten before they were read; whether the buffer is unusable.
 
     Raises:
         LookupError: the segment cannot be opened; the text says why.
@@ -204,7 +206,7 @@ class BroadcastReader:
         return self._receiver.spin(seconds)
 
     def state(self) -> SourceState:
-        """Return GONE if the relay has left or is proven dead. Makes a system call, so do not call it per message."""
+        """Return GONE if the gateway has left or is proven dead. Makes a system call, so do not call it per message."""
         return SourceState.GONE if self._receiver.transmitter_state()[0] in _GONE else SourceState.LIVE
 
     def close(self) -> None:

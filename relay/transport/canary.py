@@ -1,6 +1,7 @@
-"""Finds whether any peer of a manual XPUB holds a topic: our own peer adds it and sees if the topic count grows.
+"""Tests whether a manual XPUB's topic has a subscriber: our own peer subscribes, and sees if the topic count grows.
 
-The option acts on the pipe that was read last, so the question waits until the canary's own mark has been read.
+The subscribe option applies to the peer that was read last. So our peer, the canary, first sends a marker subscription,
+and the test runs right after that has been read.
 """
 
 from __future__ import annotations
@@ -11,45 +12,45 @@ from relay.transport.sockets import Context, Socket, SocketKind, open_socket
 
 __all__ = ["SubscriptionCanary"]
 
-_MARK = b"\xffcanary"
+_MARKER_TOPIC = b"\xffcanary"
 _ENDPOINT = "inproc://subscription-canary"
 
 
 class SubscriptionCanary:
-    """One inproc peer of an XPUB.
+    """An in-process subscriber of an XPUB, used to test whether a topic has other subscribers.
 
     Args:
-        xpub: manual, already bound to its public endpoint.
+        xpub: an XPUB in manual mode, already bound to its public endpoint.
     """
 
     def __init__(self, context: Context, xpub: Socket) -> None:
         self._xpub = xpub
-        self._is_asked = False
+        self._is_marker_pending = False
         self.is_supported = _counts_topics(xpub)
         xpub.bind(_ENDPOINT)
         self._peer = open_socket(context, SocketKind.XSUB, connect=[_ENDPOINT])
 
     def ask(self) -> None:
-        """Send the mark, unless one is under way."""
-        if not self._is_asked:
-            self._is_asked = True
-            self._peer.send(b"\x01" + _MARK)
+        """Send the marker subscription whose arrival allows :meth:`is_subscribed`, unless one is in flight."""
+        if not self._is_marker_pending:
+            self._is_marker_pending = True
+            self._peer.send(b"\x01" + _MARKER_TOPIC)
 
     def is_mark(self, frames: list[bytes]) -> bool:
         """Return whether a message of the XPUB is the canary's; then :meth:`is_subscribed` may be called at once."""
-        if len(frames) != 1 or frames[0][1:] != _MARK:
+        if len(frames) != 1 or frames[0][1:] != _MARKER_TOPIC:
             return False
         if frames[0][:1] == b"\x01":
-            self._is_asked = False
-            self._peer.send(b"\x00" + _MARK)
+            self._is_marker_pending = False
+            self._peer.send(b"\x00" + _MARKER_TOPIC)
         return frames[0][:1] == b"\x01"
 
     def is_echo(self, frames: list[bytes]) -> bool:
-        """Return whether a message is the canary's unsubscription of its mark, which can be ignored."""
-        return len(frames) == 1 and frames[0] == b"\x00" + _MARK
+        """Return whether a message is the canary's unsubscription of its marker, which can be ignored."""
+        return len(frames) == 1 and frames[0] == b"\x00" + _MARKER_TOPIC
 
     def is_subscribed(self, topic: bytes) -> bool:
-        """Return whether another peer holds a topic; only while the mark is the message read last."""
+        """Return whether another peer subscribes to a topic. Valid only right after the canary's marker was read."""
         before = self._xpub.getsockopt(zmq.TOPICS_COUNT)
         self._xpub.setsockopt(zmq.SUBSCRIBE, topic)
         after = self._xpub.getsockopt(zmq.TOPICS_COUNT)

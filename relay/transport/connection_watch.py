@@ -23,7 +23,7 @@ _ENDED = frozenset(
     )
 )
 _RECONNECT_NS = 5_000_000_000
-"""Longer than the interval between libzmq's own reconnection attempts."""
+"""The wait before a connection is reopened. It exceeds the interval between libzmq's own reconnection attempts."""
 
 
 class ConnectionWatch:
@@ -31,11 +31,11 @@ class ConnectionWatch:
 
     Args:
         socket: opened and not connected yet, so that nothing of its connection is missed.
-        endpoint: connected to at once; the socket's only one.
+        endpoint: the socket's only endpoint, which the constructor connects to.
         after_ns: a connection that has ended is reopened after this long without a new attempt.
 
     Raises:
-        SettingsError: the endpoint makes no sense.
+        SettingsError: the endpoint is invalid.
     """
 
     def __init__(self, socket: Socket, endpoint: str, *, after_ns: int = _RECONNECT_NS) -> None:
@@ -51,7 +51,7 @@ class ConnectionWatch:
             raise
 
     def turn(self, now_ns: int) -> bool:
-        """Take what libzmq has reported since the last call; return whether the connection was reopened.
+        """Read the socket's monitor events, and reconnect if libzmq has given up; return whether it reconnected.
 
         Args:
             now_ns: monotonic time.
@@ -69,6 +69,6 @@ class ConnectionWatch:
         return True
 
     def close(self) -> None:
-        """Stop watching; before the socket is closed."""
+        """Stop watching. Call this before closing the socket."""
         self._socket.disable_monitor()
         self._monitor.close(0)

@@ -45,9 +45,9 @@ class AcceptedConnection:
     """One accepted connection.
 
     Attributes:
-        handle: a duplicate of libzmq's descriptor, so it can never come to mean another connection.
+        handle: a duplicate of libzmq's descriptor, so that it cannot be reused for another connection.
         serial: the number of handshakes before it was accepted.
-        public: its key; empty until a message of it has been received.
+        public: the peer's public key; empty until its first message has been received.
         unfinished: meters the bytes since its last complete message, which libzmq holds in memory.
     """
 
@@ -67,7 +67,7 @@ class AcceptedConnection:
             self.handle.shutdown(socket.SHUT_RDWR)
 
     def is_flooding(self, now_ns: int) -> bool:
-        """Charge what the kernel has received since the last call."""
+        """Charge the bytes received since the last call to the rate limits; return whether one is exceeded."""
         try:
             info = self.handle.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_RECEIVED.size)
             (total,) = _BYTES_RECEIVED.unpack(info)
@@ -93,7 +93,7 @@ class Connections:
         self._per_address: Counter[str] = Counter()
 
     def accept(self, descriptor: int, port: int, serial: int) -> str:
-        """Track a connection, or drop it and return its address if that has too many."""
+        """Track a new connection. If its address has too many, drop it and return the address."""
         self.remove(descriptor)
         try:
             borrowed = socket.socket(fileno=descriptor)

@@ -32,10 +32,10 @@ def shorten_time_slice() -> bool:
 
 
 def pin_loop(processors: Sequence[int]) -> str:
-    """Let the calling thread run on these processors alone; return why it does not, empty when it does.
+    """Pin the calling thread to these CPUs; return the reason if that fails, else an empty text.
 
     Args:
-        processors: their numbers, from 0; none changes nothing.
+        processors: CPU numbers, from 0; if empty, nothing is pinned.
     """
     if not processors:
         return ""

@@ -37,7 +37,7 @@ def server_options(key: KeyFile, domain: str) -> Options:
         (zmq.CURVE_SERVER, 1),
         (zmq.CURVE_SECRETKEY, bytes.fromhex(key.secret)),
         (zmq.ZAP_DOMAIN, domain.encode()),
-        # Without it, libzmq admits everyone while no handler is bound.
+        # Without this option, libzmq admits everyone while no authentication handler is bound.
         (zmq.ZAP_ENFORCE_DOMAIN, 1),
         (zmq.HANDSHAKE_IVL, _HANDSHAKE_MS),
     ]

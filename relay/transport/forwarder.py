@@ -33,11 +33,11 @@ class SocketForwarder:
 
     Args:
         target: a publisher, whose sends never block.
-        is_wanted: asked with topic, version frame and type id of a message of three frames.
-        on_malformed: given every other message, which goes no further.
-        types_of: type ids that pass on a topic from now on without being asked about; empty for none.
-        broadcast: what passes on topics that are wanted there is written into it first.
-        is_native: use the accelerator where it is installed and speaks to the libzmq that pyzmq has loaded.
+        is_wanted: decides by topic, version frame and type id whether a three-frame message is forwarded.
+        on_malformed: called with each malformed message, which is then dropped.
+        types_of: returns the type ids that may pass on a topic without another check; empty for none.
+        broadcast: receives the forwarded messages of its topics before ``target`` does.
+        is_native: use the accelerator if it is installed and can call the libzmq that pyzmq has loaded.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class SocketForwarder:
 
     @property
     def is_native(self) -> bool:
-        """Whether known topics pass natively."""
+        """Whether the accelerator forwards the topics that have been checked."""
         return self._gate is not None
 
     def forget(self, topic: bytes) -> None:
@@ -70,16 +70,16 @@ class SocketForwarder:
             self._gate.native.forget_topic(topic)
 
     def turn(self, messages_max: int) -> tuple[int, int]:
-        """Pass on what is there, up to a bound; return how many messages were received, and how many sent on.
+        """Forward up to ``messages_max`` waiting messages; return how many were received, and how many sent.
 
         Raises:
             RetryableError: a socket refused.
         """
         if self._gate is not None:
-            return self._turn_natively(self._gate, messages_max)
-        return self._turn_in_python(messages_max)
+            return self._forward_natively(self._gate, messages_max)
+        return self._forward_in_python(messages_max)
 
-    def _turn_natively(self, gate: TopicGate, messages_max: int) -> tuple[int, int]:
+    def _forward_natively(self, gate: TopicGate, messages_max: int) -> tuple[int, int]:
         source = self._source.underlying
         target = self._target.underlying
         beside = self._broadcast.transmitter if self._broadcast is not None else None
@@ -100,8 +100,11 @@ class SocketForwarder:
                 sent += gate.admit(*frames)
         return received, sent
 
-    def _turn_in_python(self, messages_max: int) -> tuple[int, int]:
-        """Frames are passed on uncopied, which halves the cost and makes it independent of their length."""
+    def _forward_in_python(self, messages_max: int) -> tuple[int, int]:
+        """Forward without the accelerator.
+
+        Frames are not copied, which halves the cost and makes their size irrelevant.
+        """
         source = self._source
         target = self._target
         broadcast = self._broadcast

@@ -21,7 +21,7 @@ __all__ = ["RefusalCheck", "refusal_of"]
 _GREETING_START = b"\xff" + bytes(8) + b"\x7f\x03"
 """Signature and major version (RFC 23), to which a server answers with its security mechanism."""
 _TIMEOUT_S = 2
-_PATIENCE_S = 0.3
+_FIRST_CHECK_DELAY_S = 0.3
 _REPEAT_S = 1.0
 _ATTEMPTS = 3
 _OVER_LIMIT = 500
@@ -99,25 +99,27 @@ class RefusalCheck:
     """Runs :func:`refusal_of` in the background while sends keep failing. Used by one thread."""
 
     def __init__(self, endpoint: str, key: KeyFile | None, server: str) -> None:
-        self._ask: Callable[[], AccessError | None] = lambda: refusal_of(endpoint, key, server)
+        self._check_refusal: Callable[[], AccessError | None] = lambda: refusal_of(endpoint, key, server)
         self._due_at: float | None = None
-        self._found: list[AccessError | None] = [None]
+        self._check_result: list[AccessError | None] = [None]
 
     def on_sent(self) -> None:
-        """The connection works, so a check in progress no longer counts."""
+        """Record a successful send, which makes any running check obsolete."""
         self._due_at = None
 
     def on_unsent(self) -> AccessError | None:
-        """There is no connection; return the reason once a check has found one."""
+        """Record a failed send; return the server's refusal once a background check has found one."""
         if self._due_at is None:
-            self._due_at = time.monotonic() + _PATIENCE_S
-            self._found = [None]
-        if not self._found:
+            self._due_at = time.monotonic() + _FIRST_CHECK_DELAY_S
+            self._check_result = [None]
+        if not self._check_result:
             return None
-        error = self._found[0]
-        self._found = [None]
+        error = self._check_result[0]
+        self._check_result = [None]
         if time.monotonic() >= self._due_at:
             self._due_at = time.monotonic() + _REPEAT_S
-            found = self._found = []
-            threading.Thread(target=lambda: found.append(self._ask()), name="refusal-check", daemon=True).start()
+            found = self._check_result = []
+            threading.Thread(
+                target=lambda: found.append(self._check_refusal()), name="refusal-check", daemon=True
+            ).start()
         return error

@@ -17,7 +17,7 @@ _INPUT = int(zmq.POLLIN)
 
 
 class Poller:
-    """A set of sources. One thread."""
+    """Waits for input on a set of sockets and file descriptors. Not thread-safe."""
 
     def __init__(self, sources: Sequence[Socket | int] = ()) -> None:
         # Windows has no poll(), so there every wait goes through ZeroMQ's.

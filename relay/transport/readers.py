@@ -1,4 +1,4 @@
-"""Which topics a relay has subscribed at its publishers, and a digest by which both sides compare that."""
+"""The topics that a gateway subscribes to at its publishers, and a digest with which both sides compare them."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ class Readers:
 
     def __init__(self) -> None:
         self._by_ticker: dict[bytes, set[bytes]] = {}
-        self._wide: set[bytes] = set()
-        self._wide_lengths: Counter[int] = Counter()
+        self._ticker_prefixes: set[bytes] = set()
+        self._ticker_prefix_lengths: Counter[int] = Counter()
         self.digest = 0
 
     def __contains__(self, prefix: bytes) -> bool:
-        return prefix in self._wide or prefix in self._by_ticker.get(prefix.partition(b"|")[0], ())
+        return prefix in self._ticker_prefixes or prefix in self._by_ticker.get(prefix.partition(b"|")[0], ())
 
     def switch(self, prefix: bytes, *, is_on: bool) -> None:
         """Add or remove a subscription."""
@@ -30,10 +30,10 @@ class Readers:
             return
         self.digest ^= int.from_bytes(blake2b(prefix, digest_size=7).digest())
         ticker, bar, _ = prefix.partition(b"|")
-        group = self._by_ticker.setdefault(ticker, set()) if bar else self._wide
+        group = self._by_ticker.setdefault(ticker, set()) if bar else self._ticker_prefixes
         group ^= {prefix}
         if not bar:
-            self._wide_lengths += Counter({len(prefix): 1 if is_on else -1})
+            self._ticker_prefix_lengths += Counter({len(prefix): 1 if is_on else -1})
         elif not group:
             del self._by_ticker[ticker]
 
@@ -42,4 +42,4 @@ class Readers:
         ticker = topic.partition(b"|")[0]
         if any(map(topic.startswith, self._by_ticker.get(ticker, ()))):
             return True
-        return any(ticker[:length] in self._wide for length in self._wide_lengths)
+        return any(ticker[:length] in self._ticker_prefixes for length in self._ticker_prefix_lengths)

@@ -17,11 +17,11 @@ class ReconnectTimer:
         self._failing_ns: int | None = None
 
     def worked(self) -> None:
-        """Something went through."""
+        """Record that the connection has worked, which resets the timer."""
         self._failing_ns = None
 
     def failed(self, now_ns: int) -> bool:
-        """Nothing went through; return whether the connection is to be reopened now."""
+        """Record a failure; return whether the connection should be reopened now."""
         if self._failing_ns is None:
             self._failing_ns = now_ns
         if now_ns - self._failing_ns < self._after_ns:

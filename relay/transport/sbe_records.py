@@ -1,4 +1,4 @@
-"""Market messages as SBE records of the relay's broadcast (proto/spec/0018), written where a client demands them so.
+"""Encodes market messages as SBE records for the gateway's broadcast, if a client asks for SBE (proto/spec/0018).
 
 Each topic carries its own ticker definition, because a reader sees only the records of its own topics.
 """
@@ -15,48 +15,48 @@ DEFINITION_EVERY = 1_000
 
 
 class SbeRecords:
-    """Topics that are demanded in SBE, and their records. Needs the accelerator.
+    """Tracks the topics that clients want in SBE, and encodes their messages. Needs the accelerator.
 
     Args:
-        epoch: of the relay's start, under which tickers are numbered.
+        epoch: the gateway's epoch, within which tickers are numbered.
 
     Attributes:
-        unencodable: how many messages had no form in SBE; their readers miss the stamps and ask for a replay.
+        unencodable: how many messages had no SBE form; readers detect the loss by the stamps and repair it.
     """
 
     def __init__(self, epoch: int) -> None:
         self._encoder = SbeMarketEncoder(epoch)
-        self._due: dict[bytes, int] = {}
+        self._records_until_definition: dict[bytes, int] = {}
         self.unencodable = 0
 
     def __contains__(self, topic: object) -> bool:
-        return topic in self._due
+        return topic in self._records_until_definition
 
     def __len__(self) -> int:
-        return len(self._due)
+        return len(self._records_until_definition)
 
     def begin(self, topic: bytes) -> list[bytes]:
-        """Record a demand; return the records that announce the ticker's number to a new reader."""
+        """Start encoding a topic; return the records that announce the ticker's number to a new reader."""
         known = self._definition(topic)
         # A ticker gets its number with its first message, so merely requesting tickers uses up no numbers.
-        self._due[topic] = DEFINITION_EVERY if known else 1
+        self._records_until_definition[topic] = DEFINITION_EVERY if known else 1
         return known
 
     def end(self, topic: bytes) -> None:
-        """Nobody demands a topic any more."""
-        self._due.pop(topic, None)
+        """Stop encoding a topic."""
+        self._records_until_definition.pop(topic, None)
 
     def of(self, topic: bytes, body: bytes) -> list[bytes]:
-        """Return the records of a message on a demanded topic."""
+        """Return a message's SBE record, preceded by its ticker's definition when that is due."""
         try:
             records = [*self._encoder.encode(body)]
         except (KeyError, EnvelopeError):
             self.unencodable += 1
             return []
-        self._due[topic] -= 1
-        if self._due[topic] > 0:
+        self._records_until_definition[topic] -= 1
+        if self._records_until_definition[topic] > 0:
             return records
-        self._due[topic] = DEFINITION_EVERY
+        self._records_until_definition[topic] = DEFINITION_EVERY
         return [*(known for known in self._definition(topic) if known not in records), *records]
 
     def _definition(self, topic: bytes) -> list[bytes]:

@@ -27,13 +27,13 @@ CHANNEL_PREFIX = "ticks."
 BROADCAST_PREFIX = "fanout."
 RING_TERM_BYTES = 1 << 20
 RING_RECORD_BYTES_MAX = RING_TERM_BYTES // 8
-"""Of a message with its topic; an ingestor sends a longer one through the socket."""
+"""The largest ring record, including its topic. An ingestor sends a larger message through the socket."""
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _TOKEN_DIGITS = 32
 LOCK_BUSY = "LOCK_BUSY"
-"""Code of the error when another process holds the folder."""
+"""The error code when another process has locked the shared-memory folder."""
 LOCK_WAIT_S = 1.0
-"""How long a start waits for such a process, in all."""
+"""The total time that a starting process waits for the shared-memory folder's lock."""
 Places = dict[str, Any]
 
 
@@ -44,7 +44,7 @@ def memory_token(folder: str) -> str:
     folder differs.
 
     Args:
-        folder: of shared memory; empty for the usual one.
+        folder: the shared-memory folder; empty for the default.
 
     Returns:
         Empty if unknown.
@@ -63,7 +63,7 @@ def memory_token(folder: str) -> str:
 
 
 def remove_stale(place: Places) -> None:
-    """Remove the segments that dead relays and ingestors have left.
+    """Remove the segments that dead gateways and ingestors have left.
 
     A segment that cannot be removed is left for the next start. The folder's lock is waited for only once.
 
@@ -75,14 +75,16 @@ def remove_stale(place: Places) -> None:
     wait_s = LOCK_WAIT_S
     for name in relay_accel.segment_names(**place):
         try:
-            found = _opened(name, place)
+            found = _open_segment(name, place)
             if found is not None and found.is_stale:
                 found.unlink(timeout=wait_s)
         except relay_accel.AccelError as error:
             wait_s = 0.0 if error.code == LOCK_BUSY else wait_s
 
 
-def _opened(name: str, place: Places) -> relay_accel.Counters | relay_accel.Channel | relay_accel.Broadcast | None:
+def _open_segment(
+    name: str, place: Places
+) -> relay_accel.Counters | relay_accel.Channel | relay_accel.Broadcast | None:
     import relay_accel
 
     if name.startswith(BEACON_PREFIX):

@@ -1,4 +1,4 @@
-"""The fast path: the port through which ticks are published at once, and its transports to the relays."""
+"""The fast path: the interface through which ingestors publish at once, and its transports to the gateways."""
 
 from __future__ import annotations
 
@@ -34,19 +34,19 @@ if TYPE_CHECKING:
 __all__ = ["PublisherSink", "TickSink"]
 
 _POLL_NS = 1_000_000_000
-_CATCH_UP_A_TURN = 5_000
-"""The most backlog messages sent per turn on top of new ones: 100,000 a second at twenty turns a second."""
+_BACKLOG_PER_ITERATION = 5_000
+"""The most backlog messages sent per loop iteration besides new ones: 100,000 a second at twenty iterations."""
 _OFFERED_MAX = 8
-"""The most rings that one relay's connection offers: the current one, and stale ones of earlier starts."""
+"""The most ring offers kept per gateway connection: the current one, and stale ones of earlier starts."""
 _LOG = structlog.get_logger(__name__)
 
 
 class TickSink(Protocol):
-    """The fast path. Never blocks and never waits for the event log."""
+    """Publishes live messages directly to the gateways. Never blocks and never waits for the event log."""
 
     @property
     def knows_readers(self) -> bool:
-        """Whether :meth:`is_read` is certain now, so that other topics need not be published."""
+        """Whether all subscriptions are known, so that topics without a subscriber need not be published."""
 
     def is_read(self, topic: bytes) -> bool:
         """Return whether a topic is known to have a subscriber."""
@@ -71,20 +71,20 @@ class TickSink(Protocol):
 
 
 class PublisherSink:
-    """A :class:`TickSink` over ZeroMQ, with a publisher of its own for every relay, and a ring for each on this host.
+    """A :class:`TickSink` with a ZeroMQ publisher for every gateway, and a shared-memory ring for each local one.
 
-    One socket a relay, so that a connection that has to be reopened takes nothing from the others. A relay that can
-    share memory says so by a subscription; while its ring is read, messages go there, not to the socket.
+    Each gateway has its own socket, so that reopening one connection does not affect the others. A gateway announces by
+    a subscription that it can share memory; while it reads its ring, messages go there instead of to the socket.
 
     Args:
-        endpoints: fast-path endpoints of the relays.
-        queue_max: messages kept for one relay that is slow or away; beyond it the newest are dropped, which the
-            stamps make visible.
+        endpoints: fast-path endpoints of the gateways.
+        queue_max: messages kept for a slow or disconnected gateway; beyond it the newest are dropped, which the stamps
+            make visible.
         epoch: random for each start of the ingestor.
         shared_memory: folder of shared memory; None for none.
 
     Raises:
-        SettingsError: an endpoint makes no sense.
+        SettingsError: an endpoint is invalid.
     """
 
     def __init__(
@@ -98,16 +98,19 @@ class PublisherSink:
         shared_memory: str | None = None,
     ) -> None:
         self._counters = counters
-        self._links: list[_Link] = []
+        self._links: list[_GatewayLink] = []
         self._poll_due_ns = 0
         self._batch: list[bytes] | None = None
         self._is_read: dict[bytes, bool] = {}
-        """By topic, until a subscription changes. Every feed asks each second."""
+        """Caches by topic whether it has a subscriber, until a subscription changes.
+
+        Every feed checks that each second.
+        """
         limits = SocketLimits(send_queue_max=queue_max, receive_queue_max=queue_max)
         try:
             for number, endpoint in enumerate(endpoints):
                 self._links.append(
-                    _Link(context, endpoint, limits, counters, epoch=epoch + number, shared_memory=shared_memory)
+                    _GatewayLink(context, endpoint, limits, counters, epoch=epoch + number, shared_memory=shared_memory)
                 )
         except BaseException:
             self.close()
@@ -168,8 +171,8 @@ class PublisherSink:
             link.close()
 
 
-class _Link:
-    """The socket and the ring to one relay."""
+class _GatewayLink:
+    """The socket and the shared-memory ring to one gateway."""
 
     def __init__(
         self,
@@ -187,7 +190,7 @@ class _Link:
         self._ring: RingWriter | None = None
         self._ring_topic = b""
         self._native = open_forwarder()
-        self._offered: list[bytes] = []
+        self._offered_rings: list[bytes] = []
         self._waiting: deque[Batch | list[bytes]] = deque()
         self._waiting_count = 0
         self._waiting_max = limits.send_queue_max
@@ -207,7 +210,10 @@ class _Link:
 
     @property
     def knows_readers(self) -> bool:
-        """Whether all of the relay's subscriptions have arrived. Only a ring's beacon shows that."""
+        """Whether all of the gateway's subscriptions have arrived.
+
+        Only its digest in shared memory can confirm that.
+        """
         return self._ring is not None and self._ring.has_subscribed(self.subscribed)
 
     def publish(self, topic: bytes, body: bytes) -> None:
@@ -222,15 +228,15 @@ class _Link:
     def publish_records(self, records: Batch | list[bytes]) -> None:
         """As :meth:`publish`, for a batch.
 
-        What finds no room in the ring waits here. Through the socket it would reach the relay mixed with older and
-        newer messages of the ring, and every client would have to sort them out one by one.
+        Records that do not fit into the ring are queued here. Sent through the socket, they would reach the gateway out
+        of order with the ring's messages, and every client would have to reorder them.
         """
         self._write_waiting(len(records))
         if not self._waiting:
             records = self._write(records)
         kept = min(len(records), self._waiting_max - self._waiting_count)
         if kept:
-            self._waiting.append(_part(records, 0, kept))
+            self._waiting.append(_slice_records(records, 0, kept))
             self._waiting_count += kept
         if kept < len(records):
             self._counters.add("live.publish.dropped", len(records) - kept)
@@ -247,16 +253,16 @@ class _Link:
                 return
 
     def _write(self, records: Batch | list[bytes]) -> Batch | list[bytes]:
-        """Return the records for which the ring has no room now."""
+        """Write records to the ring, or to the socket without one; return those for which the ring has no room now."""
         while self._ring is not None and self._ring.is_read:
             if sent := self._ring.offer_records(records):
                 self._counters.add("live.publish.by_ring", sent)
             if sent == len(records):
                 return []
             if self._ring.can_hold(records[sent]):
-                return _part(records, sent, len(records))
+                return _slice_records(records, sent, len(records))
             self._send_records([records[sent]])
-            records = _part(records, sent + 1, len(records))
+            records = _slice_records(records, sent + 1, len(records))
         self._send_records(records)
         return []
 
@@ -273,18 +279,18 @@ class _Link:
             self._counters.add("live.publish.dropped", dropped)
 
     def turn(self, now_ns: int, *, is_due: bool) -> None:
-        """Read the relay's subscriptions, and maintain the ring and the socket."""
+        """Read the gateway's subscriptions, and maintain the ring and the socket."""
         while (frames := receive(self._socket)) is not None:
             topic = frames[0][1:]
             is_on = frames[0][:1] == b"\x01"
             self.subscribed.switch(topic, is_on=is_on)
             if len(frames) == 1 and topic.startswith(RING_TOPIC):
-                self._announced(topic, is_on=is_on)
+                self._on_ring_offer(topic, is_on=is_on)
             else:
                 self.changed.add(topic)
         if self._ring is not None and (is_due or not self._ring.is_read) and not self._ring.poll():
-            self._forget(self._ring_topic)
-        self._write_waiting(_CATCH_UP_A_TURN)
+            self._forget_ring(self._ring_topic)
+        self._write_waiting(_BACKLOG_PER_ITERATION)
         if is_due and self._watch.turn(now_ns):
             self._counters.add("live.publish.reconnects")
 
@@ -296,29 +302,33 @@ class _Link:
         self._watch.close()
         self._socket.close(200)
 
-    def _announced(self, topic: bytes, *, is_on: bool) -> None:
+    def _on_ring_offer(self, topic: bytes, *, is_on: bool) -> None:
         if not is_on:
-            self._forget(topic)
-        elif self._shared_memory is not None and topic not in self._offered and len(self._offered) < _OFFERED_MAX:
-            self._offered.append(topic)
+            self._forget_ring(topic)
+        elif (
+            self._shared_memory is not None
+            and topic not in self._offered_rings
+            and len(self._offered_rings) < _OFFERED_MAX
+        ):
+            self._offered_rings.append(topic)
             self._open_ring()
 
-    def _forget(self, topic: bytes) -> None:
-        """Forget a ring that the relay has withdrawn or that has failed, and try another offered ring."""
-        if topic in self._offered:
-            self._offered.remove(topic)
+    def _forget_ring(self, topic: bytes) -> None:
+        """Forget a ring that the gateway has withdrawn or that has failed, and try another offered ring."""
+        if topic in self._offered_rings:
+            self._offered_rings.remove(topic)
         if topic == self._ring_topic:
             self._end_ring()
             self._open_ring()
 
     def _open_ring(self) -> None:
-        """Open the ring that was offered last, unless there is one: a ring that works is not given up for another."""
+        """Open the most recently offered ring, unless a ring is already open."""
         if self._ring is None:
-            for topic in reversed(self._offered):
+            for topic in reversed(self._offered_rings):
                 try:
                     self._ring = RingWriter(topic, writer_epoch=self._epoch, folder=self._shared_memory or "")
                 except LookupError as error:
-                    # The relay is on another host, or in another container: the socket serves it.
+                    # The gateway is on another host or in another container, so keep using the socket.
                     self._counters.add("live.rings.refused")
                     _LOG.info("ring_not_opened", relay=topic.decode(errors="replace"), reason=str(error))
                     continue
@@ -334,5 +344,5 @@ class _Link:
             ring.close()
 
 
-def _part(records: Batch | list[bytes], start: int, end: int) -> Batch | list[bytes]:
+def _slice_records(records: Batch | list[bytes], start: int, end: int) -> Batch | list[bytes]:
     return records[start:end] if isinstance(records, list) else records.part(start, end)

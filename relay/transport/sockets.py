@@ -1,4 +1,4 @@
-"""Sockets with the options that every part needs, and sends and receives whose outcomes are values."""
+"""ZeroMQ sockets with standard options, and non-blocking sends and receives that return their outcome."""
 
 from __future__ import annotations
 
@@ -166,7 +166,7 @@ def open_socket(
         bind, connect: endpoints such as ``tcp://127.0.0.1:5559``.
         limits: queue, frame and heartbeat bounds.
         options: further ``zmq`` options, set before bind and connect.
-        server: the part that the socket connects to: gateway, manager or reader. Selects the CURVE server key.
+        server: the process that the socket connects to: gateway, manager or reader. Selects the CURVE server key.
 
     Raises:
         SettingsError: an address cannot be bound; names the process that holds the port when it can be seen.
@@ -209,15 +209,15 @@ def send(socket: Socket | AsyncSocket, frames: Sequence[bytes]) -> SendOutcome:
     """Send without blocking; a full queue and an unknown ROUTER peer are outcomes, not errors."""
     sent = 0
     try:
-        # Frame by frame through the binding itself: a quarter of what send_multipart costs.
+        # Send frame by frame through the low-level binding, at a quarter of the cost of send_multipart.
         for frame in frames[:-1]:
             _Raw.send(socket, frame, _MORE, True, False)
             sent += 1
         _Raw.send(socket, frames[-1], _LAST, True, False)
     except zmq.Again:
         if 0 < sent < len(frames) - 1:
-            # The peer left in mid-message. libzmq discards frames up to the next last one, so it must get one here
-            # or it would swallow the next message.
+            # The peer left in mid-message. libzmq discards frames until it sees a final one, so send that now, or it
+            # would discard the next message.
             with contextlib.suppress(zmq.Again):
                 _Raw.send(socket, b"", _LAST, True, False)
         return SendOutcome.FULL
@@ -283,7 +283,7 @@ def connect_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> No
     """Connect a socket that was opened without an endpoint.
 
     Raises:
-        SettingsError: the endpoint makes no sense.
+        SettingsError: the endpoint is invalid.
     """
     try:
         socket.connect(endpoint)
@@ -292,7 +292,7 @@ def connect_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> No
 
 
 def reconnect(socket: Socket | AsyncSocket, endpoint: str) -> None:
-    """Drop a connection, if there is still one, and reconnect; subscriptions of the socket go with it.
+    """Drop the connection, if there still is one, and reconnect. libzmq resends the socket's subscriptions.
 
     libzmq tries again after every network error, but gives up for good when a peer speaks another protocol: a foreign
     process that held the port for a moment would cut the two off for ever.
@@ -308,12 +308,12 @@ def subscribe(socket: Socket, topic: bytes) -> None:
 
 
 def unsubscribe(socket: Socket, topic: bytes) -> None:
-    """Take one subscription back."""
+    """Cancel one subscription."""
     _subscription(socket, topic, on=False)
 
 
 def accept_subscription(socket: Socket, topic: bytes, *, on: bool) -> None:
-    """Put a subscription of the peer last received from into force (or out of it) on a manual XPUB.
+    """Apply a subscription or unsubscription on a manual XPUB, for the peer whose message was received last.
 
     Must be called before the next receive: the socket option acts on the pipe that was read last.
     """

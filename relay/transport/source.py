@@ -1,6 +1,7 @@
-"""The port through which a client receives published records, and its TCP adapter.
+"""The interface through which a client receives published records, and its TCP implementation.
 
-The others are :class:`~relay.transport.broadcast.BroadcastReader` and :class:`~relay.transport.udp.UdpReader`.
+The other implementations are :class:`~relay.transport.broadcast.BroadcastReader` and
+:class:`~relay.transport.udp.UdpReader`.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class RecordSource(Protocol):
 
     Attributes:
         is_lapped: the last :meth:`take_batch` found that records were lost.
-        is_corrupt: it found the source unusable.
+        is_corrupt: the last :meth:`take_batch` found the source unusable.
     """
 
     is_lapped: bool
@@ -49,13 +50,13 @@ class RecordSource(Protocol):
         """Prepare to sleep in a poller; return for how many milliseconds at most."""
 
     def spin(self, seconds: float) -> bool:
-        """Wait at most this long, outside a poller; return whether there is something to take."""
+        """Wait at most this long, outside a poller; return whether records are available."""
 
     def state(self) -> SourceState:
-        """Return whether it delivers. May make system calls, so not for every message."""
+        """Return whether the source is joining, live or gone. May make system calls, so do not call it per message."""
 
     def close(self) -> None:
-        """Release it."""
+        """Release the source's resources."""
 
 
 class SocketReader:

@@ -1,12 +1,13 @@
-"""The fast path through shared memory, from an ingestor to a relay on the same host (proto/spec/0013).
+"""The fast path through shared memory, from an ingestor to a gateway on the same host (proto/spec/0013).
 
-A relay that can share memory makes a beacon, a segment that is named by its epoch, and subscribes ``RING:{epoch}`` at
-its publishers. An ingestor that sees the subscription, and finds the beacon in its own folder, makes a channel for that
-relay. The relay finds the channel by its name and reads it. The subscription ends with the connection, and with it the
-channel.
+A gateway that can share memory creates a beacon, a segment that is named by its epoch, and subscribes to
+``RING:{epoch}`` at its publishers. An ingestor that sees the subscription, and finds the beacon in its own folder,
+creates a channel for that gateway. The gateway finds the channel by its name and reads it. The subscription and the
+channel end with the connection.
 
-A ring does not filter as a socket does, so the ingestor leaves out what the relay has not subscribed. Subscriptions
-take a moment to arrive. So the beacon shows their digest, and while the ingestor's differs, it writes everything.
+A ring does not filter as a socket does, so the ingestor omits the topics that the gateway has not subscribed to.
+Subscriptions take a moment to arrive, so the beacon holds their digest, and the ingestor writes everything while its
+own digest differs.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 __all__ = ["RingReader", "RingReceiver", "RingWriter"]
 
 _DIGEST = 1_000, "digest of subscriptions"
-"""Type and label of the beacon's counter."""
+"""Type and label of the shared counter in which the gateway publishes the digest of its subscriptions."""
 _NUMBERS = itertools.count()
 _SLEEP_MS = {0: 0, 2: 1}
 _GONE_NS = 10_000_000_000
@@ -42,15 +43,15 @@ _LOCK_WAIT_S = 0.02
 
 
 class RingWriter:
-    """An ingestor's writing end of one relay's ring.
+    """An ingestor's writing end of the shared-memory ring to one gateway.
 
     Args:
-        topic: the relay's subscription.
+        topic: the gateway's ``RING:`` subscription.
         writer_epoch: random for each start of the ingestor.
-        folder: of shared memory; empty for the usual one.
+        folder: the shared-memory folder; empty for the default.
 
     Raises:
-        LookupError: there is no such relay on this host, or memory cannot be shared with it.
+        LookupError: there is no such gateway on this host, or memory cannot be shared with it.
     """
 
     def __init__(self, topic: bytes, *, writer_epoch: int, folder: str) -> None:
@@ -71,15 +72,15 @@ class RingWriter:
 
     @property
     def is_read(self) -> bool:
-        """Whether the relay has begun to read."""
+        """Whether the gateway has begun to read the ring."""
         return self._is_read
 
     def has_subscribed(self, readers: Readers) -> bool:
-        """Return whether the relay reads this ring, and has exactly these subscriptions. An older one does not say."""
+        """Return whether the gateway reads this ring and has exactly these subscriptions; False for an old one."""
         return self._is_read and self._digest is not None and self._digest.get() == readers.digest
 
     def offer(self, topic: bytes, body: bytes) -> bool:
-        """Write a message; False when the relay does not read yet, or is too far behind."""
+        """Write a message; return False if the gateway does not read yet, or is too far behind."""
         return self._is_read and self._producer.offer(record_of(topic, body)) == 0
 
     def offer_records(self, records: relay_accel.Batch | list[bytes]) -> int:
@@ -98,17 +99,17 @@ class RingWriter:
         return state not in ("left", "dead") and self._channel.is_named
 
     def close(self) -> None:
-        """Close the ring. The relay reads what is left, and unlinks the segment if that fails here."""
+        """Close the ring. The gateway reads what is left, and unlinks the segment if that fails here."""
         import relay_accel
 
         self._producer.close()
-        # Readers keep their mapping. Nothing else would remove the name of a killed relay's segment.
+        # Unlink the segment, because nobody else would if the gateway was killed. A reader keeps its mapping.
         with suppress(relay_accel.AccelError):
             self._channel.unlink(timeout=_LOCK_WAIT_S)
 
 
 class RingReader:
-    """A relay's reading end of one ingestor's ring."""
+    """A gateway's reading end of one ingestor's ring."""
 
     def __init__(self, channel: relay_accel.Channel) -> None:
         self._channel = channel
@@ -118,7 +119,7 @@ class RingReader:
         self._heartbeat_seen_ns = 0
 
     def is_over(self, now_ns: int) -> bool:
-        """Return whether its writer is gone and everything was read.
+        """Return whether the ring is corrupt, or its writer is gone and everything has been read.
 
         Args:
             now_ns: monotonic time.
@@ -141,12 +142,12 @@ class RingReader:
 
 
 class RingReceiver:
-    """All rings that are written for one relay.
+    """Finds the shared-memory rings that ingestors write for this gateway, and forwards their messages.
 
     Args:
-        relay_epoch: of the relay's start.
-        folder: of shared memory; empty for the usual one.
-        is_wanted, types_of, broadcast: as of :class:`~relay.transport.forwarder.SocketForwarder`.
+        relay_epoch: the random id of this start of the gateway.
+        folder: the shared-memory folder; empty for the default.
+        is_wanted, types_of, broadcast: as for :class:`~relay.transport.forwarder.SocketForwarder`.
 
     Attributes:
         last_error: why the folder cannot be listed; empty if it can.
@@ -188,14 +189,14 @@ class RingReceiver:
         self.on_subscribed(self.topic, is_on=True)
 
     def on_subscribed(self, topic: bytes, *, is_on: bool) -> None:
-        """The relay has subscribed a topic at its publishers, or ended that."""
+        """Update the shared subscription digest after the gateway has subscribed or unsubscribed upstream."""
         self._subscribed.switch(topic, is_on=is_on)
         if self._digest is not None:
             self._digest.set(self._subscribed.digest)
 
     @property
     def topic(self) -> bytes:
-        """To be subscribed at the publishers."""
+        """The topic that the gateway subscribes to in order to offer shared memory to the ingestors."""
         return RING_TOPIC + self._epoch.encode()
 
     @property
@@ -207,7 +208,7 @@ class RingReceiver:
         """Find new rings and end those whose writers are gone.
 
         Returns:
-            Rings that are read from now on, and rings that are no longer.
+            The newly opened rings, and the rings that have ended.
         """
         import relay_accel
 
@@ -218,11 +219,11 @@ class RingReceiver:
                 ended.append(self._readers.pop(name))
         for name in self._names():
             if name.startswith(f"{CHANNEL_PREFIX}{self._epoch}.") and name not in self._readers:
-                # Still being created, or removed: try again next time.
+                # The segment may still be under construction, or already removed; the next poll tries again.
                 with suppress(relay_accel.AccelError):
                     reader = RingReader(relay_accel.Channel.open(name, **self._place))
                     if reader.is_over(now_ns):
-                        # It was read before, and its name could not be removed then.
+                        # This ring has already ended, but its segment could not be unlinked then.
                         reader.close()
                         continue
                     self._readers[name] = reader
@@ -230,7 +231,7 @@ class RingReceiver:
         return started, ended
 
     def _names(self) -> list[str]:
-        """Return the names in the folder; none while it cannot be read: rings that are open go on, new ones wait."""
+        """Return the segment names in the folder; none if it cannot be read, which does not affect open rings."""
         import relay_accel
 
         try:
@@ -252,11 +253,11 @@ class RingReceiver:
         return sleep_ms
 
     def turn_all(self, messages_max: int) -> int:
-        """Pass on what the rings hold, of each up to a bound; return how many messages were sent on."""
+        """Forward up to ``messages_max`` messages from each ring; return how many were sent."""
         return sum(self.turn(reader, messages_max)[1] for reader in self._readers.values())
 
     def turn(self, reader: RingReader, messages_max: int) -> tuple[int, int]:
-        """Pass on what a ring holds, up to a bound; return how many messages were read, and how many sent on.
+        """Forward up to ``messages_max`` messages from one ring; return how many were read, and how many sent.
 
         Raises:
             RetryableError: the publisher refused.
@@ -274,7 +275,7 @@ class RingReceiver:
         return read, sent + sum(self._gate.admit(*split_record(record)) for record in unknown)
 
     def close(self) -> None:
-        """Close all rings, and unlink the beacon."""
+        """Close all rings, and unlink the segment that announces this gateway to the ingestors."""
         import relay_accel
 
         for reader in self._readers.values():

@@ -30,7 +30,7 @@ JOIN_SECONDS = 3
 _UNUSED_NS = 10_000_000_000
 _MTU = 1408
 _TERM_BYTES = 8 << 20
-"""A message is at most an eighth of a term, and records are up to 1 MiB."""
+"""The size of a stream's term buffer. A message may fill an eighth of it, and records are up to 1 MiB."""
 _COUNTED = ("packets_sent", "bytes_sent", "naks_received", "retransmits", "invalid", "send_failed")
 
 
@@ -82,11 +82,11 @@ class UdpPublisher:
 
     Args:
         broadcast: the source of the records.
-        relay_epoch: of the gateway's start.
+        relay_epoch: the random id of this start of the gateway.
         group: ``ADDRESS:PORT``; empty for no multicast.
         interface: the local address to send from; empty leaves it to the routing table.
-        clients_max: unicast streams at most.
-        patterns: of the only topics that the group may carry; none for all.
+        clients_max: the maximum number of unicast streams.
+        patterns: glob patterns that restrict the multicast group's topics; empty for all topics.
 
     Attributes:
         source: the address that the group's datagrams come from.
@@ -105,7 +105,7 @@ class UdpPublisher:
         clients_max: int = 0,
         patterns: Sequence[str] = (),
     ) -> None:
-        # An empty selection would mean everything, so it starts with a topic that no record has.
+        # An empty selection would match every topic, so start it with a topic that no record has.
         self._patterns = patterns
         self._selected = {b""} if patterns else set()
         self._broadcast = broadcast
@@ -131,13 +131,13 @@ class UdpPublisher:
             raise SettingsError(f"cannot publish over UDP: {error}; {advice}") from error
 
     def want(self, topic: bytes, *, on: bool) -> None:
-        """Follow the broadcast's topics, where the group may carry only some of them."""
+        """Add or remove a topic of the multicast stream, if patterns restrict that stream and the topic matches one."""
         if any(fnmatchcase(topic, pattern.encode()) for pattern in self._patterns) and self._group in self._streams:
             (self._selected.add if on else self._selected.discard)(topic)
             self._streams[self._group].select([*self._selected])
 
     def serve(self, host: str, port: int, topics: Sequence[bytes]) -> bool:
-        """Start a stream to one client, or change its topics; return False if it cannot be had."""
+        """Start a stream to one client, or change its topics; return False if no stream can be opened."""
         address = f"{host}:{port}"
         if address in self._streams:
             self._streams[address].select(topics)
@@ -154,7 +154,7 @@ class UdpPublisher:
             try:
                 receivers = stream.publication.state().receivers
                 counts = stream.publication.counts()
-            except RuntimeError:  # its thread failed and closed it
+            except RuntimeError:  # The stream's thread has failed and closed the publication.
                 del self._streams[address]
                 continue
             counts = {name: counts[name] for name in _COUNTED}
@@ -167,7 +167,7 @@ class UdpPublisher:
         return totals
 
     def close(self) -> None:
-        """End all streams; their threads follow."""
+        """Close all streams, which also ends their threads."""
         while self._streams:
             self._streams.popitem()[1].publication.close()
 
@@ -176,8 +176,9 @@ class UdpReader:
     """A client's end of a stream, as a :class:`~relay.transport.source.RecordSource`.
 
     Args:
-        group: as the gateway offers it; empty for a unicast stream, which has to be requested for :attr:`port`.
-        relay_epoch: of the gateway's start.
+        group: the multicast address that the gateway offers; empty for a unicast stream, which has to be requested for
+            :attr:`port`.
+        relay_epoch: the random id of the gateway's current start.
         relay_host: where the stream comes from. Datagrams from elsewhere are dropped.
         interface: the local address to receive on; empty for the one that reaches ``relay_host``.
 
@@ -216,9 +217,9 @@ class UdpReader:
         return records
 
     def _is_new_loss(self) -> bool:
-        """Return whether a loss is new.
+        """Return whether packets have arrived since the previous loss, so that this loss is a separate one.
 
-        A stream that goes silent gives up all its holes at once, which is one outage.
+        A stream that goes silent reports all its missing packet ranges at once, which is a single outage.
         """
         before = self._packets_at_loss
         self._packets_at_loss = self._subscription.counts()["packets_received"]
@@ -229,7 +230,7 @@ class UdpReader:
         return sleep_ms if self._subscription.arm() else 0
 
     def spin(self, seconds: float) -> bool:
-        """Wait at most this long; return whether there is something to take."""
+        """Wait at most this long; return whether records are available."""
         return self._subscription.wait(seconds)
 
     def state(self) -> SourceState:

@@ -26,7 +26,7 @@ class Waker:
             self._writer.send(b"\0")
 
     def drain(self) -> None:
-        """Take back all wakes so far."""
+        """Discard all pending wake-ups."""
         with contextlib.suppress(BlockingIOError):
             while self._reader.recv(4096):
                 pass

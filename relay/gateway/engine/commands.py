@@ -49,10 +49,11 @@ class UpstreamSubscription:
 
 @dataclass(frozen=True, slots=True)
 class Broadcast:
-    """Write a topic's messages into the clients' broadcast (or no longer).
+    """Start or stop writing a topic's messages to the clients' shared-memory broadcast.
 
     Attributes:
-        is_sbe: in SBE. Emitted for every such demand, so that a new reader learns the ticker's number.
+        is_sbe: encode the messages in SBE. The command is repeated for every SBE subscription, so that a new reader
+            learns the ticker's number.
     """
 
     topic: bytes
@@ -62,7 +63,7 @@ class Broadcast:
 
 @dataclass(frozen=True, slots=True)
 class Recheck:
-    """Ask the client XPUB whether a topic is held plainly, by ``@`` or by ``@@``.
+    """Check whether a topic still has subscribers: over TCP, by broadcast (``@``) or by SBE broadcast (``@@``).
 
     The loop passes the answer to ``on_subscription_checked``.
     """

@@ -16,14 +16,14 @@ _THROTTLE_NS = 200_000_000
 
 
 class EventPolicy:
-    """Rates are counted for each user at each gateway."""
+    """Authorizes and rate-limits user events and inbox queries. Limits apply per user and gateway."""
 
     def __init__(self) -> None:
         self._buckets: dict[tuple[str, bool], TokenBucket] = {}
         self._throttled_until: dict[tuple[str, bool], int] = {}
 
     def check(self, caller: Caller, request: EventRequest, now_ns: int) -> None:
-        """Raise ``AccessError``, or ``RetryableError`` over a rate."""
+        """Raise ``AccessError`` if the request is not allowed, or ``RetryableError`` if it exceeds a rate limit."""
         if caller is LOCAL:
             return
         if not isinstance(request, InboxQuery):
@@ -35,18 +35,18 @@ class EventPolicy:
                     f"relay keys allow {caller.name} --recipients {recipients}"
                 )
         elif request.user_id == LOCAL.name:
-            # Events and triggers from before the keys belong to this name, which no key can have.
+            # This user owns the events and triggers from before keys were enabled. No key can have its name.
             if not caller.has_any([Role.ADMIN, Role.PROXY]):
                 raise AccessError(f"{caller.name} may not read the events of {LOCAL.name}; that needs the role admin")
         elif request.user_id != caller.name and not caller.has_any([Role.PROXY]):
             raise AccessError(f"{caller.name} may not read the events of {request.user_id}")
         is_event = isinstance(request, UserEvent)
         rate = caller.user.limits.events_per_second if is_event else _QUERIES_PER_SECOND
-        if not self._take((caller.name, is_event), rate, now_ns):
+        if not self._charge_rate_limit((caller.name, is_event), rate, now_ns):
             text = caller.over_limit("events_per_second", "wait") if is_event else f"over {rate} queries a second; wait"
             raise RetryableError(str(text), code=ErrorCode.OVERLOADED)
 
-    def _take(self, key: tuple[str, bool], rate: int, now_ns: int) -> bool:
+    def _charge_rate_limit(self, key: tuple[str, bool], rate: int, now_ns: int) -> bool:
         if key not in self._buckets or self._buckets[key].amount != rate:
             self._buckets[key] = TokenBucket(rate, rate)
         # The rest of a batch is refused too, or later events would overtake the refused one.

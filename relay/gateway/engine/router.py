@@ -50,10 +50,10 @@ HEARTBEAT_NS = 1_000_000_000
 MANAGER_HEARTBEATS_MISSED_MAX = 3
 _NEVER_FORWARDED = (*NOTIFICATION_PREFIXES, b"PROBE:", HEARTBEAT)
 _NEVER_PUBLISHED = (DEMAND_PREFIX, b"OUTCOME:", b"PROBE:")
-_NEVER_OF_INGESTORS = (*_NEVER_FORWARDED, *_NEVER_PUBLISHED)
+_FORBIDDEN_FOR_INGESTORS = (*_NEVER_FORWARDED, *_NEVER_PUBLISHED)
 _PASSED_MAX = 100_000
 _FAST_PATH_IDS = frozenset(channel_types(Channel.FAST_PATH))
-_FAST_ID_OF = {name.encode(): kind.type_id for name, kind in KINDS.items()} | {
+_TYPE_ID_BY_SUFFIX = {name.encode(): kind.type_id for name, kind in KINDS.items()} | {
     heartbeat_topic(feed_name("", kind.feed))[1:].encode(): MessageType.HEARTBEAT for kind in KINDS.values()
 }
 """The type id that belongs to each suffix of a feed's topics."""
@@ -70,8 +70,8 @@ class GatewayFacts:
         relay_epoch: random for each start.
         source_id: name in its heartbeats.
         catalog_uri, catalog_name, warehouse, object_store_endpoint: where clients find the tables; never secrets.
-        address: of the TCP transport, as a client reaches it.
-        broadcast_name, host_id: of the transport by shared memory; empty where there is none.
+        address: the TCP address for market data, as a client reaches it.
+        broadcast_name, host_id: identify the shared-memory transport; empty if there is none.
         udp_group, udp_source: the multicast group and the address that sends to it; empty where there is none.
         udp_topics: patterns of the only topics that the group carries; none for all.
         has_udp_unicast: whether clients may ask for a UDP stream of their own.
@@ -130,8 +130,8 @@ class GatewayEngine:
         self._manager_seen_ns: int | None = None
         self._heartbeat_due_ns = self._manager_term = 0
         self._upstream = UpstreamTopics()
-        self._passed: dict[bytes, int] = {}
-        self._fast_passed: dict[bytes, int] = {}
+        self._checked_topics: dict[bytes, int] = {}
+        self._checked_fast_topics: dict[bytes, int] = {}
         self.in_flight = 0
 
     @property
@@ -143,7 +143,8 @@ class GatewayEngine:
         """Return what to do before the first message: notification topics are always subscribed upstream.
 
         Args:
-            is_socket_asked: whether the loop can tell if anybody holds a topic, and answers ``Recheck``.
+            is_socket_asked: whether the loop can query the socket for a topic's subscribers, and so answers
+                ``Recheck``.
         """
         self._upstream.is_socket_asked = is_socket_asked
         return [UpstreamSubscription(prefix, on=True) for prefix in NOTIFICATION_PREFIXES]
@@ -215,7 +216,7 @@ class GatewayEngine:
 
     def passes_published(self, topic: bytes, version: bytes, type_id: int, *, now_ns: int) -> bool:
         """Return whether a message of the manager's publisher goes to subscribers, and note its heartbeats."""
-        if topic in self._passed and version == VERSION_FRAME and type_id in _MARKET_IDS:
+        if topic in self._checked_topics and version == VERSION_FRAME and type_id in _MARKET_IDS:
             return True
         reason = _published_fault(version, type_id, _MARKET_IDS)
         if reason is None and topic == MANAGER_HEARTBEAT:
@@ -228,34 +229,34 @@ class GatewayEngine:
             self._count(f"rejected.{reason}")
             return False
         if b"|" in topic:
-            _remember(self._passed, topic, type_id)
+            _cache_checked_topic(self._checked_topics, topic, type_id)
         return True
 
     def passes_fast_path(self, topic: bytes, version: bytes, type_id: int) -> bool:
         """Return whether an ingestor's message goes to subscribers. Only the data and heartbeats of feeds do."""
-        if self._fast_passed.get(topic) == type_id and version == VERSION_FRAME:
+        if self._checked_fast_topics.get(topic) == type_id and version == VERSION_FRAME:
             return True
         reason = _published_fault(version, type_id, _FAST_PATH_IDS)
         if reason is None:
             ticker, bar, kind = topic.rpartition(b"|")
-            is_of_ticker = bar and b"." in ticker and (_FAST_ID_OF.get(kind) or feed_type_id(kind)) == type_id
+            is_of_ticker = bar and b"." in ticker and (_TYPE_ID_BY_SUFFIX.get(kind) or feed_type_id(kind)) == type_id
             # Subscriptions match by prefix, so a topic that starts like a private one would reach its subscribers.
-            if not is_of_ticker or topic.startswith(_NEVER_OF_INGESTORS) or len(topic) > TOPIC_BYTES_MAX:
+            if not is_of_ticker or topic.startswith(_FORBIDDEN_FOR_INGESTORS) or len(topic) > TOPIC_BYTES_MAX:
                 reason = RejectReason.WRONG_TOPIC
         if reason is not None:
             self._count(f"rejected.{reason}")
             return False
         if SNAPSHOT_MARK not in topic:
-            _remember(self._fast_passed, topic, type_id)
+            _cache_checked_topic(self._checked_fast_topics, topic, type_id)
         return True
 
     def published_types(self, topic: bytes) -> bytes:
         """Return the type ids that may pass on a topic of the manager's publisher without another check."""
-        return _MARKET_ID_BYTES if topic in self._passed else b""
+        return _MARKET_ID_BYTES if topic in self._checked_topics else b""
 
     def fast_path_types(self, topic: bytes) -> bytes:
         """Return the type ids that may pass on a topic of the fast path without another check."""
-        type_id = self._fast_passed.get(topic)
+        type_id = self._checked_fast_topics.get(topic)
         return b"" if type_id is None else bytes((type_id,))
 
     def on_malformed(self, frames: list[bytes]) -> None:
@@ -267,7 +268,7 @@ class GatewayEngine:
         self._count(f"rejected.{reason}")
 
     def on_subscription(self, frames: list[bytes]) -> tuple[bool | None, bytes, list[Command]]:
-        """Judge one message of a subscriber before the next one is received.
+        """Validate one message of a subscriber. Call this before receiving the next one.
 
         Returns:
             (True to subscribe, False to unsubscribe, None to do nothing; the topic; what to do upstream).
@@ -290,7 +291,7 @@ class GatewayEngine:
     def on_subscription_checked(
         self, topic: bytes, *, is_subscribed: bool, is_demanded: bool = False, is_sbe: bool = False
     ) -> list[Command]:
-        """Take the answer to :class:`Recheck`: whether anybody holds a topic, and whether by ``@`` and by ``@@``."""
+        """Apply the result of a :class:`Recheck`: whether a topic has subscribers at all, by broadcast, and in SBE."""
         return self._upstream.answered(topic, is_subscribed=is_subscribed, is_demanded=is_demanded, is_sbe=is_sbe)
 
     @property
@@ -299,7 +300,7 @@ class GatewayEngine:
         return len(self._upstream)
 
     def on_timer(self, now_ns: int) -> list[Command]:
-        """Return the relay's heartbeat and the checks of held topics, when they are due."""
+        """Return the gateway's heartbeat and the subscription rechecks, when they are due."""
         if now_ns < self._heartbeat_due_ns:
             return []
         self._heartbeat_due_ns = now_ns + HEARTBEAT_NS
@@ -348,7 +349,7 @@ def _published_fault(version: bytes, type_id: int, allowed_ids: frozenset[int]) 
     return None if type_id in allowed_ids else RejectReason.WRONG_CHANNEL
 
 
-def _remember(passed: dict[bytes, int], topic: bytes, type_id: int) -> None:
+def _cache_checked_topic(passed: dict[bytes, int], topic: bytes, type_id: int) -> None:
     """Cache a topic that has passed all checks, so that its next message costs one lookup."""
     if len(passed) >= _PASSED_MAX:
         passed.clear()

@@ -28,7 +28,7 @@ class Holders:
         self._changes: list[Command] = []
 
     def count(self, mark: str, subscription: bytes, step: int) -> None:
-        """Count a subscription (+1) or its end (-1). Without a mark, it has no holder."""
+        """Count a subscription (+1) or its end (-1) for the user with the tag ``mark``. An empty tag is ignored."""
         demand = parse_demand(wanted_topic(subscription))
         if demand is None or not mark:
             return
@@ -41,24 +41,24 @@ class Holders:
             self._changes.append(UpstreamSubscription(topic, on=not was_held, is_for_manager=True))
 
     def take_changes(self) -> list[Command]:
-        """Return what the manager has not been told yet."""
+        """Return and clear the changes that have not been reported to the manager yet."""
         changes = self._changes
         self._changes = []
         return changes
 
 
 class Subscriber:
-    """One connection.
+    """The accepted and refused subscriptions of one client connection.
 
     Args:
         tickers: subscriptions by live ticker, shared by all connections of the user.
-        holds: counts a market subscription, or its end, for the user.
+        holds: called with +1 when a market subscription starts and with -1 when it ends.
     """
 
     def __init__(self, tickers: Counter[str], holds: Callable[[bytes, int], None]) -> None:
         self._tickers = tickers
-        self._holds = holds
-        self._held: dict[bytes, str] = {}
+        self._count_subscription = holds
+        self._ticker_by_topic: dict[bytes, str] = {}
         self._refused: set[bytes] = set()
         self._bytes = 0
         self._response_topic = b""
@@ -66,12 +66,12 @@ class Subscriber:
 
     def subscribe(self, caller: Caller, topic: bytes) -> AccessError | None:
         """Record a subscription; return the reason if it is refused."""
-        if topic in self._held:
+        if topic in self._ticker_by_topic:
             return None
         if topic not in self._refused:
             self._bytes += len(topic)
         try:
-            self._held[topic] = ticker = self._check(caller, topic)
+            self._ticker_by_topic[topic] = ticker = self._check(caller, topic)
         except AccessError as error:
             self._refused.add(topic)
             self._notices.append(request_pb2.Refusal(topic=topic, error_code=error.code, error_message=str(error)))
@@ -79,31 +79,31 @@ class Subscriber:
         self._refused.discard(topic)
         if ticker:
             self._tickers[ticker] += 1
-            self._holds(topic, 1)
+            self._count_subscription(topic, 1)
         if topic.startswith(b"RESPONSE:"):
             self._response_topic = topic
         return None
 
     def unsubscribe(self, topic: bytes) -> bool:
         """Forget a subscription; return whether it was in force."""
-        ticker = self._held.pop(topic, None)
+        ticker = self._ticker_by_topic.pop(topic, None)
         if ticker is not None or topic in self._refused:
             self._refused.discard(topic)
             self._bytes -= len(topic)
         if ticker:
-            self._holds(topic, -1)
+            self._count_subscription(topic, -1)
             self._tickers[ticker] -= 1
             if not self._tickers[ticker]:
                 del self._tickers[ticker]
         return ticker is not None
 
     def close(self) -> None:
-        """Release everything."""
-        for topic in list(self._held):
+        """End all subscriptions of the connection."""
+        for topic in list(self._ticker_by_topic):
             self.unsubscribe(topic)
 
     def is_hoarding(self, caller: Caller) -> bool:
-        """Return whether its topics take too much memory; libzmq keeps the refused ones, too."""
+        """Return whether the connection's topics use too much memory; libzmq also keeps the refused ones."""
         return self._bytes > _REFUSED_BYTES_MAX + _TOPIC_BYTES_MEAN * caller.user.limits.subscriptions
 
     def take_notices(self) -> list[Command]:
@@ -119,9 +119,9 @@ class Subscriber:
             raise AccessError(f"{topic[:80]!r} is too long, internal, or a prefix of private topics")
         ticker = authorize_subscription(caller, topic)
         limits = caller.user.limits
-        # A client at its limit still needs its barrier and its notices.
+        # A client at its limit must still be able to subscribe to probes, responses and heartbeats.
         is_essential = topic.startswith((b"PROBE:", b"RESPONSE:", b"HEARTBEAT"))
-        if len(self._held) >= limits.subscriptions + (8 if is_essential else 0):
+        if len(self._ticker_by_topic) >= limits.subscriptions + (8 if is_essential else 0):
             raise caller.over_limit("subscriptions", "unsubscribe from some topics")
         if ticker and ticker not in self._tickers and len(self._tickers) >= limits.live_tickers:
             raise caller.over_limit("live_tickers", "unsubscribe from some tickers")

@@ -1,8 +1,8 @@
-"""The market topics that the relay has subscribed upstream, from their first holder until their last one leaves.
+"""The market topics that the gateway subscribes to upstream, for as long as any client subscribes to them.
 
 Reference counting would leak: if one socket subscribes to a topic twice, only one unsubscription is reported. So the
-socket is asked whether a topic is still held, where it can tell. Otherwise holders are counted, which may keep a topic
-too long but never loses one.
+socket is queried for remaining subscribers where libzmq supports that. Otherwise subscribers are counted, which may
+keep a topic too long but never loses one.
 """
 
 from __future__ import annotations
@@ -24,12 +24,13 @@ _RECHECKS_MAX = 32
 
 
 class UpstreamTopics:
-    """Topics forwarded upstream, and those of them that some client takes by broadcast.
+    """Tracks the topics subscribed upstream, and which of them clients read by broadcast.
 
-    ``@X`` holds ``X`` like ``X`` itself, and has its messages broadcast; so does ``@@X``, in SBE.
+    A subscription to ``@X`` subscribes ``X`` upstream and has its messages broadcast. ``@@X`` does the same in SBE.
 
     Attributes:
-        is_socket_asked: whether the loop answers :class:`Recheck`; else holders are counted. Set before the first use.
+        is_socket_asked: whether the loop answers :class:`Recheck`; otherwise subscribers are counted. Set it before the
+            first use.
     """
 
     def __init__(self, *, is_socket_asked: bool = False) -> None:
@@ -38,13 +39,13 @@ class UpstreamTopics:
         self._broadcast: set[bytes] = set()
         self._broadcast_sbe: set[bytes] = set()
         self._counts: dict[bytes, int] = {}
-        self._still_held: dict[bytes, None] = {}
+        self._still_subscribed: dict[bytes, None] = {}
 
     def __len__(self) -> int:
         return len(self._forwarded)
 
     def subscribed(self, topic: bytes) -> list[Command]:
-        """A peer subscribed."""
+        """Record a client's subscription; return the commands that start forwarding or broadcasting the topic."""
         wanted = wanted_topic(topic)
         commands: list[Command] = []
         if not self.is_socket_asked:
@@ -62,30 +63,30 @@ class UpstreamTopics:
         return commands
 
     def unsubscribed(self, topic: bytes) -> list[Command]:
-        """A peer unsubscribed, or vanished."""
+        """Record that a client has unsubscribed or disconnected; return commands to recheck or drop the topic."""
         wanted = wanted_topic(topic)
         if wanted not in self._forwarded:
             return []
         if self.is_socket_asked:
             return [Recheck(wanted)]
         self._counts[topic] = max(0, self._counts.get(topic, 0) - 1)
-        plain, by_demand, by_sbe = (self._counts.get(name, 0) > 0 for name in _names(wanted))
+        plain, by_demand, by_sbe = (self._counts.get(name, 0) > 0 for name in _subscription_forms(wanted))
         return self.answered(wanted, is_subscribed=plain or by_demand or by_sbe, is_demanded=by_demand, is_sbe=by_sbe)
 
     def recheck_held(self) -> list[Command]:
-        """Ask again about topics that were still held after a peer had left, the oldest answers first.
+        """Recheck topics that still had subscribers after a client left, least recently checked first.
 
         libzmq can give the queued subscription of a vanished peer to a new one, and does not report when that ends.
         """
-        return [Recheck(topic) for topic in islice(self._still_held, _RECHECKS_MAX)]
+        return [Recheck(topic) for topic in islice(self._still_subscribed, _RECHECKS_MAX)]
 
     def answered(
         self, topic: bytes, *, is_subscribed: bool, is_demanded: bool = False, is_sbe: bool = False
     ) -> list[Command]:
-        """The socket said whether anybody holds a topic, and whether somebody does by ``@`` and by ``@@``."""
-        self._still_held.pop(topic, None)
+        """Apply the result of a recheck: stop each way of delivering the topic that has no subscriber left."""
+        self._still_subscribed.pop(topic, None)
         if is_subscribed and self.is_socket_asked:
-            self._still_held[topic] = None
+            self._still_subscribed[topic] = None
         commands: list[Command] = []
         if not is_sbe and topic in self._broadcast_sbe:
             self._broadcast_sbe.discard(topic)
@@ -95,12 +96,12 @@ class UpstreamTopics:
             commands.append(Broadcast(topic, on=False))
         if not is_subscribed and topic in self._forwarded:
             self._forwarded.discard(topic)
-            for name in _names(topic):
+            for name in _subscription_forms(topic):
                 self._counts.pop(name, None)
             commands.append(UpstreamSubscription(topic, on=False))
         return commands
 
 
-def _names(topic: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return the three subscriptions by which a topic can be held."""
+def _subscription_forms(topic: bytes) -> tuple[bytes, bytes, bytes]:
+    """Return a topic's three subscription forms: plain, broadcast and SBE broadcast."""
     return topic, DEMAND_PREFIX + topic, SBE_DEMAND_PREFIX + topic

@@ -134,7 +134,7 @@ def _poll(log: RemoteLog, topic: str, request: _Poll) -> object:
         raise invalid("expected at most one of offset, timestamp_ms and group")
     if offset is None:
         partitions = log.topic(topic).partitions
-        # The fetch refuses a partition that does not exist.
+        # Clamp the index here; the fetch below refuses a partition that does not exist.
         offset, end, _ = partitions[min(request.partition, len(partitions) - 1)]
         if request.group is not None:
             offset = log.committed(request.group).get(place, offset)

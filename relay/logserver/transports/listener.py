@@ -33,7 +33,7 @@ class Listener:
         self._socket.close()
 
     def timer(self, transport: asyncio.BaseTransport | None) -> Callable[[float], None]:
-        """Return a function that sets how much longer a connection may stay. A new one has :data:`STALL_S`."""
+        """Return a function that resets a connection's timeout, in seconds. The initial one is :data:`STALL_S`."""
         # A TLS transport forgets its socket when it starts to close.
         own = transport.get_extra_info("socket") if transport and not transport.is_closing() else None
 

@@ -83,7 +83,7 @@ class _Subscription:
     def _commit(self) -> None:
         while self.acknowledged:
             partition, last = self.acknowledged.popitem()
-            with suppress(BusyError):  # The new owner repeats these messages.
+            with suppress(BusyError):  # The partition was reassigned; its new consumer receives these messages again.
                 self._subscriber.commit(Message(self.topic, partition, last - 1, 0, None, None))
 
 

@@ -21,7 +21,7 @@ __all__ = ["Transports"]
 
 
 class Transports:
-    """Runs until ``opened`` closes. ``port`` is the Kafka server on loopback that they all lead to."""
+    """Runs the optional transports until ``opened`` closes. All forward to the Kafka server on loopback ``port``."""
 
     def __init__(self, settings: EventLogSettings, port: int, keys: KeysFolder | None, opened: ExitStack) -> None:
         self._settings = settings

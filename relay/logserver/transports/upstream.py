@@ -28,12 +28,12 @@ class RefusedError(AccelError):
 
 
 def code_of(error: Exception) -> str:
-    """Return the code that a client is told."""
+    """Return the error code that is reported to the client."""
     return getattr(error, "code", "UNAVAILABLE")
 
 
 class Upstream:
-    """Keeps recent logins open. The server ends those whose password or token is withdrawn."""
+    """Caches logged-in connections to the Kafka server, which closes those whose password or token is revoked."""
 
     def __init__(self, port: int, keys: KeysFolder | None) -> None:
         self.port = port
@@ -46,7 +46,7 @@ class Upstream:
         if self._keys is None:
             return await asyncio.to_thread(self._connect)
         if 0 < len(user) <= _NAME_MAX and password:
-            # Correct passwords count too. Otherwise the answer would reveal them even beyond the limit.
+            # Rate-limit correct passwords too. Otherwise a guesser could still recognize one beyond the limit.
             if self._attempts(address).take(time.monotonic_ns()):
                 raise RefusedError("OVERLOADED", f"over {_ATTEMPTS_A_MINUTE} passwords a minute; wait, or use a token")
             with suppress(AccessError):

@@ -45,7 +45,7 @@ _CORS = {
 
 
 class WebServer:
-    """The application behind one port."""
+    """Serves either the HTTP API or Kafka over WebSocket on one port."""
 
     def __init__(
         self, settings: EventLogSettings, upstream: Upstream, listener: Listener, *, is_websocket: bool
@@ -78,7 +78,7 @@ class WebServer:
                 if origin not in self._settings.transport_origins:
                     raise RefusedError("ACCESS_DENIED", "unknown Origin; add it to the setting transport_origins")
                 headers |= {"Access-Control-Allow-Origin": origin, **_CORS}
-            # A request goes on after its client has left, so the limit on connections does not bound these.
+            # Limit requests separately from connections, because a request keeps running after its client disconnects.
             if self._slots.locked():
                 raise RefusedError("OVERLOADED", "too many requests are running; try again")
             async with self._slots:

@@ -40,7 +40,7 @@ _INGESTOR_MARKERS = ("ingestor/market-model", "ingestor/tick-records", "ingestor
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A platform whose parts run by themselves, as in containers. Its data folder has only the small files."""
+    """A platform whose processes run without ``relay up``, as in containers. Its tables are outside its data folder."""
 
     tables: TableSettings
     keys: Path | None
@@ -48,19 +48,19 @@ class Server:
 
     @property
     def source(self) -> str:
-        """Where its prices come from, as a data folder notes it."""
+        """The origin of the server's prices, as written in a data folder's source file."""
         return "simulated" if self.is_simulated else "live"
 
 
 def back_up(source: Path, target: Path, *, server: Server | None = None) -> int:
-    """Make the copy, or bring an earlier one up to date; return the bytes that were copied.
+    """Create a backup, or bring an earlier one up to date; return the bytes that were copied.
 
-    The copy is a data folder without an event log; recordings fetch what was only there.
+    The backup is a data folder without an event log. After a restore, recordings fetch what was only in the log.
 
     Raises:
         SettingsError: there is nothing to copy, or the target is taken.
         RetryableError: another backup is writing the target.
-        StorageError: it cannot be written. An earlier copy is still whole then.
+        StorageError: the target cannot be written. An earlier backup remains intact.
     """
     from relay.tables.iceberg.files import sync_path
 
@@ -71,12 +71,12 @@ def back_up(source: Path, target: Path, *, server: Server | None = None) -> int:
     remove_pins(source)
     try:
         if target.exists() and any(target.iterdir()):
-            with _held(target):
-                _check_earlier(source, server, target)
+            with _locked_folder(target):
+                _check_existing_backup(source, server, target)
                 return _update(source, server, target)
         draft = target.with_name(f".{target.name}.unfinished")
         draft.mkdir(parents=True, exist_ok=True)
-        with _held(draft):
+        with _locked_folder(draft):
             try:
                 copied = _update(source, server, draft)
                 draft.replace(target)
@@ -97,7 +97,7 @@ def remove_pins(data_folder: Path) -> None:
 
 
 @contextmanager
-def _held(folder: Path) -> Iterator[None]:
+def _locked_folder(folder: Path) -> Iterator[None]:
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         try:
@@ -115,7 +115,7 @@ def _table_copy(source: Path, server: Server | None, target: Path) -> TableCopy:
     return TableCopy(server.tables if server else folder_tables(source / "lake"), target / "lake")
 
 
-def _check_earlier(source: Path, server: Server | None, target: Path) -> None:
+def _check_existing_backup(source: Path, server: Server | None, target: Path) -> None:
     """Refuse a folder whose rows an update would destroy."""
     try:
         earlier = json.loads((target / _MARKER).read_text())["tables"]
@@ -137,7 +137,8 @@ def _update(source: Path, server: Server | None, target: Path) -> int:
     shutil.rmtree(stage, ignore_errors=True)
     try:
         (stage / "manager").mkdir(parents=True)
-        # The job table comes first and is put in place last: a request that it calls done has its rows in the tables.
+        # Copy the job table first and install it last, so that every request that it lists as done has its rows in the
+        # copied tables.
         _stage_job_table(source, stage, may_run=server is not None or read_state(source) is not None)
         _stage_small_files(source, stage)
         if server is not None:
@@ -186,7 +187,7 @@ def _stage_small_files(source: Path, stage: Path) -> None:
 
 
 def _stage_server_files(source: Path, server: Server, stage: Path) -> None:
-    """Add what a data folder keeps at its top, so that `relay up` opens the copy as what it is."""
+    """Stage the keys and marker files at the backup's top level, so that `relay up` can open it as a data folder."""
     if server.keys is not None:
         shutil.copytree(server.keys, stage / "keys", dirs_exist_ok=True)
     (stage / SOURCE_FILE).write_text(f"{server.source}\n")
@@ -217,10 +218,10 @@ def _put_in_place(stage: Path, staged: list[Path], target: Path) -> None:
 
 
 def _copy_job_table(source: Path, target: Path) -> None:
-    """Copy the job table. Of a cluster, copy the newest replica, from which a new cluster can be founded."""
-    table = max(job_tables(source), key=_written_s)
-    # The manager holds the file exclusively. Until its write-ahead log starts over, that log has every page which a
-    # checkpoint may be writing into the file.
+    """Copy the job table. For a cluster, copy the newest replica, from which a new cluster can be started."""
+    table = max(job_tables(source), key=_modified_at_s)
+    # The manager locks the database exclusively, so copy its files. The copy is consistent unless the write-ahead log
+    # restarts meanwhile, because that log has every page that a checkpoint may be writing.
     for _ in range(_TRIES):
         before = _read(_wal(table), _WAL_HEADER_BYTES)
         shutil.copyfile(table, target)
@@ -232,7 +233,7 @@ def _copy_job_table(source: Path, target: Path) -> None:
     raise RetryableError(f"{table} changed during each of {_TRIES} tries to copy it; try again")
 
 
-def _written_s(table: Path) -> float:
+def _modified_at_s(table: Path) -> float:
     return max(path.stat().st_mtime for path in (table, _wal(table)) if path.exists())
 
 

@@ -27,20 +27,20 @@ from relay.supervisor.settings import UpSettings
 __all__ = ["BudgetKeeper"]
 
 _EVERY_S = 10.0
-_PAUSES_A_TURN = 50
-"""A folder with very many files is measured less often, so that this takes at most 2 % of a core."""
+_PAUSE_PER_CPU_SECOND = 50
+"""The pause after a measurement is at least this multiple of its CPU time, which limits it to 2 % of a core."""
 _RAW_RETENTION = "RELAY_INGESTOR_RAW_DAYS"
 _LOG_RETENTIONS = frozenset({"RELAY_JOB_TOPIC_RETENTION_HOURS", "RELAY_JOB_BOOK_TOPIC_RETENTION_HOURS"})
 
 
 class BudgetKeeper:
-    """A thread of the supervisor, because a measurement can take seconds.
+    """Measures the data folder and publishes its disk budget, in a thread because measuring can take seconds.
 
     Args:
-        current: returns the settings and the parts' environment, which a restart changes.
+        current: returns the settings and the processes' environment, which a restart changes.
 
     Attributes:
-        warning: about the disk or the budget, as of the last turn. A full disk is left to the supervisor.
+        warning: the last measurement's disk or budget warning. Empty for a full disk, which the supervisor reports.
     """
 
     def __init__(self, folder: Path, current: Callable[[], tuple[UpSettings, Mapping[str, str]]]) -> None:
@@ -53,7 +53,7 @@ class BudgetKeeper:
         self._thread = threading.Thread(target=self._run, name="budget", daemon=True)
 
     def start(self) -> None:
-        """Take a turn every few seconds from now on."""
+        """Start the thread that measures the folder every few seconds."""
         self._thread.start()
 
     def close(self) -> None:
@@ -63,7 +63,7 @@ class BudgetKeeper:
             self._thread.join(timeout=5.0)
 
     def turn(self, now_s: float) -> None:
-        """Measure and publish, and sample the growth hourly.
+        """Measure the folder and publish its budget. Once an hour, also save a sample for the growth estimate.
 
         Args:
             now_s: a monotonic time.
@@ -101,4 +101,4 @@ class BudgetKeeper:
             spent_s = time.thread_time()
             with suppress(OSError):
                 self.turn(time.monotonic())
-            self._closing.wait(max(_EVERY_S, _PAUSES_A_TURN * (time.thread_time() - spent_s)))
+            self._closing.wait(max(_EVERY_S, _PAUSE_PER_CPU_SECOND * (time.thread_time() - spent_s)))

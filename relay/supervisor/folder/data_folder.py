@@ -1,11 +1,11 @@
-"""A supervisor's data folder: its lock, and the state file that lists its parts.
+"""A supervisor's data folder: its lock, and the state file that lists its processes.
 
 ::
 
     run/lock         held (flock, exclusive) while a supervisor runs; text: its pid and when it started; empty after a
                      clean stop
-    run/state.json   the parts, as the holder knows them
-    run/budget.json  what raw messages and the log may take; see relay.disk.budget
+    run/state.json   the running supervisor's processes
+    run/budget.json  the size limits of raw messages and the log; see relay.disk.budget
     reserve          disk space for the commands that make room; see relay.disk.room
 """
 
@@ -37,7 +37,10 @@ __all__ = [
 ]
 
 RESTART_LEVEL = 1
-"""Raise it with a release whose parts cannot run beside those before it, or that the older supervisor cannot start."""
+"""The compatibility level for ``relay restart``.
+
+Raise it in a release whose processes cannot run beside the previous release's, or cannot be started by its supervisor.
+"""
 STATE_FILE = Path("run") / "state.json"
 _LOCK_FILE = Path("run") / "lock"
 _FOLDERS = ("logs", "run", "lake", "manager")
@@ -45,24 +48,24 @@ _TICK_RECORDS_FILE = "tick-records"
 _MODEL_FILE = "market-model"
 _KILLED_FILE = Path("run") / "killed"
 _LOCK_S = 1.0
-"""Readers hold the lock for an instant, shared; a start tries as long as that can take."""
-_SAME_START_S = 2
+"""How long a starting supervisor retries the folder's lock, which status commands hold briefly."""
+_START_TIME_TOLERANCE_S = 2
 _STATE_BYTES = 16_384
-_UNSAFE = '#?%,\\*[]{}"'
+_UNSAFE_CHARS = '#?%,\\*[]{}"'
 """Characters that are special in a URL, a path list, a properties file or a pattern in which the path is used."""
 
 
 def check_data_folder(folder: Path) -> Path:
-    """Return the absolute path of a data folder, after checking that it is safe in every part's URLs and settings.
+    """Return the absolute path of a data folder, after checking that it is safe to use in URLs and settings.
 
     Raises:
         SettingsError: the path holds a character that ends or changes an address, or is no folder.
     """
     resolved = folder.resolve()
-    found = sorted({c for c in str(resolved) if c in _UNSAFE or not c.isprintable()})
+    found = sorted({c for c in str(resolved) if c in _UNSAFE_CHARS or not c.isprintable()})
     if found:
         raise SettingsError(
-            f"expected a data folder whose path has no {' '.join(_UNSAFE)} and no control characters, which mean "
+            f"expected a data folder whose path has no {' '.join(_UNSAFE_CHARS)} and no control characters, which mean "
             f"something else in the addresses of tables and log, got {str(resolved)!r} with "
             f"{' '.join(map(ascii, found))}; choose another --data folder"
         )
@@ -72,13 +75,13 @@ def check_data_folder(folder: Path) -> Path:
 
 
 class DataFolder:
-    """The folder while this process holds it.
+    """A data folder that this process has locked.
 
     Args:
-        folder: made when it is not there.
+        folder: created if it does not exist.
 
     Raises:
-        SettingsError: another supervisor holds it, or it cannot be made or written.
+        SettingsError: another supervisor has locked the folder, or it cannot be created or written.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -114,7 +117,7 @@ class DataFolder:
         write_padded(self.path / STATE_FILE, json.dumps(state, indent=1), _STATE_BYTES)
 
     def release(self, killed: Sequence[str] = ()) -> None:
-        """Unlock the folder, mark the stop as clean, and record which parts had to be killed."""
+        """Unlock the folder, mark the stop as clean, and record which processes had to be killed."""
         remove_reserve(self.path)
         remove_budget(self.path)
         with suppress(OSError):
@@ -138,12 +141,12 @@ def market_model_of(folder: Path) -> str:
 
 
 def killed_parts(folder: Path) -> list[str]:
-    """Return the parts that had to be killed at the last stop."""
+    """Return the processes that had to be killed at the last stop."""
     return (folder / _KILLED_FILE).read_text().split() if (folder / _KILLED_FILE).exists() else []
 
 
 def read_state(data_folder: Path) -> dict[str, Any] | None:
-    """Return what a running supervisor has written about its parts; None when none runs on the folder.
+    """Return the running supervisor's state file, which lists its processes; None if none runs on the folder.
 
     The pid is the lock holder's, or None while that is uncertain. Reading never blocks a start.
 
@@ -156,7 +159,7 @@ def read_state(data_folder: Path) -> dict[str, Any] | None:
             try:
                 lock_file(handle, is_shared=True, waits=False)
             except BlockingIOError:
-                pid = _living_holder(handle.read())
+                pid = _live_lock_holder(handle.read())
             else:
                 return None
     except FileNotFoundError:
@@ -180,7 +183,7 @@ def _lock(folder: Path) -> IO[str]:
             lock_file(handle, waits=False)
         except BlockingIOError:
             handle.seek(0)
-            pid = _living_holder(handle.read())
+            pid = _live_lock_holder(handle.read())
             if pid is None and time.monotonic() < until_s:
                 time.sleep(0.01)
                 continue
@@ -193,13 +196,13 @@ def _lock(folder: Path) -> IO[str]:
         return handle
 
 
-def _living_holder(text: str) -> int | None:
-    """Return the pid that a lock's text names, when that process is the one which wrote it."""
+def _live_lock_holder(text: str) -> int | None:
+    """Return the pid in a lock file's text if that process still runs; its start time rules out a reused pid."""
     pid, _, started = text.strip().partition(" ")
     if not (pid.isdigit() and started.isdigit()):
         return None
     now = _started_s(int(pid))
-    return int(pid) if now is not None and abs(now - int(started)) <= _SAME_START_S else None
+    return int(pid) if now is not None and abs(now - int(started)) <= _START_TIME_TOLERANCE_S else None
 
 
 def _started_s(pid: int) -> int | None:

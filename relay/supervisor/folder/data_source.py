@@ -17,13 +17,13 @@ from relay.tables.settings import TableSettings
 __all__ = ["claim_source"]
 
 _MARKED_FILE = "imports-marked"
-"""Holds the source for which the imported tickers were last marked."""
+"""The file that names the price source for which imported tickers were last excluded from the simulation."""
 
 
 def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _: None) -> None:
     """Record where the data folder's prices come from, and keep its imported tickers out of the simulation.
 
-    A simulated folder may take a recording of a ticker that it has no bars of; from then on it needs that recording.
+    A simulated folder may replay a file for a ticker that it has no bars of; from then on it needs that replay.
 
     Raises:
         SettingsError: the folder holds data of another source.
@@ -65,7 +65,10 @@ def _pass_on_public_data(settings: UpSettings, *, is_used: bool, report: Callabl
 
 
 def _mark_imports(tables: TableSettings, source: FolderSource, report: Callable[[str], None]) -> None:
-    """Update the import marks. Released versions set none, and a mark must go when a ticker's data become real."""
+    """Update the flags that exclude imported tickers from the simulation.
+
+    Earlier releases set none, and a flag must be removed once its ticker is no longer simulated.
+    """
     # Imported late: PyIceberg would add a second to every start.
     from relay.tables.upkeep.simulated_rows import SimulatedRows
 

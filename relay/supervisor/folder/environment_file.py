@@ -14,7 +14,7 @@ ENVIRONMENT_FILE = "environment"
 
 
 def create_environment_file(folder: Path) -> None:
-    """Create it empty and for its owner alone, since it will get secrets. One that exists is left as it is."""
+    """Create an empty environment file if there is none. Only its owner may read it, since it will hold secrets."""
     with suppress(OSError):
         (folder / ENVIRONMENT_FILE).touch(mode=0o600, exist_ok=False)
 
@@ -34,6 +34,9 @@ def read_environment_file(folder: Path) -> dict[str, str] | None:
 def edited_environment(
     environment: Mapping[str, str], before: Mapping[str, str], after: Mapping[str, str]
 ) -> dict[str, str]:
-    """Return an environment with the edits that were made to the file, and the lines that a start by hand lacks."""
+    """Return ``environment`` with the environment file's changes from ``before`` to ``after`` applied.
+
+    The file's variables that ``environment`` lacks are added too, because a manual start does not read the file.
+    """
     kept = {name: value for name, value in environment.items() if name in after or name not in before}
     return kept | {name: value for name, value in after.items() if before.get(name) != value or name not in kept}

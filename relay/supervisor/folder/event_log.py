@@ -13,8 +13,8 @@ from relay.supervisor.settings import UpSettings
 __all__ = ["LOG_PARTS", "choose_event_log", "log_folder", "segment_bytes"]
 
 LOG_PARTS = tuple(LOG_FOLDERS.values())
-"""The names of the parts that are log servers, and of their folders."""
-_SEGMENTS_A_DISK = 512
+"""The process names of the log servers, which are also the names of their folders."""
+_SEGMENTS_PER_DISK = 512
 
 
 def log_folder(settings: UpSettings) -> Path:
@@ -26,11 +26,11 @@ def segment_bytes(folder: Path, budget_bytes: int | None) -> int:
     """Return the size of the log's segments. Only whole ones are freed, so a small disk or budget gets small ones."""
     existing = next(place for place in (folder, *folder.parents) if place.exists())
     disk_bytes = shutil.disk_usage(existing).total
-    return min(max(min(disk_bytes, budget_bytes or disk_bytes) // _SEGMENTS_A_DISK, 2**20), 128 * 2**20)
+    return min(max(min(disk_bytes, budget_bytes or disk_bytes) // _SEGMENTS_PER_DISK, 2**20), 128 * 2**20)
 
 
 def choose_event_log(settings: UpSettings) -> str:
-    """Return the log that was asked for, else the one whose files are in the data folder, else one for the memory.
+    """Return the configured event log, else the one that the data folder has, else the one that suits the memory.
 
     Raises:
         SettingsError: the folder holds the other log, or the embedded one is not installed.
@@ -38,7 +38,7 @@ def choose_event_log(settings: UpSettings) -> str:
     data = settings.data_folder.resolve()
     present = [name for name, folder in LOG_FOLDERS.items() if (data / folder).is_dir()]
     current = present[0] if present else None
-    chosen = settings.event_log or current or _for_a_new_folder(settings)
+    chosen = settings.event_log or current or _default_event_log(settings)
     if chosen == "embedded":
         require_accelerator()
     if current is not None and current != chosen:
@@ -50,7 +50,7 @@ def choose_event_log(settings: UpSettings) -> str:
     return chosen
 
 
-def _for_a_new_folder(settings: UpSettings) -> str:
+def _default_event_log(settings: UpSettings) -> str:
     if not settings.sizing().is_small:
         return "kafka"
     try:

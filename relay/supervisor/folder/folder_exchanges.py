@@ -1,4 +1,4 @@
-"""A data folder remembers its exchanges, so that a start without the setting goes on with the same recordings."""
+"""A data folder remembers its exchanges, so that a start without the setting continues the same recordings."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _FILE = "exchanges"
 
 
 def with_folders_exchanges(settings: UpSettings, overrides: Mapping[str, Any], config: Path | None) -> UpSettings:
-    """Return the settings with the exchanges that the folder had last, unless they name their own.
+    """Return the settings, with the data folder's last used exchanges if the settings name none.
 
     Args:
-        overrides, config: from which the settings were read.
+        overrides, config: the command-line values and the file that the settings were read from.
 
     Raises:
         SettingsError: the folder names an exchange that cannot be served.
@@ -38,7 +38,7 @@ def with_folders_exchanges(settings: UpSettings, overrides: Mapping[str, Any], c
 
 
 def remember_exchanges(settings: UpSettings) -> None:
-    """Note the exchanges that are served now, if the user has chosen them.
+    """Save the current exchanges in the data folder, if the user has set them.
 
     Raises:
         OSError: the disk is full or broken.

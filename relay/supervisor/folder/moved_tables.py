@@ -1,4 +1,4 @@
-"""Notices that a data folder was moved or copied, and relocates its tables before any part opens them."""
+"""Notices that a data folder was moved or copied, and relocates its tables before any process opens them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Restores a backup on a server. It has no event log, so recordings fetch what was only there."""
+"""Restores a backup on a server. A backup has no event log, so recordings fetch what was only in the log."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _MODEL_FILE = "market-model"
 def restore_server(
     backup: Path, folder: Path, server: Server, *, replace_tables: bool, report: Callable[[str], None]
 ) -> None:
-    """Put a backup's tables, job table and keys on a server whose parts are stopped. It can be repeated.
+    """Restore a backup's tables, job table and keys on a server whose processes are stopped. Safe to repeat.
 
     Args:
         backup: a backup, or a stopped data folder.
@@ -112,11 +112,11 @@ def _restore_keys(backup: Path, server: Server, report: Callable[[str], None]) -
         return
     present = KeysFolder(server.keys)
     own_key = present.part_key_path("gateway")
-    # The server's own table is newer: the backup's would let in keys that were revoked since.
+    # Keep the server's newer access table: the backup's would admit keys that were revoked since.
     if present.table_path.exists() and own_key.exists() and filecmp.cmp(own_key, saved.part_key_path("gateway")):
         report("kept the server's keys, which are those of the backup or newer")
         return
-    # Without its table the folder counts as empty, so an interrupted copy is done again.
+    # Remove the access table first and copy it last, so that an interrupted copy is repeated.
     present.table_path.unlink(missing_ok=True)
     for path in own_key.parent.glob("*.key"):
         path.unlink()

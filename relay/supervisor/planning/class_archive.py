@@ -1,4 +1,4 @@
-"""Where the class archive of Spark's driver is kept."""
+"""The location of the JVM class data sharing archive that speeds up the start of Spark's driver."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from relay.supervisor.java import Java, cache_folder
 
 __all__ = ["archive_options", "class_archive", "remove_old_archives"]
 
-_KEPT = 4
-"""Each has about 160 MB, and a machine may have several installations."""
+_ARCHIVES_KEPT = 4
+"""How many class archives to keep. Each has about 160 MB, and a machine may have several installations."""
 _DRAFT_AGE_S = 600
-"""A draft is renamed seconds after it was written, unless its writer failed or was killed."""
+"""The age at which a temporary archive file is considered abandoned. Normally it is renamed within seconds."""
 
 
 def class_archive(jars: Path, java: Java) -> Path:
@@ -38,7 +38,7 @@ def class_archive(jars: Path, java: Java) -> Path:
 def archive_options(archive: Path, *, is_writing: bool) -> list[str]:
     """Return the options by which Java writes an archive when it ends, or uses one."""
     flag = "ArchiveClassesAtExit" if is_writing else "SharedArchiveFile"
-    # At a random address Java must rewrite every page of the archive, which then stays in its private memory.
+    # Map the archive at its fixed address. Relocating it rewrites every page, which then occupies private memory.
     in_place = ["-XX:+UnlockDiagnosticVMOptions", "-XX:ArchiveRelocationMode=0"]
     return [f"-XX:{flag}={archive}", *in_place, "-Xlog:cds=off", "-Xlog:cds+dynamic=off", "-Xshare:auto"]
 
@@ -46,12 +46,12 @@ def archive_options(archive: Path, *, is_writing: bool) -> list[str]:
 def remove_old_archives() -> None:
     """Remove abandoned drafts and all but the newest archives.
 
-    A running Java keeps its own, and an installation writes a missing one again.
+    This is safe: a running JVM keeps its archive mapped, and a missing archive is written again.
     """
     with suppress(OSError):
         for path in cache_folder().glob("spark-*.*"):
             if path.suffix[1:].isdigit() and time.time() - path.stat().st_mtime > _DRAFT_AGE_S:
                 path.unlink()
         archives = sorted(cache_folder().glob("spark-*.jsa"), key=lambda path: path.stat().st_mtime)
-        for path in archives[:-_KEPT]:
+        for path in archives[:-_ARCHIVES_KEPT]:
             path.unlink()

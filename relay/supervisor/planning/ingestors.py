@@ -38,10 +38,10 @@ def local_ingestors(settings: UpSettings, first: Part, running: Mapping[str, int
 
 
 def adopt_spills(settings: UpSettings, running: Collection[str] | None = None) -> None:
-    """Give the first ingestor, which may be running, the records that wait in the spills of those that do not run.
+    """Move the spilled records of stopped ingestors to the first ingestor's spill, even while that one runs.
 
     Args:
-        running: the parts that run; by default, those that are about to start.
+        running: the names of the running processes; by default, those that are about to start.
     """
     folder = settings.data_folder.resolve()
     first = _spill_of(folder, "ingestor")

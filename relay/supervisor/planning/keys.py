@@ -26,13 +26,13 @@ def open_keys(settings: UpSettings) -> KeysFolder | None:
     keys.table()
     if exposure_warning(f"tcp://{settings.host}"):
         raise SettingsError(f"with keys, the internal ports stay on loopback; replace host by --listen {settings.host}")
-    # The tables in it would otherwise be open to every login on this machine.
+    # Make the folder private, or every account on this machine could read the tables.
     settings.data_folder.chmod(0o700)
     return keys
 
 
 def status_token(settings: UpSettings) -> str:
-    """Return the token for the parts' status pages; empty without keys."""
+    """Return the token for the processes' status pages; empty without keys."""
     path = KeysFolder(settings.keys_path()).part_key_path("supervisor")
     return KeyFile.read(path).password if path.exists() else ""
 
@@ -44,7 +44,7 @@ def log_logins(keys: KeysFolder | None) -> dict[str, str]:
 
 
 def apply_keys(tables: dict[str, dict[str, Any]], settings: UpSettings, keys: KeysFolder | None) -> None:
-    """Add keys, logins and the clients' address to the parts' settings. Only paths go in, no secrets."""
+    """Add keys, logins and the clients' address to the processes' settings. Only paths are added, no secrets."""
     client = tables["client"]
     if keys is None:
         client["key"] = "off"

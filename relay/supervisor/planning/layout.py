@@ -26,12 +26,13 @@ __all__ = ["PlatformLayout", "config_file_of", "lay_out", "prepared_kafka"]
 
 @dataclass(frozen=True, slots=True)
 class PlatformLayout:
-    """The parts, and what they read.
+    """The platform's processes and their shared settings file.
 
     Attributes:
         spare: the ingestor that holds the feeds while another one is replaced.
-        config: the text of the parts' settings file.
-        class_archive: where it belongs; empty if this Java cannot write one, or the machine is too small.
+        config: the text of the processes' settings file.
+        class_archive: the path of the JVM class archive; empty if this Java cannot write one, or the machine is too
+            small.
     """
 
     parts: list[Part]
@@ -41,7 +42,7 @@ class PlatformLayout:
 
 
 def config_file_of(settings: UpSettings) -> Path:
-    """Return the settings file that all parts read."""
+    """Return the settings file that all processes read."""
     return settings.data_folder.resolve() / "run" / "relay.toml"
 
 
@@ -58,12 +59,12 @@ def prepared_kafka(settings: UpSettings, report: Callable[[str], None]) -> Kafka
 def lay_out(
     settings: UpSettings, report: Callable[[str], None], *, parent_pid: int, running: Mapping[str, int]
 ) -> PlatformLayout:
-    """Find Java, fetch jars, format Kafka's storage, and return the parts.
+    """Find Java, fetch jars, format Kafka's storage, and return the processes to run.
 
     Args:
-        settings: with the event log and the ports decided.
-        parent_pid: of the supervisor.
-        running: the status port of each part that runs already, which it keeps. Empty at a start.
+        settings: the supervisor's settings, with the event log and the ports already chosen.
+        parent_pid: the supervisor's process id.
+        running: the status port of each running process, which its replacement reuses. Empty unless this is a restart.
     """
     folder = settings.data_folder.resolve()
     config_file = config_file_of(settings)

@@ -14,7 +14,7 @@ _PORTS_EACH = 6
 
 
 class LocalManager(NamedTuple):
-    """The name of a part and of its folder, and its ports."""
+    """A manager's ports and its process name, which is also its folder's name."""
 
     name: str
     request: int
@@ -55,13 +55,14 @@ def local_managers(settings: UpSettings) -> list[LocalManager]:
 
 
 def cluster_environment(settings: UpSettings, manager: LocalManager) -> dict[str, str]:
-    """Return what a member's settings add to those of a single manager."""
+    """Return the environment variables that make a manager a cluster member; none for a single manager."""
     if settings.managers == 1:
         return {}
     values = {
         "store_path": settings.data_folder.resolve() / manager.name / "jobs.sqlite",
         "status_port": manager.status,
-        # Once the others have files, a first manager that lost its own must join them, not found a second cluster.
+        # Only the first manager creates the cluster, and only while no other has Raft files. If it has lost its own, it
+        # must rejoin instead of creating a second cluster.
         "cluster": manager.name == "manager" and set(_members(settings)) <= {"manager"},
         "cluster_address": f"127.0.0.1:{manager.raft}",
         "cluster_join": json.dumps([f"127.0.0.1:{other.raft}" for other in local_managers(settings)]),

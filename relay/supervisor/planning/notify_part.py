@@ -1,4 +1,4 @@
-"""``relay notify`` as a part of the platform."""
+"""``relay notify`` as a supervised process."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _HOST = "127.0.0.1"
 def notify_part(
     settings: UpSettings, keys: KeysFolder | None, config_file: Path, *, parent_pid: int | None = None
 ) -> Part | None:
-    """Return the part, or None without URLs. They are secrets, so they go into no file and no command line."""
+    """Return the notifier's process, or None without URLs. The URLs are secrets, so only its environment has them."""
     urls = settings.notify_urls.get_secret_value()
     if not urls.strip():
         return None

@@ -14,12 +14,12 @@ OPTIONAL_PORTS = ("events", "reader", "reader_status")
 
 
 def with_free_ports(settings: UpSettings, report: Callable[[str], None]) -> UpSettings:
-    """Return the settings with a free port for each optional port that is taken or assigned to another part."""
+    """Return the settings with a free port for each optional port that is taken or assigned to another process."""
     ports = settings.ports.model_dump()
     with ExitStack() as held:
         for name in OPTIONAL_PORTS:
             wanted = ports.pop(name)
-            # A second platform on this host must not race with the first for ports that nobody has set.
+            # Try an unset default port only beside the default request port, so that two platforms do not race for it.
             is_wanted = name in settings.ports.model_fields_set or settings.ports.request == Ports().request
             if is_wanted and wanted not in ports.values():
                 with suppress(OSError):

@@ -23,7 +23,7 @@ __all__ = ["archive_part", "part_settings", "platform_parts"]
 RELAY = (sys.executable, "-c", "from relay.cli import main; main()")
 _BATCH_RECORDS_PER_CORE = 15_000
 _READER_BUFFER_BYTES = 64 * 1024 * 1024
-"""With smaller pages than a reader of its own, because it shares the machine."""
+"""The reader's buffer limit. It also gets smaller pages than a standalone reader, because it shares the machine."""
 
 
 def platform_parts(
@@ -35,7 +35,7 @@ def platform_parts(
     config_file: Path,
     parent_pid: int | None = None,
 ) -> list[Part]:
-    """Return the parts in the order in which they are started. Without ``kafka``, the embedded log runs."""
+    """Return the processes in start order. Without ``kafka``, the embedded log runs."""
     host = settings.host
     ports = settings.ports
     parent = ("--parent-pid", str(parent_pid or os.getpid()))
@@ -59,7 +59,8 @@ def platform_parts(
         return Part(name, (*RELAY, *arguments, *parent), ready_url=url, environment=shared, stop_rank=stop_rank)
 
     jobs = (*settings.jobs, *(("maintenance",) if settings.maintenance else ()))
-    # Not in the settings file: the stream jobs take all of the cluster's cores, so batch jobs run on a local master.
+    # Pass the cluster's URL only to the stream jobs, not in the shared settings file: they use all of its cores, so
+    # batch jobs must run locally.
     master = ("--master", cluster.url) if cluster else ()
     level = () if settings.log_level == "INFO" else ("--log-level", settings.log_level)
     parts = [
@@ -95,13 +96,13 @@ def platform_parts(
             simulation += ["--replay", str(settings.replay_file), "--ticker", settings.replay_ticker]
             simulation += settings.replay_options.arguments()
         part = process("simulation", *simulation, status_port=ports.simulation, health="/control/health", stop_rank=1)
-        # The simulation stands in for the exchanges, whose connections must survive a restart.
+        # Keep the simulation running during a restart, like a real exchange, so that connections to it survive.
         parts.append(replace(part, is_kept=True))
     return parts
 
 
 def archive_part(config_file: Path) -> Part:
-    """Return the process that writes the class archive; it yields to everything else."""
+    """Return the low-priority process that writes the JVM class archive."""
     environment = {"RELAY_CONFIG": str(config_file), **JAVA_ENVIRONMENT}
     command = (*RELAY, "job", "class-archive", "--parent-pid", str(os.getpid()))
     return Part("archive", command, environment=environment)
@@ -127,7 +128,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "request_endpoint": at(ports.request),
             "subscribe_endpoint": at(ports.subscribe),
             "fast_path_endpoint": at(ports.fast_path),
-            # Without keys, this port and the reader's refuse any other address.
+            # Bind loopback: without keys, this port and the reader's refuse any other address.
             "events_endpoint": f"tcp://127.0.0.1:{ports.events}",
             "readers": [f"tcp://127.0.0.1:{ports.reader}"] if settings.reader else [],
             "manager_publish_endpoint": managers("publish"),
@@ -199,7 +200,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "host": host,
             "port": ports.kafka,
             "auto_create_topics": False,
-            # Retention removes whole segments.
+            # Size the segments for the disk, because retention removes only whole segments.
             "topic_defaults": {"segment.bytes": str(segment_bytes(data, settings.disk_budget_bytes()))},
             "status_address": host,
             "status_port": ports.eventlog_status,
@@ -223,7 +224,8 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
         tables["gateway"] |= {"simulated": True, "recorded_ticker": recorded}
         tables["manager"]["simulated"] = True
     if settings.replay_file is not None:
-        # A recording never changes, and its clock stops at its end, so its last bars would never settle.
+        # Treat data as final at once: a replayed file never changes, and its clock stops at its end, so its last bars
+        # would stay provisional.
         at_once = dict.fromkeys(settings.exchanges, 0)
         tables["ingestor"] |= {"bar_settling_seconds": at_once, "trade_settling_seconds": at_once}
     return tables

@@ -1,4 +1,4 @@
-"""The web page as a part of the platform."""
+"""The web server as a supervised process."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ def web_part(
     parent_pid: int | None = None,
     port: int | None = None,
 ) -> Part | None:
-    """Return the part, on a free port if its own is taken; None if it is turned off or not installed.
+    """Return the web server's process, on a free port if its own is taken; None if disabled or not installed.
 
     Args:
-        port: of the page that runs already.
+        port: the port of the web server that is already running, if any.
     """
     if not settings.web:
         return None

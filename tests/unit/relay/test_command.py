@@ -51,7 +51,7 @@ def test_a_command_that_returns_ends_with_zero(monkeypatch):
 
 
 def test_a_part_that_is_not_installed_is_told_with_what_to_install(monkeypatch, capsys):
-    broken = import_module("relay.cli.main")._broken("history", ImportError("no module"))
+    broken = import_module("relay.cli.main")._missing_extra_command("history", ImportError("no module"))
     assert run(monkeypatch, broken) == 2
     assert "install" in capsys.readouterr().err
 
@@ -90,9 +90,9 @@ def test_no_command_shows_a_traceback_for_a_data_folder_that_can_be_none(tmp_pat
 
 def test_the_help_lists_every_command_by_reader_with_one_whole_line(monkeypatch):
     module = import_module("relay.cli.main")
-    assert {name for lines in OVERVIEW.values() for name in lines} == set(module._points())
+    assert {name for lines in OVERVIEW.values() for name in lines} == set(module._command_entry_points())
     plugin = click.Command("own", help="Do a plugin's work.")
-    points = module._points() | {"own": None}
+    points = module._command_entry_points() | {"own": None}
     monkeypatch.setattr(module, "_points", lambda: points)
     monkeypatch.setattr(module.root, "get_command", lambda ctx, name: {"own": plugin}[name])
     shown = [" ".join(line.split()) for line in CliRunner().invoke(module.root, ["--help-all"]).output.splitlines()]
@@ -106,7 +106,9 @@ def test_the_short_help_has_the_main_commands_and_points_to_the_rest():
         CliRunner().invoke(module.root, ["--help"]).output.partition("Commands:\n")[2].partition("\n\n")
     )
     assert tuple(line.split()[0] for line in listed.splitlines()) == MAIN_COMMANDS
-    assert f"--help-all` lists {len(module._points()) - len(MAIN_COMMANDS)} more" in " ".join(pointer.split())
+    assert f"--help-all` lists {len(module._command_entry_points()) - len(MAIN_COMMANDS)} more" in " ".join(
+        pointer.split()
+    )
 
 
 @pytest.mark.parametrize(

@@ -150,9 +150,9 @@ def test_a_start_waits_once_for_all_that_the_dead_left(folder, monkeypatch):
     for n in range(3):
         ra.Counters.create(f"{BEACON_PREFIX}{n}", 1, directory=folder)
     waits: list[float] = []
-    monkeypatch.setattr("relay.transport.segments._opened", lambda *_: Held(waits))
+    monkeypatch.setattr("relay.transport.segments._open_segment", lambda *_: Held(waits))
     remove_stale({"directory": folder})
-    monkeypatch.setattr("relay.observability.shared_counters._sets", lambda _: [("", Held(waits))] * 3)
+    monkeypatch.setattr("relay.observability.shared_counters._open_counter_sets", lambda _: [("", Held(waits))] * 3)
     assert new_counters("a", shared_memory=folder)[1] is not None
     assert waits == [LOCK_WAIT_S, 0.0, 0.0] * 2
 

@@ -296,7 +296,7 @@ def test_a_ring_that_works_is_not_given_up_for_another_and_is_followed_by_it(con
 
 
 def offered(sink: PublisherSink) -> list[bytes]:
-    return sink._links[0]._offered
+    return sink._links[0]._offered_rings
 
 
 @pytest.mark.parametrize("trouble", ["open to others", "a file", "no descriptors"])

@@ -294,7 +294,7 @@ def test_a_topic_that_nobody_may_subscribe_for_its_length_is_neither_passed_on_n
     for length in (TOPIC_BYTES_MAX + 1, 100_000):
         assert not gateway.passes_published([b"B" * (length - 5) + b"|tick", *encode(market_pb2.Tick())])
     assert gateway.counted == {f"rejected.{RejectReason.WRONG_TOPIC}": 2}
-    assert gateway.engine._passed == {}
+    assert gateway.engine._checked_topics == {}
     assert gateway.passes_published([b"B" * (TOPIC_BYTES_MAX - 5) + b"|tick", *encode(market_pb2.Tick())])
 
 
@@ -317,8 +317,8 @@ def test_any_number_of_topics_is_judged_alike_and_few_are_remembered(monkeypatch
         tick = [b"T%d/USDT.BINANCE|tick" % number, *encode(market_pb2.Tick())]
         assert gateway.passes_fast_path(tick)
         assert gateway.passes_published(tick)
-        assert len(gateway.engine._fast_passed) <= 10
-        assert len(gateway.engine._passed) <= 10
+        assert len(gateway.engine._checked_fast_topics) <= 10
+        assert len(gateway.engine._checked_topics) <= 10
 
 
 def test_published_messages_pass_but_never_internal_or_forged_topics():
