@@ -15,7 +15,7 @@ from relay.access.folder import KeysFolder
 from relay.access.key_file import KeyFile
 from relay.access.owners import mark_of, owned_id
 from relay.access.rates import TokenBucket
-from relay.cli.doctor import _settings
+from relay.cli.doctor import _check_settings
 from relay.cli.keys import command
 from relay.cli.main import _exit_code
 from relay.errors import SettingsError, StorageError
@@ -224,9 +224,9 @@ def test_listening_needs_keys(tmp_path):
 
 def test_doctor_warns_about_an_open_port_without_keys(monkeypatch):
     monkeypatch.setenv("RELAY_GATEWAY_REQUEST_ENDPOINT", "tcp://0.0.0.0:5559")
-    assert [(one.name, one.state) for one in _settings(None)] == [("keys", "absent")]
+    assert [(one.name, one.state) for one in _check_settings(None)] == [("keys", "absent")]
     monkeypatch.setenv("RELAY_TRUSTED_NETWORK", "true")
-    assert [one.state for one in _settings(None)] == ["ok"]
+    assert [one.state for one in _check_settings(None)] == ["ok"]
 
 
 def test_a_removed_name_is_reserved_until_it_is_released(run, folder):

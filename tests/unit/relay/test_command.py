@@ -93,7 +93,7 @@ def test_the_help_lists_every_command_by_reader_with_one_whole_line(monkeypatch)
     assert {name for lines in OVERVIEW.values() for name in lines} == set(module._command_entry_points())
     plugin = click.Command("own", help="Do a plugin's work.")
     points = module._command_entry_points() | {"own": None}
-    monkeypatch.setattr(module, "_points", lambda: points)
+    monkeypatch.setattr(module, "_command_entry_points", lambda: points)
     monkeypatch.setattr(module.root, "get_command", lambda ctx, name: {"own": plugin}[name])
     shown = [" ".join(line.split()) for line in CliRunner().invoke(module.root, ["--help-all"]).output.splitlines()]
     assert {f"{name} {line}" for lines in OVERVIEW.values() for name, line in lines.items()} <= set(shown)
