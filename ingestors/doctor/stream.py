@@ -20,7 +20,7 @@ from ingestors.feeds.engine.ordering import DistinctEvents, OutOfSequence, Seque
 from ingestors.feeds.engine.records import FeedRecords
 from ingestors.feeds.engine.values import BadMessage, BookChange, LiveTrade, Messages, Trades
 from relay.model.books.journal import BookJournal
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.scaled import from_scaled, plain_text
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2
@@ -28,7 +28,7 @@ from relay.protocol.v1 import market_pb2
 __all__ = ["compare_native", "compare_recent", "fetch_book", "judge_stream", "refetch"]
 
 _LATE_NS = 5 * SECOND_NS
-_OTHER_UNIT_NS = 86_400 * SECOND_NS
+_OTHER_UNIT_NS = DAY_NS
 _UNITS = {"seconds": 10**9, "milliseconds": 10**6, "microseconds": 10**3, "nanoseconds": 1}
 _REFETCHED_MAX = 500
 """How many of the newest trades are refetched. Every host serves these, even one without old trades."""

@@ -25,14 +25,14 @@ from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.network import USER_AGENT, describe_failure, trust_store, without_credentials
 from ingestors.exchanges.numbers import decode_json, decode_large_json
 from ingestors.exchanges.proxy import proxy_for, unusable_proxy
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 
 __all__ = ["Dialect", "HostClient", "JsonResponse", "transport_for"]
 
 _BODY_BYTES_MAX = 128 * 1024 * 1024
-_FALLBACK_NS = 3_600 * SECOND_NS
+_FALLBACK_NS = HOUR_NS
 """How long the fallback host is used before the main one is tried again."""
 _UNREACHABLE_NS = 300 * SECOND_NS
 """How long the fallback host is used after a failed connect, which is more often temporary than a block."""

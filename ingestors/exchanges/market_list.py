@@ -14,13 +14,13 @@ from ingestors.engine.values import Listing
 from relay.errors import PeerError
 from relay.model.kinds.feeds import unserved_text
 from relay.model.market_names import suggestion
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.tickers import Ticker, parse_ticker
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["FRESH_NS", "REFRESH_FLOOR_NS", "LeftOutError", "Listings", "MarketList", "make_ticker", "read_listings"]
 
-FRESH_NS = 3_600 * SECOND_NS
+FRESH_NS = HOUR_NS
 REFRESH_FLOOR_NS = 60 * SECOND_NS
 """An unknown ticker triggers a new fetch of the list, but at most this often."""
 

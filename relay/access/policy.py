@@ -11,7 +11,7 @@ from relay.model.tickers import parse_ticker
 from relay.patterns.compile import check_registration
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import has_fetched_series, live_kinds
-from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, wanted_topic
+from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, without_broadcast_prefix
 from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2
 
 __all__ = ["RequestRate", "authorize_request", "authorize_subscription"]
@@ -100,7 +100,7 @@ def authorize_subscription(caller: Caller, subscription: bytes) -> str:
     """Raise unless the caller may subscribe; return the ticker that this keeps live, if any."""
     if subscription in (HEARTBEAT, METADATA_UPDATE) or subscription.startswith(b"PROBE:"):
         return ""
-    topic = wanted_topic(subscription).decode(errors="replace")
+    topic = without_broadcast_prefix(subscription).decode(errors="replace")
     prefix, _, private_id = topic.partition(":")
     if prefix in ("RESPONSE", "HISTORY_READY", "CEP"):
         if prefix == "CEP":

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from rich.filesize import decimal
 
-__all__ = ["Budget", "Segment", "Usage", "segments_to_delete", "share_out"]
+__all__ = ["Budget", "Segment", "Usage", "allocate_budget", "segments_to_delete"]
 
 _FILLED_SHARE = 0.9
 """The share of the budget to fill. The rest is headroom for compaction and for writes between two measurements."""
@@ -61,7 +61,7 @@ class Budget:
         )
 
 
-def share_out(
+def allocate_budget(
     usage: Usage, *, wanted_bytes: int | None, free_bytes: int, floor_bytes: int, holds_raw: bool, holds_log: bool
 ) -> Budget:
     """Return the budget of a folder.

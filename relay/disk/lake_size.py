@@ -7,9 +7,11 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from relay.model.periods import HOUR_NS
+
 __all__ = ["LakeSize"]
 
-_FILE_FINAL_AFTER_NS = 3_600 * 10**9
+_FILE_FINAL_AFTER_NS = HOUR_NS
 """The age after which a data file is assumed to be completely written."""
 
 

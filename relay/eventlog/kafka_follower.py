@@ -87,7 +87,7 @@ class KafkaFollower:
                 raise RetryableError(text, code=ErrorCode.UNAVAILABLE)
         return found
 
-    def has_news(self, timeout_s: float) -> bool:
+    def has_prefetched(self, timeout_s: float) -> bool:
         if not self._ahead and (message := self._consumer.poll(timeout_s)) is not None:
             self._ahead.append(message)
         return bool(self._ahead)

@@ -168,7 +168,7 @@ class MemoryFollower:
                 self._reached[topic][partition] = max(end, first)
         return found
 
-    def has_news(self, timeout_s: float) -> bool:
+    def has_prefetched(self, timeout_s: float) -> bool:
         if any(dict(enumerate(self._log.end_offsets(topic))) != at for topic, at in self._reached.items()):
             return True
         time.sleep(timeout_s)

@@ -129,7 +129,7 @@ class LogFollower(Protocol):
             RetryableError: the log is unavailable or has removed a record; the follower must be closed.
         """
 
-    def has_news(self, timeout_s: float) -> bool:
+    def has_prefetched(self, timeout_s: float) -> bool:
         """Wait up to ``timeout_s`` for a record or an error; return whether one is pending. Sends no request."""
 
     def close(self) -> None:

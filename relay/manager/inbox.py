@@ -14,7 +14,7 @@ from relay.manager.engine.commands import AcknowledgeEvents, AddEvent, DropEvent
 from relay.manager.engine.model import Route
 from relay.manager.ports import JobStore
 from relay.manager.settings import ManagerSettings
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import decode
@@ -98,8 +98,8 @@ class Inbox:
         self._sessions = _alive(self._sessions, now_ns)
         self._producers = _alive(self._producers, now_ns)
         if now_ns >= self._prune_due_ns:
-            self._prune_due_ns = now_ns + 3_600 * SECOND_NS
-            old_ns = now_ns - self._settings.retention_days * 86_400 * SECOND_NS
+            self._prune_due_ns = now_ns + HOUR_NS
+            old_ns = now_ns - self._settings.retention_days * DAY_NS
             try:
                 if users := [user for user, _, _, oldest_ns in self._store.inbox.usage() if oldest_ns <= old_ns]:
                     self._store.commit([DropEvents(user, old_ns, only_acknowledged=False) for user in users])

@@ -18,7 +18,7 @@ from relay.manager.inbox import Inbox
 from relay.manager.settings import ManagerSettings
 from relay.manager.triggers.engine import Notified
 from relay.manager.workers import WorkerPool
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.times import format_ns
 from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.v1.trigger_pb2 import CEPTriggerEvent
@@ -44,7 +44,7 @@ class TriggerNotifier:
         self._task_queue = pool.new_queue("firings_reader_failed")
         self._firings: deque[CEPTriggerEvent] = deque(maxlen=_FIRINGS_MAX)
         # Older firings may have left the inbox, and would be stored a second time.
-        self._since_ns = now_ns - settings.retention_days * 86_400 * SECOND_NS + _OVERLAP_NS
+        self._since_ns = now_ns - settings.retention_days * DAY_NS + _OVERLAP_NS
         self._due_ns = 0
         self._events: list[UserEvent] = []
 

@@ -49,7 +49,7 @@ from relay.manager.triggers.control_publisher import ControlPublisher
 from relay.manager.triggers.engine import TriggerRegistry
 from relay.manager.work import WorkEngine, is_valid_work_message
 from relay.manager.workers import WorkerPool
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode
@@ -63,7 +63,7 @@ _log = structlog.get_logger(__name__)
 _TURN_MAX_NS = SECOND_NS
 """Time beyond this between two loop iterations counts as a pause of the manager, by which leases are extended."""
 _CLOCK_STEP_NS = 3 * SECOND_NS
-_PRUNE_EVERY_NS = 3_600 * SECOND_NS
+_PRUNE_EVERY_NS = HOUR_NS
 
 
 @dataclass(frozen=True, slots=True)
@@ -434,7 +434,7 @@ class ManagerService:
 
     def _prune(self, *, now_ns: int) -> None:
         try:
-            pruned = self._store.prune(ended_before_ns=now_ns - self._settings.retention_days * 86_400 * SECOND_NS)
+            pruned = self._store.prune(ended_before_ns=now_ns - self._settings.retention_days * DAY_NS)
         except StorageError as error:
             _log.warning("prune_failed", error=str(error))
         else:

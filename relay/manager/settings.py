@@ -19,7 +19,7 @@ from relay.manager.feeds.engine.realtime import RealtimeRules
 from relay.manager.fetches.engine.jobs import JobRules
 from relay.manager.markets.statistics import StatisticsRules
 from relay.manager.triggers.engine import TRIGGERS_MAX, TriggerRules
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.tables.settings import check_address
 
@@ -203,7 +203,7 @@ class ManagerSettings(LogClientSettings):
         """Return the bounds of live jobs."""
         return RealtimeRules(
             stop_ns=self.realtime_stop_seconds * SECOND_NS,
-            keep_ns=self.retention_days * 86_400 * SECOND_NS,
+            keep_ns=self.retention_days * DAY_NS,
             jobs_max=self.realtime_jobs_max,
         )
 
@@ -221,7 +221,7 @@ class ManagerSettings(LogClientSettings):
             triggers_max=self.triggers_max,
             republish_ns=self.triggers_republish_seconds * SECOND_NS,
             grace_ns=self.trigger_expiry_grace_seconds * SECOND_NS,
-            keep_ns=self.retention_days * 86_400 * SECOND_NS,
+            keep_ns=self.retention_days * DAY_NS,
         )
 
     def job_rules(self) -> JobRules:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from relay.model import sources
 from relay.model.intervals import IntervalSet
+from relay.model.periods import DAY_NS
 from relay.model.ranges import Range, union
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ __all__ = [
 LOCAL_NUMBERS = range(10**15, 10**16)
 """Ids that a feed gives to trades without consecutive ones. They start at a time in microseconds."""
 
-REACH_NS = 32 * 86_400 * 10**9
+REACH_NS = 32 * DAY_NS
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
 WITNESSED = "/witnessed"
 """The suffix of a span's ``origin`` if a second source has confirmed the span."""

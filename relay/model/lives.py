@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
+from relay.model.periods import HOUR_NS
 from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.v1.market_pb2 import Market
@@ -14,7 +15,7 @@ __all__ = ["OUTSIDE_LIFE", "Absence", "absences_of"]
 
 OUTSIDE_LIFE: Final = "OUTSIDE_LIFE"
 """The first word of a result's warning about time in which the market was not listed."""
-_LIST_LAG_NS = 3_600 * 10**9
+_LIST_LAG_NS = HOUR_NS
 """An exchange's list may show a market as active for so long after its end."""
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS
 from relay.protocol.backoff import backoff_ns
 
 __all__ = ["Alarm"]
 
-_CALM_MAX_NS = 3_600 * SECOND_NS
+_CALM_MAX_NS = HOUR_NS
 """The longest healthy period that clearing an alarm needs. A problem that returns within this time is a relapse."""
 
 
@@ -28,9 +28,9 @@ class Alarm:
         self._cleared_ns: int | None = None
         self._relapses = 0
 
-    def sound(self, now_ns: int) -> bool:
+    def raise_alarm(self, now_ns: int) -> bool:
         """Raise the alarm; return whether it was not raised before."""
-        self.disturb()
+        self.on_unhealthy()
         if self.is_raised:
             return False
         is_relapse = self._cleared_ns is not None and now_ns - self._cleared_ns < _CALM_MAX_NS
@@ -38,11 +38,11 @@ class Alarm:
         self.is_raised = True
         return True
 
-    def disturb(self) -> None:
+    def on_unhealthy(self) -> None:
         """Restart the healthy period that clears the alarm, without raising the alarm."""
         self._calm_since_ns = None
 
-    def rest(self, now_ns: int, *, may_clear: bool = True, early_ns: int = 0) -> int | None:
+    def on_healthy(self, now_ns: int, *, may_clear: bool = True, early_ns: int = 0) -> int | None:
         """Record that all is well now. If that clears the alarm, return when the healthy period began.
 
         Args:

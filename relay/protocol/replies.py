@@ -47,9 +47,7 @@ def refusal(error: RelayError, message: Message | None) -> tuple[bytes, bytes]:
     )
 
 
-def unavailable(
-    message: Message, *, code: ErrorCode = ErrorCode.UNAVAILABLE, text: str = _RETRY
-) -> tuple[bytes, bytes]:
+def unavailable(message: Message) -> tuple[bytes, bytes]:
     """Return the frames that say "try again" in the reply type of the request."""
     code = ErrorCode.UNAVAILABLE
     text = _RETRY

@@ -54,7 +54,7 @@ __all__ = [
     "split_feed",
     "statistics_topic",
     "trigger_topic",
-    "wanted_topic",
+    "without_broadcast_prefix",
 ]
 
 TOPIC_BYTES_MAX = 200
@@ -263,7 +263,7 @@ def is_whole_in_sbe(topic: bytes) -> bool:
     return has_sbe_form(topic) and not topic.endswith(b"|heartbeat")
 
 
-def wanted_topic(subscription: bytes) -> bytes:
+def without_broadcast_prefix(subscription: bytes) -> bytes:
     """Return a subscription's topic without the broadcast prefix ``@`` or ``@@``."""
     prefix = SBE_DEMAND_PREFIX if subscription.startswith(SBE_DEMAND_PREFIX) else DEMAND_PREFIX
     return subscription.removeprefix(prefix)
@@ -301,7 +301,7 @@ def is_refused_subscription(topic: bytes) -> bool:
     private topic, one that begins like a private topic but does not end in a UUID, and internal topics; the same behind
     ``@`` and ``@@``, where a private topic has no place at all.
     """
-    wanted = wanted_topic(topic)
+    wanted = without_broadcast_prefix(topic)
     if (
         len(topic) > TOPIC_BYTES_MAX
         or not wanted

@@ -22,7 +22,7 @@ from relay.observability.exit_codes import how_ended
 from relay.supervisor.failure_reason import error_count, failure_reason
 from relay.supervisor.part import Part
 from relay.supervisor.restarts import RestartPolicy
-from relay.supervisor.start_watch import Effort, StartWatch
+from relay.supervisor.start_watch import ProcessActivity, StartWatch
 
 __all__ = ["Child", "check_can_start", "get_json", "is_ready", "stop_all"]
 
@@ -140,7 +140,7 @@ class Child:
         """Return whether to stop waiting for the process to become ready."""
         if watch.is_due(now_s):
             self._count_errors()
-            watch.look(Effort(self._cpu_s(), self.policy.deaths + self._errors), now_s)
+            watch.look(ProcessActivity(self._cpu_s(), self.policy.deaths + self._errors), now_s)
         return watch.is_late(now_s)
 
     def _count_errors(self) -> None:

@@ -122,7 +122,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
             if supervisor.web_url:
                 console.print(f"\n[bold]Charts:[/bold] {supervisor.web_url}{_first_view(settings)}", soft_wrap=True)
             supervisor.archive_classes()
-            supervisor.stay()
+            supervisor.run_until_stopped()
     finally:
         report("stopping")
         supervisor.stop()

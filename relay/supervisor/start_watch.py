@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-__all__ = ["Effort", "StartWatch"]
+__all__ = ["ProcessActivity", "StartWatch"]
 
 _SAMPLES_PER_TIMEOUT = 3
 _BUSY_TIMEOUT_FACTOR = 10
@@ -15,7 +15,7 @@ A waiting process uses less, and a working one gets more even on an overloaded m
 """
 
 
-class Effort(NamedTuple):
+class ProcessActivity(NamedTuple):
     """A starting process's CPU time and failures so far.
 
     Attributes:
@@ -33,14 +33,14 @@ class StartWatch:
         self._seconds = seconds
         self._began_s = now_s
         self._sampled_s = now_s
-        self._effort = Effort()
+        self._effort = ProcessActivity()
         self._is_working = False
 
     def is_due(self, now_s: float) -> bool:
         """Return whether it is time for :meth:`look`."""
         return now_s - self._sampled_s >= self._seconds / _SAMPLES_PER_TIMEOUT
 
-    def look(self, effort: Effort, now_s: float) -> None:
+    def look(self, effort: ProcessActivity, now_s: float) -> None:
         """Record whether the process has been busy and free of failures since the previous sample."""
         is_busy = effort.cpu_s - self._effort.cpu_s > _BUSY_SHARE * (now_s - self._sampled_s)
         self._is_working = is_busy and effort.failures == self._effort.failures

@@ -16,6 +16,7 @@ from rich.table import Table
 
 from relay.access.redaction import printable
 from relay.disk.usage import LOG_FOLDERS, DiskState
+from relay.model.periods import DAY_NS
 from relay.model.times import format_ns
 from relay.observability.memory import tree_memory_bytes
 from relay.supervisor.children import get_json
@@ -41,7 +42,7 @@ Behind a proxy, the web server answers 403 to all but its health check.
 """
 _SECONDS_SHOWN_MAX = 120
 _FOLDERS_SHOWN = 4
-_DEATH_SHOWN_NS = 86_400 * 10**9
+_DEATH_SHOWN_NS = DAY_NS
 _CONTENTS = {
     "lake": "tables",
     "ingestor": "raw messages and spills",

@@ -293,7 +293,7 @@ class Supervisor:
             self._archiving.signal(signal.SIGKILL, group=True)
             self._archiving = None
 
-    def stay(self) -> None:
+    def run_until_stopped(self) -> None:
         """Supervise the processes until :meth:`request_stop`."""
         warned_s = float("-inf")
         while not self._stopping.wait(0.25 if self._restart is None else 0.05):
@@ -395,7 +395,7 @@ class Supervisor:
             request.tell(text, exit_code)
 
     def request_stop(self) -> None:
-        """End :meth:`start` and :meth:`stay`; safe from a signal handler."""
+        """End :meth:`start` and :meth:`run_until_stopped`; safe from a signal handler."""
         self._stopping.set()
 
     @property

@@ -13,7 +13,7 @@ import structlog
 
 from relay.errors import RelayError
 from relay.eventlog import LogIdentity
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.protocol.v1 import market_pb2
@@ -35,7 +35,7 @@ _POLL_S = 1.0
 _BUCKETS_PER_PASS_MAX = 256
 _SHARED_SCAN_TICKERS_MAX = 64
 _SHARED_SCAN_SECONDS_MAX = 300
-_PART_NS = 6 * 3_600 * SECOND_NS
+_PART_NS = 6 * HOUR_NS
 """A bucket's ticks are read in parts of this length, because a week of ticks may not fit in memory."""
 
 

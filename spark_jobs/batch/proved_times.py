@@ -14,6 +14,7 @@ from pyspark.sql import functions as f
 from relay.model.evidence import REACH_NS, Run, Span, joined, runs_of, spans_of
 from relay.model.intervals import IntervalSet
 from relay.model.kinds.registry import TICK
+from relay.model.periods import HOUR_NS
 from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
 from relay.tables.read.missing import Evidence, proved_time
@@ -22,7 +23,7 @@ from spark_jobs.batch.selection import BarSelection
 
 __all__ = ["proved_times"]
 
-_NEAR_NS = 3_600 * 10**9
+_NEAR_NS = HOUR_NS
 
 
 def proved_times(

@@ -152,7 +152,7 @@ class JobQuery:
     def _await_records(self) -> bool:
         with self._waiting:
             while not self._closing.is_set():
-                if self._is_behind.is_set() or self._runner.has_news(_WAIT_S):
+                if self._is_behind.is_set() or self._runner.has_prefetched(_WAIT_S):
                     return True
         return False
 

@@ -129,11 +129,13 @@ class StreamRunner:
             if self.records - before < step:
                 return
 
-    def has_news(self, timeout_s: float) -> bool:
+    def has_prefetched(self, timeout_s: float) -> bool:
         """Wait until the consumer has prefetched records. Do not call it during :meth:`process` or :meth:`close`."""
         if self.job.is_idle and self._spec.control_topic:
-            return self._readers[self._spec.control_topic].has_news(timeout_s)
-        return any(reader.has_news() for reader in self._readers.values()) or self._inputs[0].has_news(timeout_s)
+            return self._readers[self._spec.control_topic].has_prefetched(timeout_s)
+        return any(reader.has_prefetched() for reader in self._readers.values()) or self._inputs[0].has_prefetched(
+            timeout_s
+        )
 
     def is_behind(self) -> bool:
         """Ask the log whether it has unprocessed records."""

@@ -89,9 +89,9 @@ class TopicReader:
         """Whether a partition was processed up to where :meth:`limit_share` has cut it."""
         return any(count and self.cursor.offsets[p] >= self.end.offsets[p] for p, count in self._deferred.items())
 
-    def has_news(self, timeout_s: float = 0.0) -> bool:
+    def has_prefetched(self, timeout_s: float = 0.0) -> bool:
         """Return whether the consumer has prefetched records, waiting at most this long."""
-        return self._following().has_news(timeout_s)
+        return self._following().has_prefetched(timeout_s)
 
     def newest_processed_ms(self) -> int:
         """Ask the log when the newest record before the cursor was appended; 0 if it holds none."""

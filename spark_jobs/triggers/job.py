@@ -17,7 +17,7 @@ from relay.errors import PeerError
 from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, LogIdentity, partition_of
 from relay.eventlog.access import offsets_since, read_range
 from relay.eventlog.cursor import LogCursor
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.patterns.compile import check_registration
 from relay.patterns.series import SERIES_TOPICS
 from relay.protocol.codes import ErrorCode
@@ -37,7 +37,7 @@ _LOG = structlog.get_logger(__name__)
 _CLUSTER_SHARDS = 8
 _DEFINITIONS_MAX = 100_000
 _LEAD_NS = 60 * SECOND_NS
-_EXPIRED_NS = 86_400 * SECOND_NS
+_EXPIRED_NS = DAY_NS
 _LOSS_COUNTERS = (
     "forced",
     "buffer_overflow",

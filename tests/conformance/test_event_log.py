@@ -165,12 +165,12 @@ def test_stretches_that_are_followed_hold_each_record_once_and_end_where_they_ar
 @pytest.mark.parametrize("is_patient", [False, True])
 def test_a_follower_has_news_until_the_record_is_taken(log, topic, is_patient):
     follower = log.follow({topic: dict.fromkeys(range(3), 0)}, is_patient=is_patient)
-    assert not follower.has_news(0)
+    assert not follower.has_prefetched(0)
     log.append(topic, key=b"k", value=b"v").result(30)
-    wait_until(lambda: follower.has_news(0.1), what="news of the record")
-    assert follower.has_news(0)
+    wait_until(lambda: follower.has_prefetched(0.1), what="news of the record")
+    assert follower.has_prefetched(0)
     assert follower.take({topic: dict(enumerate(log.end_offsets(topic)))}).values == [b"v"]
-    assert not follower.has_news(0)
+    assert not follower.has_prefetched(0)
     follower.close()
 
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 __all__ = ["BinanceArchive", "daily_trades", "monthly_bars", "spot_bars"]
 
 _LOG = structlog.get_logger(__name__)
-_TRADES_MIN_NS = 3_600 * SECOND_NS
+_TRADES_MIN_NS = HOUR_NS
 """A daily file is downloaded only if this much of the day is requested. For less, the API is cheaper."""
 _FILE_BARS_MIN = 3_000
 """The fewest bars for which a file is used: a file costs two requests, and an API page holds 1,000 bars."""

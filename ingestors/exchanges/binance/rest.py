@@ -31,7 +31,7 @@ from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistic
 from ingestors.fetch.engine.trades_reader import TradesWanted
 from ingestors.fetch.engine.values import BarsWanted
 from relay.errors import PeerError
-from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.periods import DAY_NS, MILLISECOND_NS
 from relay.model.times import from_unit, magnitude_unit
 
 __all__ = ["INTERVALS", "BinanceAdapter", "Endpoints", "bars_page", "read_binance_row"]
@@ -59,7 +59,7 @@ _MARKETS_ON_LOOP_MAX = 200
 _UNIT_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 _STATUSES = {"TRADING": ListingStatus.ACTIVE, "PRE_TRADING": ListingStatus.PRE}
 """Listing statuses by Binance's names. END_OF_DAY, HALT, BREAK and CANCEL_ONLY match no orders and map to HALTED."""
-_DELISTED_AFTER_NS = 7 * 86_400 * SECOND_NS
+_DELISTED_AFTER_NS = 7 * DAY_NS
 
 
 class Endpoints(NamedTuple):

@@ -20,7 +20,7 @@ from ingestors.feeds.engine.values import (
     Subscribed,
     Trades,
 )
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["LIMITS", "BinanceProtocol", "BinanceStream"]
@@ -37,7 +37,7 @@ LIMITS = LiveLimits(
     connects_window_ns=300 * SECOND_NS,
     # The exchange pings every twenty seconds.
     silence_ns=50 * SECOND_NS,
-    lifetime_ns=24 * 3_600 * SECOND_NS,
+    lifetime_ns=24 * HOUR_NS,
 )
 _STREAMS_PER_MESSAGE = 100
 

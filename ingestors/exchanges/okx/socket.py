@@ -25,7 +25,7 @@ from ingestors.feeds.engine.values import (
     Subscribed,
     Trades,
 )
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["OkxBooks", "OkxMessage", "OkxProtocol", "OkxQuotes", "OkxTrades"]
@@ -106,7 +106,7 @@ class OkxProtocol(ChannelProtocol):
 
     def on_timer(self, now_ns: int) -> list[bytes]:
         self._now_ns = now_ns
-        while self._request_times_ns and 0 < self._request_times_ns[0] < now_ns - 3_600 * SECOND_NS:
+        while self._request_times_ns and 0 < self._request_times_ns[0] < now_ns - HOUR_NS:
             self._request_times_ns.popleft()
         return super().on_timer(now_ns)
 

@@ -39,7 +39,7 @@ from relay.protocol.topics import (
     heartbeat_topic,
     is_refused_subscription,
     probe_topic,
-    wanted_topic,
+    without_broadcast_prefix,
 )
 from relay.protocol.v1 import common_pb2, market_pb2, request_pb2
 from relay.protocol.validation import check_request
@@ -283,7 +283,7 @@ class GatewayEngine:
                 self._count(f"rejected.{RejectReason.REFUSED_SUBSCRIPTION}")
             return None, topic, []
         self._count("subscriptions.added" if head == b"\x01" else "subscriptions.removed")
-        is_market = not wanted_topic(topic).startswith(_NEVER_FORWARDED)
+        is_market = not without_broadcast_prefix(topic).startswith(_NEVER_FORWARDED)
         if head == b"\x01":
             return True, topic, self._upstream.subscribed(topic) if is_market else []
         return False, topic, self._upstream.unsubscribed(topic) if is_market else []

@@ -10,7 +10,7 @@ from relay.access.table import Caller
 from relay.errors import AccessError
 from relay.gateway.engine.commands import Command, Publish, UpstreamSubscription
 from relay.protocol.envelope import encode
-from relay.protocol.topics import holder_topic, is_refused_subscription, parse_demand, wanted_topic
+from relay.protocol.topics import holder_topic, is_refused_subscription, parse_demand, without_broadcast_prefix
 from relay.protocol.v1 import request_pb2
 
 __all__ = ["Holders", "Subscriber"]
@@ -29,7 +29,7 @@ class Holders:
 
     def count(self, mark: str, subscription: bytes, step: int) -> None:
         """Count a subscription (+1) or its end (-1) for the user with the tag ``mark``. An empty tag is ignored."""
-        demand = parse_demand(wanted_topic(subscription))
+        demand = parse_demand(without_broadcast_prefix(subscription))
         if demand is None or not mark:
             return
         topic = holder_topic(mark, demand.feed)

@@ -15,7 +15,7 @@ from relay.protocol.topics import (
     SBE_DEMAND_PREFIX,
     has_sbe_form,
     is_broadcast_topic,
-    wanted_topic,
+    without_broadcast_prefix,
 )
 
 __all__ = ["UpstreamTopics"]
@@ -46,7 +46,7 @@ class UpstreamTopics:
 
     def subscribed(self, topic: bytes) -> list[Command]:
         """Record a client's subscription; return the commands that start forwarding or broadcasting the topic."""
-        wanted = wanted_topic(topic)
+        wanted = without_broadcast_prefix(topic)
         commands: list[Command] = []
         if not self.is_socket_asked:
             self._counts[topic] = self._counts.get(topic, 0) + 1
@@ -64,7 +64,7 @@ class UpstreamTopics:
 
     def unsubscribed(self, topic: bytes) -> list[Command]:
         """Record that a client has unsubscribed or disconnected; return commands to recheck or drop the topic."""
-        wanted = wanted_topic(topic)
+        wanted = without_broadcast_prefix(topic)
         if wanted not in self._forwarded:
             return []
         if self.is_socket_asked:

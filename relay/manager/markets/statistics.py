@@ -19,7 +19,7 @@ from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.markets.statistics_reader import StatisticsFound
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import statistics_topic
 from relay.protocol.v1 import market_pb2, request_pb2
@@ -42,7 +42,7 @@ class StatisticsRules:
         wait_ns: a query waits so long for a fetch, then it is told to ask again.
     """
 
-    every_ns: int = 3_600 * SECOND_NS
+    every_ns: int = HOUR_NS
     fresh_ns: int = 60 * SECOND_NS
     wait_ns: int = 10 * SECOND_NS
 

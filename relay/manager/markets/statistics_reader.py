@@ -12,21 +12,21 @@ from relay.errors import RelayError
 from relay.eventlog import TICKER_STATS_TOPIC, EventLog, LogRecord
 from relay.manager.engine.commands import Command
 from relay.manager.workers import WorkerPool
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS
 from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.v1 import market_pb2
 
 __all__ = ["StatisticsFound", "StatisticsReader"]
 
 _LOG = structlog.get_logger(__name__)
-_WINDOWS_NS = (2 * 3_600 * SECOND_NS, 26 * 3_600 * SECOND_NS, None)
+_WINDOWS_NS = (2 * HOUR_NS, 26 * HOUR_NS, None)
 """The successively longer times that the first read looks back; None is the whole log.
 
 Later reads continue from its end.
 """
 _STEP_RECORDS = 50
 _GROUPS_MAX = 4
-_JUMP_NS = 3_600 * SECOND_NS
+_JUMP_NS = HOUR_NS
 """A later record that is this much older is taken to follow a correction of the ingestor's clock."""
 
 

@@ -20,7 +20,7 @@ from relay.manager.recordings.engine.required_ranges import RecordedSeries, Requ
 from relay.manager.recordings.engine.sink_watch import SinkWatch
 from relay.manager.recordings.engine.stall_alarms import StallAlarms
 from relay.manager.workers import SerialQueue
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.protocol.v1.market_pb2 import Market
@@ -36,7 +36,7 @@ _READ_EVERY_NS = 60 * SECOND_NS
 _READ_SOON_NS = 2 * SECOND_NS
 _CHECK_EVERY_NS = 5 * SECOND_NS
 _COMPARE_EVERY_NS = 20 * SECOND_NS
-_LISTINGS_EVERY_NS = 3_600 * SECOND_NS
+_LISTINGS_EVERY_NS = HOUR_NS
 _LOGGED_AS = {
     "stalled_recording": "recording_stalled",
     "recovered_recording": "recording_recovered",

@@ -27,7 +27,7 @@ from relay.manager.engine.exchange_schedule import is_due
 from relay.manager.engine.model import Route, StoredTrigger, TriggerState
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.requests import ADD_EXCHANGE
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.model.tickers import parse_ticker
 from relay.patterns.compile import PatternError, check_registration
 from relay.patterns.text import pattern_text
@@ -61,9 +61,9 @@ class TriggerRules:
     """
 
     triggers_max: int = TRIGGERS_MAX
-    republish_ns: int = 3_600 * SECOND_NS
+    republish_ns: int = HOUR_NS
     grace_ns: int = 600 * SECOND_NS
-    keep_ns: int = 7 * 86_400 * SECOND_NS
+    keep_ns: int = 7 * DAY_NS
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrowed
 from relay.model.books.validity import CROSSED, CROSSED_NS, MISDATED, STEP_NS, TimestampCheck, is_crossed
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.scaled import INT64_MAX
 from relay.protocol.v1.book_pb2 import BookUpdate
 
@@ -22,7 +22,7 @@ __all__ = ["CHECKPOINT_NS", "QUIET_NS", "BookJournal", "RunState"]
 CHECKPOINT_NS = 300 * 10**9
 QUIET_NS = 5 * 10**9
 """A quiet live book gets an empty row this often, which proves that it has not changed."""
-_SILENCE_MAX_NS = 86_400 * 10**9
+_SILENCE_MAX_NS = DAY_NS
 _CHECKPOINT_RATIO = 10
 """Deltas may grow to this many times the bytes of the book, which bounds both the overhead and the work of a read."""
 _CHECKPOINT_BYTES_MIN = 1_000

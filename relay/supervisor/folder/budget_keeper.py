@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from relay.disk.budget import Budget, Usage, share_out
+from relay.disk.budget import Budget, Usage, allocate_budget
 from relay.disk.lake_size import LakeSize
 from relay.disk.room import floor_bytes
 from relay.disk.usage import (
@@ -87,7 +87,7 @@ class BudgetKeeper:
         log_bytes = sum(sizes.get(name, 0) for name in LOG_FOLDERS.values())
         raw_bytes = occupied_bytes(self._folder / RAW_FOLDER)
         other_bytes = max(sum(sizes.values()) - tables_bytes - log_bytes - raw_bytes, 0)
-        return share_out(
+        return allocate_budget(
             Usage(tables_bytes, log_bytes, raw_bytes, other_bytes),
             wanted_bytes=settings.disk_budget_bytes(),
             free_bytes=disk.free,

@@ -24,6 +24,7 @@ from pyiceberg.partitioning import PartitionSpec
 from pyiceberg.table import Table
 from pyiceberg.transforms import DayTransform, MonthTransform
 
+from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.tables.iceberg.avro_files import avro_header
 from relay.tables.iceberg.checked_scans import whole_avro
@@ -114,7 +115,7 @@ class WindowScheme(NamedTuple):
         units = (window + 1) * self.width
         if isinstance(self.transform, MonthTransform):
             units = int(np.datetime64(units, "M").astype("datetime64[D]").astype(np.int64))
-        return units * 86_400 * 10**9
+        return units * DAY_NS
 
 
 def live_count(manifest: ManifestFile) -> int:

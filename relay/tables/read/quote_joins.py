@@ -20,6 +20,7 @@ from relay.model.books.samples import best_levels
 from relay.model.books.stored import HEAD_COLUMNS, ReadPage
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.storage import STORED_NUMBER
+from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, OFFSET_MAX_NS, UNKNOWN, ExchangeClock
 from relay.tables.read.rows_before import Times
@@ -42,7 +43,7 @@ ReadQuotes = Callable[[Range, Times, Sequence[str]], tuple[pa.Table, int]]
 _EachPage = Callable[[Range, Sequence[str]], Iterable[pa.Table]]
 """Yields the pages of a range that have rows, with the named columns."""
 
-QUOTE_REACH_NS = 86_400 * 10**9
+QUOTE_REACH_NS = DAY_NS
 """The maximum age of a quote that is joined."""
 _FIRST_LOOK_BACK_NS = 10**9
 _SEEK_DISTANCE_NS = 300 * 10**9

@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.evidence import SpanSource
-from relay.model.periods import DAY_SECONDS, SECOND_NS
+from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS
 from relay.tables.rows.coverage import MERGED_JOB, has_open_provisional
 from relay.tables.rows.range_columns import flat_ranges, joined_ranges, lies_in
 from relay.tables.schema import COVERAGE_COLUMNS, SPANS_COLUMNS, fitted
@@ -20,7 +20,7 @@ from relay.tables.schema import COVERAGE_COLUMNS, SPANS_COLUMNS, fitted
 __all__ = ["merged_coverage", "merged_spans"]
 
 _SERIES = ("ticker", "period_seconds")
-_LONG_SILENCE_NS = 6 * 3_600 * SECOND_NS
+_LONG_SILENCE_NS = 6 * HOUR_NS
 
 
 def merged_coverage(rows: pa.Table, running: pa.Array) -> pa.Table:

@@ -6,9 +6,11 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from relay.model.periods import DAY_NS
+
 __all__ = ["DELAY_MAX_NS", "RECEIPT_COLUMNS", "has_receipt"]
 
-DELAY_MAX_NS = 86_400 * 10**9
+DELAY_MAX_NS = DAY_NS
 """A row whose exchange time and time of receipt are further apart did not arrive live, whatever its file says."""
 RECEIPT_COLUMNS = ("time_ns", "received_ns", "fetched_from", "backfill")
 """The columns that :func:`has_receipt` reads. Only trades have ``backfill``."""

@@ -13,6 +13,7 @@ from pathlib import Path
 from pyiceberg.manifest import DataFile
 
 from relay.errors import SettingsError
+from relay.model.periods import DAY_NS, HOUR_NS
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
 from relay.tables.commits.windows import windows_of
 from relay.tables.iceberg.checked_scans import checked_manifests
@@ -112,7 +113,7 @@ class TableMaintenance:
         if name not in COMPACTED_TABLES:
             return Compacted()
         # A day or an hour that has closed since also creates work, so both are part of the cache key.
-        seen = f"{self._head(name)} {closed_before_ns // (86_400 * 10**9)} {now_ns // (3_600 * 10**9)}"
+        seen = f"{self._head(name)} {closed_before_ns // (DAY_NS)} {now_ns // (HOUR_NS)}"
         if self._seen.get(name) == seen:
             return Compacted()
         done = compact(
@@ -162,7 +163,7 @@ class TableMaintenance:
         """Merge rows of coverage, or once a day of spans; return by how many rows the table has shrunk."""
         if name == COVERAGE_TABLE:
             return merge_coverage(self._catalog, now_ns=now_ns, stopping=stopping)
-        day = now_ns // (86_400 * 10**9)
+        day = now_ns // (DAY_NS)
         if name != SPANS_TABLE or self._spans_merged_on == day:
             return 0
         saved = merge_spans(self._catalog, now_ns=now_ns, settled=self._settled)

@@ -20,7 +20,7 @@ from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
 from relay.model.kinds.registry import KINDS
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS
 from relay.tables.catalog import DamagedTableError, open_table, storage_errors
 from relay.tables.commits.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import file_rows
@@ -45,9 +45,9 @@ __all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
-_JOB_IDLE_MAX_NS = 6 * 3_600 * SECOND_NS
+_JOB_IDLE_MAX_NS = 6 * HOUR_NS
 """A job that has stored nothing for this long counts as ended. If it has not, it only fetches its range again."""
-_OPEN_SPANS_NS = 2 * 86_400 * SECOND_NS
+_OPEN_SPANS_NS = 2 * DAY_NS
 _SPANS_STEP = "spans"
 _MANIFESTS_STEP = "manifests"
 _SAVED_ROWS_MIN = 100

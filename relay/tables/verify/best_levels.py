@@ -22,7 +22,7 @@ from relay.tables.read.rows_before import Times
 from relay.tables.rows.trade_sums import run_starts
 from relay.tables.verify.votes import floats
 
-__all__ = ["UPDATES_MIN", "BestLevels", "first_of_steps"]
+__all__ = ["UPDATES_MIN", "BestLevelsCheck", "first_of_steps"]
 
 _STEP_NS = 200_000_000
 _SKEW_NS = 50_000_000
@@ -32,7 +32,7 @@ UPDATES_MIN = 3
 """A difference counts only if it lasts for ``_LASTING_NS`` and for this many updates."""
 
 
-class BestLevels:
+class BestLevelsCheck:
     """Collects the comparisons of one market.
 
     Args:

@@ -29,7 +29,7 @@ from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
 from relay.tables.rows.digests import Digest, has_digest
 from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.schema import SERIES_TABLES
-from relay.tables.verify.best_levels import UPDATES_MIN, BestLevels
+from relay.tables.verify.best_levels import UPDATES_MIN, BestLevelsCheck
 from relay.tables.verify.book_tops import SEQUENCED_COLUMNS, quotes_at_sequences, tops_of
 from relay.tables.verify.candles import check_against_candles, read_candles
 from relay.tables.verify.contracts import LIVE_COLUMNS, LOOK_BACK_NS, LiveValues
@@ -202,7 +202,7 @@ class _DayCheck:
         """Replay the book once, and compare it both with the quotes and with its own snapshots."""
         wholes = WholeBooks(self._span)
         stretches = wholes.watching(stretches_of(self._reads.reader(BOOK), self._span))
-        levels = BestLevels(self._came_late)
+        levels = BestLevelsCheck(self._came_late)
         if not quotes_skip_reason:
             for tops in tops_of(stretches, self._span):
                 self._compare_tops(tops, levels)
@@ -223,7 +223,7 @@ class _DayCheck:
         later = self._reads.pages(QUOTE, Range(received_ns, received_ns + LATE_NS_MAX), names)
         return arrives_later(best, sequence, later)
 
-    def _compare_tops(self, tops: pa.Table, levels: BestLevels) -> None:
+    def _compare_tops(self, tops: pa.Table, levels: BestLevelsCheck) -> None:
         """Compare best levels with quotes by sequence number if the channels share one, and otherwise by time."""
         is_left = tops["is_complete"].to_numpy()
         times = tops["time_ns"].to_numpy()

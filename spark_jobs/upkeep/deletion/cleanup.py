@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.protocol.v1.recording_pb2 import Recording
 from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.upkeep.deletion.refetches import would_be_refetched
@@ -16,7 +16,7 @@ __all__ = ["clean_up_deletions"]
 _LOG = structlog.get_logger(__name__)
 _ABANDONED_NS = 600 * SECOND_NS
 """The age at which an unfinished deletion is resumed. A younger one is probably still running, and would conflict."""
-_KEPT_NS = 2 * 86_400 * SECOND_NS
+_KEPT_NS = 2 * DAY_NS
 """How long a deletion's record is kept at least, to block rows that are still in transit.
 
 Such rows may be in a spill, in the log, or in the refetches of a job, which take a day.

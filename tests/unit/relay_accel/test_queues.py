@@ -118,7 +118,7 @@ def test_timeouts_raise_as_in_the_standard_library(ring):
 
 
 def test_ready_keeps_waiting_on_a_quiet_ring(ring, monkeypatch):
-    monkeypatch.setattr(accel.aio, "_LOOK_AGAIN_S", 0.001)
+    monkeypatch.setattr(accel.aio, "_SLEEP_S_MAX", 0.001)
     assert asyncio.run(accel.ready(ring.consumer(), timeout=0.05)) is False
 
 

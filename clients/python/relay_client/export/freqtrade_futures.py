@@ -6,7 +6,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.kinds.registry import FUNDING, MARK
-from relay.model.periods import HOUR_SECONDS, align_down_ns
+from relay.model.periods import DAY_NS, HOUR_SECONDS, align_down_ns
 from relay.model.ranges import Range
 from relay.protocol.topics import MarketTopic
 from relay.tables.rows.decimal_columns import as_floats
@@ -15,7 +15,7 @@ from relay_client.client import Client
 __all__ = ["FUTURES_KINDS", "funding_and_mark_ranges", "futures_rows"]
 
 FUTURES_KINDS = (FUNDING.name, MARK.name)
-_PART_NS = 90 * 86_400 * 10**9
+_PART_NS = 90 * DAY_NS
 """The length of the range that is read at once, since hourly candles are built from stored one-minute candles."""
 _PRICES = ("open", "high", "low", "close")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.protocol.alarms import Alarm
 from relay_client.notify.notices import Notice
 
@@ -12,7 +12,7 @@ _DOWN_AFTER_NS = 60 * SECOND_NS
 """How long the relay must be unavailable before it is reported as down. A process restart takes less."""
 _RELAY_RECOVERY_NS = 20 * SECOND_NS
 _DISK_RECOVERY_NS = 180 * SECOND_NS
-_REMINDER_NS = 86_400 * SECOND_NS
+_REMINDER_NS = DAY_NS
 
 
 class Conditions:
@@ -33,15 +33,15 @@ class Conditions:
         """Return a notice if the relay has gone down or recovered. ``trouble`` is the failure, or empty if it works."""
         if not trouble:
             self._failing_since_ns = None
-            if (back_ns := self._relay.rest(now_ns)) is None:
+            if (back_ns := self._relay.on_healthy(now_ns)) is None:
                 return None
             seconds = (back_ns - self._down_ns) // SECOND_NS
             body = f"{self._address} answers again after {seconds:,} s. `relay record list` shows what was missed."
             return Notice.of_text("The relay is back", body)
-        self._relay.disturb()
+        self._relay.on_unhealthy()
         if self._failing_since_ns is None:
             self._failing_since_ns = now_ns
-        if now_ns - self._failing_since_ns < _DOWN_AFTER_NS or not self._relay.sound(now_ns):
+        if now_ns - self._failing_since_ns < _DOWN_AFTER_NS or not self._relay.raise_alarm(now_ns):
             return None
         self._down_ns = self._failing_since_ns
         seconds = (now_ns - self._failing_since_ns) // SECOND_NS
@@ -51,11 +51,11 @@ class Conditions:
     def on_disk(self, warning: str, now_ns: int, *, is_full: bool = False) -> Notice | None:
         """Return a notice if the disk's warning is new, has cleared or is a day old, or the disk has just filled up."""
         if not warning:
-            if self._disk.rest(now_ns) is None:
+            if self._disk.on_healthy(now_ns) is None:
                 return None
             self._was_full = False
             return Notice.of_text("The relay's disk has room again", "`relay status` shows how long it will last.")
-        should_report = self._disk.sound(now_ns) or (is_full and not self._was_full)
+        should_report = self._disk.raise_alarm(now_ns) or (is_full and not self._was_full)
         if not should_report and now_ns - self._disk_ns < _REMINDER_NS:
             return None
         self._disk_ns = now_ns

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from relay.errors import AccessError, PeerError, SettingsError
 from relay.model.kinds.registry import KINDS
-from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns, format_period
+from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns, format_period
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS, STARTING_NS, checked_recording
@@ -35,7 +35,7 @@ __all__ = ["Names", "Periods", "add", "completeness", "find", "preview", "remove
 Names = str | Iterable[str]
 Periods = str | int | Iterable[str | int]
 _MARKETS_MAX = 10_000
-_RECENT_NS = 86_400 * SECOND_NS
+_RECENT_NS = DAY_NS
 _STARTING_NS = STARTING_NS + 1_000
 """The time allowed for a recording to start, plus a microsecond because ``added_at`` is rounded down to one."""
 _STORAGE_LAG_NS = 30 * SECOND_NS

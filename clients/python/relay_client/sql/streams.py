@@ -25,7 +25,7 @@ from relay_client.live.tick_player import stored_topic
 from relay_client.sql.bounds import Bounds
 from relay_client.stored.inventory import read_series
 from relay_client.stored.lasting_proofs import Proof
-from relay_client.stored.lives import batches_in_life, may_have_ended, read_unsettled
+from relay_client.stored.lives import batches_in_life, may_have_ended, read_omitted_funding_ranges
 from relay_client.stored.quotes.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
 from relay_client.stored.record_pages import PAGE_ROWS, DistinctPages, RecordPages
 from relay_client.stored.stored_batches import read_batches
@@ -77,7 +77,7 @@ def omitted_funding_ranges(scope: Scope, bounds: Sequence[Bounds]) -> list[tuple
     for ticker in sorted(_possibly_ended(scope, stored_series(scope, FUNDING.name, bounds))):
         needs = (Range(need.start_ns, need.end_ns) for need in bounds if need.allows(ticker, 0))
         for span in intersect(scope.span, needs):
-            ended = run(read_unsettled(scope.context, ticker, span))
+            ended = run(read_omitted_funding_ranges(scope.context, ticker, span))
             found += [(ticker, one) for one in intersect(span, ended)]
     return found
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from relay.errors import RelayError
 from relay.model.kinds.registry import FUNDING
 from relay.model.lives import OUTSIDE_LIFE, Absence, absences_of
-from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns, bar_count
+from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns, bar_count
 from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.codes import ErrorCode
@@ -43,7 +43,7 @@ __all__ = [
     "batches_in_life",
     "completeness_in_life",
     "may_have_ended",
-    "read_unsettled",
+    "read_omitted_funding_ranges",
     "records_in_life",
     "report_in_life",
     "series_in_life",
@@ -55,9 +55,9 @@ R = TypeVar("R", bound=StoredRecords[Any])
 _CACHE_S = 60
 _SINGLE_READS_MAX = 8
 """The most tickers whose listings are read one by one. For more, one read of all listings preselects them."""
-_NEARBY_NS = 86_400 * SECOND_NS
+_NEARBY_NS = DAY_NS
 """How far around a range candles are searched for trades, because a short range holds no whole candle."""
-_FLAT_NS_MIN = 86_400 * SECOND_NS
+_FLAT_NS_MIN = DAY_NS
 _REPEATS_MIN = 10
 """So many flat candles or equal rates suggest an end, if no exchange lists the market as active."""
 
@@ -149,7 +149,7 @@ def batches_in_life(
     return found if after_end or not ended else found.mapped(keep, found.schema)
 
 
-def read_unsettled(context: ClientContext, ticker: str, span: Range) -> Flow[list[Range]]:
+def read_omitted_funding_ranges(context: ClientContext, ticker: str, span: Range) -> Flow[list[Range]]:
     """Return the ranges whose funding rows are omitted, because the market had ended and had no more trades."""
     life = yield from _read_lifetime(context, ticker, is_fresh=False)
     ended = life.ended(span)
@@ -168,7 +168,7 @@ def report_in_life(context: ClientContext, report: Completeness) -> Flow[Complet
     """Return a report of funding in which no time after a stated end is missing."""
     if not report.missing_ranges:
         return report
-    ended = yield from read_unsettled(context, report.ticker, report.span)
+    ended = yield from read_omitted_funding_ranges(context, report.ticker, report.span)
     if not ended:
         return report
     return _clear_missing_after_end((yield from _read_funding(context, report.ticker, report.span)), ended).completeness

@@ -14,7 +14,7 @@ from relay_client.connection.context import ClientContext
 from relay_client.market_flows import check_readable, has_simulated_rows
 from relay_client.stored.books.flows import open_book_rows, open_quotes, read_incomplete
 from relay_client.stored.lasting_proofs import Proof
-from relay_client.stored.lives import read_unsettled, settlements_outside
+from relay_client.stored.lives import read_omitted_funding_ranges, settlements_outside
 from relay_client.stored.outcome import RequestStatus
 from relay_client.stored.record_pages import DistinctPages
 from relay_client.stored.units import read_unit
@@ -51,7 +51,9 @@ def spool_records(
     clock = exchange_clock(context, reply, ticker)
     imported: list[bool] = []
     counts: list[int] = []
-    unsettled = (yield from read_unsettled(context, ticker, span)) if kind is FUNDING and not after_end else []
+    unsettled = (
+        (yield from read_omitted_funding_ranges(context, ticker, span)) if kind is FUNDING and not after_end else []
+    )
 
     def pages() -> Iterator[pa.Table]:
         for page in DistinctPages(context, reply, kind).each(ticker, span, rows=_PAGE_ROWS):

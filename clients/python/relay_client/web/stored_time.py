@@ -9,7 +9,7 @@ from datetime import date, timedelta
 from itertools import accumulate, groupby, pairwise
 from typing import Literal
 
-from relay.model.periods import HOUR_NS, MICROSECOND_NS, MILLISECOND_NS, SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, MICROSECOND_NS, MILLISECOND_NS
 from relay.model.ranges import Range, intersect
 from relay.model.times import format_ns
 from relay.tables.port import StoredSeries
@@ -67,7 +67,7 @@ class _RangeSet:
 
 def day_ns(day: date) -> int:
     """Return the start of a UTC day."""
-    return (day - date(1970, 1, 1)).days * 86_400 * SECOND_NS
+    return (day - date(1970, 1, 1)).days * DAY_NS
 
 
 def enclosing_period(found: Sequence[StoredSeries], today: date) -> str:

@@ -15,7 +15,7 @@ from ingestors.feeds.engine.connections.lasting_delay import LastingDelay
 from ingestors.feeds.engine.connections.traffic import Traffic
 from ingestors.feeds.engine.freshness import ConnectionFreshness, Transits
 from ingestors.feeds.engine.values import BookChange, Messages
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.deadlines import STALE_NS
 
@@ -28,7 +28,7 @@ _DELAY_EXPIRY_NS = 2 * SECOND_NS
 """A connection without a trade for this long has no backlog on the way."""
 _LAG_KEPT_NS = 30 * SECOND_NS
 """How long a connection is presumed to lag after a late event."""
-_REPLAY_NS = 6 * 3_600 * SECOND_NS
+_REPLAY_NS = 6 * HOUR_NS
 """Trades that are older on arrival come from a replayed recording, not from a backlog."""
 
 

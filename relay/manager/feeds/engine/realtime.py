@@ -13,7 +13,7 @@ from relay.manager.engine.slots import offer_of
 from relay.manager.feeds.engine.feed_watchdog import FeedWatchdog
 from relay.model.id_series import series_base
 from relay.model.kinds.registry import TICK
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.reasons import LATE, says_waiting
@@ -45,7 +45,7 @@ class RealtimeRules:
     stop_ns: int = 60 * SECOND_NS
     backoff_ns: int = SECOND_NS
     backoff_max_ns: int = 60 * SECOND_NS
-    keep_ns: int = 7 * 86_400 * SECOND_NS
+    keep_ns: int = 7 * DAY_NS
     jobs_max: int = 10_000
 
 

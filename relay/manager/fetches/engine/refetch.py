@@ -8,7 +8,7 @@ from itertools import islice
 
 from relay.manager.engine.evidence import JobEvidence
 from relay.manager.engine.model import Job, JobKind
-from relay.model.periods import SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, subtract, union
 from relay.protocol.codes import ErrorCode
 from relay.tables.port import CoverageRow, PrematureRange
@@ -17,8 +17,8 @@ __all__ = ["ROUNDS_MAX", "next_refetch", "provisional_of", "repair_jobs"]
 
 ROUNDS_MAX = 30
 """The most refetches of a range, which take about a day. The range then stays uncovered until a client asks for it."""
-_BACKOFF_MAX_NS = 3_600 * SECOND_NS
-_LATE_NS = 2 * 86_400 * SECOND_NS
+_BACKOFF_MAX_NS = HOUR_NS
+_LATE_NS = 2 * DAY_NS
 """No exchange publishes a bar later than this after its end."""
 _CLOCK_SLACK_NS = SECOND_NS
 _REPAIR_INTERVAL_NS = 2 * SECOND_NS

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from relay.manager.engine.evidence import JobEvidence, missing_of
 from relay.manager.engine.model import Job, JobKind
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, intersect, subtract
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
@@ -14,7 +14,7 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["UnknownRanges"]
 
 _FIRST_WAIT_NS = 30 * SECOND_NS
-_WAIT_MAX_NS = 3_600 * SECOND_NS
+_WAIT_MAX_NS = HOUR_NS
 _SERIES_MAX = 10_000
 _RANGES_MAX = 100
 _CODES = frozenset({ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING, ErrorCode.BAD_ANSWER})

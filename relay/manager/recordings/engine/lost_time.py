@@ -16,14 +16,14 @@ from relay.manager.recordings.engine.loss_pacing import LossNotice, LossPacer, S
 from relay.manager.recordings.engine.recording_events import RecordingNotice, by_user, joint_events
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import RecordedSeries
-from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import format_ns
 from relay.protocol.v1.user_event_pb2 import UserEvent
 
 __all__ = ["LostTime"]
 
-_HORIZON_NS = 7 * 1_440 * MINUTE_NS
+_HORIZON_NS = 7 * DAY_NS
 """How far back losses are reported. It can take days to learn that an archive cannot fill a hole."""
 _UNSETTLED_NS = 30 * MINUTE_NS
 

@@ -23,7 +23,7 @@ from relay.manager.recordings.engine.required_ranges import (
     start_of,
 )
 from relay.model.kinds.registry import TICK
-from relay.model.periods import DAY_SECONDS, SECOND_NS, align_down_ns, align_up_ns
+from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
@@ -40,7 +40,7 @@ _JOB_ROWS_MAX = 5_000
 
 That is a few pages, so a client's request soon gets the slot.
 """
-_RECENT_NS = 3_600 * SECOND_NS
+_RECENT_NS = HOUR_NS
 """How far back each comparison reads.
 
 Whole required ranges are reread at this interval, to notice imports and deletions.

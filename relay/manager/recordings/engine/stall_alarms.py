@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from relay.manager.recordings.engine.recording_events import RecordingNotice, by_user, joint_events
 from relay.manager.recordings.engine.recording_health import STALL_NS, HealthProblem, ProblemCause, ProblemScope
 from relay.manager.recordings.engine.recordings import RecordingEntry
-from relay.model.periods import SECOND_NS
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.times import format_ns
 from relay.protocol.alarms import Alarm
 from relay.protocol.reasons import general_reason
@@ -21,7 +21,7 @@ _RECOVERY_NS = 180 * SECOND_NS
 """How long a recording must work before it counts as recovered. A restarted manager finds a stall again sooner."""
 _TOGETHER_NS = 60 * SECOND_NS
 """Recordings that stall or recover within this time share one notice."""
-_SPREAD_NS = 3_600 * SECOND_NS
+_SPREAD_NS = HOUR_NS
 """A fault shows in quiet feeds one by one.
 
 Further feeds are reported at most this often, unless they double the count.
@@ -64,7 +64,7 @@ class _KnownProblems:
         self._reported_ns = now_ns
         for subject, problem in problems.items():
             reported = self._notified.setdefault(subject, _ReportedProblem())
-            reported.alarm.sound(now_ns)
+            reported.alarm.raise_alarm(now_ns)
             reported.causes.add(problem.cause)
 
     def keep_only(self, present: _Problems) -> None:
@@ -78,8 +78,8 @@ class _KnownProblems:
         """
         for subject, reported in self._notified.items():
             if subject in present:
-                reported.alarm.disturb()
-            elif reported.alarm.rest(now_ns, may_clear=has_stall) is not None:
+                reported.alarm.on_unhealthy()
+            elif reported.alarm.on_healthy(now_ns, may_clear=has_stall) is not None:
                 reported.causes.clear()
 
     def _is_unreported(self, subject: _Subject, problem: HealthProblem, now_ns: int) -> bool:
@@ -137,7 +137,7 @@ class _UserAlarms:
             return None
         new = [one for subject, one in stalls.items() if subject in unreported]
         first = _most_common(new) if new else next(iter(stalls.values()))
-        if self._alarms[entry.key].sound(now_ns):
+        if self._alarms[entry.key].raise_alarm(now_ns):
             since_ns = entry.recording.stalled_since = first.since_ns
         elif new:
             since_ns = max(first.since_ns, first.changed_ns)
@@ -161,8 +161,8 @@ class _UserAlarms:
             alarm = self._alarms[entry.key]
             own = problems[entry.key].values()
             if any(one.is_failure(now_ns) or now_ns - one.since_ns >= STALL_NS for one in own):
-                alarm.disturb()
-            elif (until_ns := alarm.rest(now_ns, may_clear=not own, early_ns=early_ns)) is not None:
+                alarm.on_unhealthy()
+            elif (until_ns := alarm.on_healthy(now_ns, may_clear=not own, early_ns=early_ns)) is not None:
                 found.append(_recovery(entry, until_ns))
                 entry.recording.stalled_since = 0
         return found

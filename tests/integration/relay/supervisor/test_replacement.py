@@ -282,7 +282,7 @@ def test_the_writer_of_the_class_archive_leaves_no_zombie(supervisor, tmp_path):
     supervisor._archiving.start(0)
     pid = supervisor._archiving._process.pid
     with ThreadPoolExecutor() as pool:
-        pool.submit(supervisor.stay)
+        pool.submit(supervisor.run_until_stopped)
         try:
             wait_until(lambda: not psutil.pid_exists(pid), what="the writer to be reaped")
         finally:

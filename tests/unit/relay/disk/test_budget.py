@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from relay.disk.budget import Segment, Usage, segments_to_delete, share_out
+from relay.disk.budget import Segment, Usage, allocate_budget, segments_to_delete
 from relay.disk.room import floor_bytes
 from relay.disk.usage import DiskState, disk_state, folder_growth, note_free_space, read_budget
 from relay.supervisor.folder.budget_keeper import BudgetKeeper
@@ -22,7 +22,7 @@ MINUTE_NS = 60 * 10**9
 
 
 def shared(tables, log, raw, *, wanted=100, free=1_000, holds_raw=False, holds_log=False):
-    return share_out(
+    return allocate_budget(
         Usage(tables * GB, log * GB, raw * GB, 0),
         wanted_bytes=wanted and wanted * GB,
         free_bytes=free * GB,

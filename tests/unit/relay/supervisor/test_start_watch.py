@@ -1,15 +1,15 @@
 import pytest
 
-from relay.supervisor.start_watch import Effort, StartWatch
+from relay.supervisor.start_watch import ProcessActivity, StartWatch
 
 
 @pytest.mark.parametrize(
     ("effort_at", "given_up_s"),
     [
-        pytest.param(lambda s: Effort(min(s, 20) + s / 200), 181, id="waits for something"),
-        pytest.param(lambda s: Effort(min(s, 400) / 20), 480, id="works slowly, then hangs"),
-        pytest.param(lambda s: Effort(s, failures=s // 5), 181, id="keeps failing"),
-        pytest.param(Effort, 1_801, id="spins"),
+        pytest.param(lambda s: ProcessActivity(min(s, 20) + s / 200), 181, id="waits for something"),
+        pytest.param(lambda s: ProcessActivity(min(s, 400) / 20), 480, id="works slowly, then hangs"),
+        pytest.param(lambda s: ProcessActivity(s, failures=s // 5), 181, id="keeps failing"),
+        pytest.param(ProcessActivity, 1_801, id="spins"),
     ],
 )
 def test_a_part_is_waited_for_while_it_works_without_failing(effort_at, given_up_s):

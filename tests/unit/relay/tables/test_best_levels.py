@@ -6,7 +6,7 @@ import pytest
 
 from relay.model.kinds.storage import STORED_NUMBER
 from relay.model.ranges import Range
-from relay.tables.verify.best_levels import BestLevels, first_of_steps
+from relay.tables.verify.best_levels import BestLevelsCheck, first_of_steps
 from relay.tables.verify.book_tops import quotes_at_sequences
 from relay.tables.verify.late_quotes import arrives_later
 
@@ -24,7 +24,7 @@ def compared(book, quote, *, every_ms=100, came_late=lambda *_: False):
         return pa.table({name: pa.array(values, STORED_NUMBER) for name, values in columns.items()})
 
     times = first_of_steps(np.arange(100, 9_000, every_ms) * MS)
-    levels = BestLevels(came_late)
+    levels = BestLevelsCheck(came_late)
     levels.add(times, rows(book, times), lambda at: rows(quote, at))
     return levels.result(SPAN)
 
@@ -86,7 +86,7 @@ def test_a_level_that_stays_wrong_disputes_every_minute():
         return pa.table({name: pa.array([value] * len(times), STORED_NUMBER) for name, value in columns.items()})
 
     times = np.arange(1_000, 170_000, 200) * MS
-    levels = BestLevels()
+    levels = BestLevelsCheck()
     levels.add(times, rows(99, times), lambda at: rows(100, at))
     assert levels.result(Range(0, 300_000 * MS)).disputed == (Range(1_000 * MS, 180_000 * MS),)
 
@@ -112,7 +112,7 @@ def by_sequence(*, is_complete=True, number_step=1, bid=0, amount=0):
         return pa.table(numbers | more | {"time_ns": steps * 200 * MS})
 
     quotes = rows(steps + 9 + bid, steps + amount, number=steps * number_step, sequence=steps * 10)
-    levels = BestLevels()
+    levels = BestLevelsCheck()
     levels.add_exact(
         rows(steps + 9, steps, is_complete=[is_complete] * 10), quotes_at_sequences(steps * 10 + 5, [quotes], [SPAN])
     )

@@ -10,7 +10,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import EnvelopeError, decode
 from relay.protocol.registry import Channel
-from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, response_topic, wanted_topic
+from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, response_topic, without_broadcast_prefix
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.engine.control.answers import error_for
 from relay_client.engine.control.commands import Command, EndFeeds, Fail, Reconnect, Resolve, SessionTimes
@@ -197,7 +197,11 @@ class SessionEngine:
             case request_pb2.Probe():
                 return self._on_echo(topic, now_ns)
             case request_pb2.Refusal():
-                return [EndFeeds(error_for(message.error_code, message.error_message), wanted_topic(message.topic))]
+                return [
+                    EndFeeds(
+                        error_for(message.error_code, message.error_message), without_broadcast_prefix(message.topic)
+                    )
+                ]
             case request_pb2.HistoryReadyNotification():
                 return self._requests.on_ended(message)
             case market_pb2.SymbolMetadataUpdated():

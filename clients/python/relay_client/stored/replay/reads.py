@@ -28,7 +28,7 @@ from relay_client.engine.stored.completeness import unstored_of
 from relay_client.stored.books.flows import UpdatePages, checked_depth
 from relay_client.stored.fetching import fetch_rows
 from relay_client.stored.flows import history_query, known_history
-from relay_client.stored.lives import read_unsettled, report_in_life
+from relay_client.stored.lives import read_omitted_funding_ranges, report_in_life
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.units import read_unit_text
@@ -166,7 +166,7 @@ class ReplayReads:
         if pages.kind is FUNDING:
             report = yield from report_in_life(context, report)
             if not self._after_end:
-                unsettled = yield from read_unsettled(context, ticker, self._span)
+                unsettled = yield from read_omitted_funding_ranges(context, ticker, self._span)
         missing: Sequence[Range] = unstored_of(report)
         dated = None
         clock = (yield from self._clock(ticker)) if pages.kind.may_be_undated else None
