@@ -25,5 +25,5 @@ def give_segments(source: Path, target: Path) -> None:
 
 
 def given_segments(folder: Path) -> list[Path]:
-    """Return the segments that were given to a spill, those of one source in their order."""
+    """Return the segments that other ingestors have left to this spill, sorted by origin and age."""
     return sorted((folder / _ADOPTED_FOLDER).glob(f"*{SEGMENT_SUFFIX}"))

@@ -84,7 +84,10 @@ class Output:
             self._late.add(state)
 
     def log_heartbeat(self, stamped: bytes) -> None:
-        """Log a heartbeat, and keep it as the envelope for later batches of late states."""
+        """Log a heartbeat, and remember it.
+
+        Quotes that arrive late are logged inside a copy of the last heartbeat, so that older consumers ignore them.
+        """
         self._heartbeat = stamped
         self.log(stamped)
 

@@ -34,7 +34,7 @@ class BarPair(NamedTuple):
 
 
 class ClosingTrade(NamedTuple):
-    """A trade within ``aggregate_ns`` of its period's last one."""
+    """A trade so close to its period's last one that the exchange's candle may close at its price instead."""
 
     time_ns: int
     price: Decimal

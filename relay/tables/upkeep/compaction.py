@@ -201,13 +201,13 @@ def small_files(
     """Yield the files of a window that may be compacted, and how each is read.
 
     Left out are files of an older partitioning, those with delete files, and on a local disk those of the running
-    hour, unless they are shared. In an object store each file costs a reader a request, so there that hour is merged
-    too, and all others fully.
+    hour, unless they hold several ticker buckets. In an object store each file costs a reader a request, so there the
+    running hour's files are merged too, and those of earlier hours completely.
 
     Args:
         table: at its head.
         closed_before_ns: days that end before this time, nanoseconds since the epoch, do not grow any more.
-        now_ns: of the other days, each hour counts as a partition of its own.
+        now_ns: the present time. In days that still grow, each hour counts as a partition of its own.
     """
     layout = _LAYOUTS[window.table]
     column = table.schema().find_field(layout.grouped_by)

@@ -31,7 +31,7 @@ class Recordings:
         notify_user: str | None = None,
         timeout: float | None = None,
     ) -> Recording:
-        """Start a recording, or extend your recording of that name. With neither kinds nor bars it records trades.
+        """Start a recording, or extend your recording of that ticker. With neither kinds nor bars it records trades.
 
         Args:
             ticker: a ticker, or a pattern such as ``*/USDT.BINANCE``, which follows new listings.
@@ -39,7 +39,7 @@ class Recordings:
             bars: periods to fetch from the exchange, such as ``["1m", "1d"]``.
             since: also fetch the past, back to this time.
             standby: keep a second connection in another ingestor, which takes over without a gap.
-            notify_user: who gets its stall events. With keys it is you, unless this is one of your recipients.
+            notify_user: who gets its stall events. With keys, a user whom you may not notify is replaced by you.
 
         Raises:
             PeerError: UNKNOWN_SYMBOL or UNKNOWN_EXCHANGE.
