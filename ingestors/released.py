@@ -17,7 +17,7 @@ MOVED = {
 
 RENAMED = {
     "feeds.engine.ordering": {"Distinct": "DistinctEvents"},
-    "feeds.engine.values": {"BadTrade": "BadMessage"},
+    "feeds.engine.values": {"BadTrade": "BadMessage", "Carried": "ConnectionAssigned"},
 }
 
 EXCHANGE_SETTINGS = {

@@ -9,11 +9,13 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import MISSING, fields
 from importlib.machinery import ModuleSpec
 from types import ModuleType
+from typing import Any
 
-__all__ = ["MOVED", "RENAMED", "alias_modules"]
+__all__ = ["MOVED", "RENAMED", "accept_older_pickles", "alias_modules"]
 
 _MODEL = (
     "books contracts evidence id_series kinds market_names message_columns periods ranges scaled settling sources "
@@ -23,6 +25,7 @@ MOVED = {f"protocol.{name}": f"model.{name}" for name in _MODEL.split()}
 MOVED["tables.verify.testimony"] = "tables.check_results"
 
 RENAMED = {
+    "model.message_columns": {"OfMessages": "DecodedMessageColumns"},
     "model.periods": {"NANOSECONDS": "SECOND_NS"},
     "model.kinds.form": {"Cell": "CellType", "Role": "ColumnRole"},
     "model.kinds.matching": {"Key": "MatchKey"},
@@ -60,6 +63,21 @@ class _MovedModules:
                 return self._moved[prefix] + name.removeprefix(prefix)
             prefix = prefix.rpartition(".")[0]
         return None
+
+
+def accept_older_pickles(*classes: Any) -> None:
+    """Let dataclasses with slots load the pickles of a release in which they had fewer fields."""
+    for one in classes:
+        one.__setstate__ = _set_fields
+
+
+def _set_fields(value: Any, state: Sequence[Any]) -> None:
+    """Restore pickled fields by position, and give the later ones their defaults."""
+    for index, field in enumerate(fields(value)):
+        if index < len(state):
+            object.__setattr__(value, field.name, state[index])
+        elif field.default is not MISSING:
+            object.__setattr__(value, field.name, field.default)
 
 
 def alias_modules(package: str, moved: Mapping[str, str], renamed: Mapping[str, Mapping[str, str]]) -> None:

@@ -121,6 +121,8 @@ class OfflineBook:
         decimals: the least numbers of decimals of prices and amounts.
         is_fetched: snapshots are REST answers.
         is_trading: false for a halted market, whose book may be crossed.
+        has_deadlines: the recorder was a live feed, which fetched a new snapshot whenever a deadline invalidated
+            the book. In another program's capture none would follow, and the remaining updates would be lost.
         count: counts snapshots, checksums and the engine's other events.
         count_loss: called with the reason whenever a message makes the book invalid.
     """
@@ -133,6 +135,7 @@ class OfflineBook:
         *,
         is_fetched: bool,
         is_trading: bool = True,
+        has_deadlines: bool = False,
         count: _Count = _ignore_count,
         count_loss: _Count = _ignore_count,
     ) -> None:
@@ -142,6 +145,7 @@ class OfflineBook:
         )
         self._engine.on_connected(now_ns)
         self._is_trading = is_trading
+        self._has_deadlines = has_deadlines
         self._count = count
         self._count_loss = count_loss
         self._restored: StoredBook | None = None
@@ -172,7 +176,7 @@ class OfflineBook:
         if self._is_in_restored_book(change):
             return
         was_valid = self.is_valid
-        if self._engine.has_deadline:
+        if self._has_deadlines and self._engine.has_deadline:
             self._engine.on_timer(change.received_ns, is_trading=self._is_trading)
         if gap_reason:
             self.interrupt(gap_reason, change.received_ns)

@@ -144,7 +144,9 @@ class _FeedReader(ABC):
         decimals = scale.price_decimals, scale.amount_decimals
         is_fetched = self._sync.fetch is not None
         is_trading = self._listing.status is ListingStatus.ACTIVE
-        return OfflineBook(journal, decimals, self._now_ns, is_fetched=is_fetched, is_trading=is_trading, **options)
+        return OfflineBook(
+            journal, decimals, self._now_ns, is_fetched=is_fetched, is_trading=is_trading, has_deadlines=True, **options
+        )
 
     @property
     def _sync(self) -> BookSync:

@@ -1,5 +1,6 @@
 """Released names have the same effect as the current ones."""
 
+import pickle
 from importlib import import_module
 from pathlib import Path
 
@@ -56,6 +57,12 @@ def test_the_names_that_extensions_and_pickles_of_0_5_0_use_are_imported_from_th
 def test_pickles_of_earlier_releases_find_the_values_of_live_feeds():
     assert import_module("relay_client.engine.live_values").Loss is relay_client.Loss
     assert import_module("relay_client.engine.items").Tick is relay_client.Tick
+
+
+def test_a_pickle_of_0_5_0_gets_the_defaults_of_later_fields():
+    written = b"\x80\x02crelay.tables.verify.testimony\nTestimony\n)\x81](Vcandles\n))Vnone\n\x88K\x00)eb."
+    result = pickle.loads(written)
+    assert (result.witness, result.skip_reason, result.stored_ns, result.moved) == ("candles", "none", 0, None)
 
 
 def test_a_module_that_a_moved_package_lacks_is_not_found():

@@ -6,7 +6,13 @@ import importlib
 import sys
 from typing import Final
 
-from relay.released import alias_modules
+from relay.released import accept_older_pickles, alias_modules
+from relay.tables.check_results import CheckResult
+from relay_client.stored.result import History
+from relay_client.stored.stored_records import StoredRecords
+from relay_client.stored.stored_ticks import StoredTicks
+from relay_client.values.completeness import Completeness
+from relay_client.values.symbols import Symbol
 
 __all__ = ["install_aliases"]
 
@@ -42,6 +48,7 @@ _MOVED: Final = {
 
 def install_aliases() -> None:
     """Register the released paths; called once, when the package is imported."""
+    accept_older_pickles(CheckResult, Completeness, History, StoredRecords, StoredTicks, Symbol)
     alias_modules("relay_client", _MOVED, {})
     importlib.import_module("relay_client.history")
     for released, current in _TOP_LEVEL.items():

@@ -22,12 +22,12 @@ class Rebuilding:
     """How holes are found for a kind whose rows build on each other, so that the rows themselves must be read.
 
     Attributes:
-        uncertain_ranges: returns, for a file's rows, the ranges within runs in which a ticker's state may be unknown.
+        doubts: returns, for a file's rows, the ranges within runs in which a ticker's state may be unknown.
         missing: returns the holes within the runs in a range. It reads only around the given uncertain ranges.
         lasting_ns: how long the state can stay unknown after an uncertain range.
     """
 
-    uncertain_ranges: Callable[[pa.Table], dict[str, list[Range]]]
+    doubts: Callable[[pa.Table], dict[str, list[Range]]]
     missing: Callable[[_ReadPage, Range, Sequence[Run], Sequence[Range]], list[Range]]
     lasting_ns: int
 

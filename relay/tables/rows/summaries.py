@@ -83,7 +83,7 @@ def file_uncertain_ranges(rows: pa.Table) -> FileUncertainRanges | None:
     if kind is None or kind.rule.rebuilding is None:
         return None
     try:
-        return kind.rule.rebuilding.uncertain_ranges(rows)
+        return kind.rule.rebuilding.doubts(rows)
     except ValueError:
         # Store invalid rows as unchecked, because an error would stop the sink for all tickers.
         return None

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy
 from typing import Any, NamedTuple
 
 from ingestors.feeds.engine.joining import JoinPoint, RecentMessages
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.positions import is_shared
-from relay.model.periods import SECOND_NS
+from relay.model.periods import MICROSECOND_NS, SECOND_NS
 
 __all__ = ["MessageJoiner", "NewEvents"]
 
@@ -61,13 +62,16 @@ class MessageJoiner:
         dropped = None if self.held is None else self.held.dropped
         if not order.is_placed(last):
             return False
-        return dropped is None or order.position(dropped) <= order.highest_position(last, newest_ns)
+        return dropped is None or order.position(dropped) <= order.highest_position(
+            self._with_position(last), newest_ns
+        )
 
     def release(self, last: Any, newest_ns: int) -> list[Any]:
         """Return the held messages. From now on, skip those up to the predecessor's last one, which may be None."""
         held = self.held or RecentMessages()
         self.held = None
         if last is not None:
+            last = self._with_position(last)
             self._join_point = JoinPoint(self._order.highest_position(last, newest_ns), _identity(last))
         return held.take()
 
@@ -76,9 +80,12 @@ class MessageJoiner:
         position = self._order.position
         if not self._order.has_positions:
             return [one for one in held if position(one) >= position(last)]
+        # A position that is derived from a timestamp lacks the count of earlier quotes with the same timestamp.
+        tolerance = 0 if last.position else MICROSECOND_NS - 1
+        last = self._with_position(last)
         for index in reversed(range(len(held))):
             one = held[index]
-            may_match = one.position == last.position or not is_shared(one.position) or one is held[-1]
+            may_match = 0 <= one.position - last.position <= tolerance or not is_shared(one.position) or one is held[-1]
             if may_match and _identity(one) == _identity(last):
                 self._join_point = None
                 return held[index + 1 :]
@@ -109,6 +116,15 @@ class MessageJoiner:
             return NewEvents(())
         self._join_point = None
         return NewEvents([frame[index] for index in indexes], join_point.may_have_lost)
+
+    def _with_position(self, last: Any) -> Any:
+        """Return a predecessor's last quote in this feed's form. Release 0.5.0 gave it a timestamp, but no position."""
+        if not self._order.has_positions or last.position or not is_dated(last):
+            return last
+        converted = copy(last)
+        converted.position = last.timestamp
+        converted.timestamp = last.received_at
+        return converted
 
     def _is_outdated(self, state: Any, last: Any) -> bool:  # noqa: PLR0911 - one case a line
         """Return whether a replaced connection or a predecessor has delivered a newer state."""

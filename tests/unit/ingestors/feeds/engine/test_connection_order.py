@@ -98,6 +98,25 @@ def test_a_feed_of_kraken_is_handed_over_within_its_run(overlap, held):
         assert amounts_of_one_run(rows + shadow.take_rows()) == amounts
 
 
+@pytest.mark.parametrize("held", [10, 21, 30])
+def test_a_feed_of_kraken_continues_one_of_0_5_0_whose_quotes_have_a_timestamp_and_no_position(held):
+    amounts = list(range(1, 61))
+    for stamps in map(ticker_stamps, range(40)):
+        stamps[40:] = [stamp + 4_000 * MS for stamp in stamps[40:]]
+        stamps[40] = T0 + 3_990 * MS
+        last = kraken_quotes(stamps, amounts)[40]
+        last.number = 7
+        last.timestamp = stamps[40]
+        last.ClearField("position")
+        quotes = kraken_quotes(stamps, amounts, first=20)
+        shadow = engine_of(Positioned)
+        shadow.joiner.hold()
+        shadow.on_messages(quotes[:held], T0)
+        shadow.continue_after(last, last.timestamp, T0, is_whole=True)
+        shadow.on_messages(quotes[held:], T0)
+        assert amounts_of_one_run([last, *shadow.take_rows()]) == amounts[40:]
+
+
 def test_a_standby_continues_the_run_of_a_connection_that_was_seconds_late():
     amounts = list(range(1, 61))
     stamps = ticker_stamps(1)
