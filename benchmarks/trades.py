@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from benchmarks.processes import endpoint, gateway
 from relay.tables import TableSettings
-from relay.tables.schema import STORED_NUMBER, STORED_TIME, TICKS_COLUMNS, fitted
+from relay.tables.schema import STORED_NUMBER, STORED_TIME, TICKS_COLUMNS, conform_to_schema
 from relay_client import ClientSettings
 
 __all__ = ["DAY_NS", "START_NS", "announced", "invented", "tick_rows"]
@@ -38,7 +38,7 @@ def tick_rows(
     for name, units in (("price", prices), ("amount", amounts)):
         columns[name] = pa.array(units).cast(pa.decimal128(20, 0)).view(pa.decimal128(20, 8)).cast(STORED_NUMBER)
     columns |= {"trade_number": numbers, "time": pa.array(times // 1000, STORED_TIME), "time_ns": times}
-    return fitted(pa.table(columns | {"taker_buy": buys}), TICKS_COLUMNS)
+    return conform_to_schema(pa.table(columns | {"taker_buy": buys}), TICKS_COLUMNS)
 
 
 @contextmanager

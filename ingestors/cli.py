@@ -18,19 +18,19 @@ from ingestors.exchanges.exchange import open_exchange
 from ingestors.feeds.factory import live_slots, open_live_service
 from ingestors.fetch.engine.batches import BatchLimits
 from ingestors.fetch.job_runner import JobRunner
-from ingestors.neighbors import share_address
+from ingestors.neighbors import sync_budgets_with_neighbors
 from ingestors.settings import IngestorSettings
 from ingestors.slots.engine.job_state import ExchangeSlots
 from ingestors.slots.engine.leases import SlotEngine
 from ingestors.slots.worker import Worker
 from relay.config import load_settings
-from relay.config.public_data import inherited_notice, keep_public_data
+from relay.config.public_data import inherited_notice, save_public_data
 from relay.errors import RelayError, SettingsError
 from relay.eventlog import EventLog
 from relay.model.periods import SECOND_NS
 from relay.observability import StatusServer, configure_logging, new_counters, watch_parent
 from relay.observability.footprint import keep_pandas_out
-from relay.observability.garbage import collect_seldom
+from relay.observability.garbage import reduce_gc_frequency
 from relay.protocol.codes import ErrorCode
 from relay.transport import new_context, shorten_time_slice
 
@@ -79,7 +79,7 @@ def command(
         log = _open_log(settings)
         shorten_time_slice()
         keep_pandas_out()
-        collect_seldom()
+        reduce_gc_frequency()
         try:
             uvloop.run(serve(settings, log, parent_pid=parent_pid))
         finally:
@@ -96,7 +96,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     Raises:
         SettingsError: an exchange has no adapter, the spill folder is in use, or the status port is taken.
     """
-    settings = _with_public_data(settings)
+    settings = _inherit_public_data_hosts(settings)
     clock = system_clock()
     randomness = random.SystemRandom()
     counters, shared = new_counters("ingestor", shared_memory=settings.shared_memory)
@@ -124,9 +124,9 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     raw = None
     if settings.kept_raw_days:
         # Import this late, because it loads pyarrow, which an ingestor otherwise needs only for archives.
-        from ingestors.captures.keeper import RawKeeper
+        from ingestors.captures.keeper import RawMessageRecorder
 
-        raw = RawKeeper(settings, exchanges.values(), clock=clock, counters=counters)
+        raw = RawMessageRecorder(settings, exchanges.values(), clock=clock, counters=counters)
     live = open_live_service(
         settings,
         exchanges,
@@ -166,7 +166,9 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     # process.
     loop.add_signal_handler(signal.SIGUSR1, lambda: None)
     loop.add_signal_handler(signal.SIGUSR2, partial(stop, may_stay=True))
-    sharing = asyncio.create_task(share_address(settings.address_folder, ingestor_id, exchanges, clock=clock))
+    sharing = asyncio.create_task(
+        sync_budgets_with_neighbors(settings.address_folder, ingestor_id, exchanges, clock=clock)
+    )
     _LOG.info("ingestor_started", ingestor_id=ingestor_id, exchanges=list(exchanges), status_port=status.port)
     try:
         await worker.run(context, settings.broker_endpoint, message_bytes_max=settings.message_bytes_max)
@@ -184,13 +186,13 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     _LOG.info("ingestor_stopped")
 
 
-def _with_public_data(settings: IngestorSettings) -> IngestorSettings:
+def _inherit_public_data_hosts(settings: IngestorSettings) -> IngestorSettings:
     """Record which public data hosts the spill folder inherits, before opening the spill marks it as used.
 
     Also warn about the hosts that a folder from an earlier release still uses.
     """
     inherited = settings.inherited_public_data()
-    keep_public_data(settings.spill_path, inherited)
+    save_public_data(settings.spill_path, inherited)
     is_chosen = "public_data" in settings.model_fields_set or bool(settings.simulation_url)
     if not is_chosen and (notice := inherited_notice(inherited, settings.exchanges)):
         _LOG.warning("public_data_inherited", reason=notice)

@@ -21,7 +21,7 @@ from ingestors.engine.budget import BudgetUse, HostBudget
 from ingestors.exchanges.exchange import Exchange
 from ingestors.feeds.engine.connections.address import AddressUse
 
-__all__ = ["share_address"]
+__all__ = ["sync_budgets_with_neighbors"]
 
 _LOG = structlog.get_logger(__name__)
 _EVERY_NS = 250_000_000
@@ -40,7 +40,7 @@ class _Usage(msgspec.Struct):
     has_ended: bool = False
 
     @property
-    def matters_until_ns(self) -> int:
+    def expires_at_ns(self) -> int:
         pauses = [use.paused_until_ns for uses in self.exchanges.values() for use in uses.values()]
         bans = [max(use) for uses in self.budgets.values() for use in uses.values()]
         return max([self.written_ns + _KEPT_NS, *pauses, *bans])
@@ -62,7 +62,7 @@ _EndedUsages = dict[tuple[Path, int], _Usage]
 """Ended processes' usage as first read, by file and time. Reread, it would not age while the clock is behind."""
 
 
-async def share_address(
+async def sync_budgets_with_neighbors(
     folder: Path | None, ingestor_id: str, exchanges: Mapping[str, Exchange], *, clock: Clock
 ) -> None:
     """Keep the budgets of the exchanges in step with those of the other ingestors, until it is cancelled."""
@@ -70,51 +70,56 @@ async def share_address(
         return
     path = folder / f"{hashlib.sha256(ingestor_id.encode()).hexdigest()[:16]}-{clock.wall_ns()}.json"
     # Read synchronously, because no request may be sent before the other processes' usage is known.
-    own = _usage_of(exchanges, clock)
+    own = _current_usage(exchanges, clock)
     ended: _EndedUsages = {}
-    _apply(_read_others(path, own, ended), exchanges, own.written_ns)
+    _apply_neighbor_usage(_read_neighbor_usage(path, own, ended), exchanges, own.written_ns)
     is_reported = False
     try:
         while True:
-            own = _usage_of(exchanges, clock)
+            own = _current_usage(exchanges, clock)
             try:
-                await asyncio.to_thread(_write, path, own, ".draft")
+                await asyncio.to_thread(_write_usage_file, path, own, ".draft")
             except OSError as error:
                 if not is_reported:
                     _LOG.warning("address_not_shared", folder=str(folder), reason=error.strerror)
                 is_reported = True
-            _apply(await asyncio.to_thread(_read_others, path, own, ended), exchanges, clock.monotonic_ns())
+            _apply_neighbor_usage(
+                await asyncio.to_thread(_read_neighbor_usage, path, own, ended), exchanges, clock.monotonic_ns()
+            )
             await clock.sleep_ns(_EVERY_NS)
     finally:
-        last = _usage_of(exchanges, clock)
+        last = _current_usage(exchanges, clock)
         last.has_ended = True
         with suppress(OSError):
             # Use another temporary name, because a thread may still be writing the usual one.
-            _write(path, last, ".last")
+            _write_usage_file(path, last, ".last")
 
 
-def _budgets_of(exchange: Exchange) -> dict[str, HostBudget]:
+def _budgets_by_segment(exchange: Exchange) -> dict[str, HostBudget]:
     parts = {"": exchange, **exchange.segments}
     return {name: part.gate.budget for name, part in parts.items() if part.gate is not None}
 
 
-def _usage_of(exchanges: Mapping[str, Exchange], clock: Clock) -> _Usage:
+def _current_usage(exchanges: Mapping[str, Exchange], clock: Clock) -> _Usage:
     return _Usage(
         clock.monotonic_ns(),
         {name: {host: one.use for host, one in exchange.addresses.items()} for name, exchange in exchanges.items()},
-        {name: {part: one.use for part, one in _budgets_of(exchange).items()} for name, exchange in exchanges.items()},
+        {
+            name: {part: one.use for part, one in _budgets_by_segment(exchange).items()}
+            for name, exchange in exchanges.items()
+        },
         clock.wall_ns(),
     )
 
 
-def _write(path: Path, note: _Usage, draft_suffix: str) -> None:
+def _write_usage_file(path: Path, note: _Usage, draft_suffix: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     draft = path.with_suffix(draft_suffix)
     draft.write_bytes(msgspec.json.encode(note))
     draft.replace(path)
 
 
-def _read_others(path: Path, own: _Usage, ended: _EndedUsages) -> list[_Usage]:
+def _read_neighbor_usage(path: Path, own: _Usage, ended: _EndedUsages) -> list[_Usage]:
     """Return the other processes' usage, and delete the files that have expired."""
     notes = []
     for other in path.parent.glob("*.json"):
@@ -125,19 +130,19 @@ def _read_others(path: Path, own: _Usage, ended: _EndedUsages) -> list[_Usage]:
             is_predecessor = other.stem.partition("-")[0] == path.stem.partition("-")[0]
             if note.has_ended or is_predecessor or abs(own.written_ns - note.written_ns) >= _GONE_NS:
                 note = ended.setdefault((other, note.written_ns), note.ended(own))
-            if note.matters_until_ns > own.written_ns:
+            if note.expires_at_ns > own.written_ns:
                 notes.append(note)
             else:
                 other.unlink()
     return notes
 
 
-def _apply(notes: list[_Usage], exchanges: Mapping[str, Exchange], now_ns: int) -> None:
+def _apply_neighbor_usage(notes: list[_Usage], exchanges: Mapping[str, Exchange], now_ns: int) -> None:
     for name, exchange in exchanges.items():
         others = [note for note in notes if name in note.exchanges]
         running = [note.exchanges[name] for note in others if not note.has_ended]
         ended = [note.exchanges[name] for note in others if note.has_ended]
-        for part, budget in _budgets_of(exchange).items():
+        for part, budget in _budgets_by_segment(exchange).items():
             budget.sharers = 1 + len(running)
             for note in others:
                 if (use := note.budgets.get(name, {}).get(part)) is not None:

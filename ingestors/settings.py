@@ -17,7 +17,7 @@ from ingestors.exchanges.settings import ExchangeConfig
 from ingestors.released import EXCHANGE_SETTINGS, with_released_settings
 from relay.config.exchanges import PUBLIC_DATA, ExchangeName, registered_exchanges
 from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
-from relay.config.known import nearest
+from relay.config.known import did_you_mean_hint
 from relay.config.log_client import LogClientSettings
 from relay.config.public_data import inherited_public_data
 from relay.model.settling import SettlingTimes
@@ -173,7 +173,7 @@ class IngestorSettings(_Base):
         for name in names:
             if name not in PUBLIC_DATA:
                 known = list(PUBLIC_DATA)
-                raise ValueError(f"expected one of {', '.join(known)}, got {name!r}{nearest(name, known)}")
+                raise ValueError(f"expected one of {', '.join(known)}, got {name!r}{did_you_mean_hint(name, known)}")
         return names
 
     @model_validator(mode="before")
@@ -193,7 +193,7 @@ class IngestorSettings(_Base):
                 if not is_known:
                     raise ValueError(
                         f"expected {', '.join(registered)} or, with the extra ccxt, one of its ids, got {name!r}"
-                        + nearest(name.lower(), registered)
+                        + did_you_mean_hint(name.lower(), registered)
                     )
         return tables
 

@@ -17,11 +17,11 @@ __all__ = ["entry_points_of", "with_plugins"]
 
 def entry_points_of(group: str) -> EntryPoints:
     """Return a group's entry points. The installed packages are searched once for all groups."""
-    return _selector(tuple(sys.path))(group=group)
+    return _entry_point_selector(tuple(sys.path))(group=group)
 
 
 @cache
-def _selector(_search_path: tuple[str, ...]) -> Callable[..., EntryPoints]:
+def _entry_point_selector(_search_path: tuple[str, ...]) -> Callable[..., EntryPoints]:
     from importlib.metadata import entry_points
 
     return entry_points().select

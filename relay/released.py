@@ -33,7 +33,7 @@ RENAMED = {
 }
 
 
-class _MovedModules:
+class _MovedModuleImporter:
     """An import finder and loader. A module is imported only when its released path is asked for."""
 
     def __init__(self, moved: Mapping[str, str], renamed: Mapping[str, Mapping[str, str]]) -> None:
@@ -90,4 +90,4 @@ def alias_modules(package: str, moved: Mapping[str, str], renamed: Mapping[str, 
     paths = {f"{package}.{released}": f"{package}.{current}" for released, current in moved.items()}
     names = {f"{package}.{current}": aliases for current, aliases in renamed.items()}
     # The finder must come first, or the modules of a moved package would be found by its path and loaded twice.
-    sys.meta_path.insert(0, _MovedModules(paths, names))
+    sys.meta_path.insert(0, _MovedModuleImporter(paths, names))

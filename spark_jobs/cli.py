@@ -114,8 +114,8 @@ def command(
     from relay.config import load_settings
     from relay.observability import configure_logging, end_group, is_orphaned, watch_parent
     from relay.observability.footprint import keep_pandas_out
-    from relay.observability.garbage import importing
-    from spark_jobs.runtime.data_folder import written_config
+    from relay.observability.garbage import gc_paused_for_imports
+    from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
     from spark_jobs.runtime.standby import run_with_lease
 
@@ -124,7 +124,7 @@ def command(
     if standby and (names[0] in _STANDALONE_JOBS or once or dry_run):
         raise click.UsageError("--standby is for jobs that keep running")
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
-    config = config or written_config(data, is_batch=names[0] in _BATCH_JOBS or dry_run)
+    config = config or platform_config_path(data, is_batch=names[0] in _BATCH_JOBS or dry_run)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
     stopping = threading.Event()
     watch_parent(parent_pid, end_group if names[0] in _STANDALONE_JOBS else stopping.set)
@@ -144,12 +144,12 @@ def command(
         return run_with_lease(settings, names, work, stopping=stopping) if standby else work()
 
     if names == ("maintenance",):
-        from spark_jobs.maintenance_service import keep_maintaining, maintain_once, print_plan
+        from spark_jobs.maintenance_service import maintain_once, print_plan, run_maintenance_loop
 
         if dry_run:
             raise SystemExit(print_plan(settings, report=click.echo))
-        raise SystemExit(run(lambda: (maintain_once if once else keep_maintaining)(settings, stopping=stopping)))
-    with importing():
+        raise SystemExit(run(lambda: (maintain_once if once else run_maintenance_loop)(settings, stopping=stopping)))
+    with gc_paused_for_imports():
         keep_pandas_out()
         from spark_jobs.run import run_jobs
 

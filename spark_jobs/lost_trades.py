@@ -88,7 +88,7 @@ class HoleFinder(msgspec.Struct, omit_defaults=True):
         """Return the ids up to the feed's position ``last`` that have not arrived and are in no declared gap."""
         if self.floor is None:
             self.floor = self.checked = last
-        absent = _absent(self.checked + 1, last, seen, [*self.declared, *self.given_up])
+        absent = _missing_id_ranges(self.checked + 1, last, seen, [*self.declared, *self.given_up])
         found = _enclosing_gap(absent, min(self.checked_ns, time_ns), time_ns)
         if last >= self.checked:
             self.checked = last
@@ -99,14 +99,16 @@ class HoleFinder(msgspec.Struct, omit_defaults=True):
     def missing_of(self, gap: IdGap, seen: IntervalSet) -> list[IdGap]:
         """Return the ids of a closed or abandoned gap that have neither arrived nor been declared unfillable."""
         first = gap.last + 1 if self.floor is None else max(gap.first, self.floor + 1)
-        return _enclosing_gap(_absent(first, gap.last, seen, self.given_up), gap.from_ns, gap.to_ns)
+        return _enclosing_gap(_missing_id_ranges(first, gap.last, seen, self.given_up), gap.from_ns, gap.to_ns)
 
     def is_settled(self, first: int, last: int, seen: IntervalSet) -> bool:
         """Return whether every id of a range has arrived or was declared unfillable."""
-        return not _absent(first, last, seen, self.given_up)
+        return not _missing_id_ranges(first, last, seen, self.given_up)
 
 
-def _absent(first: int, last: int, seen: IntervalSet, excused: list[tuple[int, int]]) -> list[tuple[int, int]]:
+def _missing_id_ranges(
+    first: int, last: int, seen: IntervalSet, excused: list[tuple[int, int]]
+) -> list[tuple[int, int]]:
     absent = seen.absent(first, last) if first <= last else []
     others = IntervalSet(excused if absent else ())
     return [part for span in absent for part in others.absent(*span)]

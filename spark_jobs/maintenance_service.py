@@ -16,7 +16,7 @@ from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.verify.daily import DailyVerification
 
-__all__ = ["MAINTENANCE", "MaintenanceThread", "WorkSchedule", "keep_maintaining", "maintain_once", "print_plan"]
+__all__ = ["MAINTENANCE", "MaintenanceThread", "WorkSchedule", "maintain_once", "print_plan", "run_maintenance_loop"]
 
 MAINTENANCE = "maintenance"
 _LOG = structlog.get_logger(__name__)
@@ -99,7 +99,7 @@ class MaintenanceThread:
         self._runner.close()
 
 
-def keep_maintaining(settings: JobSettings, *, stopping: threading.Event) -> int:
+def run_maintenance_loop(settings: JobSettings, *, stopping: threading.Event) -> int:
     """Run on a schedule until ``stopping`` is set; return the exit code.
 
     Needs no Spark session.

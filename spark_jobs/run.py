@@ -23,34 +23,34 @@ from relay.tables.writer import open_writable_tables
 from relay.transport import new_context
 from spark_jobs.bars.job import BarsJob
 from spark_jobs.fetch.bars.job import HistoryJob
-from spark_jobs.fetch.rows.job import PAST, PastJob
+from spark_jobs.fetch.rows.job import PAST, FetchedRowsJob
 from spark_jobs.maintenance_service import MAINTENANCE, MaintenanceThread
-from spark_jobs.runtime.causes import is_damage
+from spark_jobs.runtime.causes import is_corrupt_batch_error
 from spark_jobs.runtime.checkpoints import lock_checkpoints
-from spark_jobs.runtime.head_start import HeadStart
+from spark_jobs.runtime.head_start import StartupJobRunner
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.priority import give_way
 from spark_jobs.runtime.query import JobQuery
-from spark_jobs.runtime.session import java_deaths, open_session
+from spark_jobs.runtime.session import explain_jvm_crashes, open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob
 from spark_jobs.runtime.supervised_query import SupervisedQuery
 from spark_jobs.sink.job import SINKS, SinkJob
 from spark_jobs.triggers.job import TriggersJob
-from spark_jobs.upkeep.log_keeper import LogKeeper
+from spark_jobs.upkeep.log_keeper import LogRetentionThread
 from spark_jobs.upkeep.stored_offsets import StoredOffsets, stored_topics
 
-__all__ = ["STREAMING_JOBS", "keep_running", "run_jobs", "supervised"]
+__all__ = ["STREAMING_JOBS", "create_supervised_query", "run_jobs", "supervise_queries"]
 
 
-def _sink(name: str, context: JobContext) -> SinkJob:
+def _create_sink_job(name: str, context: JobContext) -> SinkJob:
     return SinkJob(context, open_writable_tables(context.settings.tables()), name)
 
 
 STREAMING_JOBS: Mapping[str, Callable[[JobContext], StreamJob[Any, Any]]] = {
     "history": lambda context: HistoryJob(context, open_writable_tables(context.settings.tables())),
-    **{name: partial(_sink, name) for name in SINKS},
-    PAST: lambda context: PastJob(context, open_writable_tables(context.settings.tables())),
+    **{name: partial(_create_sink_job, name) for name in SINKS},
+    PAST: lambda context: FetchedRowsJob(context, open_writable_tables(context.settings.tables())),
     "bars": lambda context: BarsJob(context, partial(open_tables, context.settings.tables())),
     "triggers": TriggersJob,
 }
@@ -72,7 +72,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
     """
     counters, shared = new_counters("jobs", shared_memory=settings.shared_memory)
     state: dict[str, object] = {"ready": False, "jobs": list(names)}
-    with java_deaths(), ExitStack() as opened:
+    with explain_jvm_crashes(), ExitStack() as opened:
         if shared is not None:
             opened.callback(shared.close)
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -103,7 +103,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
             notifier = ManagerNotifier(sockets, settings.manager_notification_endpoint, counters)
             opened.callback(notifier.close)
             contexts[name] = JobContext(settings, log, notifier, counters, on_busy=give_way)
-        head_start = opened.enter_context(closing(_head_start(settings, contexts)))
+        head_start = opened.enter_context(closing(_create_startup_runner(settings, contexts)))
         started = time.monotonic()
         with head_start.running():
             session = open_session(settings, name="market-relay-" + "-".join(names))
@@ -113,7 +113,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         _LOG.info("session_opened", seconds=round(time.monotonic() - started, 2), master=master)
         queries: list[SupervisedQuery] = []
         for name, context in contexts.items():
-            queries.append(supervised(name, session, replace(context, is_cluster=is_cluster), head_start))
+            queries.append(create_supervised_query(name, session, replace(context, is_cluster=is_cluster), head_start))
             opened.callback(queries[-1].stop)
         maintenance: MaintenanceThread | None = None
         if MAINTENANCE in names:
@@ -121,7 +121,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         opened.callback(_stop_together, queries)
         opened.callback(lambda: state.update(ready=False))
         stored = StoredOffsets(settings, names, log, lambda: all(one.has_run or one.is_blocked for one in queries))
-        keeper = LogKeeper(
+        keeper = LogRetentionThread(
             log,
             topics,
             stored,
@@ -132,7 +132,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         opened.callback(keeper.close)
         keeper.start()
         warners = [one.warnings for one in (keeper, maintenance) if one is not None]
-        failed = keep_running(queries, state, stopping, warners)
+        failed = supervise_queries(queries, state, stopping, warners)
     if failed is not None:
         _LOG.error("job_gave_up", job=failed.name, error=failed.describe()["error"])
     return int(failed is not None)
@@ -143,14 +143,14 @@ def _query_names(jobs: Sequence[str]) -> list[str]:
     return [name for job in jobs if job != MAINTENANCE for name in ([*SINKS, PAST] if job == "ticks" else [job])]
 
 
-def _head_start(settings: JobSettings, contexts: Mapping[str, JobContext]) -> HeadStart:
+def _create_startup_runner(settings: JobSettings, contexts: Mapping[str, JobContext]) -> StartupJobRunner:
     """Return the sinks that run in the driver while Spark starts.
 
     There are none on a cluster, where sinks need Spark.
     """
     names = [name for name in contexts if name in SINKS] if settings.master.startswith("local") else []
     sinks = {name: partial(STREAMING_JOBS[name], contexts[name]) for name in names}
-    return HeadStart(sinks, interval_s=settings.sink_seconds() * _EARLY_INTERVAL_SHARE)
+    return StartupJobRunner(sinks, interval_s=settings.sink_seconds() * _EARLY_INTERVAL_SHARE)
 
 
 def _stop_together(queries: Sequence[SupervisedQuery]) -> None:
@@ -162,21 +162,21 @@ def _stop_together(queries: Sequence[SupervisedQuery]) -> None:
         list(pool.map(SupervisedQuery.stop, queries))
 
 
-def supervised(
-    name: str, session: SparkSession, context: JobContext, head_start: HeadStart | None = None
+def create_supervised_query(
+    name: str, session: SparkSession, context: JobContext, head_start: StartupJobRunner | None = None
 ) -> SupervisedQuery:
     """Return a job's query, which starts at its first poll."""
 
     def start() -> JobQuery:
         if head_start is not None and (runner := head_start.take(name)) is not None:
             return JobQuery(session, runner.job, restored=runner)
-        return JobQuery(session, STREAMING_JOBS[name](context), is_after_damage=is_damage(query.error))
+        return JobQuery(session, STREAMING_JOBS[name](context), is_after_damage=is_corrupt_batch_error(query.error))
 
     query = SupervisedQuery(name, start, context.counters)
     return query
 
 
-def keep_running(
+def supervise_queries(
     queries: Sequence[SupervisedQuery],
     state: dict[str, object],
     stopping: threading.Event,

@@ -92,20 +92,20 @@ def single_works() -> Works:
 
 def tick_works() -> tuple[Works, int, int]:
     """A platform tick by protobuf and by SBE (from protobuf's bytes, as the relay does it), with the bytes of each."""
-    from relay.protocol.market_sbe import decode_known, encode_known
+    from relay.protocol.market_sbe import decode_with_known_symbols, encode_with_known_symbols
     from relay.protocol.v1 import market_pb2
 
     tick = market_pb2.Tick(trade_id="4711", ticker="BTC/USDT.BINANCE", price=6_450_010, amount=12_500)
     plain, symbol_ids = tick.SerializeToString(), {tick.ticker: 1}
     body = b"\x04" + plain
-    record, tickers = encode_known(body, symbol_ids) or b"", {1: tick.ticker}
-    if decode_known(record, tickers) != tick:
+    record, tickers = encode_with_known_symbols(body, symbol_ids) or b"", {1: tick.ticker}
+    if decode_with_known_symbols(record, tickers) != tick:
         raise RuntimeError("expected the tick to come back from SBE; this is an error of the benchmark")
     works: Works = {
         "tick encode: protobuf": tick.SerializeToString,
-        "tick encode: SBE": lambda: encode_known(body, symbol_ids),
+        "tick encode: SBE": lambda: encode_with_known_symbols(body, symbol_ids),
         "tick decode: protobuf": lambda: market_pb2.Tick.FromString(plain),
-        "tick decode: SBE": lambda: decode_known(record, tickers),
+        "tick decode: SBE": lambda: decode_with_known_symbols(record, tickers),
     }
     return works, len(plain), len(record)
 

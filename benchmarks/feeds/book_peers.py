@@ -18,7 +18,7 @@ from benchmarks.feeds.book_exchange import Levels
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.books import BinanceBookProtocol, read_snapshot
 from ingestors.feeds.engine.books.engine import BookEngine
-from ingestors.feeds.engine.connections.isolation import IsolatedBooks
+from ingestors.feeds.engine.connections.isolation import FaultIsolatingProtocol
 from ingestors.feeds.engine.values import BookChange
 from relay.model.books.journal import BookJournal
 from relay.model.tickers import parse_ticker
@@ -39,7 +39,7 @@ def install_peers(folder: Path) -> None:
 
 def by_relay(book: Levels, texts: list[bytes], store: Callable[[bytes], None] = lambda _: None) -> Work:
     """Besides applying a delta, the engine checks it and encodes it for subscribers and the log."""
-    protocol, journal = IsolatedBooks(BinanceBookProtocol(), bytes_max=2**25), BookJournal(TICKER, store=store)
+    protocol, journal = FaultIsolatingProtocol(BinanceBookProtocol(), bytes_max=2**25), BookJournal(TICKER, store=store)
     protocol.subscribe([Listing(parse_ticker(TICKER), "BTCUSDT")])
     engine = BookEngine(journal, (2, 5), is_fetched=True, count=lambda _: None)
     start_ns = json.loads(texts[0])["data"]["E"] * 10**6

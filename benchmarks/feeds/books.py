@@ -31,7 +31,7 @@ from relay.tables import TableSettings
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from relay_client import Client
-from spark_jobs.imports.intake import Intake
+from spark_jobs.imports.intake import ImportStager
 from spark_jobs.imports.job import ImportRequest, store_staged
 
 __all__ = ["delta_texts", "measure_live", "run", "store_book"]
@@ -109,7 +109,7 @@ def store_book(folder: Path, book: Levels, texts: list[bytes]) -> TableSettings:
     """Import a book and its messages into the tables of a new folder."""
     folder.mkdir()
     where = TableSettings(f"sqlite:///{folder}/catalog.db", f"file://{folder}/warehouse")
-    with closing(Intake(BulkWriter(where))) as intake:
+    with closing(ImportStager(BulkWriter(where))) as intake:
         for _ in intake.each_capture([folder / "book"]):
             by_relay(book, texts, partial(intake.on_row, TICKER, BOOK.name))()
         store_staged(intake.series, ImportRequest([], None), where)

@@ -26,7 +26,7 @@ from relay.observability import Counters
 from relay.supervisor.sizing import Sizing
 from relay.tables.catalog import ensure_tables, open_catalog
 from relay.tables.folder_source import SOURCE_FILE
-from relay.tables.settings import folder_tables
+from relay.tables.settings import folder_table_settings
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
 from tests.support.stored.coverage_rows import MINUTE_NS
@@ -52,7 +52,7 @@ class AgedFolder:
 
     @property
     def settings(self) -> JobSettings:
-        lake = folder_tables(self.path / "lake")
+        lake = folder_table_settings(self.path / "lake")
         return JobSettings(
             catalog_uri=lake.catalog_uri,
             warehouse=lake.warehouse,

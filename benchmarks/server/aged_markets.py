@@ -10,8 +10,8 @@ import pyarrow as pa
 
 from relay.model.kinds.registry import KINDS
 from relay.model.kinds.storage import stored_numbers
-from relay.tables.rows.trade_sums import run_starts, stored_bars, trade_sums
-from relay.tables.schema import OHLC_COLUMNS, fitted
+from relay.tables.rows.trade_sums import run_starts, sums_to_bar_columns, trade_sums
+from relay.tables.schema import OHLC_COLUMNS, conform_to_schema
 from tests.support.stored.coverage_rows import MINUTE_NS
 
 __all__ = ["DAY_NS", "PROFILES", "SLICE_NS", "Activity", "Market", "Profile", "candles_of"]
@@ -162,7 +162,7 @@ def candles_of(trades: pa.Table) -> pa.Table:
     minutes = trades["time_ns"].to_numpy() // MINUTE_NS
     starts = np.unique(minutes) * MINUTE_NS
     given = {
-        **stored_bars(trade_sums(trades, run_starts(minutes))),
+        **sums_to_bar_columns(trade_sums(trades, run_starts(minutes))),
         "ticker": trades["ticker"][0].as_py(),
         "period_seconds": 60,
         "start": starts // 1_000,
@@ -178,7 +178,7 @@ def candles_of(trades: pa.Table) -> pa.Table:
 def _filled(columns: pa.Schema, given: dict[str, Any], count: int) -> pa.Table:
     given = given | {"log_partition": 0, "log_offset": 0}
     arrays = {name: pa.repeat(one, count) if np.isscalar(one) else one for name, one in given.items()}
-    return fitted(pa.table(arrays), columns)
+    return conform_to_schema(pa.table(arrays), columns)
 
 
 def _spread(start_ns: int, count: int) -> Any:

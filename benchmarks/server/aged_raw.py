@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from benchmarks.server.aged_markets import SLICE_NS, Market, Profile
 from ingestors.captures.streams import RawStream
 from ingestors.engine.values import Listing
-from relay.files.capture_lines import ANSWER, line_of
+from relay.files.capture_lines import ANSWER, format_capture_line
 from relay.files.raw.blocks import file_name, packed
 from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range
@@ -57,7 +57,7 @@ class _Stream:
         fields = {side + "s": json.loads(_levels(snapshot, side)[0].as_py()) for side in ("bid", "ask")}
         text = json.dumps({"lastUpdateId": snapshot["sequence"][0].as_py(), "symbol": _SYMBOL, **fields})
         url = f"https://localhost/api/v3/depth?symbol={_SYMBOL}&limit=5000"
-        self._connection.put(line_of(url, ANSWER, snapshot["received_ns"][0].as_py(), text.encode()))
+        self._connection.put(format_capture_line(url, ANSWER, snapshot["received_ns"][0].as_py(), text.encode()))
 
     def blocks(self, messages: pa.Table) -> list[bytes]:
         self._blocks = []

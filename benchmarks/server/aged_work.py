@@ -29,7 +29,7 @@ from relay.tables.store.batches import FeedBatch
 from relay.tables.store.write import Policy, store
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.writer import open_writable_tables
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.upkeep.runner import MaintenanceWork
 from tests.support.stored.feed_rows import FEEDS
 
@@ -65,7 +65,7 @@ def _small_read(folder: AgedFolder) -> Callable[[], object]:
     ticker = folder.profile.tickers[0]
 
     def read() -> None:
-        assert len(read_measured(tables, TICK, ticker, _last_slice(folder), now_ns=time.time_ns())[1])
+        assert len(read_completeness_and_rows(tables, TICK, ticker, _last_slice(folder), now_ns=time.time_ns())[1])
         assert len(tables.read_bars(ticker, 60, within=_last_slice(folder)))
 
     return read
@@ -97,7 +97,7 @@ def _commits(folder: AgedFolder) -> Callable[[], object]:
 
     def commit() -> None:
         for name, own in rows.items():
-            tables.share_files(name)
+            tables.enable_shared_bucket_files(name)
             for at_ns in range(start_ns, start_ns + SLICE_NS, _COMMIT_NS):
                 batch = own.filter((pc.field("time_ns") >= at_ns) & (pc.field("time_ns") < at_ns + _COMMIT_NS))
                 tables.commit_series(name, [store(FeedBatch(tables.version(name), batch), Policy.APPEND)])

@@ -33,7 +33,7 @@ from relay.tables.port import FeedRange
 from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import SPANS_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.runtime.settings import JobSettings
 from tests.support.servers.s3_proxy import Request, round_trips
 from tests.support.servers.team_storage import TeamTables, running_team_storage
@@ -192,5 +192,7 @@ def _record_beside_maintenance(recording: Recording, end_ns: int) -> None:
 
 def _read_last_hour(options: str, ticker: str, now_ns: int) -> tuple[int, float]:
     started = time.perf_counter()
-    _, rows = read_measured(_tables(options), TICK, ticker, Range(now_ns - _HOUR_NS, now_ns), now_ns=now_ns)
+    _, rows = read_completeness_and_rows(
+        _tables(options), TICK, ticker, Range(now_ns - _HOUR_NS, now_ns), now_ns=now_ns
+    )
     return len(rows), time.perf_counter() - started

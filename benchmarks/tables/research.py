@@ -29,8 +29,8 @@ from relay.model.kinds.storage import STORED_NUMBER, STORED_TIME, stored_numbers
 from relay.tables import TableSettings
 from relay.tables.filters import stored_time
 from relay.tables.iceberg.files import plain_path
-from relay.tables.rows.trade_sums import trade_values
-from relay.tables.schema import fitted
+from relay.tables.rows.trade_sums import trade_quote_amounts
+from relay.tables.schema import conform_to_schema
 from relay.tables.store.bulk import BulkWriter
 from relay_client import Client, ClientSettings
 
@@ -115,7 +115,7 @@ def _store(writer: BulkWriter, daily: int) -> dict[str, list[str]]:
 
 def _trades(ticker: str, day: int, count: int) -> pa.Table:
     rows = invented(ticker, count, first=1 + day * count, start_ns=START_NS + day * DAY_NS, span_ns=DAY_NS)
-    values = trade_values(rows).cast(STORED_NUMBER)
+    values = trade_quote_amounts(rows).cast(STORED_NUMBER)
     return rows.set_column(rows.schema.get_field_index("quote_amount"), "quote_amount", values)
 
 
@@ -131,7 +131,7 @@ def invented_quotes(ticker: str, day: int, count: int, *, span_ns: int = DAY_NS)
         amounts = draw.lognormal(9, 2, count).astype(np.int64) + 1
         columns[f"{side}_price"] = stored_numbers(prices, np.full(count, 2), None)
         columns[f"{side}_amount"] = stored_numbers(amounts, np.full(count, 5), None)
-    return fitted(pa.table(columns), QUOTE.storage.columns)
+    return conform_to_schema(pa.table(columns), QUOTE.storage.columns)
 
 
 def _seconds(report: Report, works: Mapping[str, Callable[[], int]], rounds: int) -> list[float]:

@@ -10,7 +10,7 @@ from typing import Any
 
 from relay.observability import Counters
 from relay.tables.offsets import SourceOffsets
-from relay.tables.schema import TICK_BARS_COLUMNS, TICK_BARS_TABLE, fitted
+from relay.tables.schema import TICK_BARS_COLUMNS, TICK_BARS_TABLE, conform_to_schema
 from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance_service import WorkSchedule
 from spark_jobs.runtime.settings import JobSettings
@@ -58,7 +58,7 @@ class Recording:
 
     def _commit_bars(self, start_ns: int) -> None:
         bars = bar_rows(self.tickers, [start_ns], is_fetched=False)
-        made = fitted(bars.append_column("made_at_ns", bars["fetched_at_ns"]), TICK_BARS_COLUMNS)
+        made = conform_to_schema(bars.append_column("made_at_ns", bars["fetched_at_ns"]), TICK_BARS_COLUMNS)
         reached = SourceOffsets("history", "bench", "bench")
         self.tables.append(TICK_BARS_TABLE, made, reached=reached, batch_id=0)
         self.tables.merge_bars(bars, reached=reached, batch_id=0)

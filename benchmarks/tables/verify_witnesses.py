@@ -14,7 +14,7 @@ from ingestors.captures.streams import RawStream
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.files.trades import NumberedTradeFiles
 from ingestors.exchanges.past.port import PastTask
-from relay.files.capture_lines import ANSWER, line_of, parse_line
+from relay.files.capture_lines import ANSWER, format_capture_line, parse_line
 from relay.files.raw.blocks import file_name, packed
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
@@ -65,7 +65,7 @@ def keep_as_raw(capture: Path, ticker: str, folder: Path) -> None:
         connection = stream.opened(1, "/stream")
         for line in lines:
             if line.arrow == ANSWER and answers is not None:
-                answers.put(line_of(f"{line.url}#{ticker}", ANSWER, line.time_ns, line.text))
+                answers.put(format_capture_line(f"{line.url}#{ticker}", ANSWER, line.time_ns, line.text))
             elif not line.arrow and channel in line.text[:40]:
                 connection.received([line.text], line.time_ns)
         if block := stream.take():

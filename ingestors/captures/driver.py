@@ -181,13 +181,13 @@ class OfflineBook:
         if gap_reason:
             self.interrupt(gap_reason, change.received_ns)
         self._engine.on_change(change)
-        self._report(change, was_valid=was_valid)
+        self._report_change_outcome(change, was_valid=was_valid)
 
     def on_fetched(self, snapshot: BookChange) -> None:
         """Apply a snapshot that was fetched by REST."""
         was_valid = self.is_valid
         self._engine.on_fetched(snapshot)
-        self._report(snapshot, was_valid=was_valid)
+        self._report_change_outcome(snapshot, was_valid=was_valid)
 
     def interrupt(self, reason: str, now_ns: int) -> None:
         """Make the book invalid until the next snapshot."""
@@ -209,7 +209,7 @@ class OfflineBook:
             return change.time_ns <= book.time_ns
         return (change.sequence or 0) <= book.sequence
 
-    def _report(self, change: BookChange, *, was_valid: bool) -> None:
+    def _report_change_outcome(self, change: BookChange, *, was_valid: bool) -> None:
         if self.journal.levels is None:
             if was_valid:
                 self._count_loss(f"book lost: {self.journal.reason}")
@@ -257,7 +257,7 @@ class OfflineMessages:
         """Start a new engine, for a connection that may overlap earlier ones in time."""
         self._engine = MessageEngine(make_sequencer, quiet_ns=0)
         if self._kind.has_state:
-            self._engine.follow_state()
+            self._engine.treat_messages_as_states()
         self._is_in_run = False
 
     def on_messages(self, messages: Sequence[Any], now_ns: int, silence: RecordedSilence = NO_SILENCE) -> None:

@@ -16,14 +16,14 @@ from relay.disk.room import floor_bytes
 from relay.disk.usage import RAW_FOLDER, read_budget
 from relay.files.raw.blocks import FILE_NS_MAX, RawFile, file_name, packed, raw_files
 
-__all__ = ["RawBounds", "RawFolder"]
+__all__ = ["RawFolder", "RawRetentionLimits"]
 
 _FILES_MIN = 32
 """Space is freed a file at a time, so a file is closed once it exceeds the size limit divided by this."""
 
 
 @dataclass(frozen=True, slots=True)
-class RawBounds:
+class RawRetentionLimits:
     """How long raw messages are kept, and how much of the disk they may take."""
 
     age_ns: int
@@ -40,7 +40,7 @@ class RawFolder:
         size_bytes: the total size of all files at the last :meth:`sweep`.
     """
 
-    def __init__(self, path: Path, bounds: RawBounds, hidden: Sequence[bytes]) -> None:
+    def __init__(self, path: Path, bounds: RawRetentionLimits, hidden: Sequence[bytes]) -> None:
         self._path = path
         self._bounds = bounds
         self._secrets = hidden
@@ -64,13 +64,13 @@ class RawFolder:
         is_in_time = self._current_file is not None and 0 <= now_ns - self._current_file.start_ns < FILE_NS_MAX
         if not is_in_time or self._written_bytes * _FILES_MIN > self._bytes_max:
             self.close()
-        data = b"".join(part for block in blocks for part in self._packed(block))
+        data = b"".join(part for block in blocks for part in self._pack_block(block))
         try:
             if len(data) > self._room_bytes:
                 self.sweep(now_ns, wanted_bytes=len(data))
             if len(data) > self._room_bytes:
                 raise OSError("the disk is nearly full, or its budget or ingestor.raw_disk_percent leaves no room")
-            file = self._file or self._open(now_ns)
+            file = self._file or self._open_next_file(now_ns)
             if file.write(data) != len(data):
                 raise OSError("the disk is full")
         except OSError:
@@ -88,8 +88,8 @@ class RawFolder:
         """
         self._path.mkdir(parents=True, exist_ok=True)
         disk = shutil.disk_usage(self._path)
-        self._bytes_max = self._within_budget(int(disk.total * self._bounds.disk_share))
-        files = self._files(now_ns)
+        self._bytes_max = self._cap_to_disk_budget(int(disk.total * self._bounds.disk_share))
+        files = self._file_stats(now_ns)
         self.size_bytes = sum(found.st_size for found in files.values())
         room_bytes = min(self._bytes_max - self.size_bytes, disk.free - floor_bytes(disk.total))
         for path, found in files.items():
@@ -113,7 +113,7 @@ class RawFolder:
         self._written_bytes = 0
         self._markets = {}
 
-    def _within_budget(self, size_bytes: int) -> int:
+    def _cap_to_disk_budget(self, size_bytes: int) -> int:
         """Cap a size limit at the raw messages' share of the disk budget, if ``relay up`` manages this folder."""
         if not self._path.match(str(RAW_FOLDER)):
             return size_bytes
@@ -122,14 +122,14 @@ class RawFolder:
             return size_bytes
         return min(size_bytes, budget.raw_bytes_max)
 
-    def _open(self, now_ns: int) -> FileIO:
+    def _open_next_file(self, now_ns: int) -> FileIO:
         place = 0 if self._current_file is None else self._current_file.place + 1
         path = self._path / file_name(now_ns, self._writer_id, place)
         self._current_file = RawFile(path, now_ns - now_ns % 10**9, self._writer_id, place)
         self._file = FileIO(path, "x")
         return self._file
 
-    def _files(self, now_ns: int) -> dict[Path, os.stat_result]:
+    def _file_stats(self, now_ns: int) -> dict[Path, os.stat_result]:
         """Return the files' stats, oldest first. Finished files are cached, as each system call waits for the GIL."""
         files: dict[Path, os.stat_result] = {}
         closed: dict[Path, os.stat_result] = {}
@@ -141,7 +141,7 @@ class RawFolder:
         self._finished_stats = closed
         return dict(sorted(files.items(), key=lambda item: item[1].st_mtime_ns))
 
-    def _packed(self, block: RawBlock) -> list[bytes]:
+    def _pack_block(self, block: RawBlock) -> list[bytes]:
         head = block.stream, block.number, block.first_ns, block.last_ns
         messages = packed(self._masked_text(block.parts), *head)
         if self._markets.get(block.stream) is block.markets:

@@ -51,7 +51,7 @@ class CaptureHoles:
 
     def on_frame(self, received_ns: int) -> int:
         """Record a message's time of receipt, and return how long the connection was silent before it."""
-        self._release(self._frame_ns - _DECISION_DELAY_NS)
+        self._run_deferred_work(self._frame_ns - _DECISION_DELAY_NS)
         silence_ns = received_ns - self._frame_ns if self._frame_ns else 0
         self._frame_ns = received_ns
         if silence_ns > _SILENCE_MIN_NS:
@@ -60,11 +60,11 @@ class CaptureHoles:
             self.last_silence = RecordedSilence(received_ns)
         return silence_ns
 
-    def on_kind(self, kind: str) -> None:
+    def register_data_kind(self, kind: str) -> None:
         """Record that the connection carries a data kind, so that its file formats' silence limit applies."""
         self._kinds.add(kind)
 
-    def on_numbered(self, stream: Hashable, *, previous: int, number: int) -> None:
+    def on_sequence_number(self, stream: Hashable, *, previous: int, number: int) -> None:
         """Record a message's sequence number. If ``previous`` was not seen, the intervening silences are holes."""
         last, heard_ns = self._streams.get(stream, (previous, 0))
         self._streams[stream] = max(last, number), self._frame_ns
@@ -83,14 +83,14 @@ class CaptureHoles:
 
     def end(self) -> None:
         """Make all queued calls, because the connection has ended."""
-        self._release(2**63)
+        self._run_deferred_work(2**63)
 
     def _reason_if_too_long(self, silence_ns: int) -> str:
         limits_ns = (form.silence_ns for kind in self._kinds for form in forms_of(KINDS[kind]))
         limit_ns = min(filter(None, limits_ns), default=silence_ns)
         return f"silences of over {limit_ns // SECOND_NS} s, stored as gaps" if silence_ns > limit_ns else ""
 
-    def _release(self, judged_ns: int) -> None:
+    def _run_deferred_work(self, judged_ns: int) -> None:
         while self._waiting:
             first = self._waiting[0]
             if isinstance(first, _Silence) and first.end_ns > judged_ns:

@@ -12,15 +12,15 @@ from typing import Any
 import structlog
 from pydantic import SecretStr
 
-from ingestors.captures.folder import RawBounds, RawFolder
-from ingestors.captures.streams import RawBlock, RawStream, watch_answers
+from ingestors.captures.folder import RawFolder, RawRetentionLimits
+from ingestors.captures.streams import RawBlock, RawStream, install_response_recorder
 from ingestors.clock import Clock
 from ingestors.exchanges.exchange import Exchange
 from ingestors.settings import IngestorSettings
 from relay.model.periods import DAY_NS
 from relay.observability import Counters
 
-__all__ = ["RawKeeper"]
+__all__ = ["RawMessageRecorder"]
 
 _LOG = structlog.get_logger(__name__)
 _BLOCK_NS = 2 * 10**9
@@ -32,7 +32,7 @@ _SECRET_LENGTH_MIN = 8
 _TOO_SLOW = "the disk is slower than the feeds"
 
 
-class RawKeeper:
+class RawMessageRecorder:
     """Collects one process's raw messages and writes them on a thread. It must be created on the event loop."""
 
     def __init__(
@@ -54,13 +54,13 @@ class RawKeeper:
         counters.set("raw.disk.bytes", 0)
         hidden: list[bytes] = []
         for exchange in exchanges:
-            self._keep_market_lists(exchange)
+            self._record_market_lists(exchange)
             values = (value for _, value in settings.config_of(exchange.name).own if isinstance(value, SecretStr))
             hidden += (one.get_secret_value().encode() for one in values if len(one) >= _SECRET_LENGTH_MIN)
-        bounds = RawBounds(int(settings.kept_raw_days * DAY_NS), settings.raw_disk_percent / 100)
+        bounds = RawRetentionLimits(int(settings.kept_raw_days * DAY_NS), settings.raw_disk_percent / 100)
         self._folder = RawFolder(settings.raw_folder, bounds, hidden)
         # A daemon thread, so that a hanging disk cannot keep the process from exiting.
-        self._thread = threading.Thread(target=self._write_all, name="raw-messages", daemon=True)
+        self._thread = threading.Thread(target=self._run_writer_loop, name="raw-messages", daemon=True)
         self._thread.start()
         self._timer = asyncio.get_running_loop().create_task(self._flush_regularly())
 
@@ -119,19 +119,19 @@ class RawKeeper:
         self._queue.put(None)
         await asyncio.to_thread(self._thread.join, _CLOSE_SECONDS)
 
-    def _keep_market_lists(self, exchange: Exchange) -> None:
+    def _record_market_lists(self, exchange: Exchange) -> None:
         for segment, part in {"": exchange, **exchange.separate_segments}.items():
             if part.gate is not None:
-                watch_answers(part.gate)
+                install_response_recorder(part.gate)
                 stream = self.stream(exchange.name, segment, "markets", part.gate.url or f"https://{part.gate.host}")
-                part.markets.fetch = stream.keeping(part.markets.fetch)
+                part.markets.fetch = stream.with_response_recording(part.markets.fetch)
 
     async def _flush_regularly(self) -> None:
         while True:
             await self._clock.sleep_ns(_BLOCK_NS)
             self.flush()
 
-    def _write_all(self) -> None:
+    def _run_writer_loop(self) -> None:
         sweep_due_ns = 0
         blocks: list[RawBlock] | None = []
         while blocks is not None:

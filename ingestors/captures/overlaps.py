@@ -99,7 +99,7 @@ class BookMerger(_Merger):
         if row.kind == BookUpdate.INVALID:
             return
         if not row.part:
-            self._fill_up_to(row)
+            self._fill_uncovered_time(row)
         if row.kind in _FULL_BOOK_KINDS and not row.part:
             self._levels = PriceLevels(row.price_decimals, row.amount_decimals)
             self._last_snapshot = row
@@ -109,29 +109,29 @@ class BookMerger(_Merger):
         if self._run is not None:
             self._write(self._run, row)
 
-    def _fill_up_to(self, row: BookUpdate) -> None:
+    def _fill_uncovered_time(self, row: BookUpdate) -> None:
         """Store the book for the time before this row that no earlier connection has covered."""
         while self._unfilled and row.timestamp >= self._unfilled[0].start_ns:
             free = self._unfilled[0]
             if self._run is None and self._levels is not None and self._previous_row.timestamp < free.start_ns:
-                self._run = self._run_from(free.start_ns)
+                self._run = self._continue_or_start_run(free.start_ns)
                 self._write_snapshot(self._run, self._levels, free.start_ns)
             if row.timestamp < free.end_ns:
                 if self._run is None and row.kind in _FULL_BOOK_KINDS:
-                    self._run = self._run_from(row.timestamp)
+                    self._run = self._continue_or_start_run(row.timestamp)
                 return
             if self._run is not None and self._levels is not None and self._run.last_ns < free.end_ns - 1:
-                quiet = self._head(BookUpdate.DELTA, free.end_ns - 1)
+                quiet = self._update_header(BookUpdate.DELTA, free.end_ns - 1)
                 quiet.price_decimals, quiet.amount_decimals = self._levels.decimals
                 self._write(self._run, quiet)
             self._run = None
             del self._unfilled[0]
 
-    def _run_from(self, time_ns: int) -> _Run:
+    def _continue_or_start_run(self, time_ns: int) -> _Run:
         before = (run for run in self._runs if run.last_ns + 1 == time_ns and run.last is not None)
         return next(before, None) or self._new_run(time_ns)
 
-    def _head(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
+    def _update_header(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
         before = self._previous_row
         sequence = before.sequence if before.HasField("sequence") else None
         return BookUpdate(
@@ -139,7 +139,7 @@ class BookMerger(_Merger):
         )
 
     def _write_snapshot(self, run: _Run, levels: PriceLevels, time_ns: int) -> None:
-        head = self._head(BookUpdate.SNAPSHOT, time_ns)
+        head = self._update_header(BookUpdate.SNAPSHOT, time_ns)
         for name in ("complete_from", "complete_to", "depth"):
             if self._last_snapshot.HasField(name):
                 setattr(head, name, getattr(self._last_snapshot, name))
@@ -207,9 +207,11 @@ class MessageMerger(_Merger):
     def _is_same(self, row: Any, other: Any) -> bool:
         if self._has_sequence:
             return bool(row.sequence == other.sequence)
-        return abs(row.timestamp - other.timestamp) < _SAME_MESSAGE_NS and _content(row) == _content(other)
+        return abs(row.timestamp - other.timestamp) < _SAME_MESSAGE_NS and _comparable_fields(
+            row
+        ) == _comparable_fields(other)
 
 
-def _content(row: Any) -> list[tuple[str, Any]]:
+def _comparable_fields(row: Any) -> list[tuple[str, Any]]:
     own = ("number", "received_at", "position", "timestamp" if row.timestamp == row.received_at else "")
     return [(field.name, value) for field, value in row.ListFields() if field.name not in own]

@@ -21,7 +21,7 @@ from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Lea
 from relay.config.exchanges import registered_exchanges
 from relay.files.books import SILENCE_MAX_NS, misdated_counts
 from relay.files.capture_lines import CONNECTED, SENT, CaptureLine
-from relay.files.captures import CaptureOptions, CaptureSink, exchange_of
+from relay.files.captures import CaptureOptions, CaptureSink, exchange_from_url
 from relay.model.books.journal import BookJournal
 from relay.model.contracts import AmountUnit
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
@@ -92,7 +92,7 @@ class PlainFormat:
         self._connection = None
 
     def _connect(self, url: str) -> None:
-        name = exchange_of(url, registered_exchanges())
+        name = exchange_from_url(url, registered_exchanges())
         make = connection_class(name)
         if make is not None and make.reads(url):
             self._connection = make(url, self._options, self._names.setdefault(name, {}))
@@ -114,9 +114,9 @@ class PlainFormat:
     def _on_event(self, connection: CapturedConnection, kind: str, event: FeedEvent, *, is_answer: bool) -> None:
         match event:
             case BookChange() if is_answer:
-                self._book_of(connection, event.ticker).on_fetched(event)
+                self._get_or_create_book(connection, event.ticker).on_fetched(event)
             case BookChange():
-                self._on_change(self._book_of(connection, event.ticker), event)
+                self._on_change(self._get_or_create_book(connection, event.ticker), event)
             case Trades():
                 self._on_trades(connection, event)
             case Messages():
@@ -132,7 +132,7 @@ class PlainFormat:
         unit = self._units.get(ticker)
         for trade in event.trades:
             if connection.has_trade_ids and not trade.native_id:
-                self._holes.on_numbered((ticker, TICK.name), previous=trade.number - 1, number=trade.number)
+                self._holes.on_sequence_number((ticker, TICK.name), previous=trade.number - 1, number=trade.number)
         if unit is None and connection.needs_unit(ticker):
             for _ in event.trades:
                 self._sink.on_count(ticker, "trades skipped, because no market list states the contract's size")
@@ -147,12 +147,12 @@ class PlainFormat:
             store = partial(self._sink.on_row, ticker, kind)
             count = partial(self._sink.on_count, ticker)
             feeds[ticker] = OfflineMessages(kind, connection.sequencers.get(kind, InOrder), store, count=count)
-        self._holes.on_kind(kind)
+        self._holes.register_data_kind(kind)
         self._holes.in_turn(partial(feeds[ticker].on_messages, messages, self._received_ns, self._holes.last_silence))
 
     def _on_change(self, book: OfflineBook, change: BookChange) -> None:
         if change.sequence is not None and change.previous is not None and not change.is_snapshot:
-            self._holes.on_numbered((change.ticker, BOOK.name), previous=change.previous, number=change.sequence)
+            self._holes.on_sequence_number((change.ticker, BOOK.name), previous=change.previous, number=change.sequence)
         gap_reason = ""
         if change.ticker in self._silent_books:
             self._silent_books.remove(change.ticker)
@@ -162,7 +162,7 @@ class PlainFormat:
                 gap_reason = "the capture is silent"
         book.on_change(change, gap_reason)
 
-    def _book_of(self, connection: CapturedConnection, ticker: str) -> OfflineBook:
+    def _get_or_create_book(self, connection: CapturedConnection, ticker: str) -> OfflineBook:
         if ticker in self._books:
             return self._books[ticker]
         # The journal outlives the connection, so that its row numbers keep rising.

@@ -52,7 +52,7 @@ class RawFormat:
         """Parse a line; return whether it is a note or belongs to a part of raw messages."""
         note = json.loads(line.text) if line.arrow == NOTE else {}
         if "stream" in note:
-            self._begin(note, line.time_ns)
+            self._begin_connection_part(note, line.time_ns)
         elif self._current is not None:
             self._current.take(line, note)
         return self._current is not None or line.arrow == NOTE
@@ -64,7 +64,7 @@ class RawFormat:
         self._readers = {}
         self._current = None
 
-    def _begin(self, note: Mapping[str, Any], time_ns: int) -> None:
+    def _begin_connection_part(self, note: Mapping[str, Any], time_ns: int) -> None:
         listing = msgspec.convert(note["listing"], Listing)
         side = RecordedSide(note["source"])
         kind = note["source"]["kind"]
@@ -142,14 +142,14 @@ class _FeedReader(ABC):
     def _open_book(self, journal: BookJournal, **options: Any) -> OfflineBook:
         scale = Scale.of(self._listing)
         decimals = scale.price_decimals, scale.amount_decimals
-        is_fetched = self._sync.fetch is not None
+        is_fetched = self._book_sync_rules.fetch is not None
         is_trading = self._listing.status is ListingStatus.ACTIVE
         return OfflineBook(
             journal, decimals, self._now_ns, is_fetched=is_fetched, is_trading=is_trading, has_deadlines=True, **options
         )
 
     @property
-    def _sync(self) -> BookSync:
+    def _book_sync_rules(self) -> BookSync:
         ordering = self._side.live.ordering
         return ordering if isinstance(ordering, BookSync) else BookSync()
 
@@ -195,7 +195,7 @@ class _BookReader(_FeedReader):
         super().begin(listing, side, stream, time_ns)
         # A live feed fetches no new REST snapshot for a replacement connection, so such a book is kept. Its sequence
         # numbers reveal any gap.
-        if stream != self._stream or self._sync.fetch is None:
+        if stream != self._stream or self._book_sync_rules.fetch is None:
             self._merger.begin()
             self._book = self._new_book()
         self._stream = stream
@@ -222,8 +222,8 @@ class _BookReader(_FeedReader):
     def _on_answer_or_note(self, line: CaptureLine, note: Mapping[str, Any]) -> None:
         if "book" in note:
             self._book.restore(StoredBook.from_note(note, line.time_ns))
-        elif line.arrow == ANSWER and (fetch := self._sync.fetch) is not None:
-            if (shallow := self._sync.shallow) is not None and shallow.has_asked(line.url):
+        elif line.arrow == ANSWER and (fetch := self._book_sync_rules.fetch) is not None:
+            if (shallow := self._book_sync_rules.shallow) is not None and shallow.has_asked(line.url):
                 # The ordinary fetch would mistake the few levels of a shallow snapshot for the whole book.
                 fetch = shallow.fetch
             if (snapshot := self._side.fetched(fetch, self._listing, line)) is None:

@@ -19,7 +19,7 @@ from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
 from relay.files.capture_lines import CONNECTED, parse_line
 from relay.files.captures import CaptureOptions, CaptureSink
-from relay.files.collector_lines import Addresses, as_capture, is_collector_file
+from relay.files.collector_lines import CaptureUrls, is_collector_file, to_capture_lines
 from relay.files.content import FileContent
 
 __all__ = ["read_captures"]
@@ -49,7 +49,9 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
 def _lines(path: Path) -> Iterable[bytes]:
     content = FileContent(path)
     return (
-        as_capture(_file_lines(content), _collected_from) if is_collector_file(content.head) else _file_lines(content)
+        to_capture_lines(_file_lines(content), _detect_collector_addresses)
+        if is_collector_file(content.head)
+        else _file_lines(content)
     )
 
 
@@ -61,9 +63,9 @@ def _file_lines(content: FileContent) -> Iterator[bytes]:
             yield line
 
 
-def _collected_from(head: bytes) -> Addresses | None:
+def _detect_collector_addresses(head: bytes) -> CaptureUrls | None:
     kinds = filter(None, map(connection_class, registered_exchanges()))
-    return next(filter(None, (kind.collected_from(head) for kind in kinds)), None)
+    return next(filter(None, (kind.infer_source_urls(head) for kind in kinds)), None)
 
 
 class _Reader:

@@ -14,9 +14,9 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.network import without_credentials
 from ingestors.feeds.engine.messages.silence import SILENCE_NS
-from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, line_of, one_line
+from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, encode_message_line, format_capture_line
 
-__all__ = ["RawBlock", "RawConnection", "RawStream", "watch_answers"]
+__all__ = ["RawBlock", "RawConnection", "RawStream", "install_response_recorder"]
 
 _LINE_BREAK = ord("\n")
 _BLOCK_BYTES = 4 * 2**20
@@ -72,7 +72,7 @@ class RawStream:
         self._since_ns = wall_ns()
         self._answers = RawConnection(self, 0, f"{self._origin}#{self._exchange}")
         self._connections = [self._answers]
-        self._source = self._note({"source": source})
+        self._source = self._encode_note_line({"source": source})
         self._listed: dict[str, bytes] = {}
         self._removed: set[str] = set()
         self._markets: tuple[bytes, ...] = ()
@@ -80,7 +80,9 @@ class RawStream:
     def add(self, listing: Listing) -> None:
         """Add a newly subscribed market to the stream's description."""
         ticker = str(listing.ticker)
-        self._listed[ticker] = self._note({"market": ticker, "symbols": _symbols(listing), "listing": listing})
+        self._listed[ticker] = self._encode_note_line(
+            {"market": ticker, "symbols": _symbols(listing), "listing": listing}
+        )
         self._removed.discard(ticker)
         self._markets = ()
 
@@ -91,18 +93,22 @@ class RawStream:
     def opened(self, number: int, path: str) -> RawConnection:
         """Return the recorder of a new connection."""
         connection = RawConnection(self, number, f"{self._origin}{_mask_secrets(path)}#{self._exchange}")
-        connection.put(line_of(connection.url, CONNECTED, self.wall_ns()))
+        connection.put(format_capture_line(connection.url, CONNECTED, self.wall_ns()))
         self._connections.append(connection)
         return connection
 
-    def keeping(self, fetch: Callable[_P, Awaitable[_T]]) -> Callable[_P, Awaitable[_T]]:
+    def with_response_recording(self, fetch: Callable[_P, Awaitable[_T]]) -> Callable[_P, Awaitable[_T]]:
         """Wrap ``fetch`` so that its REST responses are recorded, under the ticker of its ``Listing`` argument."""
 
-        async def fetch_and_keep(*arguments: _P.args, **options: _P.kwargs) -> _T:
+        async def fetch_and_record(*arguments: _P.args, **options: _P.kwargs) -> _T:
             ticker = next((str(one.ticker) for one in arguments if isinstance(one, Listing)), "")
 
             def keep(url: str, body: bytes) -> None:
-                self._answers.put(line_of(f"{url}#{ticker or self._exchange}", ANSWER, self.wall_ns(), _answer(body)))
+                self._answers.put(
+                    format_capture_line(
+                        f"{url}#{ticker or self._exchange}", ANSWER, self.wall_ns(), _response_to_line(body)
+                    )
+                )
 
             token = _LISTENER.set(keep)
             try:
@@ -110,7 +116,7 @@ class RawStream:
             finally:
                 _LISTENER.reset(token)
 
-        return fetch_and_keep
+        return fetch_and_record
 
     def take(self) -> RawBlock | None:
         """Return the lines collected since the last call as a block, or None if there are none."""
@@ -122,7 +128,7 @@ class RawStream:
         for connection in self._connections:
             if connection.size_bytes:
                 fields = b'{"connection":%d,"bytes":%d}' % (connection.number, connection.size_bytes)
-                parts.append(line_of(connection.url, NOTE, connection.opened_ns, fields))
+                parts.append(format_capture_line(connection.url, NOTE, connection.opened_ns, fields))
                 parts += connection.take()
                 parts.append(b"\n")
         if not parts:
@@ -138,8 +144,8 @@ class RawStream:
             self._markets = ()
         return block
 
-    def _note(self, fields: Mapping[str, Any]) -> bytes:
-        return line_of(self._answers.url, NOTE, self.wall_ns(), msgspec.json.encode(fields)) + b"\n"
+    def _encode_note_line(self, fields: Mapping[str, Any]) -> bytes:
+        return format_capture_line(self._answers.url, NOTE, self.wall_ns(), msgspec.json.encode(fields)) + b"\n"
 
 
 class RawConnection:
@@ -164,7 +170,7 @@ class RawConnection:
         self._last_frame_ns = received_ns
         whole = b"".join(messages)
         if _LINE_BREAK in whole or not (whole.isascii() or _is_text(whole)):
-            messages = list(map(one_line, messages))
+            messages = list(map(encode_message_line, messages))
         prefix = b"\n%d.%09d: " % divmod(received_ns, 1_000_000_000)
         lines = prefix + prefix.join(messages)
         self._parts.append(lines)
@@ -177,12 +183,12 @@ class RawConnection:
     def heard(self, received_ns: int) -> None:
         """Record the arrival of a frame, such as a pong, and add a note if it ends a long silence."""
         if (silent_ns := received_ns - self._last_frame_ns) > SILENCE_NS:
-            self.put(line_of(self.url, NOTE, received_ns, b'{"silent_ns":%d}' % silent_ns))
+            self.put(format_capture_line(self.url, NOTE, received_ns, b'{"silent_ns":%d}' % silent_ns))
         self._last_frame_ns = received_ns
 
     def sent(self, data: bytes) -> None:
         """Append a message that was sent to the exchange."""
-        self.put(line_of(self.url, SENT, self._stream.wall_ns(), one_line(data)))
+        self.put(format_capture_line(self.url, SENT, self._stream.wall_ns(), encode_message_line(data)))
 
     def ended(self, reason: str) -> None:
         """Record that the connection has ended, and why."""
@@ -191,7 +197,7 @@ class RawConnection:
 
     def note(self, fields: Mapping[str, Any]) -> None:
         """Append a note about an event that the messages themselves do not show."""
-        self.put(line_of(self.url, NOTE, self._stream.wall_ns(), msgspec.json.encode(fields)))
+        self.put(format_capture_line(self.url, NOTE, self._stream.wall_ns(), msgspec.json.encode(fields)))
 
     def put(self, line: bytes) -> None:
         """Add a line."""
@@ -207,8 +213,8 @@ class RawConnection:
         return parts
 
 
-def watch_answers(gate: HostGate) -> None:
-    """Keep the host's responses to requests made under :meth:`RawStream.keeping`.
+def install_response_recorder(gate: HostGate) -> None:
+    """Keep the host's responses to requests made under :meth:`RawStream.with_response_recording`.
 
     Other responses, such as candles, are not kept.
     """
@@ -240,10 +246,10 @@ def _symbols(listing: Listing) -> list[str]:
     return sorted({listing.native_symbol, listing.ticker.symbol})
 
 
-def _answer(body: bytes) -> bytes:
+def _response_to_line(body: bytes) -> bytes:
     """Return an answer as one line. JSON is not parsed, because a large market list would stall the feeds."""
     is_json = body[:1] in (b"{", b"[") and (body.isascii() or _is_text(body))
-    return body.replace(b"\n", b" ") if is_json else one_line(body)
+    return body.replace(b"\n", b" ") if is_json else encode_message_line(body)
 
 
 def _is_text(data: bytes) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import BinaryIO
 
 from ingestors.exchanges.network import without_credentials
-from relay.files.capture_lines import ANSWER, CONNECTED, SENT, line_of, one_line
+from relay.files.capture_lines import ANSWER, CONNECTED, SENT, encode_message_line, format_capture_line
 
 __all__ = ["Capture", "SocketCapture"]
 
@@ -21,15 +21,15 @@ class SocketCapture:
 
     def opened(self, wall_ns: int) -> None:
         """Record that the connection has opened."""
-        self.lines.append(line_of(self._url, CONNECTED, wall_ns))
+        self.lines.append(format_capture_line(self._url, CONNECTED, wall_ns))
 
     def sent(self, data: bytes, wall_ns: int) -> None:
         """Record a sent message."""
-        self.lines.append(line_of(self._url, SENT, wall_ns, one_line(data)))
+        self.lines.append(format_capture_line(self._url, SENT, wall_ns, encode_message_line(data)))
 
     def received(self, data: bytes, wall_ns: int) -> None:
         """Record a received message."""
-        self.lines.append(line_of("", b"", wall_ns, one_line(data)))
+        self.lines.append(format_capture_line("", b"", wall_ns, encode_message_line(data)))
 
 
 class Capture:
@@ -45,7 +45,7 @@ class Capture:
 
     def answered(self, exchange: str, url: str, body: bytes, wall_ns: int) -> None:
         """Record a REST answer."""
-        line = line_of(without_credentials(url), ANSWER, wall_ns, one_line(body))
+        line = format_capture_line(without_credentials(url), ANSWER, wall_ns, encode_message_line(body))
         self._answers.setdefault(exchange, []).append(line)
 
     def write(self, file: BinaryIO, secrets: Iterable[str]) -> None:

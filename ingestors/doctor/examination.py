@@ -9,11 +9,17 @@ from functools import partial
 from ingestors.clock import Clock
 from ingestors.doctor.capture import Capture, SocketCapture
 from ingestors.doctor.findings import Findings, FindingStatus, ok, unknown, warning, wrong
-from ingestors.doctor.history import HistoryChecks, judge_clock
+from ingestors.doctor.history import HistoryChecks, check_clock_offset
 from ingestors.doctor.listener import TrialSubscription
-from ingestors.doctor.markets import judge_names, unusual_markets
-from ingestors.doctor.route import NetworkPath, handshake, judge_route, trace
-from ingestors.doctor.stream import compare_native, compare_recent, fetch_book, judge_stream, refetch
+from ingestors.doctor.markets import check_ticker_names, unusual_markets
+from ingestors.doctor.route import NetworkPath, handshake, judge_route, probe_network_path
+from ingestors.doctor.stream import (
+    check_book_snapshot,
+    compare_with_native_parser,
+    compare_with_recent_trades,
+    compare_with_refetched_trades,
+    judge_stream,
+)
 from ingestors.engine.outcomes import CallOutcome, ExchangeError
 from ingestors.engine.values import BARS, Fidelity, Listing, ListingStatus
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide, LocalNumbers
@@ -36,7 +42,7 @@ _UNUSUAL_SHARE = 10
 """An unusual market is listened to for 1/N of the busy market's time."""
 
 
-class _Answers:
+class _ResponseRecorder:
     """Counts and keeps the answers of one host."""
 
     def __init__(self, name: str, capture: Capture, clock: Clock) -> None:
@@ -92,7 +98,7 @@ class Examination:
         host = self._exchange.host
         self._sides = {kind: open_side(context, host) for kind, open_side in self._definition.live.items() if host}
         gate = self._exchange.gate
-        self._answers = _Answers(name, capture, clock)
+        self._answers = _ResponseRecorder(name, capture, clock)
         if main is not None and gate is self._whole.gate:
             self._answers = main._answers
         elif gate is not None:
@@ -109,43 +115,47 @@ class Examination:
         found = self._found
         for name in ("REST route", *(f"{kind} route" for kind in self._sides), "clock", "markets"):
             found.add(name, unknown("not checked", "correct what is wrong first"))
-        routes = (found.check(f"{kind} route", self._socket_route(side)) for kind, side in self._sides.items())
-        await asyncio.gather(self._with_rest(listen_ns), *routes)
+        routes = (found.check(f"{kind} route", self._check_socket_route(side)) for kind, side in self._sides.items())
+        await asyncio.gather(self._run_rest_dependent_checks(listen_ns), *routes)
 
     async def close(self) -> None:
         """Close the adapters, those of the segments too."""
         await self._whole.close()
 
-    async def _with_rest(self, listen_ns: int) -> None:
+    async def _run_rest_dependent_checks(self, listen_ns: int) -> None:
         found = self._found
         await found.check("markets", self._markets())
-        if (await found.check("REST route", self._rest_route())).state == "wrong":
+        if (await found.check("REST route", self._check_rest_route())).state == "wrong":
             found.add("markets", unknown("not checked, nor is anything that needs it", "correct the REST route first"))
             return
         await found.check("clock", self._check_clock())
         if (listing := self._listing) is not None:
             streams = (
-                self._stream(kind, side, self._perpetual or listing if kind in _CONTRACT_KINDS else listing, listen_ns)
+                self._check_stream(
+                    kind, side, self._perpetual or listing if kind in _CONTRACT_KINDS else listing, listen_ns
+                )
                 for kind, side in self._sides.items()
             )
             listings = await self._exchange.markets.recent()
             if not self._segment or self._exchange.adapter is not self._whole.adapter:
-                found.add("names", judge_names(listings))
+                found.add("names", check_ticker_names(listings))
             own = (one for ticker, one in listings.items() if segment_of(ticker) == self._segment)
             unusual = unusual_markets(own, listing)
-            await asyncio.gather(self._history(listing), *streams)
+            await asyncio.gather(self._check_history(listing), *streams)
             if unusual:
-                await found.check("unusual markets", self._try_unusual(unusual, listen_ns // _UNUSUAL_SHARE))
+                await found.check("unusual markets", self._check_unusual_markets(unusual, listen_ns // _UNUSUAL_SHARE))
 
-    async def _try_unusual(self, listings: list[Listing], listen_ns: int) -> FindingStatus:
+    async def _check_unusual_markets(self, listings: list[Listing], listen_ns: int) -> FindingStatus:
         """Check the unusual markets. They may be quiet, so only refusals and unreadable answers are faults."""
-        by_kind = (self._subscribe(kind, side, listings, listen_ns) for kind, side in self._sides.items())
-        results = await asyncio.gather(self._fetch_candles(listings), *by_kind)
+        by_kind = (
+            self._find_subscription_faults(kind, side, listings, listen_ns) for kind, side in self._sides.items()
+        )
+        results = await asyncio.gather(self._find_candle_faults(listings), *by_kind)
         if faults := [fault for result in results for fault in result]:
             return wrong("; ".join(faults))
         return ok(f"{', '.join(str(one.ticker) for one in listings)}: nothing was refused or unreadable")
 
-    async def _fetch_candles(self, listings: list[Listing]) -> list[str]:
+    async def _find_candle_faults(self, listings: list[Listing]) -> list[str]:
         adapter = self._exchange.adapter
         faults = []
         period = min((one for one in adapter.capabilities.native_periods if one >= 60), default=0)
@@ -162,7 +172,9 @@ class Examination:
                 faults += [f"candles of {listing.ticker}: {row.reason}" for row in page.bad[:1]]
         return faults
 
-    async def _subscribe(self, kind: str, side: LiveSide, listings: list[Listing], listen_ns: int) -> list[str]:
+    async def _find_subscription_faults(
+        self, kind: str, side: LiveSide, listings: list[Listing], listen_ns: int
+    ) -> list[str]:
         faults = []
         for listing in listings:
             if kind in dict(listing.unserved) or feed_fault(str(listing.ticker), kind):
@@ -217,16 +229,16 @@ class Examination:
         )
         return warning(f"{text}; {busy} is not trading, so {self._listing.ticker} is used", "check the exchange's URL")
 
-    async def _rest_route(self) -> FindingStatus:
+    async def _check_rest_route(self) -> FindingStatus:
         gate = self._exchange.gate
         host = self._exchange.host
         before_ns = self._clock.wall_ns()
         if gate is not None and gate.url:
-            self._route = await trace(gate.url, self._config.proxy_url)
+            self._route = await probe_network_path(gate.url, self._config.proxy_url)
         self._traced_ns = before_ns, self._clock.wall_ns()
         return judge_route(self._route, self._failure, fallback_reason=host.fallback_reason if host else "")
 
-    async def _socket_route(self, side: LiveSide) -> FindingStatus:
+    async def _check_socket_route(self, side: LiveSide) -> FindingStatus:
         url = self._socket_url(side)
         proxy_url = self._config.proxy_url
         opening = handshake(
@@ -236,7 +248,7 @@ class Examination:
             setting=self._config.setting(side.url_setting),
             now_ns=self._clock.wall_ns(),
         )
-        return judge_route(*await asyncio.gather(trace(url, proxy_url), opening))
+        return judge_route(*await asyncio.gather(probe_network_path(url, proxy_url), opening))
 
     def _socket_url(self, side: LiveSide) -> str:
         listings = () if self._listing is None else (self._listing,)
@@ -253,11 +265,11 @@ class Examination:
                 return unknown("the exchange does not tell its time", "keep the clock synchronised by NTP")
             server_ns = self._route.date_ns
             (before_ns, after_ns) = self._traced_ns
-        verdict = judge_clock(before_ns, server_ns, after_ns)
+        verdict = check_clock_offset(before_ns, server_ns, after_ns)
         self._offset_ns = 0 if verdict.state == "ok" else server_ns - after_ns
         return verdict
 
-    async def _history(self, listing: Listing) -> None:
+    async def _check_history(self, listing: Listing) -> None:
         found = self._found
         capabilities = self._exchange.adapter.capabilities
         checks = HistoryChecks(
@@ -277,7 +289,7 @@ class Examination:
             await found.check("periods", checks.periods())
         await asyncio.gather(found.check("oldest bar", checks.oldest()), found.check("statistics", checks.statistics()))
 
-    async def _stream(self, kind: str, side: LiveSide, listing: Listing, listen_ns: int) -> None:
+    async def _check_stream(self, kind: str, side: LiveSide, listing: Listing, listen_ns: int) -> None:
         trial = TrialSubscription(SocketCapture(self._socket_url(side), self._name), self._clock)
         self._capture.add(self._name, trial.capture)
         opening = partial(open_live, clock=self._clock, counters=self._counters, jitter=random.randrange)
@@ -287,27 +299,29 @@ class Examination:
             await trial.listen(market.connections, listing, duration_ns=listen_ns)
             return judge_stream(trial, side.ordering, offset_ns=self._offset_ns)
 
-        async def parsers() -> FindingStatus:
-            return compare_native(trial, side, listing)
+        async def compare_parsers() -> FindingStatus:
+            return compare_with_native_parser(trial, side, listing)
 
         if isinstance(side.ordering, LocalNumbers):
             # The few recent trades must be from the time of the stream, so they are fetched while it runs.
             recent = side.ordering.recent
             listening = asyncio.create_task(self._found.check(f"{kind} stream", listen()))
 
-            async def refetched() -> FindingStatus:
+            async def compare_with_rest_trades() -> FindingStatus:
                 await asyncio.wait([listening], timeout=listen_ns / SECOND_NS * 0.75)
                 trades = await recent(listing)
                 await listening
-                return compare_recent(trial, trades)
+                return compare_with_recent_trades(trial, trades)
 
-            await asyncio.gather(listening, self._found.check(f"{kind} refetch", refetched()))
+            await asyncio.gather(listening, self._found.check(f"{kind} refetch", compare_with_rest_trades()))
             return
         await self._found.check(f"{kind} stream", listen())
         if isinstance(side.ordering, BookSync) and side.ordering.fetch is not None:
-            await self._found.check(f"{kind} snapshot", fetch_book(side.ordering.fetch, listing))
+            await self._found.check(f"{kind} snapshot", check_book_snapshot(side.ordering.fetch, listing))
         ids = side.ordering
         if isinstance(ids, ConsecutiveIds):
-            await self._found.check(f"{kind} refetch", refetch(trial.trades(), ids.filler, listing, self._clock))
+            await self._found.check(
+                f"{kind} refetch", compare_with_refetched_trades(trial.trades(), ids.filler, listing, self._clock)
+            )
             if side.native_parser[0]:
-                await self._found.check(f"{kind} parsers", parsers())
+                await self._found.check(f"{kind} parsers", compare_parsers())

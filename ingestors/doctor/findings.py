@@ -15,11 +15,11 @@ __all__ = [
     "Finding",
     "FindingStatus",
     "Findings",
+    "add_low_evidence_failures",
     "ok",
     "remedy_of",
     "unknown",
     "warning",
-    "with_lack_of_evidence",
     "wrong",
 ]
 
@@ -115,12 +115,12 @@ class Findings:
     def all(self) -> list[Finding]:
         """Return the findings, each with its text reduced to one printable line."""
         return [
-            Finding(self._exchange, name, state, _line(text), remedy)
+            Finding(self._exchange, name, state, _sanitize_line(text), remedy)
             for name, (state, text, remedy) in self._verdicts.items()
         ]
 
 
-def with_lack_of_evidence(findings: Sequence[Finding], exchanges: Sequence[str]) -> list[Finding]:
+def add_low_evidence_failures(findings: Sequence[Finding], exchanges: Sequence[str]) -> list[Finding]:
     """Add a failure for each exchange that has not failed, but has results for at most half of its data checks."""
     found = list(findings)
     for exchange in exchanges:
@@ -134,5 +134,5 @@ def with_lack_of_evidence(findings: Sequence[Finding], exchanges: Sequence[str])
     return found
 
 
-def _line(text: str) -> str:
+def _sanitize_line(text: str) -> str:
     return without_credentials("".join(one if one.isprintable() else " " for one in text[:1_000]))

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from ingestors.clock import Clock
 from ingestors.doctor.findings import REPORT, FindingStatus, ok, unknown, warning, wrong
-from ingestors.doctor.minute import judge_minute
+from ingestors.doctor.minute import compare_candle_with_trades
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import FetchedBar, Listing, Trade
 from ingestors.exchanges.exchange import Exchange
@@ -16,7 +16,7 @@ from ingestors.exchanges.past.files.source import FileSource
 from ingestors.exchanges.past.port import PastTask
 from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.trade_paging import LiveFiller
-from ingestors.fetch.engine.rows import PlacedRows, place_rows
+from ingestors.fetch.engine.rows import BucketedRows, assign_rows_to_buckets
 from ingestors.fetch.engine.trades_reader import TradesWanted
 from ingestors.fetch.engine.values import BarsWanted
 from ingestors.fetch.statistics import fetch_statistics
@@ -30,7 +30,7 @@ from relay.model.sources import API
 from relay.model.times import format_ns
 from relay.protocol.v1.market_pb2 import PastRows
 
-__all__ = ["HistoryChecks", "judge_clock"]
+__all__ = ["HistoryChecks", "check_clock_offset"]
 
 _BEFORE_ALL_NS = 1_262_304_000 * SECOND_NS
 """2010, before any market was listed."""
@@ -42,7 +42,7 @@ _PAGE_ROWS = 1_000
 T = TypeVar("T")
 
 
-def judge_clock(before_ns: int, server_ns: int, after_ns: int) -> FindingStatus:
+def check_clock_offset(before_ns: int, server_ns: int, after_ns: int) -> FindingStatus:
     """Judge the local clock, given that the exchange read its own between two local times, maybe in whole seconds."""
     ahead_ns = before_ns - server_ns - SECOND_NS
     behind_ns = server_ns - after_ns
@@ -69,7 +69,7 @@ class HistoryChecks:
         """Check one page of the newest candles, and the age of the last one."""
         if not self._periods:
             return ok("the exchange has no candles; bars are built from trades")
-        placed = await self._page(self._period, self._now_ns + self._period * SECOND_NS)
+        placed = await self._fetch_bar_page(self._period, self._now_ns + self._period * SECOND_NS)
         self._bars = placed.bars
         if problems := [*placed.bad.values(), *placed.unplaced]:
             return wrong(f"{len(problems)} candles cannot be stored: {problems[0]}")
@@ -109,15 +109,15 @@ class HistoryChecks:
                 continue
             for source in sources:
                 if isinstance(source, FileSource):
-                    yield f"{kind} archive", partial(self._files, source, listing)
+                    yield f"{kind} archive", partial(self._check_archive_files, source, listing)
                 elif isinstance(source, PastSide) and (source.archive or source.source != API):
-                    yield f"{kind} archive", partial(self._trade_archive, source)
+                    yield f"{kind} archive", partial(self._check_trade_archive, source)
 
-    async def _files(self, source: FileSource, listing: Listing) -> FindingStatus:
-        task = PastTask(self._exchange, listing, _once, _discard)
+    async def _check_archive_files(self, source: FileSource, listing: Listing) -> FindingStatus:
+        task = PastTask(self._exchange, listing, _call_without_retry, _discard)
         return ok(f"{await source.check(task, now_ns=self._now_ns)} is there")
 
-    async def _trade_archive(self, side: PastSide) -> FindingStatus:
+    async def _check_trade_archive(self, side: PastSide) -> FindingStatus:
         if side.archive is not None:
             return ok(f"{await side.archive.check(self._listing, now_ns=self._now_ns)} is there")
         if (number := await side.trades.newest(self._listing)) is None:
@@ -131,7 +131,7 @@ class HistoryChecks:
         )
         if start_ns is None:
             return unknown("the start of the history was not found", REPORT)
-        if self._periods and (earlier := (await self._page(self._period, start_ns)).bars):
+        if self._periods and (earlier := (await self._fetch_bar_page(self._period, start_ns)).bars):
             return wrong(f"history should begin at {format_ns(start_ns)}, but {len(earlier)} candles lie before that")
         return ok(f"bars of {self._period} s begin at {format_ns(start_ns)}; the range before has none")
 
@@ -140,7 +140,7 @@ class HistoryChecks:
         unusable = []
         for period in self._periods:
             try:
-                placed = await self._page(period, self._now_ns)
+                placed = await self._fetch_bar_page(period, self._now_ns)
             except ExchangeError as error:
                 if error.outcome.kind is not OutcomeKind.BAD_INTERVAL:
                     raise
@@ -154,7 +154,7 @@ class HistoryChecks:
 
     async def statistics(self) -> FindingStatus:
         """Check the 24 h statistics of all markets."""
-        rows, bad_count = await fetch_statistics(self._exchange, _once, now_ns=self._clock.wall_ns)
+        rows, bad_count = await fetch_statistics(self._exchange, _call_without_retry, now_ns=self._clock.wall_ns)
         text = f"{len(rows)} markets, {bad_count} left out"
         if rows and not any(row.ticker == self._listing.ticker and row.last for row in rows):
             return wrong(f"{text}; {self._listing.ticker} has no last price")
@@ -180,13 +180,13 @@ class HistoryChecks:
             found = await self._trades_by_id(wider, filler, blocks)
         if found is None:
             return unknown(f"the trades of {format_ns(span.start_ns)} are not within {_PAGES_MAX} pages")
-        return judge_minute(span, candle, found, blocks, conventions)
+        return compare_candle_with_trades(span, candle, found, blocks, conventions)
 
-    async def _page(self, period: int, until_ns: int) -> PlacedRows:
+    async def _fetch_bar_page(self, period: int, until_ns: int) -> BucketedRows:
         end_ns = align_down_ns(until_ns, period)
         rows = min(_ROWS, self._adapter.capabilities.page_rows_max)
         window = Range(end_ns - rows * period * SECOND_NS, end_ns)
-        return place_rows(
+        return assign_rows_to_buckets(
             await self._adapter.fetch_bars_page(self._listing, BarsWanted(period, window, rows)), window, period
         )
 
@@ -220,7 +220,7 @@ class HistoryChecks:
         return None
 
 
-def _once(ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]:
+def _call_without_retry(ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]:
     return ask()
 
 

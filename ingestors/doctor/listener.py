@@ -88,14 +88,14 @@ class TrialSubscription:
 
         connections.add(listing, on_event)
         try:
-            has_enough = partial(self._has_enough, duration_ns=duration_ns, may_be_quiet=may_be_quiet)
+            has_enough = partial(self._has_enough_evidence, duration_ns=duration_ns, may_be_quiet=may_be_quiet)
             while not self.fault and not has_enough(self.clock.monotonic_ns() - started_ns):
                 await self.clock.sleep_ns(_TURN_NS)
                 self.fault = self.fault or connections.fault(str(listing.ticker))
         finally:
             await connections.close()
 
-    def _has_enough(self, elapsed_ns: int, *, duration_ns: int, may_be_quiet: bool) -> bool:
+    def _has_enough_evidence(self, elapsed_ns: int, *, duration_ns: int, may_be_quiet: bool) -> bool:
         if elapsed_ns >= max(_QUIET_NS, duration_ns):
             return True
         if self.confirmed_after_ns is None or elapsed_ns < self.confirmed_after_ns + duration_ns:
@@ -117,13 +117,13 @@ class _RecordingProtocol:
         return self._inner.endpoint(listings)
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        return self._sent(self._inner.subscribe(listings))
+        return self._record_sent_messages(self._inner.subscribe(listings))
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        return self._sent(self._inner.unsubscribe(listings))
+        return self._record_sent_messages(self._inner.unsubscribe(listings))
 
     def on_timer(self, now_ns: int) -> list[bytes]:
-        return self._sent(self._inner.on_timer(now_ns))
+        return self._record_sent_messages(self._inner.on_timer(now_ns))
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         self._listener.capture.received(data, received_ns)
@@ -131,7 +131,7 @@ class _RecordingProtocol:
         self._listener.frames.append((data, received_ns, events))
         return events
 
-    def _sent(self, messages: list[bytes]) -> list[bytes]:
+    def _record_sent_messages(self, messages: list[bytes]) -> list[bytes]:
         capture = self._listener.capture
         wall_ns = self._listener.clock.wall_ns()
         if not self._is_open:

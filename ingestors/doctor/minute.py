@@ -7,18 +7,18 @@ from functools import reduce
 
 from ingestors.doctor.findings import REPORT, FindingStatus, ok, warning, wrong
 from ingestors.engine.values import EXACT, FetchedBar, Trade
-from relay.model.candles.comparison import Bar, BarPair, ClosingTrade, TradeDetails, mismatches
+from relay.model.candles.comparison import Bar, BarPair, ClosingTrade, TradeDetails, find_mismatches
 from relay.model.candles.conventions import CandleConventions
 from relay.model.ranges import Range
 from relay.model.scaled import plain_text
 from relay.model.times import format_ns
 
-__all__ = ["judge_minute"]
+__all__ = ["compare_candle_with_trades"]
 
 _FIELDS = ("open", "high", "low", "close", "volume")
 
 
-def judge_minute(
+def compare_candle_with_trades(
     span: Range, candle: FetchedBar, trades: Sequence[Trade], blocks: Container[str], conventions: CandleConventions
 ) -> FindingStatus:
     """Compare a candle with its trades, given in any order from ``aggregate_ns`` before the minute.
@@ -29,14 +29,16 @@ def judge_minute(
     ordered = [by_number[number] for number in sorted(by_number)]
     inside = [one for one in ordered if span.start_ns <= one.time_ns < span.end_ns]
     period_ns = span.end_ns - span.start_ns
-    details = TradeDetails(without_blocks={span.start_ns: _bar([one for one in inside if one.trade_id not in blocks])})
+    details = TradeDetails(
+        without_blocks={span.start_ns: _trades_to_bar([one for one in inside if one.trade_id not in blocks])}
+    )
     if conventions.aggregate_ns:
         before = [one for one in ordered if one.time_ns < span.start_ns]
-        details.closing[span.start_ns - period_ns] = _closing(before, conventions.aggregate_ns)
-        details.closing[span.start_ns] = _closing(inside, conventions.aggregate_ns)
-    pair = BarPair(span.start_ns, _bar(inside), {name: getattr(candle, name) for name in _FIELDS})
+        details.closing[span.start_ns - period_ns] = _closing_trades(before, conventions.aggregate_ns)
+        details.closing[span.start_ns] = _closing_trades(inside, conventions.aggregate_ns)
+    pair = BarPair(span.start_ns, _trades_to_bar(inside), {name: getattr(candle, name) for name in _FIELDS})
     minute = format_ns(span.start_ns)
-    if not (found := mismatches([pair], period_ns, conventions, details)):
+    if not (found := find_mismatches([pair], period_ns, conventions, details)):
         return ok(f"{len(inside)} trades give the exchange's candle of {minute}")
     if not inside:
         return wrong(f"the candle of {minute} has a volume, but REST shows no trades")
@@ -48,7 +50,7 @@ def judge_minute(
     return warning(f"{minute}: {'; '.join(texts)}", f"if this repeats, {REPORT}")
 
 
-def _bar(trades: Sequence[Trade]) -> Bar | None:
+def _trades_to_bar(trades: Sequence[Trade]) -> Bar | None:
     if not trades:
         return None
     prices = [one.price for one in trades]
@@ -56,6 +58,6 @@ def _bar(trades: Sequence[Trade]) -> Bar | None:
     return dict(zip(_FIELDS, (prices[0], max(prices), min(prices), prices[-1], volume), strict=True))
 
 
-def _closing(trades: Sequence[Trade], aggregate_ns: int) -> list[ClosingTrade]:
+def _closing_trades(trades: Sequence[Trade], aggregate_ns: int) -> list[ClosingTrade]:
     last = (one for one in trades if one.time_ns >= trades[-1].time_ns - aggregate_ns)
     return [ClosingTrade(one.time_ns, one.price, one.amount, one.taker_buy) for one in last]

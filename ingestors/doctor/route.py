@@ -17,7 +17,7 @@ from ingestors.exchanges.network import USER_AGENT
 from ingestors.exchanges.proxy import proxy_for
 from ingestors.feeds.live_socket import LiveSocket, SocketBounds, open_socket
 
-__all__ = ["NetworkPath", "handshake", "judge_route", "trace"]
+__all__ = ["NetworkPath", "handshake", "judge_route", "probe_network_path"]
 
 _TRACE_SECONDS = 4
 _NETWORK = "correct the URL, or let this machine reach the host; docs/exchanges.md describes proxies and certificates"
@@ -41,12 +41,14 @@ class _NullSocketOwner:
     def socket_ended(self, number: int, text: str) -> None: ...
 
 
-async def trace(url: str, proxy_url: str) -> NetworkPath:
+async def probe_network_path(url: str, proxy_url: str) -> NetworkPath:
     """Try each address of a URL's host or proxy, and read the certificate. The result is only informative."""
     parts = urlsplit(url)
     proxy = proxy_for(url, proxy_url)
     origin = f"{parts.scheme.replace('ws', 'http')}://{parts.netloc.rpartition('@')[2]}"
-    addresses, (issuer, date_ns) = await asyncio.gather(_addresses(proxy or origin), _issuer(origin, proxy_url))
+    addresses, (issuer, date_ns) = await asyncio.gather(
+        _connect_errors_by_address(proxy or origin), _fetch_cert_issuer_and_date(origin, proxy_url)
+    )
     way = f"through the proxy {urlsplit(proxy).netloc.rpartition('@')[2]}" if proxy else "without a proxy"
     tried = ", ".join(f"{address} {fault or 'answers'}" for address, fault in addresses.items())
     return NetworkPath(f"{parts.hostname} {way} ({tried or 'no address'}){issuer}", any(addresses.values()), date_ns)
@@ -81,7 +83,7 @@ def judge_route(route: NetworkPath, failure: CallOutcome | None, *, fallback_rea
     return ok(route.text)
 
 
-async def _addresses(url: str) -> dict[str, str]:
+async def _connect_errors_by_address(url: str) -> dict[str, str]:
     """Return why each address cannot be connected; empty where it can."""
     parts = urlsplit(url)
     loop = asyncio.get_running_loop()
@@ -105,7 +107,7 @@ async def _addresses(url: str) -> dict[str, str]:
     return dict(zip(addresses, await asyncio.gather(*map(fault, addresses)), strict=True))
 
 
-async def _issuer(origin: str, proxy_url: str) -> tuple[str, int | None]:
+async def _fetch_cert_issuer_and_date(origin: str, proxy_url: str) -> tuple[str, int | None]:
     http = httpx.AsyncClient(transport=transport_for(origin, proxy_url), headers={"User-Agent": USER_AGENT})
     try:
         async with http, asyncio.timeout(_TRACE_SECONDS), http.stream("HEAD", origin) as response:

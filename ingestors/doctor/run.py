@@ -16,7 +16,7 @@ from pydantic import SecretStr
 from ingestors.clock import Clock, system_clock
 from ingestors.doctor.capture import Capture
 from ingestors.doctor.examination import Examination
-from ingestors.doctor.findings import Finding, Findings, with_lack_of_evidence, wrong
+from ingestors.doctor.findings import Finding, Findings, add_low_evidence_failures, wrong
 from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.config import load_settings
@@ -41,7 +41,7 @@ def check_exchanges(config: Path | None, record: Path | None, up_exchanges: Sequ
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     names = list(dict.fromkeys((*up_exchanges, *own)))
     findings = uvloop.run(examine(settings, names, record=record, with_segments=True))
-    return with_lack_of_evidence(findings, names)
+    return add_low_evidence_failures(findings, names)
 
 
 async def examine(
@@ -66,7 +66,7 @@ async def examine(
     mains: list[Examination] = []
     segments: list[Examination] = []
     # Open the file first, so that a wrong path fails before the slow checks.
-    with _create(record) if record else nullcontext() as file:
+    with _create_capture_file(record) if record else nullcontext() as file:
         for name in names:
             try:
                 main = Examination(name, settings, found[name], capture, clock)
@@ -87,13 +87,13 @@ async def examine(
             await asyncio.gather(*(one.close() for one in mains))
             if file is not None:
                 capture.write(file, secrets)
-    findings = [_masked(finding, secrets) for one in found.values() for finding in one.all()]
+    findings = [_mask_secrets(finding, secrets) for one in found.values() for finding in one.all()]
     return [
         one._replace(state="warning") if one.state == "wrong" and one.exchange not in names else one for one in findings
     ]
 
 
-def _create(record: Path) -> BinaryIO:
+def _create_capture_file(record: Path) -> BinaryIO:
     if record.suffix != ".gz" or record.exists():
         raise SettingsError(f"expected a new file that ends in .gz for --record, got {record}; choose another name")
     return record.open("xb")
@@ -105,7 +105,7 @@ def _secrets(settings: IngestorSettings, names: Sequence[str]) -> list[str]:
     return [secret for value in values if (secret := value.get_secret_value())]
 
 
-def _masked(finding: Finding, secrets: Sequence[str]) -> Finding:
+def _mask_secrets(finding: Finding, secrets: Sequence[str]) -> Finding:
     for secret in secrets:
         finding = finding._replace(text=finding.text.replace(secret, "***"))
     return finding

@@ -17,7 +17,7 @@ from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.feeds.engine.books.engine import BookEngine
 from ingestors.feeds.engine.ordering import DistinctEvents, OutOfSequence, Sequencer
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import BadMessage, BookChange, LiveTrade, Messages, Trades
 from relay.model.books.journal import BookJournal
 from relay.model.periods import DAY_NS, SECOND_NS
@@ -25,7 +25,13 @@ from relay.model.scaled import from_scaled, plain_text
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["compare_native", "compare_recent", "fetch_book", "judge_stream", "refetch"]
+__all__ = [
+    "check_book_snapshot",
+    "compare_with_native_parser",
+    "compare_with_recent_trades",
+    "compare_with_refetched_trades",
+    "judge_stream",
+]
 
 _LATE_NS = 5 * SECOND_NS
 _OTHER_UNIT_NS = DAY_NS
@@ -63,7 +69,7 @@ def judge_stream(trial: TrialSubscription, ordering: Ordering, *, offset_ns: int
         messages = [one for event in trial.events(Messages) for one in event.messages]
         times = [(one.timestamp, one.received_at) for one in messages]
         what = "messages in order"
-        disorder = _disorder(ordering(), messages)
+        disorder = _find_sequence_error(ordering(), messages)
     if disorder:
         return wrong(disorder)
     text = f"acknowledged after {trial.confirmed_after_ns / SECOND_NS:.2f} s"
@@ -71,7 +77,7 @@ def judge_stream(trial: TrialSubscription, ordering: Ordering, *, offset_ns: int
         return ok(f"{text}; such events are rare, and none came")
     if not times:
         return unknown(f"{text}, but nothing came", "run again when the market is busier")
-    return _judge_times(f"{text}; {len(times)} {what}", times, offset_ns)
+    return _check_message_delay(f"{text}; {len(times)} {what}", times, offset_ns)
 
 
 def _book_fault(changes: Sequence[BookChange], *, is_fetched: bool) -> str:
@@ -90,13 +96,13 @@ def _book_fault(changes: Sequence[BookChange], *, is_fetched: bool) -> str:
     return ""
 
 
-async def fetch_book(fetch: Callable[[Listing], Awaitable[BookChange]], listing: Listing) -> FindingStatus:
+async def check_book_snapshot(fetch: Callable[[Listing], Awaitable[BookChange]], listing: Listing) -> FindingStatus:
     """Judge a snapshot from REST."""
     snapshot = await fetch(listing)
     return wrong(fault) if (fault := _book_fault([snapshot], is_fetched=False)) else ok(f"at {snapshot.sequence}")
 
 
-def _disorder(sequencer: Sequencer, messages: Sequence[object]) -> str:
+def _find_sequence_error(sequencer: Sequencer, messages: Sequence[object]) -> str:
     try:
         for message in messages:
             sequencer.take(message)
@@ -105,7 +111,7 @@ def _disorder(sequencer: Sequencer, messages: Sequence[object]) -> str:
     return ""
 
 
-def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) -> FindingStatus:
+def _check_message_delay(text: str, times: Sequence[tuple[int, int]], offset_ns: int) -> FindingStatus:
     delay_ns = median_low(received_ns + offset_ns - time_ns for time_ns, received_ns in times)
     unit = next(name for name, step in _UNITS.items() if not any(time_ns % step for time_ns, _ in times))
     text = f"{text}, times in {unit}, median delay {delay_ns // 1_000_000} ms"
@@ -116,7 +122,7 @@ def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) ->
     return ok(text)
 
 
-def compare_recent(trial: TrialSubscription, recent: Sequence[LiveTrade]) -> FindingStatus:
+def compare_with_recent_trades(trial: TrialSubscription, recent: Sequence[LiveTrade]) -> FindingStatus:
     """Compare the recent trades by REST with the stream's, because interruptions are bridged by their ids."""
     live = {one.native_id: one for event in trial.events(Trades) for one in event.trades}
     times = [one.time_ns for one in live.values()]
@@ -131,7 +137,7 @@ def compare_recent(trial: TrialSubscription, recent: Sequence[LiveTrade]) -> Fin
     return ok(f"{len(shared)} recent trades equal the stream's")
 
 
-def compare_native(trial: TrialSubscription, side: LiveSide, listing: Listing) -> FindingStatus:
+def compare_with_native_parser(trial: TrialSubscription, side: LiveSide, listing: Listing) -> FindingStatus:
     """Give each message of live trades to the accelerator too, and compare the ticks of both parsers."""
     try:
         from relay_accel._ticks import IngestLanes
@@ -141,7 +147,7 @@ def compare_native(trial: TrialSubscription, side: LiveSide, listing: Listing) -
     lanes = IngestLanes(dialect, 1)
     symbol = symbol_of(listing)
     scale = Scale.of(listing)
-    records = FeedRecords(scale.ticker, "", 1, 1)
+    records = FeedRecordEncoder(scale.ticker, "", 1, 1)
     equal = 0
     total = 0
     for data, received_ns, events in trial.frames:
@@ -170,12 +176,14 @@ def compare_native(trial: TrialSubscription, side: LiveSide, listing: Listing) -
     return ok(f"{equal} trades are equal in both parsers; {total - equal} were left to Python")
 
 
-async def refetch(trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: Listing, clock: Clock) -> FindingStatus:
+async def compare_with_refetched_trades(
+    trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: Listing, clock: Clock
+) -> FindingStatus:
     """Fetch the socket's trades as a gap fill would, and compare every field."""
     if not trades:
         return unknown("the socket sent no trade to fetch again")
     sent = [one for one in trades.values() if one.number > max(trades) - _REFETCHED_MAX]
-    fetched = await _fill(filler, listing, sent, clock)
+    fetched = await _refetch_trades(filler, listing, sent, clock)
     if missing := [one.number for one in sent if one.number not in fetched]:
         return wrong(f"REST lacks {len(missing)} of {len(sent)} trades, first {missing[0]}; gaps would stay unfilled")
     for trade in sent:
@@ -187,7 +195,9 @@ async def refetch(trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: 
     return ok(f"{len(sent)} trades are equal by socket and by REST in id, time, price, amount and side")
 
 
-async def _fill(filler: LiveFiller, listing: Listing, sent: Sequence[LiveTrade], clock: Clock) -> dict[int, LiveTrade]:
+async def _refetch_trades(
+    filler: LiveFiller, listing: Listing, sent: Sequence[LiveTrade], clock: Clock
+) -> dict[int, LiveTrade]:
     """Fetch the socket's trades by REST, retrying for a few seconds because REST lags behind the socket."""
     first = sent[0]
     last = sent[-1]

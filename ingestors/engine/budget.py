@@ -37,7 +37,7 @@ class BudgetLimits:
         assert self.weight_per_minute > 0  # noqa: S101 - relations of bounds
 
 
-class _Report(NamedTuple):
+class _UsedWeightReport(NamedTuple):
     minute: int
     weight: int
     time_ns: int
@@ -60,7 +60,7 @@ class HostBudget:
 
     A refused request (429) pauses every caller until the time that the host named, or a growing back-off with
     jitter; afterwards the bucket starts empty, so that waiting callers go one by one. A ban (418) is kept apart:
-    callers ask :meth:`banned_ns` and give their jobs back instead of waiting.
+    callers ask :meth:`ban_remaining_ns` and give their jobs back instead of waiting.
 
     If the host reports the address's use in the current minute, requests are paced so that this total rises linearly.
     So no request waits for the next minute, and other programs' use reduces ours.
@@ -84,11 +84,11 @@ class HostBudget:
         self._weights: dict[str, int] = {}
         self._in_flight = 0
         self._was_alone = False
-        self._used: _Report | None = None
+        self._used: _UsedWeightReport | None = None
         self._differences: dict[str, int] = {}
         self._reported_weight = 0
         self._own_weight = 0
-        self._first_report: _Report | None = None
+        self._first_report: _UsedWeightReport | None = None
         """The host's first usage report of this minute, minus this process's own use."""
         self._others_per_minute = 0
         self._minute_end_ns: int | None = None
@@ -103,10 +103,10 @@ class HostBudget:
     @property
     def usable_per_minute(self) -> int:
         """The weight that this process can use in a minute, if no other program takes any."""
-        return self._rate() if self._minute_end_ns is None else self._allowed()
+        return self._refill_per_minute() if self._minute_end_ns is None else self._allowed_weight_per_minute()
 
     @property
-    def part_per_minute(self) -> int:
+    def process_share_per_minute(self) -> int:
         """The weight of a minute, split evenly among the processes at this address."""
         return max(1, self._limits.weight_per_minute // self.sharers)
 
@@ -118,8 +118,8 @@ class HostBudget:
     @property
     def use(self) -> BudgetUse:
         """The budget state to share with other processes, which outlasts this one."""
-        lacking = max(0, self._burst() * MINUTE_NS - self._tokens)
-        full_ns = 0 if self._refilled_ns is None else self._refilled_ns + lacking // self._rate()
+        lacking = max(0, self._burst_weight_share() * MINUTE_NS - self._tokens)
+        full_ns = 0 if self._refilled_ns is None else self._refilled_ns + lacking // self._refill_per_minute()
         return BudgetUse(full_ns, self._paused_until_ns, self._banned_until_ns)
 
     def inherit(self, use: BudgetUse, now_ns: int, *, has_ended: bool) -> None:
@@ -128,7 +128,7 @@ class HostBudget:
         self._banned_until_ns = max(self._banned_until_ns, use.banned_until_ns)
         if has_ended and use.full_ns > now_ns and self._used is None:
             self._refill(now_ns)
-            left = self._burst() * MINUTE_NS - (use.full_ns - now_ns) * self._rate()
+            left = self._burst_weight_share() * MINUTE_NS - (use.full_ns - now_ns) * self._refill_per_minute()
             self._tokens = min(self._tokens, max(0, left))
 
     def set_limits(self, limits: BudgetLimits) -> None:
@@ -145,13 +145,15 @@ class HostBudget:
         self._refill(now_ns)
         pause_ns = max(0, self._paused_until_ns - now_ns)
         if self._minute_weight:
-            pause_ns = max(pause_ns, self._linear_wait_ns(weight, now_ns, lead=self._allowed() // _LEAD_SHARE))
-        lacking = min(weight, self._burst()) * MINUTE_NS - self._tokens
+            pause_ns = max(
+                pause_ns, self._linear_wait_ns(weight, now_ns, lead=self._allowed_weight_per_minute() // _LEAD_SHARE)
+            )
+        lacking = min(weight, self._burst_weight_share()) * MINUTE_NS - self._tokens
         if lacking <= 0:
             return pause_ns
-        return max(pause_ns, -(-lacking // self._rate()))
+        return max(pause_ns, -(-lacking // self._refill_per_minute()))
 
-    def spare_wait_ns(self, weight: int, now_ns: int) -> int:
+    def low_priority_wait_ns(self, weight: int, now_ns: int) -> int:
         """Return how long a low-priority request must wait, so that it uses only budget that no process has needed."""
         self._refill(now_ns)
         return self._linear_wait_ns(weight, now_ns, lead=0)
@@ -181,12 +183,14 @@ class HostBudget:
             return
         minute = (now_ns if host_ns is None else host_ns) // MINUTE_NS
         if host_ns is not None:
-            self._count_minute(used_weight, end_ns=now_ns + MINUTE_NS - host_ns % MINUTE_NS)
-        self._watch_others(_Report(minute, used_weight - self._own_weight, now_ns))
+            self._record_minute_usage(used_weight, end_ns=now_ns + MINUTE_NS - host_ns % MINUTE_NS)
+        self._estimate_external_usage(_UsedWeightReport(minute, used_weight - self._own_weight, now_ns))
         last = self._used
         if alone and last is not None and last.minute == minute and used_weight > last.weight:
-            self._learn(endpoint, used_weight - last.weight, is_close=now_ns - last.time_ns <= _CLOSE_NS)
-        self._used = _Report(minute, used_weight, now_ns)
+            self._learn_endpoint_weight(
+                endpoint, used_weight - last.weight, is_close=now_ns - last.time_ns <= _CLOSE_NS
+            )
+        self._used = _UsedWeightReport(minute, used_weight, now_ns)
         left = max(0, self._limits.weight_per_minute - used_weight)
         self._tokens = min(self._tokens, left * MINUTE_NS)
 
@@ -216,11 +220,11 @@ class HostBudget:
         """Note a ban of this length."""
         self._banned_until_ns = max(self._banned_until_ns, now_ns + duration_ns)
 
-    def banned_ns(self, now_ns: int) -> int:
+    def ban_remaining_ns(self, now_ns: int) -> int:
         """Return how long the host's ban still lasts, 0 when there is none."""
         return max(0, self._banned_until_ns - now_ns)
 
-    def _learn(self, endpoint: str, difference: int, *, is_close: bool) -> None:
+    def _learn_endpoint_weight(self, endpoint: str, difference: int, *, is_close: bool) -> None:
         """Learn an endpoint's weight from the rise in reported use, an upper bound that includes other programs."""
         is_repeated = is_close and self._differences.get(endpoint) == difference
         if is_repeated or difference < self._weights.get(endpoint, 0):
@@ -228,34 +232,34 @@ class HostBudget:
         if is_close:
             self._differences[endpoint] = difference
 
-    def _watch_others(self, report: _Report) -> None:
+    def _estimate_external_usage(self, report: _UsedWeightReport) -> None:
         first = self._first_report
         if first is None or first.minute != report.minute:
             self._first_report = report
         elif (elapsed_ns := report.time_ns - first.time_ns) >= _OBSERVED_NS:
             self._others_per_minute = max(0, report.weight - first.weight) * MINUTE_NS // elapsed_ns
 
-    def _allowed(self) -> int:
+    def _allowed_weight_per_minute(self) -> int:
         return self._limits.weight_per_minute - self._limits.weight_per_minute // _MARGIN_SHARE
 
     def _linear_wait_ns(self, weight: int, now_ns: int, *, lead: int) -> int:
         """Return the wait until a request fits an allowance that rises linearly over the minute from ``lead``."""
         if self._minute_end_ns is None:
             return 0
-        allowed = self._allowed()
+        allowed = self._allowed_weight_per_minute()
         left = max(0, allowed - self._minute_weight - weight)
         return max(0, self._minute_end_ns - left * MINUTE_NS // (allowed - lead) - now_ns)
 
-    def _rate(self) -> int:
-        return self._share_of(self._limits.weight_per_minute)
+    def _refill_per_minute(self) -> int:
+        return self._per_process_share(self._limits.weight_per_minute)
 
-    def _burst(self) -> int:
-        return self._share_of(self._limits.burst_weight)
+    def _burst_weight_share(self) -> int:
+        return self._per_process_share(self._limits.burst_weight)
 
-    def _share_of(self, weight: int) -> int:
+    def _per_process_share(self, weight: int) -> int:
         return weight if self._used is not None else max(1, weight // self.sharers)
 
-    def _count_minute(self, used_weight: int, *, end_ns: int) -> None:
+    def _record_minute_usage(self, used_weight: int, *, end_ns: int) -> None:
         ahead_ns = MINUTE_NS if self._minute_end_ns is None else end_ns - self._minute_end_ns
         if ahead_ns > MINUTE_NS // 2:
             self._minute_end_ns = end_ns
@@ -273,5 +277,7 @@ class HostBudget:
         if self._refilled_ns is None:
             self._refilled_ns = now_ns
         elapsed_ns = max(0, now_ns - self._refilled_ns)
-        self._tokens = min(self._tokens + elapsed_ns * self._rate(), self._burst() * MINUTE_NS)
+        self._tokens = min(
+            self._tokens + elapsed_ns * self._refill_per_minute(), self._burst_weight_share() * MINUTE_NS
+        )
         self._refilled_ns = max(self._refilled_ns, now_ns)

@@ -145,7 +145,7 @@ def classify(
         retry_at_ns: end of a throttle as the body states it.
     """
     wait_ns = parse_retry_after(answer.retry_after, date=answer.date, wall_ns=wall_ns)
-    kind = _by_status(answer.status)
+    kind = _status_to_outcome_kind(answer.status)
     if kind not in (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED):
         kind = body_kind(answer) or kind
     if retry_at_ns is not None and retry_at_ns > (now_ns := http_date_ns(answer.date or "") or wall_ns):
@@ -200,7 +200,7 @@ def http_date_ns(text: str) -> int | None:
     return timegm(instant.utctimetuple()) * SECOND_NS
 
 
-def _by_status(status: int) -> OutcomeKind:  # noqa: PLR0911 - a table reads best as a list of returns
+def _status_to_outcome_kind(status: int) -> OutcomeKind:  # noqa: PLR0911 - a table reads best as a list of returns
     if 200 <= status < 300:
         return OutcomeKind.OK
     if status == _BAN_STATUS:

@@ -12,7 +12,7 @@ from enum import Enum
 from ingestors.engine.budget import HostBudget
 from relay.model.periods import MINUTE_NS, SECOND_NS
 
-__all__ = ["Need", "RequestPlan", "Ticket"]
+__all__ = ["Need", "RequestScheduler", "WaitingRequest"]
 
 
 class Need(Enum):
@@ -41,7 +41,7 @@ _SPARE_SHARE = 6
 
 
 @dataclass(slots=True, eq=False)
-class Ticket:
+class WaitingRequest:
     """A request that waits."""
 
     need: Need
@@ -52,7 +52,7 @@ class Ticket:
 class _Queue:
     """One class's requests. ``tag`` is the virtual time at which the first is due; ``since_ns`` is when it was set."""
 
-    tickets: deque[Ticket] = field(default_factory=deque)
+    tickets: deque[WaitingRequest] = field(default_factory=deque)
     tag: int = 0
     since_ns: int = 0
     paced_until_ns: int = 0
@@ -60,7 +60,7 @@ class _Queue:
     """Whether the first request's pacing delay is over. This stays set, because other classes now wait for it."""
 
 
-class RequestPlan:
+class RequestScheduler:
     """The requests that wait for one budget; times are monotonic."""
 
     def __init__(self, budget: HostBudget) -> None:
@@ -69,26 +69,26 @@ class RequestPlan:
         self._tag = 0
 
     @property
-    def firsts(self) -> list[Ticket]:
+    def firsts(self) -> list[WaitingRequest]:
         """The first request of each class. Only these may have become the next when another has left."""
         return [queue.tickets[0] for queue in self._queues.values() if queue.tickets]
 
-    def per_minute(self, need: Need) -> int:
+    def allotted_weight_per_minute(self, need: Need) -> int:
         """Return the weight per minute that a class gets, given the classes that are waiting now."""
         # Witness and spare requests are left out, because they use little or yield.
         competing = {need, *(one.need for one in self.firsts if one.need in (Need.FEED, Need.POLL, Need.FETCH))}
         return max(1, self._budget.free_per_minute * _SHARES[need] // sum(_SHARES[one] for one in competing))
 
-    def add(self, need: Need, weight: int, now_ns: int) -> Ticket:
+    def add(self, need: Need, weight: int, now_ns: int) -> WaitingRequest:
         """Queue a request. :meth:`remove` must follow."""
-        ticket = Ticket(need, weight)
+        ticket = WaitingRequest(need, weight)
         queue = self._queues[need]
         queue.tickets.append(ticket)
         if len(queue.tickets) == 1:
-            self._advance(queue, now_ns)
+            self._schedule_queue_head(queue, now_ns)
         return ticket
 
-    def wait_ns(self, ticket: Ticket, now_ns: int) -> int | None:
+    def wait_ns(self, ticket: WaitingRequest, now_ns: int) -> int | None:
         """Return when a request should ask again: 0 if it may go, and None if another must leave first."""
         queue = self._queues[ticket.need]
         if queue.tickets[0] is not ticket:
@@ -101,33 +101,35 @@ class RequestPlan:
             return None
         return self._budget.wait_ns(ticket.weight, now_ns)
 
-    def take(self, ticket: Ticket, now_ns: int) -> None:
+    def take(self, ticket: WaitingRequest, now_ns: int) -> None:
         """Spend the weight of the request that goes now."""
         queue = self._queues[ticket.need]
         self._budget.take(ticket.weight, now_ns)
         self._tag = max(self._tag, queue.tag)
         if ticket.need in _RECURRING:
-            pause_ns = 3 * ticket.weight * MINUTE_NS // (2 * self._budget.part_per_minute)
+            pause_ns = 3 * ticket.weight * MINUTE_NS // (2 * self._budget.process_share_per_minute)
             queue.paced_until_ns = max(queue.paced_until_ns, now_ns - _RECURRING_BURST_NS) + pause_ns
 
-    def remove(self, ticket: Ticket, now_ns: int) -> None:
+    def remove(self, ticket: WaitingRequest, now_ns: int) -> None:
         """Remove a request that was sent or cancelled."""
         queue = self._queues[ticket.need]
         was_first = queue.tickets[0] is ticket
         queue.tickets.remove(ticket)
         if was_first and queue.tickets:
-            self._advance(queue, now_ns)
+            self._schedule_queue_head(queue, now_ns)
 
-    def _advance(self, queue: _Queue, now_ns: int) -> None:
+    def _schedule_queue_head(self, queue: _Queue, now_ns: int) -> None:
         first = queue.tickets[0]
         queue.tag = self._tag + first.weight * _TAG_UNIT // _SHARES[first.need]
         queue.since_ns = now_ns
         queue.is_ready = not self._pacing_wait_ns(first, now_ns)
 
-    def _pacing_wait_ns(self, first: Ticket, now_ns: int) -> int:
+    def _pacing_wait_ns(self, first: WaitingRequest, now_ns: int) -> int:
         """Return a class's remaining pacing delay, which applies even if no other class waits."""
         queue = self._queues[first.need]
         if first.need is not Need.SPARE:
             return max(0, queue.paced_until_ns - now_ns)
         wait_max_ns = _SPARE_SHARE * first.weight * MINUTE_NS // self._budget.usable_per_minute
-        return max(0, min(queue.since_ns + wait_max_ns - now_ns, self._budget.spare_wait_ns(first.weight, now_ns)))
+        return max(
+            0, min(queue.since_ns + wait_max_ns - now_ns, self._budget.low_priority_wait_ns(first.weight, now_ns))
+        )

@@ -9,7 +9,7 @@ from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
 
-__all__ = ["GiveUp", "Park", "RetryPolicy", "TryAgain"]
+__all__ = ["GiveUp", "RetryPolicy", "ReturnJobUntilUnbanned", "TryAgain"]
 
 _TRIES_MAX = {OutcomeKind.TRANSIENT: 5, OutcomeKind.MAINTENANCE: 10, OutcomeKind.UNKNOWN: 2}
 _FIRST_WAIT_NS = {OutcomeKind.MAINTENANCE: 10 * SECOND_NS}
@@ -33,7 +33,7 @@ class GiveUp:
 
 
 @dataclass(frozen=True, slots=True)
-class Park:
+class ReturnJobUntilUnbanned:
     """Give the job back: the exchange has banned this address for this time."""
 
     duration_ns: int
@@ -50,12 +50,12 @@ class RetryPolicy:
         self._jitter = jitter
         self._failures = 0
 
-    def judge(self, outcome: CallOutcome) -> TryAgain | GiveUp | Park:
+    def judge(self, outcome: CallOutcome) -> TryAgain | GiveUp | ReturnJobUntilUnbanned:
         """Return whether to retry, give up, or return the job to the manager."""
         if outcome.kind is OutcomeKind.THROTTLED:
             return TryAgain(0)
         if outcome.kind is OutcomeKind.BANNED:
-            return Park(outcome.wait_ns or SECOND_NS)
+            return ReturnJobUntilUnbanned(outcome.wait_ns or SECOND_NS)
         self._failures += 1
         if self._failures >= _TRIES_MAX.get(outcome.kind, 1):
             return GiveUp(outcome.code, outcome.message)

@@ -13,7 +13,7 @@ from ingestors.feeds.engine.connections.commands import LiveProtocol
 from ingestors.feeds.engine.ordering import Sequencer
 from ingestors.feeds.engine.values import FeedEvent, LiveTrade
 from relay.files.captures import CapturedTick, CaptureOptions
-from relay.files.collector_lines import Addresses
+from relay.files.collector_lines import CaptureUrls
 from relay.model.contracts import AmountUnit
 from relay.model.scaled import from_scaled
 from relay.model.tickers import parse_ticker
@@ -78,7 +78,7 @@ class CapturedConnection(ABC):
         return True
 
     @classmethod
-    def collected_from(cls, head: bytes) -> Addresses | None:  # noqa: ARG003
+    def infer_source_urls(cls, head: bytes) -> CaptureUrls | None:  # noqa: ARG003
         """Infer the source URLs from the start of an hftbacktest collector file; None if it is another exchange's."""
         return None
 

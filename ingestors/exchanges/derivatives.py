@@ -39,12 +39,12 @@ def make_derivative(
         ticker=ticker,
         timestamp=time_ns or received_ns,
         received_at=received_ns,
-        mark_price=mark_price and _unless_zero(mark_price),
-        index_price=index_price and _unless_zero(index_price),
-        funding_rate=funding_rate and _checked(funding_rate, is_signed=True),
+        mark_price=mark_price and _nonzero_number_text(mark_price),
+        index_price=index_price and _nonzero_number_text(index_price),
+        funding_rate=funding_rate and _normalize_number_text(funding_rate, is_signed=True),
         funding_interval_seconds=funding_interval_seconds,
         funding_time=funding_time_ns,
-        open_interest=open_interest and _unless_zero(open_interest),
+        open_interest=open_interest and _nonzero_number_text(open_interest),
     )
 
 
@@ -60,19 +60,19 @@ def make_liquidation(
         ticker=ticker,
         timestamp=time_ns or received_ns,
         received_at=received_ns,
-        price=_checked(price),
-        amount=_checked(amount),
+        price=_normalize_number_text(price),
+        amount=_normalize_number_text(amount),
         is_long=is_long,
         is_sample=is_sample,
     )
 
 
-def _unless_zero(text: str) -> str:
-    checked = _checked(text)
+def _nonzero_number_text(text: str) -> str:
+    checked = _normalize_number_text(text)
     return "" if checked == "0" else checked
 
 
-def _checked(text: str, *, is_signed: bool = False) -> str:
+def _normalize_number_text(text: str, *, is_signed: bool = False) -> str:
     if stored_number(text) < 0 and not is_signed:
         raise ValueError(f"expected a number of zero or more, got {text}")
     return plain_text(parse_number(text))

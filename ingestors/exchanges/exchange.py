@@ -66,7 +66,7 @@ class Exchange:
         """The budgets by socket host, which the connections of all kinds and segments share."""
         self.is_listed = True
         self.timeouts = 0
-        """How often this exchange or segment has timed out in :func:`~ingestors.fetch.segments.ask_segments`."""
+        """How often this exchange or segment has timed out in ``fetch_from_all_segments``."""
         self._server_ns = 0
 
     def of(self, ticker: str) -> Exchange:
@@ -75,12 +75,12 @@ class Exchange:
 
     def learn_from(self, request: DataRequest) -> None:
         """Record the mapping from stored tickers to native symbols that a job's request carries."""
-        self.learn([StoredName(one.ticker, one.native_symbol, one.is_alias) for one in request.names])
+        self.add_stored_names([StoredName(one.ticker, one.native_symbol, one.is_alias) for one in request.names])
 
-    def learn(self, names: Sequence[StoredName]) -> None:
+    def add_stored_names(self, names: Sequence[StoredName]) -> None:
         """Record which markets the stored tickers refer to."""
         for part in (self, *self.separate_segments.values()):
-            part.markets.learn(names)
+            part.markets.add_stored_names(names)
 
     @property
     def separate_segments(self) -> dict[str, Exchange]:

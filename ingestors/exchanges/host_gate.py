@@ -12,7 +12,7 @@ from dataclasses import replace
 from ingestors.clock import Clock
 from ingestors.engine.budget import HostBudget
 from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, ExchangeError, OutcomeKind, blocked
-from ingestors.engine.request_plan import Need, RequestPlan, Ticket
+from ingestors.engine.request_plan import Need, RequestScheduler, WaitingRequest
 from relay.observability import Counters
 
 __all__ = ["HostGate", "needed_as", "optional_endpoint"]
@@ -34,8 +34,8 @@ class HostGate:
         self._clock = clock
         self._counters = counters
         self._setting = setting
-        self.plan = RequestPlan(budget)
-        self._waiters: dict[Ticket, asyncio.Event] = {}
+        self.plan = RequestScheduler(budget)
+        self._waiters: dict[WaitingRequest, asyncio.Event] = {}
         self._unexplained_403s = Counter[str]()
         self.budget = budget
         self.host = name
@@ -99,9 +99,9 @@ class HostGate:
             self.budget.ban(outcome.wait_ns or 0, now_ns)
         raise ExchangeError(outcome)
 
-    def _wait_ns(self, ticket: Ticket) -> int | None:
+    def _wait_ns(self, ticket: WaitingRequest) -> int | None:
         now_ns = self._clock.monotonic_ns()
-        if banned_ns := self.budget.banned_ns(now_ns):
+        if banned_ns := self.budget.ban_remaining_ns(now_ns):
             raise ExchangeError(CallOutcome(OutcomeKind.BANNED, f"{self.host} has banned this address", banned_ns))
         return self.plan.wait_ns(ticket, now_ns)
 

@@ -171,16 +171,16 @@ class HostClient:
             if not error.outcome.status or error.outcome.kind is OutcomeKind.BLOCKED:
                 # The fallback is out of reach too, so the main host's failure is the reason that helps the user.
                 raise refusal from error
-            self._fall_back(refusal.outcome)
+            self._switch_to_fallback_host(refusal.outcome)
             raise
-        self._fall_back(refusal.outcome)
+        self._switch_to_fallback_host(refusal.outcome)
         return response
 
     async def close(self) -> None:
         """Close connections."""
         await self._http.aclose()
 
-    def _fall_back(self, cause: CallOutcome) -> None:
+    def _switch_to_fallback_host(self, cause: CallOutcome) -> None:
         _LOG.warning("exchange_fallback", fallback=httpx.URL(self._fallback_url).host, reason=cause.message)
         self.fallback_reason = cause.message
         self._fallback_until_ns = self._clock.monotonic_ns() + (

@@ -52,28 +52,28 @@ class ListingSearch:
         cursor_ns = align_down_ns(before_ns, DAY_SECONDS)
         # Search all the way back, because a market may be suspended for years and listed again.
         for end_ns in range(cursor_ns, min(_OPENED_NS, cursor_ns - 1), -window_ns):
-            earlier_ns = await _first_ns(fetch, DAY_SECONDS, Range(end_ns - window_ns, end_ns))
+            earlier_ns = await _fetch_first_bar_ns(fetch, DAY_SECONDS, Range(end_ns - window_ns, end_ns))
             if earlier_ns is not None:
                 self._seen_ns[symbol] = earlier_ns
                 return earlier_ns
         now_ns = await now()
         while cursor_ns < now_ns:
-            first_ns = await _first_ns(fetch, DAY_SECONDS, Range(cursor_ns, cursor_ns + window_ns))
+            first_ns = await _fetch_first_bar_ns(fetch, DAY_SECONDS, Range(cursor_ns, cursor_ns + window_ns))
             if first_ns is not None:
-                self._listed_ns[symbol] = await _refine(fetch, first_ns)
+                self._listed_ns[symbol] = await _refine_first_bar_ns(fetch, first_ns)
                 return self._listed_ns[symbol]
             cursor_ns += window_ns
         return None
 
 
-async def _refine(fetch: Fetch, first_ns: int) -> int:
+async def _refine_first_bar_ns(fetch: Fetch, first_ns: int) -> int:
     for outer, inner in ((DAY_SECONDS, HOUR_SECONDS), (HOUR_SECONDS, MINUTE_SECONDS)):
-        finer_ns = await _first_ns(fetch, inner, Range(first_ns, first_ns + outer * SECOND_NS))
+        finer_ns = await _fetch_first_bar_ns(fetch, inner, Range(first_ns, first_ns + outer * SECOND_NS))
         first_ns = first_ns if finer_ns is None else finer_ns
     return first_ns
 
 
-async def _first_ns(fetch: Fetch, period_seconds: int, window: Range) -> int | None:
+async def _fetch_first_bar_ns(fetch: Fetch, period_seconds: int, window: Range) -> int | None:
     rows = (window.end_ns - window.start_ns) // (period_seconds * SECOND_NS)
     for _ in range(2):
         # An empty response is accepted only if a second request confirms it.

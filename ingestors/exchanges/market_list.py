@@ -13,7 +13,7 @@ from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
 from relay.model.kinds.feeds import unserved_text
-from relay.model.market_names import suggestion
+from relay.model.market_names import did_you_mean_hint
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.tickers import Ticker, parse_ticker
 from relay.protocol.codes import ErrorCode
@@ -67,7 +67,9 @@ class Listings(dict[str, Listing]):
             sentences.append(f"{len(self.notes) - _NOTES_MAX} more markets have another name than usual")
         if by_reason:
             total = len(self.reasons) + len({one.native_symbol for one in self.values()})
-            groups = ", ".join(f"{len(names)} {reason} ({_first_names(names)})" for reason, names in by_reason.items())
+            groups = ", ".join(
+                f"{len(names)} {reason} ({_format_truncated_names(names)})" for reason, names in by_reason.items()
+            )
             sentences.insert(0, f"{len(self.reasons)} of {total} listed markets left out: {groups}")
         return "; ".join(sentences)
 
@@ -94,7 +96,7 @@ class Listings(dict[str, Listing]):
             self.twins.append(listing)
 
 
-def _first_names(names: Sequence[str]) -> str:
+def _format_truncated_names(names: Sequence[str]) -> str:
     shown = ", ".join(repr(name[:40]) for name in names[:_NAMES_SHOWN_MAX])
     return f"{shown}, ..." if len(names) > _NAMES_SHOWN_MAX else shown
 
@@ -122,9 +124,9 @@ class MarketList:
         self._names = MarketNames()
         self._as_listed = Listings()
 
-    def learn(self, names: Iterable[StoredName]) -> None:
+    def add_stored_names(self, names: Iterable[StoredName]) -> None:
         """Record which markets the stored tickers refer to."""
-        if self._names.learn(names) and self._as_listed:
+        if self._names.add_stored_names(names) and self._as_listed:
             self._listings = self._assign_tickers(self._as_listed)
 
     def _assign_tickers(self, listed: Listings) -> Listings:
@@ -184,7 +186,7 @@ class MarketList:
         if listing is None:
             raise PeerError(
                 f"{ticker} is not among the {len(self._listings)} markets that the exchange lists; "
-                f"ask for its symbols to see which are{suggestion(ticker, self._listings)}",
+                f"ask for its symbols to see which are{did_you_mean_hint(ticker, self._listings)}",
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )
         if reason := dict(listing.unserved).get(kind):

@@ -57,7 +57,7 @@ def describe_failure(error: BaseException, url: str, proxy: str | None) -> str:
         place += f" through the proxy {urlsplit(proxy).netloc.rpartition('@')[2]}"
     cause = f"{type(error).__name__} {error}".strip()[:200]
     remedy = _PROXY_ADVICE if proxy else _FIREWALL_ADVICE
-    for one in _causes(error):
+    for one in _exception_chain(error):
         if isinstance(one, ssl.SSLCertVerificationError):
             return f"{place}: its certificate is not trusted ({one.verify_message}); {_CERTIFICATE_ADVICE}"
         if isinstance(one, socket.gaierror):
@@ -69,7 +69,7 @@ def describe_failure(error: BaseException, url: str, proxy: str | None) -> str:
     return without_credentials(f"{place}: {cause}; {remedy}")
 
 
-def _causes(error: BaseException | None) -> Iterator[BaseException]:
+def _exception_chain(error: BaseException | None) -> Iterator[BaseException]:
     for _ in range(_CAUSES_MAX):
         if error is None:
             return

@@ -66,7 +66,7 @@ def polled_quotes(
         with suppress(*BAD, LookupError, TypeError):
             if row is not None:
                 bid_price, bid_amount, ask_price, ask_amount = levels(row)
-                sides = _side(bid_price, bid_amount), _side(ask_price, ask_amount)
+                sides = _encode_quote_side(bid_price, bid_amount), _encode_quote_side(ask_price, ask_amount)
                 quotes.append(make_quote(Scale.of(listing), *sides, time_ns=time_ns(row), received_ns=received_ns))
     return quotes
 
@@ -77,6 +77,6 @@ def best_of(quote: Quote) -> BestLevels:
     return BestLevels.of(levels, (quote.price_decimals, quote.amount_decimals))
 
 
-def _side(price: object, amount: object) -> tuple[bytes, bytes] | None:
+def _encode_quote_side(price: object, amount: object) -> tuple[bytes, bytes] | None:
     is_empty = not (price and amount) or not str(price).strip("0.")
     return None if is_empty else (msgspec.json.encode(price), msgspec.json.encode(amount))

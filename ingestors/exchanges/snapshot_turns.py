@@ -89,7 +89,7 @@ class SnapshotTurns:
     def wait_ns(self, need: Need, per_minute: int, now_ns: int) -> int:
         """Estimate how long the queued snapshots of a priority class will take at ``per_minute`` weight a minute."""
         # Rank and admit again, so that a shadow that has since taken over gets its higher priority.
-        self._admit(now_ns)
+        self._admit_queued_books(now_ns)
         return self._weights[need] * MINUTE_NS // max(1, per_minute)
 
     @asynccontextmanager
@@ -97,17 +97,17 @@ class SnapshotTurns:
         """Wait until the book may fetch its snapshot, and yield the request's priority class."""
         admitted = self._waiting[book] = asyncio.get_running_loop().create_future()
         book.asked_ns = monotonic_ns()
-        self._queues[self._need_of(book)].insert(0, book)
-        self._admit(book.asked_ns)
+        self._queues[self._request_priority(book)].insert(0, book)
+        self._admit_queued_books(book.asked_ns)
         try:
             yield await admitted
         finally:
             if self._waiting.pop(book, None) is not None:
                 next(queue for queue in self._queues.values() if book in queue).remove(book)
             self._running.pop(book, None)
-            self._admit(monotonic_ns())
+            self._admit_queued_books(monotonic_ns())
 
-    def _need_of(self, book: BookDemand) -> Need:
+    def _request_priority(self, book: BookDemand) -> Need:
         is_spare = book.is_shadow() or (book.is_deepening and book not in self._busy)
         return Need.SPARE if is_spare else Need.FEED
 
@@ -115,10 +115,10 @@ class SnapshotTurns:
         """Return whether to keep a shallow book queued, since it may yet rank as busy and get the higher priority."""
         return book.is_deepening and bool(self._queues[Need.FEED]) and now_ns - book.asked_ns < MINUTE_NS
 
-    def _weight_of(self, book: BookDemand) -> int:
+    def _snapshot_weight(self, book: BookDemand) -> int:
         return self._full_weight if self.is_full_depth(book) else self._shallow_weight
 
-    def _rank(self, now_ns: int) -> None:
+    def _rank_books_by_activity(self, now_ns: int) -> None:
         """Rank the books by activity and rebuild the queues, at most once a second."""
         if self._ranked_ns is not None and now_ns - self._ranked_ns < SECOND_NS:
             return
@@ -132,11 +132,11 @@ class SnapshotTurns:
         # Each second of waiting adds one byte a second to a book's score, so that a silent book does not starve.
         ranked = sorted(self._waiting, key=lambda one: -one.activity(now_ns) - (now_ns - one.asked_ns) // SECOND_NS)
         for book in reversed(ranked):
-            self._queues[self._need_of(book)].append(book)
-        self._weights = {need: sum(map(self._weight_of, queue)) for need, queue in self._queues.items()}
+            self._queues[self._request_priority(book)].append(book)
+        self._weights = {need: sum(map(self._snapshot_weight, queue)) for need, queue in self._queues.items()}
 
-    def _admit(self, now_ns: int) -> None:
-        self._rank(now_ns)
+    def _admit_queued_books(self, now_ns: int) -> None:
+        self._rank_books_by_activity(now_ns)
         for need, queue in self._queues.items():
             while queue and sum(one is need for one in self._running.values()) < _CONCURRENT_FETCHES[need]:
                 if need is Need.SPARE and self._may_prove_busy(queue[-1], now_ns):

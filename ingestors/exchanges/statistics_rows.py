@@ -40,7 +40,7 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
             if listing is None:
                 raise PeerError(f"{symbol} is not listed")
             if listing.status is not ListingStatus.DELISTED:
-                rows.append(_checked(read(entry, listing)))
+                rows.append(_require_non_negative(read(entry, listing)))
         except (PeerError, LookupError, TypeError, AttributeError, ArithmeticError):
             bad_count += 1
     # Drop stale rows: markets that have stopped trading stay in the response with their last day's numbers.
@@ -50,7 +50,7 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
     return StatisticsPage(tuple(row for row in rows if row.time_ns > since_ns), bad_count)
 
 
-def _checked(row: DayStatistics) -> DayStatistics:
+def _require_non_negative(row: DayStatistics) -> DayStatistics:
     for number in (row.last, row.volume, row.quote_volume):
         if number is not None and number < 0:
             raise PeerError(f"expected no negative price or volume, got {number}")

@@ -114,7 +114,7 @@ def scaled(text: str, decimals_min: int) -> tuple[int, int]:
     digits = whole + fraction
     decimals = len(fraction)
     if not (digits.isascii() and digits.isdigit()) or len(text) > TEXT_LENGTH_MAX:
-        digits, decimals = _with_exponent(text)
+        digits, decimals = _parse_exponent_notation(text)
     elif not whole or (dot and not fraction):
         raise ValueError(f"expected a number, got {text!r}")
     if decimals > decimals_min:
@@ -148,7 +148,7 @@ def rescaled(units: int, decimals: int, decimals_min: int) -> tuple[int, int]:
         if not rest and found <= INT64_MAX:
             # The common case.
             return found, decimals_min
-    found, shown = _without_zeros(units, decimals) if units > 0 else (0, 0)
+    found, shown = _strip_trailing_zeros(units, decimals) if units > 0 else (0, 0)
     if shown < decimals_min:
         found = found * _POWERS[min(decimals_min - shown, STORED_DECIMALS + 1)]
         shown = decimals_min
@@ -250,7 +250,7 @@ def head_text(data: bytes, key: bytes) -> str:
     return (match[1] or match[2] or b"").decode(errors="replace") if match else ""
 
 
-def _with_exponent(text: str) -> tuple[str, int]:
+def _parse_exponent_notation(text: str) -> tuple[str, int]:
     match = _EXPONENT.fullmatch(text) if len(text) <= TEXT_LENGTH_MAX else None
     if match is None:
         raise ValueError(f"expected a number, got {text[:TEXT_LENGTH_MAX]!r}")
@@ -260,7 +260,7 @@ def _with_exponent(text: str) -> tuple[str, int]:
     return (digits, decimals) if decimals >= 0 else (digits + "0" * -decimals, 0)
 
 
-def _without_zeros(units: int, decimals: int) -> tuple[int, int]:
+def _strip_trailing_zeros(units: int, decimals: int) -> tuple[int, int]:
     """Remove the trailing zeros of positive units."""
     while units % 10 == 0:
         units = units // 10

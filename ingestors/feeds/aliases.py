@@ -34,29 +34,29 @@ class AliasedConnections:
         self._assign_group(listing).add(listing, consumer, reached, count, sequence)
 
     def remove(self, ticker: str) -> None:
-        self._group_of(ticker).remove(ticker)
+        self._connections_for_ticker(ticker).remove(ticker)
         self._assignments.pop(ticker, None)
 
     def resubscribe(self, ticker: str) -> None:
-        self._group_of(ticker).resubscribe(ticker)
+        self._connections_for_ticker(ticker).resubscribe(ticker)
 
     def note(self, ticker: str, fields: Mapping[str, object]) -> None:
-        self._group_of(ticker).note(ticker, fields)
+        self._connections_for_ticker(ticker).note(ticker, fields)
 
     def alive_ns(self, ticker: str) -> int:
-        return self._group_of(ticker).alive_ns(ticker)
+        return self._connections_for_ticker(ticker).alive_ns(ticker)
 
     def lag_ns(self, ticker: str) -> int:
-        return self._group_of(ticker).lag_ns(ticker)
+        return self._connections_for_ticker(ticker).lag_ns(ticker)
 
     def is_stale(self, ticker: str) -> bool:
-        return self._group_of(ticker).is_stale(ticker)
+        return self._connections_for_ticker(ticker).is_stale(ticker)
 
     def passed_ns(self, ticker: str) -> int:
-        return self._group_of(ticker).passed_ns(ticker)
+        return self._connections_for_ticker(ticker).passed_ns(ticker)
 
     def fault(self, ticker: str) -> str:
-        return self._group_of(ticker).fault(ticker)
+        return self._connections_for_ticker(ticker).fault(ticker)
 
     async def close(self) -> None:
         for group in self._groups:
@@ -70,8 +70,8 @@ class AliasedConnections:
             if free == len(self._groups):
                 self._groups.append(self._open_more())
             self._assignments[ticker] = listing.native_symbol, free
-        return self._group_of(ticker)
+        return self._connections_for_ticker(ticker)
 
-    def _group_of(self, ticker: str) -> LiveConnections:
+    def _connections_for_ticker(self, ticker: str) -> LiveConnections:
         _, index = self._assignments.get(ticker, ("", 0))
         return self._groups[index]

@@ -24,7 +24,7 @@ from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.live_market import LiveMarket
 from ingestors.feeds.witnesses import WatchedChannel
 from ingestors.slots.engine.job_state import JobResult
-from ingestors.slots.engine.log_watermark import Logged
+from ingestors.slots.engine.log_watermark import LoggedPosition
 from relay.errors import RelayError
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE
 from relay.model.periods import SECOND_NS
@@ -35,7 +35,7 @@ from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["Attempt", "LiveProgress"]
 
-LiveProgress = Callable[[int, int, Logged], None]
+LiveProgress = Callable[[int, int, LoggedPosition], None]
 """Called with emitted messages, the newest exchange time, and the watermark of the log."""
 
 _LONG_WAIT_NS = 40 * SECOND_NS
@@ -102,7 +102,7 @@ class Attempt:
         if self._own_connections is None:
             self.market.connections.add(self._listing, self.on_event)
         else:
-            reached = feed.reached_id if isinstance(feed, TradeFeed) else None
+            reached = feed.last_polling_id if isinstance(feed, TradeFeed) else None
             self._own_connections.add(
                 self._listing, self.on_event, reached, lambda: feed.output.emitted, feed.newest_sequence
             )
@@ -170,7 +170,7 @@ class Attempt:
     def status(self) -> dict[str, Any]:
         """Return the attempt's entry on the status page."""
         status = self.feed.status()
-        if end := self._market_end():
+        if end := self._market_end_reason():
             status |= {"reason": end, "has_ended": True}
         if not isinstance(self.role, Active):
             status["is_shadow"] = True
@@ -178,7 +178,7 @@ class Attempt:
 
     def problem(self) -> str:
         """Return why the feed receives nothing; empty if it is connected."""
-        if end := self._market_end():
+        if end := self._market_end_reason():
             return end
         feed = self.feed
         phase = feed.phase
@@ -187,7 +187,7 @@ class Attempt:
         if phase not in (FeedPhase.CONNECTING, FeedPhase.DOWN):
             return ""
         what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
-        return self._snapshot_wait() or f"{what}: {feed.reason(phase) or 'connecting'}"
+        return self._snapshot_wait_notice() or f"{what}: {feed.reason(phase) or 'connecting'}"
 
     def take_over(self, cut: FeedCut) -> bool:
         """Make a shadow continue from its predecessor's cut; return whether it has taken over."""
@@ -241,13 +241,13 @@ class Attempt:
             self._result.set_result(JobResult(False, 0, ErrorCode.UNAVAILABLE, role.failure))
         return True
 
-    def _market_end(self) -> str:
+    def _market_end_reason(self) -> str:
         """Return why the market has ended, if the feed has stopped working."""
         if self.feed.phase not in (FeedPhase.CONNECTING, FeedPhase.DOWN, FeedPhase.MUTE):
             return ""
         return self.feed.market.end(0, self._shared.wall_ns())
 
-    def _snapshot_wait(self) -> str:
+    def _snapshot_wait_notice(self) -> str:
         """Return a notice of how long the host's queued snapshots will take; empty if the wait is short."""
         market = self.market
         if not isinstance(market.ordering, BookSync) or self.feed.fault:

@@ -58,7 +58,7 @@ class FrameBacklog:
         self._is_arriving |= size >= _SLICE_BYTES
         if not self._waiting:
             if self._credit > 0 and not self._is_arriving:
-                self._charge(data, size)
+                self._charge_processing_budget(data, size)
                 handle(number, data, received_ns)
                 return
             asyncio.get_running_loop().call_soon(self._process_slice)
@@ -68,7 +68,7 @@ class FrameBacklog:
             self.is_full = True
             self._set_reading(False)
 
-    def discount(self, count: int) -> None:
+    def refund_processing_budget(self, count: int) -> None:
         """Refund most of the processing budget for ``count`` frames of this read that were cheap to process."""
         self._credit += count * self._frame_bytes * 31 // 32
 
@@ -77,7 +77,7 @@ class FrameBacklog:
         self._waiting.clear()
         self.size_bytes = 0
 
-    def _charge(self, data: list[bytes], size: int) -> None:
+    def _charge_processing_budget(self, data: list[bytes], size: int) -> None:
         self._credit -= size
         self._frame_bytes = size // max(len(data), 1)
 
@@ -93,7 +93,7 @@ class FrameBacklog:
         try:
             while self._waiting and self._credit > 0:
                 handle, number, data, received_ns, size = self._waiting.popleft()
-                self._charge(data, size)
+                self._charge_processing_budget(data, size)
                 self.size_bytes -= size
                 handle(number, data, received_ns)
         finally:

@@ -188,7 +188,7 @@ class LiveConnections:
 
     def note(self, ticker: str, fields: Mapping[str, object]) -> None:
         """Store an annotation about a market's channel among its raw messages."""
-        for number in self._plan.numbers_of(ticker):
+        for number in self._plan.connection_numbers(ticker):
             if (kept := self._raw_connections.get(number)) is not None:
                 kept.note({"channel": ticker, **fields})
 
@@ -255,7 +255,7 @@ class LiveConnections:
         self._backlog.put(partial(self._on_pong, ping_number), number, [], received_ns)
 
     def socket_ended(self, number: int, text: str) -> None:
-        self._note_end(number, text)
+        self._record_raw_connection_end(number, text)
         if self._sockets.pop(number, None) is None:
             return
         self._counters.add(f"{self._prefix}.disconnects")
@@ -264,19 +264,19 @@ class LiveConnections:
             partial(self._on_ended, f"the connection to {self._host}: {text}"), number, [], self._clock.wall_ns()
         )
 
-    def _note_end(self, number: int, text: str) -> None:
+    def _record_raw_connection_end(self, number: int, text: str) -> None:
         if (kept := self._raw_connections.pop(number, None)) is not None:
             kept.ended(text)
 
-    def _read_ns(self, received_ns: int) -> int:
+    def _wall_to_monotonic_ns(self, received_ns: int) -> int:
         waited_ns = max(0, self._clock.wall_ns() - received_ns)
         return self._clock.monotonic_ns() - waited_ns
 
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
-        read_ns = self._read_ns(received_ns)
+        read_ns = self._wall_to_monotonic_ns(received_ns)
         if self._delayed_reads:
             self._process_due_reads(read_ns)
-        if self._plan.is_repeating(number) and self.lanes is not None:
+        if self._plan.is_duplicating_predecessor(number) and self.lanes is not None:
             delayed = self._delayed_reads.setdefault(number, DelayedReads())
             if delayed.keeps(WaitingRead(messages, received_ns, read_ns)):
                 return
@@ -285,7 +285,7 @@ class LiveConnections:
 
     def _process_due_reads(self, processed_ns: int) -> None:
         for number in tuple(self._delayed_reads):
-            if self._plan.is_repeating(number):
+            if self._plan.is_duplicating_predecessor(number):
                 self._process_delayed_reads(number, processed_ns)
             else:
                 self._process_delayed_reads(number)
@@ -330,7 +330,7 @@ class LiveConnections:
         read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, source, current_from_ns, is_prompt)
         end, time_ns = self.lanes.publish(messages, start, read)
         if end > start:
-            self._backlog.discount(end - start)
+            self._backlog.refund_processing_budget(end - start)
             self._plan.on_taken(number, time_ns, received_ns, now_ns)
         return end
 
@@ -343,12 +343,12 @@ class LiveConnections:
 
     def _on_alive(self, number: int, _data: list[bytes], received_ns: int) -> None:
         self._process_delayed_reads(number)
-        self._plan.on_read(number, self._read_ns(received_ns))
+        self._plan.on_read(number, self._wall_to_monotonic_ns(received_ns))
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
     def _on_pong(self, ping_number: int, number: int, _data: list[bytes], received_ns: int) -> None:
         self._process_delayed_reads(number)
-        self._plan.on_read(number, self._read_ns(received_ns))
+        self._plan.on_read(number, self._wall_to_monotonic_ns(received_ns))
         self._plan.on_pong(number, ping_number, received_ns, self._clock.monotonic_ns())
 
     def _on_ended(self, text: str, number: int, _data: list[bytes], _received_ns: int) -> None:
@@ -380,13 +380,13 @@ class LiveConnections:
         self._execute(self._plan.on_timer(now_ns, is_behind=is_behind, waited_ns=waited_ns))
         self._process_due_reads(self._clock.monotonic_ns() - waited_ns)
         self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
-        self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
+        self._counters.set(f"{self._prefix}.connections", self._plan.open_connection_count)
 
     def _execute(self, commands: Iterable[PlanCommand]) -> None:
         for command in commands:
             if isinstance(command, SocketEvent):
                 if type(command) is not Trades and type(command) is not BookChange:
-                    self._count(command)
+                    self._count_event(command)
                 if (consumer := self._consumers.get(command.ticker)) is not None:
                     consumer(command)
             elif isinstance(command, RequestRejected):
@@ -398,7 +398,7 @@ class LiveConnections:
             elif isinstance(command, CloseSocket):
                 self._close(command)
             elif isinstance(command, PollLatest):
-                self._poll(command)
+                self._queue_poll(command)
             elif (socket := self._sockets.get(command.connection)) is not None:
                 if isinstance(command, SendText):
                     if (kept := self._raw_connections.get(command.connection)) is not None:
@@ -407,7 +407,7 @@ class LiveConnections:
                 else:
                     socket.send_ping(command.number)
 
-    def _count(self, event: SocketEvent) -> None:
+    def _count_event(self, event: SocketEvent) -> None:
         if type(event) is BadMessage:
             self._counters.add(f"{self._prefix}.{'trades.bad' if event.ticker else 'messages.unreadable'}")
         elif type(event) is Stalled or type(event) is Disconnected:
@@ -446,7 +446,7 @@ class LiveConnections:
         self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))
 
     def _close(self, command: CloseSocket) -> None:
-        self._note_end(command.connection, command.text)
+        self._record_raw_connection_end(command.connection, command.text)
         socket = self._sockets.pop(command.connection, None)
         opening = self._opening.pop(command.connection, None)
         if socket is not None:
@@ -455,7 +455,7 @@ class LiveConnections:
         elif opening is not None:
             opening.cancel()
 
-    def _poll(self, poll: PollLatest) -> None:
+    def _queue_poll(self, poll: PollLatest) -> None:
         """Queue a poll of a silent market. Polls run one at a time, to use little of the REST budget."""
         if self._fetch_latest is None:
             return

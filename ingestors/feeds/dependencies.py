@@ -13,10 +13,10 @@ from relay.observability import Counters
 from relay.protocol.stamps import Stamper
 from relay.transport.sinks import TickSink
 
-__all__ = ["FeedDependencies", "for_ever"]
+__all__ = ["FeedDependencies", "unlimited_lease_end_ns"]
 
 
-def for_ever() -> int:
+def unlimited_lease_end_ns() -> int:
     """Return the end of a lease that never ends."""
     return INT64_MAX
 

@@ -32,7 +32,7 @@ from relay.transport import Context
 from relay.transport.sinks import PublisherSink
 
 if TYPE_CHECKING:
-    from ingestors.captures.keeper import RawKeeper
+    from ingestors.captures.keeper import RawMessageRecorder
 
 __all__ = ["live_slots", "open_live_service"]
 
@@ -56,7 +56,7 @@ def open_live_service(
     clock: Clock,
     jitter: Jitter,
     counters: Counters,
-    raw: RawKeeper | None = None,
+    raw: RawMessageRecorder | None = None,
 ) -> LiveService:
     """Build the live service. It connects to an exchange only once a feed starts.
 
@@ -71,7 +71,7 @@ def open_live_service(
         SettingsError: the spill folder is in use or cannot be made, or a relay's address does not fit.
     """
 
-    def acknowledged(entry: LogEntry) -> None:
+    def on_acknowledged(entry: LogEntry) -> None:
         live.acknowledged(entry)
 
     spill = Spill(settings.spill_path, bytes_max=settings.spill_bytes_max)
@@ -87,7 +87,7 @@ def open_live_service(
             ),
             stamper=Stamper(epoch),
             forwarder=LogForwarder(
-                log, spill, acknowledged=acknowledged, counters=counters, monotonic_ns=clock.monotonic_ns
+                log, spill, acknowledged=on_acknowledged, counters=counters, monotonic_ns=clock.monotonic_ns
             ),
             topic_prefix=settings.topic_prefix,
             wall_ns=clock.wall_ns,

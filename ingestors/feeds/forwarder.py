@@ -113,9 +113,9 @@ class LogForwarder:
 
     def turn(self) -> None:
         """Dispatch acknowledgements, and forward queued records to the log."""
-        may_forward = self._watch_silence()
-        self._take_answers()
-        self._adopt()
+        may_forward = self._check_log_responsive()
+        self._process_append_results()
+        self._adopt_orphaned_spills()
         self._forward_refused()
         if may_forward and self.is_prepared and not self._refused:
             self._forward_spilled()
@@ -129,12 +129,12 @@ class LogForwarder:
         """Close the spill; what waits there stays for the next start."""
         self._spill.close()
 
-    def _adopt(self) -> None:
+    def _adopt_orphaned_spills(self) -> None:
         if (now_ns := self._monotonic_ns()) - self._adopted_ns >= _ADOPT_EVERY_NS:
             self._adopted_ns = now_ns
             self._spill.adopt()
 
-    def _watch_silence(self) -> bool:
+    def _check_log_responsive(self) -> bool:
         """Check whether the log answers; return whether to forward spilled records in this iteration."""
         now_ns = self._monotonic_ns()
         is_answering = bool(self._done) or not self._unacknowledged
@@ -145,7 +145,7 @@ class LogForwarder:
         self._waiting_since_ns = now_ns
         return True
 
-    def _allowance(self, at_least: int = _RECORDS_MIN) -> Iterator[None]:
+    def _iterate_within_budget(self, at_least: int = _RECORDS_MIN) -> Iterator[None]:
         """Yield once for each record that one step of an iteration may handle."""
         until_ns = self._monotonic_ns() + _STEP_NS
         yield from repeat(None, self._arrived + at_least)
@@ -154,29 +154,29 @@ class LogForwarder:
                 return
             yield
 
-    def _take_answers(self) -> None:
-        for _ in islice(self._allowance(_ANSWERS_MIN), len(self._done)):
+    def _process_append_results(self) -> None:
+        for _ in islice(self._iterate_within_budget(_ANSWERS_MIN), len(self._done)):
             index, entry, error = self._done.popleft()
             self._unacknowledged.discard(index)
             if error is None:
                 if self._refusals:
                     self._refusals.pop((entry.topic, entry.key), None)
                 self._acknowledged(entry)
-            elif not self._gives_up(entry, error):
+            elif not self._count_refusal_or_drop(entry, error):
                 # Retry the refused record before any newer one.
                 self._refused.append(entry)
         while self._oldest < self.appended and self._oldest not in self._unacknowledged:
             self._oldest += 1
 
     def _forward_refused(self) -> None:
-        for _ in islice(self._allowance(), len(self._refused)):
+        for _ in islice(self._iterate_within_budget(), len(self._refused)):
             if not self._append(self._refused[0]):
                 return
             self._refused.popleft()
             self._spent_at.clear()
 
     def _forward_spilled(self) -> None:
-        for _ in self._allowance():
+        for _ in self._iterate_within_budget():
             waiting = self._spill.peek()
             if waiting is None or not self._append(waiting):
                 return
@@ -187,9 +187,9 @@ class LogForwarder:
         if self._spent_at and self._spent_at[0] <= self._oldest and not self._refused:
             self._spent_at.popleft()
             if self._has_refused_spill:
-                self._spill.keep_spent()
+                self._spill.retain_consumed_segment()
             else:
-                self._spill.remove_spent()
+                self._spill.delete_consumed_segment()
         if not self._spill and not self._spent_at:
             self._has_refused_spill = False
 
@@ -204,12 +204,12 @@ class LogForwarder:
             self._counters.add("live.log.waits")
             return False
         except RelayError as error:
-            return self._gives_up(entry, error)
+            return self._count_refusal_or_drop(entry, error)
         self._unacknowledged.add(index)
         self.appended += 1
         return True
 
-    def _gives_up(self, refused: LogEntry, error: BaseException) -> bool:
+    def _count_refusal_or_drop(self, refused: LogEntry, error: BaseException) -> bool:
         """Count a refusal; return whether the record is dropped.
 
         Transient errors are retried. After a permanent error only trades are, so that other records cannot block them.

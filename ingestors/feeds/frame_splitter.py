@@ -63,7 +63,7 @@ class FrameSplitter(asyncio.BufferedProtocol):
                     self._deliver(messages)
                 if not is_other:
                     break
-            if not self._library_bytes_left and not self._begin_library_frame(rest):
+            if not self._library_bytes_left and not self._parse_passthrough_header(rest):
                 break
             rest = self._hand_over(rest)
         self._filled = len(rest)
@@ -81,7 +81,7 @@ class FrameSplitter(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         self._library.resume_writing()
 
-    def _begin_library_frame(self, data: memoryview) -> bool:
+    def _parse_passthrough_header(self, data: memoryview) -> bool:
         """Read the header of a frame for the library (RFC 6455, 5.2); return False if it is incomplete."""
         if len(data) < 2:
             return False

@@ -95,7 +95,7 @@ class LiveSocket(WSListener):
 
     def on_ws_connected(self, transport: WSTransport) -> None:
         self._transport = transport
-        self._end = asyncio.get_running_loop().create_task(_ended(transport))
+        self._end = asyncio.get_running_loop().create_task(_wait_for_disconnect(transport))
         with contextlib.suppress(ImportError):
             stream = transport.underlying_transport
             self._splitter = FrameSplitter(stream, self._on_read, size_max=self._bounds.message_bytes_max)
@@ -108,7 +108,7 @@ class LiveSocket(WSListener):
             self._splitter = None
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:  # noqa: ARG002 - the library's signature
-        self._deliver()
+        self._deliver_pending_messages()
         self._owner.socket_ended(self._number, self._ending[:200] or "ended without a close frame (1006)")
 
     def send_text(self, data: bytes) -> None:
@@ -155,12 +155,12 @@ class LiveSocket(WSListener):
                 self._received_ns = self._wall_ns()
             messages.append(frame.get_payload_as_bytes())
             if not frame.tail_size or len(messages) == _BATCH_MAX:
-                self._deliver()
+                self._deliver_pending_messages()
             elif len(messages) == 1:
                 # The read may end inside a frame, and the messages before it must not wait for its rest.
-                asyncio.get_running_loop().call_soon(self._deliver)
+                asyncio.get_running_loop().call_soon(self._deliver_pending_messages)
             return
-        self._deliver()
+        self._deliver_pending_messages()
         received_ns = self._wall_ns()
         if kind in _DATA_FRAME_TYPES:
             self._on_fragment(transport, frame, received_ns)
@@ -176,7 +176,7 @@ class LiveSocket(WSListener):
                 transport.send_pong(frame.get_payload_as_bytes())
             self._owner.socket_alive(self._number, received_ns)
 
-    def _deliver(self) -> None:
+    def _deliver_pending_messages(self) -> None:
         if messages := self._messages:
             self._messages = []
             self._owner.socket_messages(self._number, messages, self._received_ns)
@@ -209,7 +209,7 @@ def _is_writable(transport: WSTransport) -> bool:
     return not poller.poll(0)
 
 
-async def _ended(transport: WSTransport) -> None:
+async def _wait_for_disconnect(transport: WSTransport) -> None:
     """Wait for the disconnect and suppress its error, which was reported already."""
     with contextlib.suppress(WSError):
         await transport.wait_disconnected()
@@ -260,7 +260,7 @@ async def open_socket(
                 logger_name=_SILENT_LOGGER,
             )
     except WSHandshakeError as error:
-        return _refusal(error, wall_ns)
+        return _classify_handshake_error(error, wall_ns)
     except (OSError, TimeoutError, WSError, ValueError) as error:
         text = f"no connection to {describe_failure(error, url, proxy)}"
         # Behind a proxy that has answered, it is not known whether the exchange has seen the attempt.
@@ -270,12 +270,12 @@ async def open_socket(
 
 async def _connect(url: WSParsedURL) -> sockets.socket:
     """Connect to the first address that answers; uvloop's ``create_connection`` would wait for each in turn."""
-    addresses = await asyncio.shield(_look_up(url.host, url.port))
+    addresses = await asyncio.shield(_shared_dns_lookup(url.host, url.port))
     async with asyncio.timeout(_TCP_SECONDS):
         return await start_connection(addresses, happy_eyeballs_delay=_NEXT_ADDRESS_SECONDS)
 
 
-def _look_up(host: str, port: int) -> asyncio.Future[Any]:
+def _shared_dns_lookup(host: str, port: int) -> asyncio.Future[Any]:
     """Return the pending DNS lookup, or a new one. Lookups cannot be cancelled, and would pile up in an outage."""
     loop = asyncio.get_running_loop()
     key = (loop, host, port)
@@ -292,7 +292,7 @@ def _look_up(host: str, port: int) -> asyncio.Future[Any]:
     return _LOOKUPS[key]
 
 
-def _refusal(error: WSHandshakeError, wall_ns: int) -> CallOutcome:
+def _classify_handshake_error(error: WSHandshakeError, wall_ns: int) -> CallOutcome:
     """Classify the HTTP answer by its status; its body may be anything."""
     response = error.response
     if response is None or response.status == 101:

@@ -19,7 +19,7 @@ from ingestors.feeds.connections import EventConsumer, LiveConnections
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.connections.address import AddressBudget
 from ingestors.feeds.engine.connections.commands import LiveProtocol, PlanRules
-from ingestors.feeds.engine.connections.isolation import IsolatedBooks
+from ingestors.feeds.engine.connections.isolation import FaultIsolatingProtocol
 from ingestors.feeds.engine.ordering import Merged
 from ingestors.feeds.lanes import ExchangeLanes
 from ingestors.feeds.live_market import LiveMarket
@@ -33,7 +33,7 @@ from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 
 if TYPE_CHECKING:
-    from ingestors.captures.keeper import RawKeeper
+    from ingestors.captures.keeper import RawMessageRecorder
 
 __all__ = ["open_live"]
 
@@ -55,7 +55,7 @@ def open_live(
     kind: str = TICK.name,
     segment: str = "",
     tap: Callable[[LiveProtocol], LiveProtocol] = lambda protocol: protocol,
-    raw: RawKeeper | None = None,
+    raw: RawMessageRecorder | None = None,
 ) -> LiveMarket:
     """Return an exchange's live side for one data kind; it connects when the first market is added.
 
@@ -101,7 +101,7 @@ def open_live(
     make_protocol = parts.make_protocol
     if is_book or local is not None:
         # Books and locally numbered trades have no ids that would reveal which ticker lost a message.
-        make_protocol = partial(IsolatedBooks.around, make_protocol, bytes_max=bounds.message_bytes_max)
+        make_protocol = partial(FaultIsolatingProtocol.around, make_protocol, bytes_max=bounds.message_bytes_max)
     if is_book:
         bounds = replace(bounds, message_bytes_max=_BOOK_FRAME_FACTOR * bounds.message_bytes_max)
     limits = parts.make_protocol().limits
@@ -113,7 +113,7 @@ def open_live(
         is_cumulative = isinstance(parts.ordering, BookSync | SteadyState) or parts.ordering is Merged
         url = config.url(parts.url_setting)
         stream = raw.stream(name, segment, kind, url, is_sequenced=parts.is_sequenced, is_cumulative=is_cumulative)
-        parts = parts._replace(ordering=_keeping_answers(parts.ordering, stream))
+        parts = parts._replace(ordering=_with_response_recording(parts.ordering, stream))
     rules = rules or PlanRules(tickers_max=tickers_max, tracks_freshness=KINDS[kind].has_state)
     connections = LiveConnections(
         name,
@@ -142,15 +142,17 @@ def open_live(
         prices = definition.best_prices(context, exchange.host, exchange.adapter)
         market = replace(market, best_prices=prices, clock_lead_ns=exchange.host.clock_lead_ns)
     if isinstance(parts.ordering, BookSync) and parts.ordering.fetch is not None and (gate := exchange.gate):
-        return replace(market, weight_per_minute=gate.plan.per_minute)
+        return replace(market, weight_per_minute=gate.plan.allotted_weight_per_minute)
     return market
 
 
-def _keeping_answers(ordering: Ordering, stream: RawStream) -> Ordering:
+def _with_response_recording(ordering: Ordering, stream: RawStream) -> Ordering:
     """Return the ordering with its snapshots and polls kept as raw messages. Gap fills can be fetched again."""
     if isinstance(ordering, BookSync) and ordering.fetch is not None:
-        shallow = ordering.shallow and ordering.shallow._replace(fetch=stream.keeping(ordering.shallow.fetch))
-        return BookSync(stream.keeping(ordering.fetch), ordering.weight, shallow)
+        shallow = ordering.shallow and ordering.shallow._replace(
+            fetch=stream.with_response_recording(ordering.shallow.fetch)
+        )
+        return BookSync(stream.with_response_recording(ordering.fetch), ordering.weight, shallow)
     if isinstance(ordering, SteadyState) and ordering.poll is not None:
-        return SteadyState(stream.keeping(ordering.poll))
+        return SteadyState(stream.with_response_recording(ordering.poll))
     return ordering

@@ -103,4 +103,4 @@ class FeedScheduler:
 
 
 def _in_log_order(feeds: Iterable[Feed]) -> list[Feed]:
-    return sorted(feeds, key=lambda feed: feed.output.log_order())
+    return sorted(feeds, key=lambda feed: feed.output.log_partition_sort_key())

@@ -16,10 +16,10 @@ from ingestors.engine.request_plan import Need
 from ingestors.exchanges.definition import BookSync, LocalNumbers
 from ingestors.exchanges.registry import segment_name
 from ingestors.feeds.attempt import Attempt, LiveProgress
-from ingestors.feeds.dependencies import FeedDependencies, for_ever
+from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.resumption import takeover_wait_ns
-from ingestors.feeds.engine.roles import Behind
+from ingestors.feeds.engine.roles import OvertakenRole
 from ingestors.feeds.heartbeats import Heartbeats
 from ingestors.feeds.kinds.builder import FeedBuilder
 from ingestors.feeds.kinds.feed import Feed
@@ -27,7 +27,7 @@ from ingestors.feeds.kinds.trades import TradeFeed
 from ingestors.feeds.live_market import LiveMarket
 from ingestors.feeds.scheduler import FeedScheduler
 from ingestors.feeds.spill import LogEntry
-from ingestors.feeds.witnesses import Witnesses
+from ingestors.feeds.witnesses import MuteChannelMonitor
 from ingestors.slots.engine.job_state import JobKey, JobResult
 from relay.errors import RelayError
 from relay.eventlog import EventLog
@@ -91,8 +91,8 @@ class LiveService:
         self._tasks: dict[str, asyncio.Task[Any]] = {}
         self._failures: dict[str, tuple[str, int]] = {}
         self._scheduler = FeedScheduler()
-        self._heartbeats = Heartbeats(shared, lambda name: self._attempts[name].feed.output.log_order())
-        self._witnesses = Witnesses(self._feed_of, clock, shared.counters)
+        self._heartbeats = Heartbeats(shared, lambda name: self._attempts[name].feed.output.log_partition_sort_key())
+        self._witnesses = MuteChannelMonitor(self._feed_of, clock, shared.counters)
         self._subscribed: dict[str, set[bytes]] = {}
         self._ages_ms: dict[str, int] = {}
         self._flush_due_ns = 0
@@ -123,7 +123,7 @@ class LiveService:
 
         Needs a running event loop.
         """
-        self._pump = asyncio.get_running_loop().create_task(self._turns())
+        self._pump = asyncio.get_running_loop().create_task(self._run_timer_loop())
 
     def acknowledged(self, entry: LogEntry) -> None:
         """Pass the log's acknowledgement of a record to its feed."""
@@ -138,10 +138,10 @@ class LiveService:
         if isinstance(feed, TradeFeed) and all(text.isascii() and text.isdigit() and len(text) <= 20 for text in ids):
             feed.refetch((int(ids[0]), lost.from_time), (int(ids[1]), lost.to_time))
 
-    def snapshots_ns(self) -> int:
+    def snapshot_fetch_duration_ns(self) -> int:
         """Return how long another ingestor needs for the snapshots of all books; hosts work side by side."""
         counts = Counter(id(attempt.market) for attempt in self._attempts.values())
-        return max((counts[id(one)] * _spare_snapshot_ns(one) for one in self._markets.values()), default=0)
+        return max((counts[id(one)] * _shadow_snapshot_duration_ns(one) for one in self._markets.values()), default=0)
 
     def attempt_of(self, key: JobKey) -> Attempt | None:
         """Return an attempt; None before its feed has started, and after it has stopped."""
@@ -182,7 +182,7 @@ class LiveService:
         self,
         request: work_pb2.DataRequest,
         progress: LiveProgress,
-        lease_end_ns: Callable[[], int] = for_ever,
+        lease_end_ns: Callable[[], int] = unlimited_lease_end_ns,
         is_confirmed: Callable[[], bool] = lambda: True,
     ) -> JobResult:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
@@ -204,7 +204,7 @@ class LiveService:
         if market is None:
             what = "a live feed" if kind == TICK.name else f"a live feed of the kind {kind}"
             raise RelayError(f"expected an exchange with {what}, got {exchange}", code=ErrorCode.UNKNOWN_EXCHANGE)
-        await self._end_earlier(name)
+        await self._end_earlier_attempt(name)
         self._tasks[name] = cast("asyncio.Task[Any]", asyncio.current_task())
         try:
             listing = await market.find(ticker)
@@ -217,13 +217,13 @@ class LiveService:
             attempt = Attempt(name, feed, market, self._shared, progress, is_shadow=request.realtime.is_shadow)
             self._attempts[name] = attempt
             self._scheduler.add(ticker, feed)
-            result = await self._serve(JobKey(request.job_id, request.attempt), ticker, name, attempt)
+            result = await self._run_attempt(JobKey(request.job_id, request.attempt), ticker, name, attempt)
         except RelayError as error:
-            self._note_failure(name, error.code, str(error))
+            self._record_failure(name, error.code, str(error))
             raise
         else:
             if feed.output.is_open:
-                self._note_failure(name, result.code, result.message)
+                self._record_failure(name, result.code, result.message)
             return result
         finally:
             # Nothing is awaited here: a repeated cancellation cannot leave the ticker occupied.
@@ -243,10 +243,10 @@ class LiveService:
         self._shared.sink.close()
         self._shared.forwarder.close()
 
-    async def _end_earlier(self, name: str) -> None:
+    async def _end_earlier_attempt(self, name: str) -> None:
         """End this process's earlier attempt at the feed, which has lost its lease or is stopping."""
         while (earlier := self._tasks.get(name)) is not None:
-            if name in self._attempts and isinstance(self._attempts[name].role, Behind):
+            if name in self._attempts and isinstance(self._attempts[name].role, OvertakenRole):
                 await asyncio.wait([earlier], timeout=RELEASE_NS / 1e9)
             earlier.cancel()
             await asyncio.wait([earlier])
@@ -255,7 +255,7 @@ class LiveService:
         attempt = self._attempts.get(name)
         return None if attempt is None else attempt.feed
 
-    def _note_failure(self, name: str, code: str, text: str) -> None:
+    def _record_failure(self, name: str, code: str, text: str) -> None:
         """Keep a failed attempt on the status page, unless the subscriber has mistyped a ticker."""
         if code != ErrorCode.UNKNOWN_SYMBOL:
             self._failures = self._recent_failures() | {name: (text, self._clock.monotonic_ns())}
@@ -264,7 +264,7 @@ class LiveService:
         since_ns = self._clock.monotonic_ns() - _FAILURE_SHOWN_NS
         return {name: failure for name, failure in self._failures.copy().items() if failure[1] > since_ns}
 
-    async def _serve(self, key: JobKey, ticker: str, name: str, attempt: Attempt) -> JobResult:
+    async def _run_attempt(self, key: JobKey, ticker: str, name: str, attempt: Attempt) -> JobResult:
         feed = attempt.feed
         self._by_key[key] = attempt
         if (channel := attempt.channel()) is not None:
@@ -286,14 +286,14 @@ class LiveService:
             self._witnesses.remove(name)
             attempt.stop()
             self._builder.ended(ticker, feed)
-            await self._settle(feed)
+            await self._wait_for_log_acks(feed)
             attempt.report()
 
     def _heartbeat(self, name: str, attempt: Attempt) -> None:
         attempt.heartbeat()
         self._ages_ms[name] = attempt.feed.lag.age_ms
 
-    async def _settle(self, feed: Feed) -> None:
+    async def _wait_for_log_acks(self, feed: Feed) -> None:
         """Wait briefly for the log to acknowledge the last records, so that the next attempt resumes after them."""
         is_cut = not feed.output.is_open
         deadline_ns = self._clock.monotonic_ns() + (_CUT_FLUSH_NS if is_cut else _FLUSH_NS)
@@ -303,20 +303,20 @@ class LiveService:
                 break
             await self._clock.sleep_ns(_BUSY_TURN_NS)
 
-    async def _turns(self) -> None:
+    async def _run_timer_loop(self) -> None:
         """Every few milliseconds, handle acknowledgements, forward queued records, and run the feeds' timers."""
-        preparing = asyncio.create_task(self._prepare())
+        preparing = asyncio.create_task(self._load_log_topics())
         heartbeats = asyncio.create_task(self._send_heartbeats())
         try:
             while True:
                 try:
-                    self._turn(self._clock.monotonic_ns())
+                    self._run_timer_iteration(self._clock.monotonic_ns())
                 except Exception:  # noqa: BLE001 - ending this task would stop every ticker for good
                     self._shared.counters.add("live.turns.failed")
                     _LOG.exception("live_turn_failed")
                     await self._clock.sleep_ns(_HEARTBEAT_NS)
                 await self._clock.sleep_ns(
-                    self._until_ns(_TURN_NS) if self._shared.forwarder.is_direct else _BUSY_TURN_NS
+                    self._time_to_next_period_ns(_TURN_NS) if self._shared.forwarder.is_direct else _BUSY_TURN_NS
                 )
         finally:
             preparing.cancel()
@@ -325,7 +325,7 @@ class LiveService:
     async def _send_heartbeats(self) -> None:
         now_s = 0
         while True:
-            await asyncio.sleep(self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
+            await asyncio.sleep(self._time_to_next_period_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
             since_s = now_s
             now_s = self._clock.wall_ns() // _HEARTBEAT_NS
             self._activate_changed()
@@ -343,16 +343,16 @@ class LiveService:
             self._heartbeats.activate(name)
             self._witnesses.activate(name)
 
-    def _until_ns(self, period_ns: int, phase_ns: int = 0) -> int:
+    def _time_to_next_period_ns(self, period_ns: int, phase_ns: int = 0) -> int:
         """Return the time to the next point of a grid on the wall clock. Timers may fire a little early."""
         return period_ns + _EARLY_NS - (self._clock.wall_ns() + _EARLY_NS - phase_ns) % period_ns
 
-    def _turn(self, now_ns: int) -> None:
+    def _run_timer_iteration(self, now_ns: int) -> None:
         self._shared.pauses.on_running(now_ns)
         self._shared.sink.turn(now_ns)
         self._shared.warnings.on_timer(now_ns)
         if changes := self._shared.sink.take_subscriptions():
-            self._on_readers({topic for topic, _ in changes})
+            self._on_subscribers_changed({topic for topic, _ in changes})
         for topic, is_on in changes:
             self._on_subscription(topic, is_on=is_on)
         due = self._scheduler.due()
@@ -370,13 +370,13 @@ class LiveService:
         if now_ns >= self._flush_due_ns or not self._shared.is_batched:
             flushed = self._scheduler.flush(are_many=are_many)
             self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
-            self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
+            self._flush_due_ns += self._time_to_next_period_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
         if now_ns >= self._held_until_ns:
             # Flush together with the heartbeats, so that they share requests to the log.
-            self._held_until_ns = now_ns + self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) - _EARLY_NS
+            self._held_until_ns = now_ns + self._time_to_next_period_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) - _EARLY_NS
             self._scheduler.flush_deferred(are_many=are_many)
 
-    def _on_readers(self, topics: set[bytes]) -> None:
+    def _on_subscribers_changed(self, topics: set[bytes]) -> None:
         """Notify the feeds whose topics may start with one of these prefixes that their subscribers have changed."""
         names = {
             feed_name(topic.partition(b"|")[0].decode(errors="replace"), kind) for topic in topics for kind in KINDS
@@ -384,7 +384,7 @@ class LiveService:
         if wide := tuple(topic for topic in topics if b"|" not in topic):
             names.update(name for name in self._attempts if name.encode().startswith(wide))
         for name in names & self._attempts.keys():
-            self._attempts[name].feed.on_readers()
+            self._attempts[name].feed.on_subscribers_changed()
 
     def _on_subscription(self, topic: bytes, *, is_on: bool) -> None:
         """Pass a depth or snapshot subscription to its feed, and remember it for a feed that starts later."""
@@ -400,7 +400,7 @@ class LiveService:
         if (attempt := self._attempts.get(name)) is not None:
             attempt.on_subscription(topic, is_on=is_on)
 
-    async def _prepare(self) -> None:
+    async def _load_log_topics(self) -> None:
         """Learn the log's topics on a thread; until then every record waits on disk, and the fast path continues."""
         while True:
             try:
@@ -415,7 +415,7 @@ class LiveService:
                 return
 
 
-def _spare_snapshot_ns(market: LiveMarket) -> int:
+def _shadow_snapshot_duration_ns(market: LiveMarket) -> int:
     """Return how long a shadow's snapshot takes with a third of the available request budget."""
     weight = market.ordering.weight if isinstance(market.ordering, BookSync) else 0
     return 3 * weight * MINUTE_NS // market.weight_per_minute(Need.FEED)

@@ -25,9 +25,9 @@ from typing import BinaryIO
 
 import msgspec
 
-from relay.disk.room import RoomWatch, SpaceNeed, has_room
+from relay.disk.room import CachedSpaceCheck, SpaceNeed, has_room
 from relay.errors import SettingsError
-from relay.eventlog.spill_folder import SEGMENT_SUFFIX, given_segments
+from relay.eventlog.spill_folder import SEGMENT_SUFFIX, transferred_segments
 
 __all__ = ["LogEntry", "Spill"]
 
@@ -91,8 +91,8 @@ class Spill:
         self._bytes_max = bytes_max
         self._segment_bytes = segment_bytes
         self._memory_bytes_max = min(memory_bytes_max, bytes_max)
-        self._lock = _locked(folder)
-        self._has_room = RoomWatch(folder, SpaceNeed.SPILL)
+        self._lock = _lock_folder(folder)
+        self._has_room = CachedSpaceCheck(folder, SpaceNeed.SPILL)
         self._segments: deque[Path] = deque(sorted(folder.glob(f"*{SEGMENT_SUFFIX}")))
         self._spent: deque[Path] = deque()
         self._sizes = {path: path.stat().st_size for path in self._segments}
@@ -109,7 +109,7 @@ class Spill:
     def adopt(self) -> None:
         """Queue the segments that other ingestors have left to this one. What fails waits for the next call."""
         with contextlib.suppress(OSError):
-            for given in given_segments(self._folder):
+            for given in transferred_segments(self._folder):
                 self._end_segment()
                 size = given.stat().st_size
                 path = given.rename(self._next_path())
@@ -146,7 +146,7 @@ class Spill:
         Args:
             is_kept: the entry may exceed the bound by a tenth. It is for gap records.
         """
-        frame = _frame(entry)
+        frame = _encode_frame(entry)
         slack = 1.1 if is_kept else 1
         if self.waiting_bytes + len(frame) > slack * self._bytes_max:
             return False
@@ -188,13 +188,13 @@ class Spill:
         """How many segments are fully read but not yet deleted. A restart would read them again."""
         return len(self._spent)
 
-    def remove_spent(self) -> None:
+    def delete_consumed_segment(self) -> None:
         """Delete the oldest fully read segment."""
         path = self._spent.popleft()
         self._disk_bytes -= self._sizes.pop(path)
         path.unlink(missing_ok=True)
 
-    def keep_spent(self) -> None:
+    def retain_consumed_segment(self) -> None:
         """Leave the oldest fully read segment on disk for the next start."""
         self._spent.popleft()
 
@@ -207,14 +207,14 @@ class Spill:
 
     def _move_to_disk(self) -> bool:
         """Move the oldest entry in memory; return whether one was moved."""
-        if not self._memory or not self._write(_frame(self._memory[0])):
+        if not self._memory or not self._write(_encode_frame(self._memory[0])):
             return False
         self._memory_bytes -= _memory_bytes_of(self._memory.popleft())
         return True
 
     def _write(self, frame: bytes) -> bool:
         try:
-            writer = self._segment()
+            writer = self._current_segment_writer()
             writer.write(frame)
             writer.flush()
         except OSError:
@@ -227,7 +227,7 @@ class Spill:
             self._end_segment()
         return True
 
-    def _segment(self) -> BinaryIO:
+    def _current_segment_writer(self) -> BinaryIO:
         if self._writer is None:
             path = self._next_path()
             self._writer = path.open("ab")
@@ -259,7 +259,7 @@ class Spill:
             left_bytes = os.fstat(file.fileno()).st_size
             while left_bytes:
                 try:
-                    payload = _payload(file, left_bytes)
+                    payload = _read_frame_payload(file, left_bytes)
                     entry = LogEntry.decode(payload)
                 except ValueError:
                     self.damaged += 1
@@ -268,7 +268,7 @@ class Spill:
                 yield entry
 
 
-def _frame(entry: LogEntry) -> bytes:
+def _encode_frame(entry: LogEntry) -> bytes:
     payload = entry.encode()
     return _FRAME.pack(len(payload), zlib.crc32(payload)) + payload
 
@@ -277,7 +277,7 @@ def _memory_bytes_of(entry: LogEntry) -> int:
     return len(entry.value) + _ENTRY_OVERHEAD_BYTES
 
 
-def _payload(file: BinaryIO, left_bytes: int) -> bytes:
+def _read_frame_payload(file: BinaryIO, left_bytes: int) -> bytes:
     """Read the next frame.
 
     Raises:
@@ -293,7 +293,7 @@ def _payload(file: BinaryIO, left_bytes: int) -> bytes:
     return payload
 
 
-def _locked(folder: Path) -> BinaryIO:
+def _lock_folder(folder: Path) -> BinaryIO:
     try:
         folder.mkdir(parents=True, exist_ok=True)
         lock = (folder / "lock").open("a+b")

@@ -17,7 +17,7 @@ from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.host_gate import needed_as
 from ingestors.exchanges.quotes import best_of
 from ingestors.feeds.engine.values import Connected, Messages, SocketEvent, Stalled
-from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, BestLevels, ChannelWatch, WitnessResult
+from ingestors.feeds.engine.witness import BOOK_RULES, QUOTE_RULES, BestLevels, MuteChannelDetector, WitnessResult
 from ingestors.feeds.kinds.feed import Feed
 from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from relay.errors import RelayError
@@ -27,7 +27,7 @@ from relay.observability import Counters
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.book_pb2 import Quote
 
-__all__ = ["WatchedChannel", "Witnesses"]
+__all__ = ["MuteChannelMonitor", "WatchedChannel"]
 
 _LOG = structlog.get_logger(__name__)
 _LATE_NS = 3 * 10**9
@@ -73,7 +73,7 @@ class WatchedChannel:
 
 
 @dataclass(slots=True)
-class _Watched:
+class _ChannelWatchState:
     """A channel and its evidence.
 
     Attributes:
@@ -84,7 +84,7 @@ class _Watched:
 
     name: str
     channel: WatchedChannel
-    watch: ChannelWatch
+    watch: MuteChannelDetector
     ticker: str
     sibling: str
     checked_ns: int
@@ -98,7 +98,7 @@ class _Watched:
     ended_ns: int = 0
 
 
-class Witnesses:
+class MuteChannelMonitor:
     """Checks a process's channels for muteness, each at its deadline or after a message of its market.
 
     Args:
@@ -109,7 +109,7 @@ class Witnesses:
         self._feed_of = feed_of
         self._clock = clock
         self._counters = counters
-        self._watched: dict[str, _Watched] = {}
+        self._watched: dict[str, _ChannelWatchState] = {}
         self._polls: dict[str, asyncio.Task[None]] = {}
         self._asked_ns: dict[str, int] = {}
         self._timetable = Timetable()
@@ -125,10 +125,10 @@ class Witnesses:
         is_quote = channel.kind == QUOTE.name
         now_ns = self._clock.monotonic_ns()
         has_amounts = channel.prices is None or channel.prices.has_amounts
-        watch = ChannelWatch(QUOTE_RULES if is_quote else BOOK_RULES, now_ns, has_amounts=has_amounts)
+        watch = MuteChannelDetector(QUOTE_RULES if is_quote else BOOK_RULES, now_ns, has_amounts=has_amounts)
         sibling = feed_name(ticker, BOOK.name if is_quote else QUOTE.name)
         name = feed_name(ticker, channel.kind)
-        self._watched[name] = _Watched(name, channel, watch, ticker, sibling, now_ns)
+        self._watched[name] = _ChannelWatchState(name, channel, watch, ticker, sibling, now_ns)
         self._timetable.put(name)
 
     def activate(self, name: str) -> None:
@@ -152,19 +152,19 @@ class Witnesses:
 
     async def check_due(self) -> None:
         """Check the channels that are due, and yield to the loop between batches. Call this once a second."""
-        names = self._take_due()
+        names = self._pop_due_channels()
         for start in range(0, len(names), _AT_ONCE):
             now_ns = self._clock.monotonic_ns()
             offset_ns = self._clock.wall_ns() - now_ns
             self._allow_for_pause(now_ns)
             for name in names[start : start + _AT_ONCE]:
                 if (one := self._watched.get(name)) is not None:
-                    self._check(one, now_ns, offset_ns)
+                    self._check_channel(one, now_ns, offset_ns)
                     self._schedule(one, now_ns)
             await asyncio.sleep(0)
         self._is_unfinished = False
 
-    def _take_due(self) -> list[str]:
+    def _pop_due_channels(self) -> list[str]:
         now_ns = self._clock.monotonic_ns()
         offset_ns = self._clock.wall_ns() - now_ns
         self._allow_for_pause(now_ns)
@@ -185,49 +185,49 @@ class Witnesses:
             for one in self._watched.values():
                 one.watch.on_resumed(now_ns - paused_ns, now_ns)
 
-    def _schedule(self, one: _Watched, now_ns: int) -> None:
+    def _schedule(self, one: _ChannelWatchState, now_ns: int) -> None:
         """Schedule a channel's next check, and one of the market's other channel if there is new evidence for it."""
         other = self._watched.get(one.sibling)
         if other is not None and one.watch.proved_ns > other.compared_ns:
             self._timetable.put(other.name)
         self._timetable.put(one.name, self._next_check_ns(one, now_ns) // SECOND_NS)
 
-    def _next_check_ns(self, one: _Watched, now_ns: int) -> int:
+    def _next_check_ns(self, one: _ChannelWatchState, now_ns: int) -> int:
         watch = one.watch
-        if one.ended_ns or watch.is_suspected or watch.is_mute or not watch.is_settled(now_ns):
+        if one.ended_ns or watch.is_suspected_mute or watch.is_mute or not watch.is_settled(now_ns):
             return now_ns
         if one.channel.prices is None:
             return now_ns + _CHECK_INTERVAL_MAX_NS
-        poll_ns = self._due_ns(one)
+        poll_ns = self._poll_due_ns(one)
         if poll_ns <= now_ns and one.channel.source in self._polls:
             poll_ns = now_ns + _CHECK_INTERVAL_MAX_NS
         return poll_ns if one.is_unproved else min(poll_ns, watch.unproved_from_ns)
 
-    def _check(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
+    def _check_channel(self, one: _ChannelWatchState, now_ns: int, offset_ns: int) -> None:
         """Check one channel against its witnesses. ``offset_ns`` is the wall clock minus the monotonic one."""
         channel = one.channel
         if not self._has_new_message(one, now_ns):
             if now_ns - self._asked_ns.get(channel.source, now_ns) >= _LATE_NS:
                 one.watch.on_answer_late()
-            self._compare(one, now_ns)
-            if one.watch.is_suspected and one.watch.falls_mute(channel.passed_ns() - offset_ns, now_ns):
+            self._compare_with_other_feeds(one, now_ns)
+            if one.watch.is_suspected_mute and one.watch.detect_mute(channel.passed_ns() - offset_ns, now_ns):
                 self._on_mute(one)
-            elif channel.prices is not None and channel.source not in self._polls and self._is_due(one, now_ns):
+            elif channel.prices is not None and channel.source not in self._polls and self._is_poll_due(one, now_ns):
                 self._polls[channel.source] = asyncio.create_task(self._poll(channel.source, channel.prices))
         if channel.prices is not None and channel.kind == QUOTE.name:
-            self._settle(one, now_ns)
+            self._release_held_quotes(one, now_ns)
             self._report_confirmed_silence(one, now_ns, offset_ns)
         if one.watch.is_mute and channel.feed.best is not None:
             one.watch.is_mute = False
             channel.deliver(Connected(one.ticker))
-        elif one.watch.subscribes_again(now_ns):
+        elif one.watch.take_due_resubscription(now_ns):
             channel.resubscribe()
 
-    def _report_confirmed_silence(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
+    def _report_confirmed_silence(self, one: _ChannelWatchState, now_ns: int, offset_ns: int) -> None:
         """Report to a quote feed how much of its silence is confirmed. A book's sequence reveals a loss by itself."""
         is_unproved = one.watch.is_unproved(now_ns)
         witnessed_ns = one.watch.proved_ns + offset_ns
-        may_be_proved = is_unproved and not one.watch.is_suspected and self._has_sibling(one)
+        may_be_proved = is_unproved and not one.watch.is_suspected_mute and self._other_channel_agrees(one)
         lead_ns = one.channel.clock_lead_ns()
         feed = one.channel.feed
         feed.on_witnessed(witnessed_ns, is_recent=not is_unproved, lead_ns=lead_ns, may_be_proved=may_be_proved)
@@ -235,7 +235,7 @@ class Witnesses:
             one.is_unproved = is_unproved
             one.channel.note({"is_unproved": is_unproved})
 
-    def _settle(self, one: _Watched, now_ns: int) -> None:
+    def _release_held_quotes(self, one: _ChannelWatchState, now_ns: int) -> None:
         """Release the quotes after a silence, once the book has confirmed the silence or the wait has timed out."""
         if not one.ended_ns:
             return
@@ -247,12 +247,12 @@ class Witnesses:
             one.unchanged_ns = 0
             one.best = feed.best
 
-    def _has_sibling(self, one: _Watched) -> bool:
+    def _other_channel_agrees(self, one: _ChannelWatchState) -> bool:
         """Return whether the market's other channel had the same best levels at its last check."""
         other = self._watched.get(one.sibling)
         return other is not None and one.watch.agrees(one.best, other.best)
 
-    def _has_new_message(self, one: _Watched, now_ns: int) -> bool:
+    def _has_new_message(self, one: _ChannelWatchState, now_ns: int) -> bool:
         """Return whether a message has come since the last call, or none can be expected."""
         since_ns = one.checked_ns
         one.checked_ns = now_ns
@@ -271,47 +271,47 @@ class Witnesses:
             one.unchanged_ns = 0
         one.heard = heard
         one.traded_ns = 0
-        one.watch.on_heard(since_ns, now_ns)
+        one.watch.reset_silence(since_ns, now_ns)
         return True
 
-    def _on_next_update(self, book: _Watched, since_ns: int) -> None:
+    def _on_next_update(self, book: _ChannelWatchState, since_ns: int) -> None:
         """Confirm the quotes' silence until ``since_ns``, because the book's next update came only after that."""
         quotes = self._watched.get(book.sibling)
         if quotes is not None and quotes.watch.agrees(quotes.best, book.best):
             quotes.unchanged_ns = since_ns - book.channel.feed.lag.age_ms * 1_000_000
 
-    def _compare(self, one: _Watched, now_ns: int) -> None:
+    def _compare_with_other_feeds(self, one: _ChannelWatchState, now_ns: int) -> None:
         """Compare a silent channel with what the market's other feeds have received since the last call."""
         watch = one.watch
         if one.best is not None and not one.ended_ns and one.unchanged_ns > watch.proved_ns:
-            watch.on_sibling(one.best, one.best, one.unchanged_ns, now_ns)
+            watch.on_other_channel_levels(one.best, one.best, one.unchanged_ns, now_ns)
             one.unchanged_ns = 0
         other = self._watched.get(one.sibling)
         if other is not None and other.watch.proved_ns > one.compared_ns and not other.channel.feed.is_stale:
             one.compared_ns = other.watch.proved_ns
             seen_ns = one.compared_ns - other.channel.feed.lag.age_ms * 1_000_000
             if watch.is_settled(seen_ns) and _is_comparable(one) and (shown := other.channel.feed.best) is not None:
-                watch.on_sibling(one.channel.feed.best, shown, seen_ns, now_ns)
+                watch.on_other_channel_levels(one.channel.feed.best, shown, seen_ns, now_ns)
         if (trades := self._feed_of(one.ticker)) is not None:
             if 0 < one.traded_ns < trades.output.newest_ns:
-                watch.on_trade(now_ns, has_sibling=self._has_sibling(one))
+                watch.on_trade(now_ns, has_sibling=self._other_channel_agrees(one))
             one.traded_ns = trades.output.newest_ns
 
-    def _on_mute(self, one: _Watched) -> None:
+    def _on_mute(self, one: _ChannelWatchState) -> None:
         self._counters.add(f"live.{one.channel.kind}.muted")
         _LOG.warning("channel_fell_mute", ticker=one.ticker, kind=one.channel.kind)
         one.channel.note({"is_mute": True})
         one.channel.feed.on_mute()
         one.channel.deliver(Stalled(one.ticker))
 
-    def _is_due(self, one: _Watched, now_ns: int) -> bool:
-        return self._due_ns(one) <= now_ns and one.heard is not None and not one.channel.feed.is_stale
+    def _is_poll_due(self, one: _ChannelWatchState, now_ns: int) -> bool:
+        return self._poll_due_ns(one) <= now_ns and one.heard is not None and not one.channel.feed.is_stale
 
-    def _due_ns(self, one: _Watched) -> int:
+    def _poll_due_ns(self, one: _ChannelWatchState) -> int:
         return one.watch.poll_due_ns(is_waiting=one.channel.feed.is_waiting)
 
-    def _poll_order_ns(self, one: _Watched) -> int:
-        return self._due_ns(one) + (_BOOK_DELAY_NS if one.channel.kind == BOOK.name else 0)
+    def _poll_order_ns(self, one: _ChannelWatchState) -> int:
+        return self._poll_due_ns(one) + (_BOOK_DELAY_NS if one.channel.kind == BOOK.name else 0)
 
     async def _poll(self, source: str, prices: BestPrices) -> None:
         """Poll the best prices of all markets that are due, the longest waiting first."""
@@ -319,11 +319,14 @@ class Witnesses:
             while True:
                 now_ns = self._clock.monotonic_ns()
                 own = [one for one in self._watched.values() if one.channel.source == source]
-                due = sorted((one for one in own if self._is_due(one, now_ns)), key=self._poll_order_ns)
+                due = sorted((one for one in own if self._is_poll_due(one, now_ns)), key=self._poll_order_ns)
                 if not due:
                     return
                 self._asked_ns[source] = now_ns
-                groups = [[one for one in own if one.ticker in group] for group in _groups(prices, due, own, now_ns)]
+                groups = [
+                    [one for one in own if one.ticker in group]
+                    for group in _group_tickers_by_request(prices, due, own, now_ns)
+                ]
                 with needed_as(Need.WITNESS):
                     await asyncio.gather(*(self._fetch_prices(prices, group, now_ns) for group in groups))
                 del self._asked_ns[source]
@@ -332,7 +335,7 @@ class Witnesses:
             del self._polls[source]
             self._asked_ns.pop(source, None)
 
-    async def _fetch_prices(self, prices: BestPrices, asked: Sequence[_Watched], asked_ns: int) -> None:
+    async def _fetch_prices(self, prices: BestPrices, asked: Sequence[_ChannelWatchState], asked_ns: int) -> None:
         for one in asked:
             one.watch.on_polled(asked_ns)
         listings = {one.ticker: one.channel.listing for one in asked}
@@ -352,7 +355,7 @@ class Witnesses:
             if self._watched.get(one.name) is one and not self._has_new_message(one, now_ns):
                 self._on_answer(one, quotes.get(one.ticker), asked_ns, now_ns)
 
-    def _on_answer(self, one: _Watched, quote: Quote | None, asked_ns: int, now_ns: int) -> None:
+    def _on_answer(self, one: _ChannelWatchState, quote: Quote | None, asked_ns: int, now_ns: int) -> None:
         channel = one.channel
         if quote is None or not _is_comparable(one):
             one.watch.on_unanswered(now_ns)
@@ -365,7 +368,9 @@ class Witnesses:
             channel.deliver(Messages(one.ticker, [quote]))
 
 
-def _groups(prices: BestPrices, due: Sequence[_Watched], own: Sequence[_Watched], now_ns: int) -> list[set[str]]:
+def _group_tickers_by_request(
+    prices: BestPrices, due: Sequence[_ChannelWatchState], own: Sequence[_ChannelWatchState], now_ns: int
+) -> list[set[str]]:
     """Return the tickers of each of the next requests."""
     tickers = list(dict.fromkeys(one.ticker for one in due))
     if (size := prices.markets_max) is None:
@@ -377,6 +382,6 @@ def _groups(prices: BestPrices, due: Sequence[_Watched], own: Sequence[_Watched]
     return [set(tickers[start : start + size]) for start in range(0, len(tickers), size)[:_REQUESTS_AT_ONCE]]
 
 
-def _is_comparable(one: _Watched) -> bool:
+def _is_comparable(one: _ChannelWatchState) -> bool:
     """Return whether a witness can be compared: with quotes always, with a book unless crossed or incomplete."""
     return one.channel.kind == QUOTE.name or one.channel.feed.best is not None

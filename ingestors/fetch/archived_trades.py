@@ -49,7 +49,7 @@ class ArchivedTrades:
         name = ticker.rpartition(".")[2]
         if all(one.exchange != name for one in PUBLIC_DATA.values()):
             return False
-        return bool(_sources_of(self._exchange_of(ticker)))
+        return bool(_trade_file_sources(self._exchange_of(ticker)))
 
     def read(self, ticker: str, within: Range, take: Callable[[PastRows], None]) -> None:
         """Pass on the trades of at most a day, oldest first.
@@ -81,7 +81,9 @@ class ArchivedTrades:
         if exchange in self._failures:
             raise self._failures[exchange]
         # Skip the adjacent days' files, which would only add the moments around midnight.
-        source = replace(_sources_of(exchange)[0], api_ns=0, reach_ns=(0, 0), is_newest_first=False, is_noted=False)
+        source = replace(
+            _trade_file_sources(exchange)[0], api_ns=0, reach_ns=(0, 0), is_newest_first=False, is_noted=False
+        )
         try:
             task = PastTask(exchange, await exchange.markets.find(ticker), lambda ask: ask(), emit)
             plan = await source.plan(task, [within])
@@ -100,6 +102,6 @@ class ArchivedTrades:
             raise PeerError(lack.text, code=lack.code)
 
 
-def _sources_of(exchange: Exchange) -> list[FileSource]:
+def _trade_file_sources(exchange: Exchange) -> list[FileSource]:
     sources = (*exchange.sources.get(TICK.name, ()), *exchange.unlisted_sources.get(TICK.name, ()))
     return [one for one in sources if isinstance(one, FileSource)]

@@ -7,7 +7,7 @@ from dataclasses import KW_ONLY, dataclass
 from ingestors.clock import Clock
 from ingestors.exchanges.exchange import Exchange
 from ingestors.fetch.log_writer import AttemptLog
-from ingestors.fetch.statistics import Retrying
+from ingestors.fetch.statistics import RetryingCaller
 from relay.protocol.v1.work_pb2 import DataRequest
 
 __all__ = ["FetchAttempt"]
@@ -25,7 +25,7 @@ class FetchAttempt:
     request: DataRequest
     log: AttemptLog
     _: KW_ONLY
-    ask: Retrying
+    ask: RetryingCaller
     clock: Clock
 
     def __post_init__(self) -> None:

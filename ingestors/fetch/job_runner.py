@@ -16,7 +16,7 @@ from ingestors.engine.budget import Jitter
 from ingestors.engine.markets.day_statistics import statistics_records
 from ingestors.engine.markets.listings import market_record
 from ingestors.engine.outcomes import ExchangeError
-from ingestors.engine.retry import GiveUp, Park, RetryPolicy
+from ingestors.engine.retry import GiveUp, RetryPolicy, ReturnJobUntilUnbanned
 from ingestors.engine.values import BARS, BarsPage, Listing
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchivedBars
 from ingestors.exchanges.exchange import Exchange
@@ -34,10 +34,10 @@ from ingestors.fetch.engine.commands import (
 )
 from ingestors.fetch.engine.values import BarsWanted
 from ingestors.fetch.log_writer import AttemptLog, Progress
-from ingestors.fetch.pages_ahead import PagesAhead
+from ingestors.fetch.pages_ahead import PagePrefetcher
 from ingestors.fetch.rows import PastFetch
-from ingestors.fetch.running_bar import RunningBar
-from ingestors.fetch.segments import ask_segments
+from ingestors.fetch.running_bar import RunningBarFetcher
+from ingestors.fetch.segments import fetch_from_all_segments
 from ingestors.fetch.statistics import fetch_statistics
 from ingestors.fetch.unlisted_bars import UnlistedBars
 from ingestors.slots.engine.job_state import JobResult
@@ -49,7 +49,7 @@ from relay.model.sources import API
 from relay.model.tickers import parse_ticker
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
-from relay.protocol.released import current_work
+from relay.protocol.released import upgrade_work_request
 from relay.protocol.v1 import market_pb2, work_pb2
 
 __all__ = ["BannedError", "JobRunner"]
@@ -118,7 +118,7 @@ class JobRunner:
             BannedError: give the job back.
             StorageError: the event log refuses its records for good.
         """
-        request = current_work(request)
+        request = upgrade_work_request(request)
         whole = self._exchanges[request.ticker.rpartition(".")[2]]
         exchange = whole.of(request.ticker)
         attempt = AttemptLog(
@@ -142,7 +142,7 @@ class JobRunner:
 
     async def _run(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
         if request.type == work_pb2.DataRequest.SYMBOLS:
-            return await self._symbols(exchange, attempt, listing_id=f"{request.job_id}:{request.attempt}")
+            return await self._run_symbols_job(exchange, attempt, listing_id=f"{request.job_id}:{request.attempt}")
         if request.type == work_pb2.DataRequest.STATISTICS:
             return await self._statistics(exchange, attempt)
         if request.type in (_Type.PAST, _Type.PAST_COST):
@@ -150,17 +150,17 @@ class JobRunner:
             return await PastFetch(exchange, request, attempt, ask=call, clock=self._clock).run()
         if request.type == _Type.RUNNING_BAR:
             return await self._shared_running_bar(exchange, request)
-        return await self._history(exchange, request, attempt)
+        return await self._run_history_job(exchange, request, attempt)
 
-    async def _symbols(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
+    async def _run_symbols_job(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
         try:
-            lists, failures = await ask_segments(exchange, self._call, lambda one, ask: ask(one.markets.all))
+            lists, failures = await fetch_from_all_segments(exchange, self._call, lambda one, ask: ask(one.markets.all))
         except RelayError as error:
-            return _failed(error)
+            return _error_to_job_result(error)
         count = sum(len(listings) for _, listings in lists)
         for segment, listings in lists:
             for listing in listings.values():
-                market = self._market(segment, listing)
+                market = self._build_market_record(segment, listing)
                 # A reader with all records of one answer can then tell which markets are no longer listed.
                 market.listing_id = listing_id
                 market.listing_count = count
@@ -174,9 +174,11 @@ class JobRunner:
 
     async def _statistics(self, exchange: Exchange, attempt: AttemptLog) -> JobResult:
         try:
-            pages, _ = await ask_segments(exchange, self._call, partial(fetch_statistics, now_ns=self._clock.wall_ns))
+            pages, _ = await fetch_from_all_segments(
+                exchange, self._call, partial(fetch_statistics, now_ns=self._clock.wall_ns)
+            )
         except RelayError as error:
-            return _failed(error)
+            return _error_to_job_result(error)
         rows = [row for _, (own, _) in pages for row in own]
         bad_count = sum(bad for _, (_, bad) in pages)
         self._counters.add("statistics.bad_rows", bad_count)
@@ -192,32 +194,34 @@ class JobRunner:
         params = request.historical
         now_ns = self._clock.wall_ns()
         if params.HasField("trade"):
-            return await self._running_bar(exchange, request)
+            return await self._run_running_bar_job(exchange, request)
         key = request.ticker, params.period_seconds, params.start_time
         self._running = {k: one for k, one in self._running.items() if 0 <= now_ns - one[0] < _RUNNING_SHARED_NS}
         if key in self._running:
             return self._running[key][1]
-        result = await self._running_bar(exchange, request)
+        result = await self._run_running_bar_job(exchange, request)
         if result.bar is not None:
             self._running[key] = self._clock.wall_ns(), result
         return result
 
-    async def _running_bar(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
+    async def _run_running_bar_job(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
         params = request.historical
         try:
             listing = await self._call(lambda: exchange.markets.find(request.ticker, kind=BARS))
-            running = RunningBar(exchange, listing, Range(params.start_time, params.end_time), ask=self._call)
+            running = RunningBarFetcher(exchange, listing, Range(params.start_time, params.end_time), ask=self._call)
             is_now = not params.HasField("trade")
             bar = await (running.now(self._clock.wall_ns()) if is_now else running.until(params.trade.number))
             if bar is None:
                 return JobResult(True)
             message = bar_message(bar, request.ticker, params.period_seconds)
         except RelayError as error:
-            return _failed(error)
+            return _error_to_job_result(error)
         message.is_final = False
         return JobResult(True, 1, bar=message)
 
-    async def _history(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
+    async def _run_history_job(
+        self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog
+    ) -> JobResult:
         market = market_pb2.Market(market_id=request.ticker, exchange_id=exchange.name)
         engine = self._engine(exchange, request, market)
         call = partial(self._call, attempt=attempt)
@@ -237,7 +241,7 @@ class JobRunner:
         except RelayError as error:
             commands = engine.on_failure(error.code, str(error), self._clock.wall_ns())
         else:
-            market.CopyFrom(self._market(exchange, listing))
+            market.CopyFrom(self._build_market_record(exchange, listing))
             commands = engine.start(self._clock.wall_ns())
         params = request.historical
         archive = exchange.past and exchange.past.archive
@@ -245,13 +249,15 @@ class JobRunner:
         if archive and listing and not params.refresh and not params.HasField("limit"):
             files = archive.bars(listing, Range(params.start_time, params.end_time), now_ns=self._clock.wall_ns())
         advice = _archive_advice(exchange, params)
-        pages = _pages_ahead(exchange, listing, request, now_ns=self._clock.wall_ns())
+        pages = _make_page_prefetcher(exchange, listing, request, now_ns=self._clock.wall_ns())
         with closing(pages):
-            result = await self._drive(exchange, listing, engine, deque(commands), attempt, files, pages, advice)
-        self._report(request, engine, result)
+            result = await self._run_engine_commands(
+                exchange, listing, engine, deque(commands), attempt, files, pages, advice
+            )
+        self._report_job_counts(request, engine, result)
         return result
 
-    async def _drive(
+    async def _run_engine_commands(
         self,
         exchange: Exchange,
         listing: Listing | None,
@@ -259,14 +265,14 @@ class JobRunner:
         commands: deque[Command],
         attempt: AttemptLog,
         files: ArchivedBars | None,
-        pages: PagesAhead,
+        pages: PagePrefetcher,
         advice: str,
     ) -> JobResult:
         archived: list[Range] = []
         while True:
             command = commands.popleft()
             if isinstance(command, EmitBatch):
-                _name_sources(command.batch, exchange, archived)
+                _set_batch_sources(command.batch, exchange, archived)
                 await attempt.emit(command.batch)
             elif isinstance(command, Wait):
                 await self._clock.sleep_ns(command.duration_ns)
@@ -279,17 +285,17 @@ class JobRunner:
                 # Yield to the event loop, which also runs the live feeds, because these pages await no request.
                 await asyncio.sleep(0)
             else:
-                commands.extend(await self._answer(exchange, listing, engine, command, attempt, pages))
+                commands.extend(await self._execute_engine_request(exchange, listing, engine, command, attempt, pages))
                 attempt.notify(engine.notice(self._clock.wall_ns()) or advice)
 
-    async def _answer(
+    async def _execute_engine_request(
         self,
         exchange: Exchange,
         listing: Listing | None,
         engine: HistoryEngine,
         command: FetchClock | FetchBars | FetchTrades | FindListing,
         attempt: AttemptLog,
-        pages: PagesAhead,
+        pages: PagePrefetcher,
     ) -> list[Command]:
         """Run one of the engine's requests against the exchange. A failure ends the attempt."""
         assert listing is not None  # noqa: S101 - the engine asks only after it was started with one
@@ -345,7 +351,7 @@ class JobRunner:
                 answer = await ask()
             except ExchangeError as error:
                 decision = policy.judge(error.outcome)
-                if isinstance(decision, Park):
+                if isinstance(decision, ReturnJobUntilUnbanned):
                     raise BannedError(decision.duration_ns) from error
                 if isinstance(decision, GiveUp):
                     raise PeerError(decision.message, code=decision.code) from error
@@ -371,10 +377,10 @@ class JobRunner:
             settling=exchange.settling,
         )
 
-    def _market(self, exchange: Exchange, listing: Listing) -> market_pb2.Market:
+    def _build_market_record(self, exchange: Exchange, listing: Listing) -> market_pb2.Market:
         return market_record(listing, exchange.adapter.capabilities, updated_at_ns=self._clock.wall_ns())
 
-    def _report(self, request: work_pb2.DataRequest, engine: HistoryEngine, result: JobResult) -> None:
+    def _report_job_counts(self, request: work_pb2.DataRequest, engine: HistoryEngine, result: JobResult) -> None:
         counts = engine.counts
         for name in ("off_grid", "doubled", "outside", "quarantined", "empty_answers", "gaps", "rounded"):
             self._counters.add(f"history.{name}", getattr(counts, name))
@@ -404,16 +410,16 @@ def _identity(request: work_pb2.DataRequest) -> JobIdentity:
     )
 
 
-def _name_sources(batch: market_pb2.OHLCBatch, exchange: Exchange, archived: Sequence[Range]) -> None:
+def _set_batch_sources(batch: market_pb2.OHLCBatch, exchange: Exchange, archived: Sequence[Range]) -> None:
     batch.source = API
     if archived and exchange.past and exchange.past.archive:
         batch.archive = exchange.past.archive.source
         batch.archived.extend(to_wire(archived))
 
 
-def _pages_ahead(
+def _make_page_prefetcher(
     exchange: Exchange, listing: Listing | None, request: work_pb2.DataRequest, *, now_ns: int
-) -> PagesAhead:
+) -> PagePrefetcher:
     async def fetch(wanted: BarsWanted) -> BarsPage:
         assert listing is not None  # noqa: S101 - the engine asks only after it was started with one
         return await exchange.adapter.fetch_bars_page(listing, wanted)
@@ -422,7 +428,7 @@ def _pages_ahead(
     pages_max = 0
     if exchange.gate is not None and not params.HasField("limit"):
         pages_max = min(_PAGES_AHEAD_MAX, exchange.gate.budget.limits.burst_weight // _BURST_WEIGHT_A_PAGE)
-    return PagesAhead(fetch, pages_max=pages_max, end_ns=min(params.end_time, now_ns))
+    return PagePrefetcher(fetch, pages_max=pages_max, end_ns=min(params.end_time, now_ns))
 
 
 def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> str:
@@ -434,7 +440,7 @@ def _archive_advice(exchange: Exchange, params: work_pb2.HistoricalParams) -> st
     return f"about {requests:,} requests: {exchange.past.advice}" if requests >= LONG_FETCH_REQUESTS else ""
 
 
-def _failed(error: RelayError) -> JobResult:
+def _error_to_job_result(error: RelayError) -> JobResult:
     if isinstance(error, BannedError):
         raise error
     return JobResult(False, 0, error.code, str(error))

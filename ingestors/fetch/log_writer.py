@@ -13,7 +13,7 @@ from relay.eventlog import EventLog
 from relay.model.ranges import Range, from_wire, union
 from relay.observability import Counters
 from relay.protocol.envelope import encode_record
-from relay.protocol.past_rows import covered_by, row_count
+from relay.protocol.past_rows import covered_ranges, row_count
 from relay.protocol.v1 import market_pb2
 
 __all__ = ["LOG_WAIT_NS", "AttemptLog", "Progress"]
@@ -80,29 +80,29 @@ class AttemptLog:
         """
         if batch.is_last:
             await self.settle()
-        await self._start(self._write_batch(batch))
+        await self._start_write_task(self._write_batch(batch))
         if batch.is_last:
             await self.settle()
 
     async def emit_past(self, record: market_pb2.PastRows) -> None:
         """Append fetched rows. Records are written one at a time, because each relies on those before it."""
         await self.settle()
-        await self._start(self._write_past(record))
+        await self._start_write_task(self._write_past(record))
         if record.is_last:
             await self.settle()
 
     async def emit_market(self, market: market_pb2.Market) -> None:
         """Append a market record, keyed by its ticker."""
-        await self._start(self._write_market(market))
+        await self._start_write_task(self._write_market(market))
 
     async def emit_statistics(self, part: market_pb2.Ticker24h) -> None:
         """Append a part of an exchange's statistics, keyed by the exchange."""
-        await self._start(self._write_statistics(part))
+        await self._start_write_task(self._write_statistics(part))
 
     async def settle(self) -> None:
         """Wait until everything appended is acknowledged."""
         while self._outstanding:
-            await self._reap()
+            await self._await_any_write()
 
     async def abandon(self) -> None:
         """Start no further append. Records already handed to the log cannot be withdrawn."""
@@ -112,12 +112,12 @@ class AttemptLog:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _start(self, write: Coroutine[None, None, None]) -> None:
+    async def _start_write_task(self, write: Coroutine[None, None, None]) -> None:
         self._outstanding.add(asyncio.create_task(write))
         if len(self._outstanding) >= _OUTSTANDING_MAX:
-            await self._reap()
+            await self._await_any_write()
 
-    async def _reap(self) -> None:
+    async def _await_any_write(self) -> None:
         deadline_ns = self._clock.monotonic_ns() + LOG_WAIT_NS
         while True:
             done, _ = await asyncio.wait(self._outstanding, timeout=_CHECK_SECONDS, return_when=asyncio.FIRST_COMPLETED)
@@ -146,7 +146,7 @@ class AttemptLog:
         self._counters.add("history.trades", len(record.taker_buys))
         self._counters.add("history.records", len(record.messages))
         self._rows += row_count(record)
-        self._covered = union([*self._covered, *covered_by(record)])
+        self._covered = union([*self._covered, *covered_ranges(record)])
         self._progress(self._rows, tuple(self._covered), self._covered[-1].end_ns if self._covered else 0)
 
     async def _write_market(self, market: market_pb2.Market) -> None:

@@ -11,13 +11,13 @@ from ingestors.engine.values import BarsPage
 from ingestors.fetch.engine.values import BarsWanted
 from relay.model.ranges import Range
 
-__all__ = ["PagesAhead"]
+__all__ = ["PagePrefetcher"]
 
 _STEADY_PAGES = 4
 """How many consecutive pages must be requested before prefetching starts."""
 
 
-class PagesAhead:
+class PagePrefetcher:
     """Prefetches pages. The engine still gets them one at a time and in order, and all pass the host's budget.
 
     Args:
@@ -43,13 +43,13 @@ class PagesAhead:
         else:
             self._steady = 0
             self.close()
-        self._expected = _following(wanted)
+        self._expected = _next_page_request(wanted)
         begun = self._ahead.pop(wanted, None)
         guess = self._expected
         for _ in range(min(self._pages_max, self._steady + 1 - _STEADY_PAGES)):
             if guess.window.end_ns <= self._end_ns and guess not in self._ahead:
                 self._ahead[guess] = asyncio.create_task(self._fetch(guess))
-            guess = _following(guess)
+            guess = _next_page_request(guess)
         return await (self._fetch(wanted) if begun is None else begun)
 
     def close(self) -> None:
@@ -61,6 +61,6 @@ class PagesAhead:
         self._ahead = {}
 
 
-def _following(wanted: BarsWanted) -> BarsWanted:
+def _next_page_request(wanted: BarsWanted) -> BarsWanted:
     window = wanted.window
     return replace(wanted, window=Range(window.end_ns, 2 * window.end_ns - window.start_ns))

@@ -15,8 +15,8 @@ from relay.model.kinds.feeds import market_fault
 from relay.model.kinds.registry import KINDS, TICK
 from relay.model.ranges import Range, from_wire, subtract, union
 from relay.protocol.codes import ErrorCode
-from relay.protocol.past_rows import covered_by, row_count
-from relay.protocol.recordings import no_past_text
+from relay.protocol.past_rows import covered_ranges, row_count
+from relay.protocol.recordings import no_history_error_prefix
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.protocol.v1.work_pb2 import DataRequest
 
@@ -41,11 +41,11 @@ class PastFetch(FetchAttempt):
         """
         is_estimate = self.request.type == DataRequest.PAST_COST
         try:
-            task, sources = await self._task(self._sources(), is_estimate=is_estimate)
-            result = await (self._estimate(sources, task) if is_estimate else self._fetch(sources, task))
+            task, sources = await self._build_task_and_sources(self._sources(), is_estimate=is_estimate)
+            result = await (self._estimate_cost(sources, task) if is_estimate else self._fetch(sources, task))
         except PeerError as error:
             result = JobResult(False, self._rows, error.code, str(error))
-        if self._earliest_expected is not None and self._missing():
+        if self._earliest_expected is not None and self._missing_ranges():
             result = replace(result, expected_ns=self._earliest_expected.expected_ns)
         if not is_estimate:
             last = PastRows(is_last=True, total_rows=self._rows, error_code=result.code)
@@ -57,12 +57,14 @@ class PastFetch(FetchAttempt):
         if sources := self.exchange.sources.get(self._kind):
             return sources
         what = "trades" if self._kind == TICK.name else f"data of the kind {self._kind}"
-        text = no_past_text(self.exchange.name, what)
+        text = no_history_error_prefix(self.exchange.name, what)
         if self._kind in KINDS and not KINDS[self._kind].no_feed:
             text += ", or recent raw messages with `relay import --raw … --fill`"
         raise PeerError(market_fault(self.request.ticker, self._kind) or text, code=ErrorCode.NOT_IMPLEMENTED)
 
-    async def _task(self, sources: Sequence[PastSource], *, is_estimate: bool) -> tuple[PastTask, Sequence[PastSource]]:
+    async def _build_task_and_sources(
+        self, sources: Sequence[PastSource], *, is_estimate: bool
+    ) -> tuple[PastTask, Sequence[PastSource]]:
         """Return the task and its sources. A market that is no longer listed has only its archives."""
         params = self.request.historical
         trade = params.trade if params.HasField("trade") else None
@@ -70,20 +72,22 @@ class PastFetch(FetchAttempt):
         try:
             listing = await self.ask(partial(self.exchange.markets.find, self.request.ticker))
         except PeerError as error:
-            if error.code != ErrorCode.UNKNOWN_SYMBOL or not self._missing():
+            if error.code != ErrorCode.UNKNOWN_SYMBOL or not self._missing_ranges():
                 raise
-            return await find_unlisted(self.exchange, self.request.ticker, self._kind, self._missing(), task_of, error)
+            return await find_unlisted(
+                self.exchange, self.request.ticker, self._kind, self._missing_ranges(), task_of, error
+            )
         return task_of(listing), sources
 
-    def _missing(self) -> list[Range]:
+    def _missing_ranges(self) -> list[Range]:
         params = self.request.historical
         return subtract(Range(params.start_time, params.end_time), self._covered)
 
-    async def _estimate(self, sources: Sequence[PastSource], task: PastTask) -> JobResult:
+    async def _estimate_cost(self, sources: Sequence[PastSource], task: PastTask) -> JobResult:
         plans = []
         failure: PeerError | None = None
         for source in sources:
-            if not (missing := self._missing()):
+            if not (missing := self._missing_ranges()):
                 break
             try:
                 plans.append(await source.plan(task, missing))
@@ -100,7 +104,7 @@ class PastFetch(FetchAttempt):
         lacks: list[Lack] = []
         failure: PeerError | None = None
         for source in sources:
-            if not (missing := self._missing()):
+            if not (missing := self._missing_ranges()):
                 break
             try:
                 plan = await source.plan(task, missing)
@@ -118,7 +122,7 @@ class PastFetch(FetchAttempt):
                 self._earliest_expected is None or lack.expected_ns < self._earliest_expected.expected_ns
             ):
                 self._earliest_expected = lack
-        if not lacks or not self._missing():
+        if not lacks or not self._missing_ranges():
             return JobResult(True, self._rows)
         reasons = "; ".join(dict.fromkeys(lack.text for lack in lacks))
         # A source that failed may have what the others lack, so the fetch is worth repeating.
@@ -136,5 +140,5 @@ class PastFetch(FetchAttempt):
         record.fetched_at = self.clock.wall_ns()
         self._records += 1
         self._rows += row_count(record)
-        self._covered = list(union([*self._covered, *covered_by(record)]))
+        self._covered = list(union([*self._covered, *covered_ranges(record)]))
         await self.log.emit_past(record)

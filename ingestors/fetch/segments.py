@@ -9,12 +9,12 @@ from typing import NamedTuple, TypeVar
 import structlog
 
 from ingestors.exchanges.exchange import Exchange
-from ingestors.fetch.statistics import Retrying
+from ingestors.fetch.statistics import RetryingCaller
 from relay.errors import RelayError
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["SegmentFailure", "ask_segments"]
+__all__ = ["SegmentFailure", "fetch_from_all_segments"]
 
 _LOG = structlog.get_logger(__name__)
 _SEGMENT_NS = 5 * 10**9
@@ -29,8 +29,8 @@ class SegmentFailure(NamedTuple):
     notice: str
 
 
-async def ask_segments(
-    exchange: Exchange, ask: Retrying, fetch: Callable[[Exchange, Retrying], Awaitable[T]]
+async def fetch_from_all_segments(
+    exchange: Exchange, ask: RetryingCaller, fetch: Callable[[Exchange, RetryingCaller], Awaitable[T]]
 ) -> tuple[list[tuple[Exchange, T]], list[SegmentFailure]]:
     """Return each segment's answer, and the failures of the secondary segments, which get one short try.
 
@@ -45,7 +45,7 @@ async def ask_segments(
         # Double the timeout after each one that expires, or a slow link would never finish.
         seconds = backoff_ns(_SEGMENT_NS, segment.timeouts, max_ns=_SEGMENT_MAX_NS) // 10**9
         try:
-            found.append((segment, await asyncio.wait_for(fetch(segment, _once), seconds)))
+            found.append((segment, await asyncio.wait_for(fetch(segment, _call_without_retry), seconds)))
         except TimeoutError:
             segment.timeouts += 1
             failures.append(SegmentFailure(ErrorCode.TIMEOUT, f"the segment {name} was left out: no answer"))
@@ -56,5 +56,5 @@ async def ask_segments(
     return found, failures
 
 
-def _once(ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+def _call_without_retry(ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:
     return ask()

@@ -12,21 +12,21 @@ from ingestors.exchanges.port import StatisticsCall
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["Retrying", "fetch_statistics"]
+__all__ = ["RetryingCaller", "fetch_statistics"]
 
 _CALLS_MAX = 4
 """Calls in progress at once; the host's budget decides how fast they go."""
 T = TypeVar("T")
 
 
-class Retrying(Protocol):
+class RetryingCaller(Protocol):
     """Retries a call until it succeeds, or raises the error that ends the job."""
 
     def __call__(self, ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]: ...
 
 
 async def fetch_statistics(
-    exchange: Exchange, ask: Retrying, *, now_ns: Callable[[], int]
+    exchange: Exchange, ask: RetryingCaller, *, now_ns: Callable[[], int]
 ) -> tuple[list[DayStatistics], int]:
     """Return the rows of all markets, and how many could not be read or were unavailable.
 
@@ -61,7 +61,7 @@ async def fetch_statistics(
     return rows, bad_count + len(refused)
 
 
-async def _run_all(calls: Sequence[StatisticsCall], ask: Retrying) -> list[StatisticsPage | PeerError]:
+async def _run_all(calls: Sequence[StatisticsCall], ask: RetryingCaller) -> list[StatisticsPage | PeerError]:
     turn = asyncio.Semaphore(_CALLS_MAX)
 
     async def one(call: StatisticsCall) -> list[StatisticsPage | PeerError]:

@@ -12,9 +12,9 @@ from ingestors.engine.values import BARS
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.past.port import PastSource, PastTask
 from ingestors.fetch.attempt import FetchAttempt
-from ingestors.fetch.engine.batches import BatchLimits, BatchWriter, JobIdentity, first_bars
+from ingestors.fetch.engine.batches import BatchLimits, BatchWriter, JobIdentity, truncate_to_bar_count
 from ingestors.fetch.engine.past_bars import PastBars
-from ingestors.fetch.unlisted_markets import archives_of, find_unlisted
+from ingestors.fetch.unlisted_markets import enabled_archive_sources, find_unlisted
 from ingestors.slots.engine.job_state import JobResult
 from relay.errors import PeerError
 from relay.model.kinds.registry import TICK
@@ -53,15 +53,15 @@ class UnlistedBars(FetchAttempt):
             BannedError: give the job back.
         """
         kind = BARS if self._candle_seconds else TICK.name
-        missing = self._missing()
-        if not missing or not archives_of(self.exchange, kind):
+        missing = self._missing_ranges()
+        if not missing or not enabled_archive_sources(self.exchange, kind):
             raise unknown
         task_of = partial(PastTask, self.exchange, ask=self.ask, emit=_ignore, period_seconds=self._candle_seconds)
         task, sources = await find_unlisted(self.exchange, job.ticker, kind, missing, task_of, unknown)
         market = market_record(task.listing, self.exchange.adapter.capabilities, updated_at_ns=self.clock.wall_ns())
         writer = BatchWriter(job, market, limits=limits)
         try:
-            for span in self._steps(missing):
+            for span in self._split_into_chunks(missing):
                 await self._fetch(sources[0], task, span, writer)
                 if self._limit and writer.rows >= self._limit:
                     missing = [Range(missing[0].start_ns, self._covered[-1].end_ns)]
@@ -75,7 +75,7 @@ class UnlistedBars(FetchAttempt):
         status = OHLCBatch.PARTIAL if writer.rows else OHLCBatch.NOT_FOUND
         return await self._finish(writer, status, ErrorCode.NO_DATA, f"{job.ticker} is not listed; {lacks}", missing)
 
-    def _missing(self) -> list[Range]:
+    def _missing_ranges(self) -> list[Range]:
         params = self.request.historical
         period = self._period_seconds
         whole = Range(align_up_ns(params.start_time, period), align_up_ns(params.end_time, period))
@@ -83,7 +83,7 @@ class UnlistedBars(FetchAttempt):
         inner = (Range(align_up_ns(one.start_ns, period), align_down_ns(one.end_ns, period)) for one in delivered)
         return subtract(whole, inner)
 
-    def _steps(self, ranges: Sequence[Range]) -> Iterator[Range]:
+    def _split_into_chunks(self, ranges: Sequence[Range]) -> Iterator[Range]:
         period = self._period_seconds
         seconds = min(_STEP_SECONDS_MAX, _STEP_BARS * (self._candle_seconds or period))
         step_ns = max(1, seconds // period) * period * SECOND_NS
@@ -106,7 +106,7 @@ class UnlistedBars(FetchAttempt):
             self._reasons[lack.text] = None
         settled = await asyncio.to_thread(bars.settled)
         if self._limit and writer.rows + len(settled.bars) >= self._limit:
-            settled = first_bars(settled, self._limit - writer.rows, period_seconds=self._period_seconds)
+            settled = truncate_to_bar_count(settled, self._limit - writer.rows, period_seconds=self._period_seconds)
         self._covered = union([*self._covered, *settled.covered])
         writer.add(settled)
         if writer.has_pending:
@@ -130,7 +130,7 @@ class UnlistedBars(FetchAttempt):
 
 def _candle_seconds(exchange: Exchange, period_seconds: int) -> int:
     """Return the longest period of the archive's candles that divides a period; 0 if there is none."""
-    periods = exchange.adapter.capabilities.native_periods if archives_of(exchange, BARS) else ()
+    periods = exchange.adapter.capabilities.native_periods if enabled_archive_sources(exchange, BARS) else ()
     return max((one for one in periods if one >= _CANDLE_SECONDS_MIN and not period_seconds % one), default=0)
 
 

@@ -15,15 +15,15 @@ from relay.model.kinds.registry import TICK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.tickers import Ticker, parse_ticker
-from relay.model.venues import expiry_of, own_symbols, usual_unit
+from relay.model.venues import expiry_of, native_symbols, usual_unit
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["archives_of", "find_unlisted"]
+__all__ = ["enabled_archive_sources", "find_unlisted"]
 
 _EXPIRY_TIME = time(8, tzinfo=UTC)
 
 
-def archives_of(exchange: Exchange, kind: str) -> list[ArchiveSource]:
+def enabled_archive_sources(exchange: Exchange, kind: str) -> list[ArchiveSource]:
     """Return the sources of a kind that are switched on and may keep a market that is no longer listed."""
     candidates = (*exchange.sources.get(kind, ()), *exchange.unlisted_sources.get(kind, ()))
     return [one for one in candidates if isinstance(one, ArchiveSource) and one.is_archive]
@@ -47,10 +47,10 @@ async def find_unlisted(
     """
     refusal = str(unknown) if str(unknown).endswith("?") else f"{unknown}."
     market = parse_ticker(ticker)
-    archives = archives_of(exchange, kind)
+    archives = enabled_archive_sources(exchange, kind)
     listed = list((await exchange.markets.recent()).values()) if archives else []
-    unit = _unit_of(market, listed)
-    for listing in _listings(market, listed):
+    unit = _infer_amount_unit(market, listed)
+    for listing in _candidate_listings(market, listed):
         task = task_of(replace(listing, unit=unit or BASE_UNIT))
         try:
             sources = [found for archive in archives if (found := await archive.for_unlisted(task, ranges))]
@@ -74,7 +74,7 @@ async def find_unlisted(
     raise PeerError(f"{refusal} {advice}", code=ErrorCode.UNKNOWN_SYMBOL)
 
 
-def _listings(ticker: Ticker, listed: Collection[Listing]) -> Iterator[Listing]:
+def _candidate_listings(ticker: Ticker, listed: Collection[Listing]) -> Iterator[Listing]:
     """Yield the market under each name that it may have had, unless a listed market has that name."""
     taken = {one.exchange_id for one in listed if bool(one.ticker.settle) == bool(ticker.settle)}
     expiry = expiry_of(ticker)
@@ -82,14 +82,14 @@ def _listings(ticker: Ticker, listed: Collection[Listing]) -> Iterator[Listing]:
     segment = ""
     if ticker.settle:
         segment = "inverse" if ticker.settle_asset == ticker.base else "linear"
-    for symbol in own_symbols(ticker):
+    for symbol in native_symbols(ticker):
         if symbol not in taken:
             yield Listing(
                 ticker, symbol, ListingStatus.DELISTED, socket_symbol=symbol, expires_ns=expires_ns, segment=segment
             )
 
 
-def _unit_of(ticker: Ticker, listed: Collection[Listing]) -> AmountUnit | None:
+def _infer_amount_unit(ticker: Ticker, listed: Collection[Listing]) -> AmountUnit | None:
     """Return the unit of a market's amounts. An unusual contract size is copied from contracts on the same assets."""
     if not ticker.settle:
         return BASE_UNIT

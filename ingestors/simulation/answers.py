@@ -9,7 +9,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from ingestors.simulation.faults import FaultKind, HttpFault
-from ingestors.simulation.records import Candle, SimulatedTrade, Visible
+from ingestors.simulation.records import Candle, SimulatedTrade, VisibilityCutoff
 
 __all__ = [
     "JSON",
@@ -18,8 +18,8 @@ __all__ = [
     "RefusedCall",
     "RestRequest",
     "RestResponse",
-    "RestShape",
     "RowT",
+    "SimulatedRestApi",
     "bent",
     "json_answer",
 ]
@@ -51,10 +51,10 @@ class RestRequest:
     body: bytes = b""
 
     @property
-    def visible(self) -> Visible:
+    def visible(self) -> VisibilityCutoff:
         """The cutoff for the data that this request sees: up to and including the exchange's time, less any lag."""
         lag = self.fault(FaultKind.LAGGING)
-        return Visible(self.now_ns + 1 - (lag.delay_ms * 1_000_000 if lag else 0))
+        return VisibilityCutoff(self.now_ns + 1 - (lag.delay_ms * 1_000_000 if lag else 0))
 
     def fault(self, kind: FaultKind) -> HttpFault | None:
         """Return the injected fault of this kind for this request, or None."""
@@ -87,7 +87,7 @@ class RefusedCall(Exception):  # noqa: N818 - a way out of a handler, not a fail
 Handler = Callable[[RestRequest], RestResponse]
 
 
-class RestShape(Protocol):
+class SimulatedRestApi(Protocol):
     """The simulated REST API of one exchange. Its WebSocket side serves the same markets."""
 
     @property
@@ -121,7 +121,7 @@ def bent(rows: list[RowT], call: RestRequest) -> list[RowT]:
         if fault.kind == FaultKind.EMPTY:
             return []
         if fault.kind == FaultKind.HOLE:
-            rows = _with_hole(rows, fault)
+            rows = _drop_rows_for_fault(rows, fault)
         elif fault.kind == FaultKind.OFF_GRID:
             rows = [_shifted_off_grid(row) for row in rows]
         elif fault.kind == FaultKind.DUPLICATES:
@@ -129,7 +129,7 @@ def bent(rows: list[RowT], call: RestRequest) -> list[RowT]:
     return rows
 
 
-def _with_hole(rows: list[RowT], fault: HttpFault) -> list[RowT]:
+def _drop_rows_for_fault(rows: list[RowT], fault: HttpFault) -> list[RowT]:
     if fault.start_ns is None or fault.end_ns is None:
         third = max(len(rows) // 3, 1)
         return rows[:third] + rows[2 * third :]

@@ -78,12 +78,12 @@ def book_steps(market: MarketSource, within: Range, depth: int) -> Iterator[Book
         if before is None or before.decimals != state.decimals:
             yield state
         else:
-            bids = _changes(before.bids, state.bids)
-            yield state._replace(bids=bids, asks=_changes(before.asks, state.asks), is_snapshot=False)
+            bids = _changed_levels(before.bids, state.bids)
+            yield state._replace(bids=bids, asks=_changed_levels(before.asks, state.asks), is_snapshot=False)
         before = state
 
 
-def _changes(before: dict[int, int], after: dict[int, int]) -> dict[int, int]:
+def _changed_levels(before: dict[int, int], after: dict[int, int]) -> dict[int, int]:
     return dict.fromkeys(before.keys() - after.keys(), 0) | dict(after.items() - before.items())
 
 

@@ -8,7 +8,7 @@ from itertools import groupby
 
 from ingestors.simulation.records import Candle, SimulatedTrade
 
-__all__ = ["candles_of_trades", "flat_candle", "rolled_up", "with_trades"]
+__all__ = ["candles_of_trades", "flat_candle", "price_setting_candles", "rolled_up"]
 
 
 def candles_of_trades(trades: Iterable[SimulatedTrade], edges_ns: Sequence[int]) -> list[Candle]:
@@ -22,10 +22,10 @@ def candles_of_trades(trades: Iterable[SimulatedTrade], edges_ns: Sequence[int])
         return []
     inside = (trade for trade in trades if edges_ns[0] <= trade.time_ns < edges_ns[-1])
     bars = groupby(inside, key=lambda trade: bisect_right(edges_ns, trade.time_ns) - 1)
-    return [_candle(edges_ns[bar], list(group)) for bar, group in bars]
+    return [_trades_to_candle(edges_ns[bar], list(group)) for bar, group in bars]
 
 
-def _candle(start_ns: int, trades: Sequence[SimulatedTrade]) -> Candle:
+def _trades_to_candle(start_ns: int, trades: Sequence[SimulatedTrade]) -> Candle:
     prices = [trade.price_units for trade in trades]
     bought = [trade for trade in trades if trade.taker_buy]
     return Candle(
@@ -51,13 +51,13 @@ def rolled_up(candles: Iterable[Candle], edges_ns: Sequence[int]) -> list[Candle
     return [_merge_candles(edges_ns[bar], list(group)) for bar, group in bars]
 
 
-def with_trades(parts: Sequence[Candle]) -> Sequence[Candle]:
+def price_setting_candles(parts: Sequence[Candle]) -> Sequence[Candle]:
     """Return the candles that have trades, or all if none has. Only these determine a longer candle's prices."""
     return [part for part in parts if part.is_traded] or parts
 
 
 def _merge_candles(start_ns: int, parts: Sequence[Candle]) -> Candle:
-    priced = with_trades(parts)
+    priced = price_setting_candles(parts)
     return Candle(
         start_ns=start_ns,
         open_units=priced[0].open_units,

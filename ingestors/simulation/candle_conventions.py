@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.number_text import shortest_text
-from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade, Visible
+from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade, VisibilityCutoff
 from relay.model.candles.conventions import CandleConventions
 from relay.model.periods import MINUTE_NS
 
-__all__ = ["float_volume", "is_block", "opened_at", "recounted"]
+__all__ = ["apply_exchange_candle_rules", "is_block", "volume_with_float_noise", "with_previous_close_as_open"]
 
 _QUIRK_PERIOD_NS = 15 * MINUTE_NS
 _BLOCKS_AT_NS = 3 * MINUTE_NS
@@ -30,8 +30,12 @@ def is_block(listing: SimulatedListing, trade: SimulatedTrade) -> bool:
     return is_in_time and trade.trade_id % _BLOCKS_EVERY == 0 and not listing.is_replayed
 
 
-def recounted(
-    source: MarketSource, rows: Sequence[Candle], edges_ns: Sequence[int], visible: Visible, rules: CandleConventions
+def apply_exchange_candle_rules(
+    source: MarketSource,
+    rows: Sequence[Candle],
+    edges_ns: Sequence[int],
+    visible: VisibilityCutoff,
+    rules: CandleConventions,
 ) -> list[Candle]:
     """Adjust one-minute candles to an exchange's rules: omit block trades, and split aggregates across minutes."""
     if len(edges_ns) < 2 or edges_ns[1] - edges_ns[0] != MINUTE_NS or not (rules.omits_blocks or rules.aggregate_ns):
@@ -50,7 +54,7 @@ def recounted(
     return [candles[at] for at in edges_ns[:-1] if at in candles]
 
 
-def opened_at(close_units: int | None, rows: Sequence[Candle]) -> list[Candle]:
+def with_previous_close_as_open(close_units: int | None, rows: Sequence[Candle]) -> list[Candle]:
     """Return the candles with each open set to the previous close. ``close_units`` is the close before the first."""
     found = []
     for row in rows:
@@ -62,7 +66,7 @@ def opened_at(close_units: int | None, rows: Sequence[Candle]) -> list[Candle]:
     return found
 
 
-def float_volume(listing: SimulatedListing, row: Candle) -> str:
+def volume_with_float_noise(listing: SimulatedListing, row: Candle) -> str:
     """Return a volume with float noise, such as ``4.727521520000001``; empty if this candle gets no noise."""
     if listing.is_replayed or row.start_ns % _QUIRK_PERIOD_NS != _NOISE_AT_NS:
         return ""

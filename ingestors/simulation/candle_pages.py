@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ingestors.simulation.candle_builder import flat_candle
-from ingestors.simulation.candle_conventions import opened_at, recounted
+from ingestors.simulation.candle_conventions import apply_exchange_candle_rules, with_previous_close_as_open
 from ingestors.simulation.grids import Grid
-from ingestors.simulation.records import Candle, MarketSource, Visible
+from ingestors.simulation.records import Candle, MarketSource, VisibilityCutoff
 from relay.model.candles.conventions import conventions_of
 
-__all__ = ["newest_candles", "oldest_candles", "span_of"]
+__all__ = ["available_candle_range", "newest_candles", "oldest_candles"]
 
 
-def span_of(source: MarketSource, grid: Grid, visible: Visible) -> tuple[int, int]:
+def available_candle_range(source: MarketSource, grid: Grid, visible: VisibilityCutoff) -> tuple[int, int]:
     """Return the time in which the market can have rows: [first bar's start, end), nanoseconds."""
     listing = source.listing
     end_ns = visible.until_ns if listing.halted_ns is None else min(visible.until_ns, listing.halted_ns)
@@ -27,7 +27,7 @@ def oldest_candles(
     start_ns: int,
     end_ns: int,
     limit: int,
-    visible: Visible,
+    visible: VisibilityCutoff,
     flat: bool,
     exchange: str = "",
 ) -> list[Candle]:
@@ -42,13 +42,13 @@ def oldest_candles(
         flat: add rows for bars without trades, where the source knows them to be empty.
         exchange: the exchange whose candle conventions apply; empty for the exact sums of the trades.
     """
-    low_ns, high_ns = span_of(source, grid, visible)
+    low_ns, high_ns = available_candle_range(source, grid, visible)
     cursor_ns = max(grid.ceil_ns(start_ns), low_ns)
     stop_ns = min(end_ns, high_ns)
     rows: list[Candle] = []
     while cursor_ns < stop_ns and len(rows) < limit:
         next_ns = grid.step_ns(cursor_ns, limit)
-        rows += _rows(source, grid, cursor_ns, min(next_ns, stop_ns), visible, flat, exchange)
+        rows += _candles_in_range(source, grid, cursor_ns, min(next_ns, stop_ns), visible, flat, exchange)
         cursor_ns = next_ns
     return rows[:limit]
 
@@ -60,31 +60,31 @@ def newest_candles(
     start_ns: int,
     end_ns: int,
     limit: int,
-    visible: Visible,
+    visible: VisibilityCutoff,
     flat: bool,
     exchange: str = "",
 ) -> list[Candle]:
     """Return the last ``limit`` candles that start in [start_ns, end_ns), ascending; see :func:`oldest_candles`."""
-    low_ns, high_ns = span_of(source, grid, visible)
+    low_ns, high_ns = available_candle_range(source, grid, visible)
     floor_ns = max(grid.ceil_ns(start_ns), low_ns)
     stop_ns = min(end_ns, high_ns)
     rows: list[Candle] = []
     while stop_ns > floor_ns and len(rows) < limit:
         cursor_ns = max(grid.step_ns(grid.floor_ns(stop_ns - 1), 1 - limit), floor_ns)
-        rows = _rows(source, grid, cursor_ns, stop_ns, visible, flat, exchange) + rows
+        rows = _candles_in_range(source, grid, cursor_ns, stop_ns, visible, flat, exchange) + rows
         stop_ns = cursor_ns
     return rows[-limit:]
 
 
-def _rows(
-    source: MarketSource, grid: Grid, start_ns: int, end_ns: int, visible: Visible, flat: bool, exchange: str
+def _candles_in_range(
+    source: MarketSource, grid: Grid, start_ns: int, end_ns: int, visible: VisibilityCutoff, flat: bool, exchange: str
 ) -> list[Candle]:
     rows = source.candles(grid, start_ns=start_ns, end_ns=end_ns, visible=visible)
     if exchange and not source.listing.is_replayed:
         rules = conventions_of(f"{source.listing.symbol}.{exchange}")
-        rows = recounted(source, rows, grid.edges_ns(start_ns, end_ns), visible, rules)
+        rows = apply_exchange_candle_rules(source, rows, grid.edges_ns(start_ns, end_ns), visible, rules)
         if rules.opens_at == "previous close":
-            rows = opened_at(_price_before(source, start_ns), rows)
+            rows = with_previous_close_as_open(_price_before(source, start_ns), rows)
     if not (flat and source.fills_empty):
         return rows
     return _with_flat_candles(source, rows, grid.edges_ns(start_ns, end_ns)[:-1])

@@ -23,7 +23,7 @@ from ingestors.simulation.replay import ReplayedMarket, TradeRow, replayed_trade
 from ingestors.simulation.stand_in import StandIn, stand_ins
 from relay.config.exchanges import registered_exchanges
 from relay.errors import PeerError, SettingsError
-from relay.files.captures import CapturedTick, CaptureOptions, exchange_of, is_capture, read_captures
+from relay.files.captures import CapturedTick, CaptureOptions, exchange_from_url, is_capture, read_captures
 from relay.model.contracts import is_contract
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
@@ -88,7 +88,7 @@ def load_captures(path: Path) -> list[ReplayedMarket]:
 
 
 def _exchange_of(line: bytes, names: Iterable[str]) -> str:
-    return exchange_of(line.partition(b" ")[0].decode(errors="replace"), names)
+    return exchange_from_url(line.partition(b" ")[0].decode(errors="replace"), names)
 
 
 def _trade_rows(ticks: Iterable[CapturedTick]) -> list[TradeRow]:

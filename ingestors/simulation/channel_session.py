@@ -10,7 +10,7 @@ import msgspec
 
 from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.plain_rest import StateTexts, TradeTexts, state_of, trade_texts
+from ingestors.simulation.plain_rest import StateTexts, TradeTexts, contract_state_texts, trade_texts
 from ingestors.simulation.plain_session import PlainSession
 from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
@@ -52,7 +52,7 @@ class ChannelSession(PlainSession):
         due = sorted(
             name for kind, name in self._followed if kind == "derivative" and self._state_seconds[name] != second
         )
-        return [text for name in due for text in self._current_state(self._feeds[name], moment)]
+        return [text for name in due for text in self._encode_current_state(self._feeds[name], moment)]
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return the trades, and the liquidations among them, as far as they are subscribed."""
@@ -68,7 +68,7 @@ class ChannelSession(PlainSession):
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
         """Return the update and the quote, as far as they are subscribed and have changed."""
         kinds = [kind for kind in ("book", "quote") if (kind, stream.name) in self._shown]
-        return [text for kind in kinds for text in self._changed(kind, stream, is_new=step.is_snapshot)]
+        return [text for kind in kinds for text in self._encode_book_changes(kind, stream, is_new=step.is_snapshot)]
 
     def _feed(self, name: object, moment: Moment) -> MarketFeed | None:
         feed = self._feeds.get(name) if isinstance(name, str) else None
@@ -78,24 +78,24 @@ class ChannelSession(PlainSession):
         """Subscribe or unsubscribe a data kind of a market, and return a new subscription's initial messages."""
         (self._followed.add if is_on else self._followed.discard)((kind, feed.name))
         if kind == "derivative":
-            return self._current_state(feed, moment) if is_on else []
+            return self._encode_current_state(feed, moment) if is_on else []
         if kind in ("tick", "liquidation"):
             is_wanted = self._followed & {("tick", feed.name), ("liquidation", feed.name)}
             feed.join(self, now_ns=moment.now_ns) if is_wanted else feed.leave(self)
             return []
         if is_on:
             feed.book.join(self, now_ns=moment.now_ns)
-            return self._changed(kind, feed.book, is_new=True)
+            return self._encode_book_changes(kind, feed.book, is_new=True)
         self._shown.pop((kind, feed.name), None)
         if not any(name == feed.name for _, name in self._shown):
             feed.book.leave(self)
         return []
 
-    def _current_state(self, feed: MarketFeed, moment: Moment) -> list[bytes]:
+    def _encode_current_state(self, feed: MarketFeed, moment: Moment) -> list[bytes]:
         self._state_seconds[feed.name] = moment.now_ns // 10**9
-        return self._state(feed.name, state_of(feed.source, moment.now_ns))
+        return self._state(feed.name, contract_state_texts(feed.source, moment.now_ns))
 
-    def _changed(self, kind: str, stream: BookStream, *, is_new: bool) -> list[bytes]:
+    def _encode_book_changes(self, kind: str, stream: BookStream, *, is_new: bool) -> list[bytes]:
         before = self._shown.get((kind, stream.name))
         view = stream.state.best(1 if kind == "quote" else self.depth)
         if is_new or before is None or before.decimals != view.decimals:

@@ -15,7 +15,7 @@ from ingestors.simulation.replay import ReplayedMarket, load_replayed
 from ingestors.simulation.replay_clock import LiveReplay, parse_speed
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import RelayError
-from relay.files.options import ReadOptions, read_options
+from relay.files.options import ReadOptions, add_read_options
 from relay.model.times import parse_iso_ns
 from relay.observability import configure_logging, is_orphaned, watch_parent
 
@@ -60,7 +60,7 @@ _PARENT_CHECK_SECONDS = 1
     metavar="TICKER RATE SINCE",
     help="Give a market RATE trades a second since an ISO time. A restart serves the same trades.",
 )
-@read_options
+@add_read_options
 @click.option("--parent-pid", type=int, help="Exit when the parent process is no longer this one.")
 def command(
     *,
@@ -84,7 +84,7 @@ def command(
     configure_logging(process="simulation")
     watch_parent(parent_pid, lambda: None)
     try:
-        recordings = _recordings(replay, ReadOptions.take(reading), ticker=ticker, exchange=exchange)
+        recordings = _load_replayed_markets(replay, ReadOptions.take(reading), ticker=ticker, exchange=exchange)
         server = SimulatedExchange(
             seed=seed,
             model=model,
@@ -101,7 +101,7 @@ def command(
         raise click.ClickException(str(error)) from error
 
 
-def _recordings(
+def _load_replayed_markets(
     replay: Path | None, options: ReadOptions, *, ticker: str | None, exchange: str | None
 ) -> list[ReplayedMarket]:
     if replay is None:

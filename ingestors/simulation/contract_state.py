@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.number_text import fixed_text
-from ingestors.simulation.records import MarketSource, Visible
+from ingestors.simulation.records import MarketSource, VisibilityCutoff
 from relay.model.periods import HOUR_NS, MINUTE_MS
 
 __all__ = [
@@ -65,7 +65,7 @@ def open_interest(source: MarketSource, time_ns: int) -> str:
 
 def interest_samples(source: MarketSource, span_ms: tuple[int, int], *, now_ns: int) -> list[tuple[int, str]]:
     """Return the time in milliseconds and the open interest every five minutes between two times, inclusive."""
-    return [(at, open_interest(source, at * 10**6)) for at in _steps(source, span_ms, 300_000, now_ns)]
+    return [(at, open_interest(source, at * 10**6)) for at in _sample_times_ms(source, span_ms, 300_000, now_ns)]
 
 
 def price_candles(
@@ -76,12 +76,14 @@ def price_candles(
     The mark price is one price step above the last trade and the index two, so that a test notices a mix-up. Each
     candle opens at the previous close, so a long candle equals the aggregate of its minutes.
     """
-    starts_ms = _steps(source, span_ms, period_ms, now_ns)
+    starts_ms = _sample_times_ms(source, span_ms, period_ms, now_ns)
     if not starts_ms:
         return []
     start_ns = starts_ms[0] * 10**6
     end_ns = starts_ms[-1] * 10**6 + 1
-    bars = source.candles(FixedGrid(period_ms // 1_000), start_ns=start_ns, end_ns=end_ns, visible=Visible(now_ns))
+    bars = source.candles(
+        FixedGrid(period_ms // 1_000), start_ns=start_ns, end_ns=end_ns, visible=VisibilityCutoff(now_ns)
+    )
     # Before its first trade, a market has the price of that trade.
     position = max(1, source.position_at(start_ns))
     known = [trade.price_units for trade in source.trades(position - 1, position)]
@@ -102,6 +104,6 @@ def price_candles(
     return rows
 
 
-def _steps(source: MarketSource, span_ms: tuple[int, int], step_ms: int, now_ns: int) -> range:
+def _sample_times_ms(source: MarketSource, span_ms: tuple[int, int], step_ms: int, now_ns: int) -> range:
     start_ms = max(span_ms[0], source.listing.listed_ns // 10**6)
     return range(-(-start_ms // step_ms) * step_ms, min(span_ms[1], now_ns // 10**6) + 1, step_ms)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingestors.simulation.candle_builder import with_trades
+from ingestors.simulation.candle_builder import price_setting_candles
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, Visible
+from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, VisibilityCutoff
 from relay.model.periods import DAY_NS
 
 __all__ = ["DAY_PLACES", "PERCENT_PLACES", "DayWindow", "day_window"]
@@ -44,7 +44,7 @@ class DayWindow:
 def _candles(source: MarketSource, now_ns: int) -> list[Candle]:
     """Return the window's candles: minutes up to its first whole hour, then hours, which are far fewer."""
     start_ns = _MINUTE.floor_ns(now_ns - DAY_NS)
-    visible = Visible(now_ns)
+    visible = VisibilityCutoff(now_ns)
     if not source.fills_empty:
         # Use only minutes for a recording: one of hourly candles would give just a part of the window.
         return source.candles(_MINUTE, start_ns=start_ns, end_ns=now_ns, visible=visible)
@@ -60,8 +60,8 @@ def day_window(source: MarketSource, *, now_ns: int) -> DayWindow:
     newest = source.trades(end - 1, end)
     last_units = newest[-1].price_units if newest else rows[-1].close_units if rows else 0
     midnight_ns = now_ns // DAY_NS * DAY_NS
-    priced = with_trades(rows)
-    today = with_trades([row for row in rows if row.start_ns >= midnight_ns])
+    priced = price_setting_candles(rows)
+    today = price_setting_candles([row for row in rows if row.start_ns >= midnight_ns])
     count = sum(row.trades or 0 for row in rows)
     return DayWindow(
         listing=source.listing,

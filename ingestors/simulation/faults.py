@@ -102,7 +102,7 @@ class FaultState:
 
 
 @dataclass(slots=True)
-class _Entry:
+class _ScheduledFault:
     number: int
     fault: HttpFault
     remaining: int | None
@@ -147,7 +147,7 @@ class FaultSchedule:
 
     def __init__(self, faults: Iterable[HttpFault] = (), *, seed: int = 1) -> None:
         self._seed = seed
-        self._entries: list[_Entry] = []
+        self._entries: list[_ScheduledFault] = []
         self._added = 0
         for fault in faults:
             self.add(fault)
@@ -155,7 +155,7 @@ class FaultSchedule:
     def add(self, fault: HttpFault) -> int:
         """Activate a fault and return its number."""
         self._added += 1
-        self._entries.append(_Entry(self._added, fault, fault.count))
+        self._entries.append(_ScheduledFault(self._added, fault, fault.count))
         return self._added
 
     def clear(self) -> None:
@@ -183,7 +183,7 @@ class FaultSchedule:
                     break
         return tuple(taken)
 
-    def _draw_chance(self, entry: _Entry) -> bool:
+    def _draw_chance(self, entry: _ScheduledFault) -> bool:
         entry.asked += 1
         text = f"{self._seed}/{entry.number}/{entry.asked}"
         number = int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "big")

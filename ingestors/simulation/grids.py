@@ -29,7 +29,7 @@ class Grid(Protocol):
         """Return the starts in [start_ns, end_ns), then the end of the last bar; empty when there is no start."""
 
 
-class _Edges:
+class _GridEdgesMixin:
     """Implements ``ceil_ns`` and ``edges_ns`` from a grid's ``floor_ns`` and ``step_ns``."""
 
     __slots__ = ()
@@ -54,7 +54,7 @@ class _Edges:
 
 
 @dataclass(frozen=True, slots=True)
-class FixedGrid(_Edges):
+class FixedGrid(_GridEdgesMixin):
     """Bars of a fixed period.
 
     Attributes:
@@ -82,7 +82,7 @@ class FixedGrid(_Edges):
 
 
 @dataclass(frozen=True, slots=True)
-class MonthGrid(_Edges):
+class MonthGrid(_GridEdgesMixin):
     """Calendar months of a zone with a fixed offset.
 
     Attributes:

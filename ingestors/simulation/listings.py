@@ -29,7 +29,7 @@ class ModelMarket:
     quiet_percent: int
 
 
-def _market(
+def _make_model_market(
     symbol: str,
     *,
     price: tuple[int, int],
@@ -52,7 +52,7 @@ def _market(
 
 
 MODEL_MARKETS = (
-    _market(
+    _make_model_market(
         "BTC/USDT",
         price=(6_000_000, 2),
         size=(30_000, 5),
@@ -60,7 +60,7 @@ MODEL_MARKETS = (
         busy=6,
         quiet_percent=3,
     ),
-    _market(
+    _make_model_market(
         "ETH/USDT",
         price=(300_000, 2),
         size=(50_000, 4),
@@ -68,26 +68,26 @@ MODEL_MARKETS = (
         busy=4,
         quiet_percent=8,
     ),
-    _market("SOL/USDT", price=(15_000, 2), size=(40_000, 3), listed="2020-08-11T06:00:00Z"),
-    _market("XRP/ETH", price=(141_000, 8), size=(900, 0), listed="2018-01-09T03:00:00Z", quiet_percent=30),
-    _market("DOGE/USDT", price=(15_000, 5), size=(20_000, 0), listed="2019-07-05T12:00:00Z"),
-    _market("PEPE/USDT", price=(1_000, 8), size=(90_000_000, 0), listed="2023-05-05T16:00:00Z"),
-    _market(
+    _make_model_market("SOL/USDT", price=(15_000, 2), size=(40_000, 3), listed="2020-08-11T06:00:00Z"),
+    _make_model_market("XRP/ETH", price=(141_000, 8), size=(900, 0), listed="2018-01-09T03:00:00Z", quiet_percent=30),
+    _make_model_market("DOGE/USDT", price=(15_000, 5), size=(20_000, 0), listed="2019-07-05T12:00:00Z"),
+    _make_model_market("PEPE/USDT", price=(1_000, 8), size=(90_000_000, 0), listed="2023-05-05T16:00:00Z"),
+    _make_model_market(
         "BTTC/USDT",
         price=(10, 8),
         size=(2_000_000_000, 0),
         listed="2022-01-26T08:00:00Z",
         quiet_percent=50,
     ),
-    _market(
+    _make_model_market(
         "MATIC/USDT",
         price=(5_000, 4),
         size=(30_000, 1),
         listed="2019-04-26T12:00:00Z",
         halted="2024-09-10T03:00:00Z",
     ),
-    _market("POL/USDT", price=(5_000, 4), size=(30_000, 1), listed="2024-09-13T10:00:00Z"),
-    _market(
+    _make_model_market("POL/USDT", price=(5_000, 4), size=(30_000, 1), listed="2024-09-13T10:00:00Z"),
+    _make_model_market(
         "BTC/USD",
         price=(6_000_000, 2),
         size=(30_000_000, 8),
@@ -95,7 +95,7 @@ MODEL_MARKETS = (
         busy=5,
         quiet_percent=5,
     ),
-    _market(
+    _make_model_market(
         "ETH/USD",
         price=(300_000, 2),
         size=(500_000_000, 8),
@@ -103,11 +103,15 @@ MODEL_MARKETS = (
         busy=4,
         quiet_percent=10,
     ),
-    _market("SOL/USD", price=(15_000, 2), size=(4_000_000_000, 8), listed="2021-06-17T16:00:00Z"),
-    _market("XRP/USD", price=(5_000, 4), size=(900_000_000, 6), listed="2019-02-26T17:00:00Z"),
-    _market("DOGE/USD", price=(15_000, 5), size=(90_000, 1), listed="2021-06-03T16:00:00Z", quiet_percent=40),
-    _market("SHIB/USD", price=(100, 8), size=(90_000_000, 0), listed="2021-09-09T16:00:00Z", quiet_percent=50),
-    _market(
+    _make_model_market("SOL/USD", price=(15_000, 2), size=(4_000_000_000, 8), listed="2021-06-17T16:00:00Z"),
+    _make_model_market("XRP/USD", price=(5_000, 4), size=(900_000_000, 6), listed="2019-02-26T17:00:00Z"),
+    _make_model_market(
+        "DOGE/USD", price=(15_000, 5), size=(90_000, 1), listed="2021-06-03T16:00:00Z", quiet_percent=40
+    ),
+    _make_model_market(
+        "SHIB/USD", price=(100, 8), size=(90_000_000, 0), listed="2021-09-09T16:00:00Z", quiet_percent=50
+    ),
+    _make_model_market(
         "BTC/USDC",
         price=(6_000_000, 2),
         size=(30_000_000, 8),
@@ -116,13 +120,17 @@ MODEL_MARKETS = (
         busy=5,
         quiet_percent=5,
     ),
-    _market("BTC/USDT:USDT", price=(600_000, 1), size=(900, 3), listed="2019-09-08T18:00:00Z", busy=6, quiet_percent=3),
-    _market(
+    _make_model_market(
+        "BTC/USDT:USDT", price=(600_000, 1), size=(900, 3), listed="2019-09-08T18:00:00Z", busy=6, quiet_percent=3
+    ),
+    _make_model_market(
         "ETH/USDT:USDT", price=(300_000, 2), size=(9_000, 3), listed="2019-11-27T08:00:00Z", busy=4, quiet_percent=8
     ),
-    _market("BTC/USDC:USDC", price=(600_000, 1), size=(900, 3), listed="2024-01-04T12:00:00Z", busy=4, quiet_percent=8),
+    _make_model_market(
+        "BTC/USDC:USDC", price=(600_000, 1), size=(900, 3), listed="2024-01-04T12:00:00Z", busy=4, quiet_percent=8
+    ),
     # An inverse contract, whose sizes are whole USD.
-    _market(
+    _make_model_market(
         "BTC/USD:BTC", price=(600_000, 1), size=(20_000, 0), listed="2018-08-14T10:00:00Z", busy=5, quiet_percent=5
     ),
 )

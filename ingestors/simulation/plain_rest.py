@@ -26,9 +26,9 @@ __all__ = [
     "PlainRest",
     "StateTexts",
     "TradeTexts",
+    "contract_state_texts",
     "feeds_by",
     "is_inverse",
-    "state_of",
     "steps_of",
     "trade_texts",
 ]
@@ -73,7 +73,7 @@ class StateTexts(NamedTuple):
     open_interest: str
 
 
-def state_of(source: MarketSource, now_ns: int) -> StateTexts:
+def contract_state_texts(source: MarketSource, now_ns: int) -> StateTexts:
     """Return a simulated perpetual's mark price, funding and open interest at a time."""
     coming_ns = next_funding_ns(source, now_ns)
     funding = funding_rate(source, coming_ns), funding_hours(source, now_ns), coming_ns // MILLISECOND_NS
@@ -107,7 +107,7 @@ def feeds_by(
 
 
 class PlainRest(ABC):
-    """Base of a :class:`~ingestors.simulation.answers.RestShape`.
+    """Base of a :class:`~ingestors.simulation.answers.SimulatedRestApi`.
 
     Attributes:
         allowance: the rate limit per IP address, as (weight, seconds).
@@ -180,7 +180,7 @@ class PlainRest(ABC):
             exchange=self.exchange,
         )
         return [
-            _texts(
+            _format_candle(
                 own,
                 row.start_ns,
                 (row.open_units, row.high_units, row.low_units, row.close_units),
@@ -193,7 +193,7 @@ class PlainRest(ABC):
     def _day(self, source: MarketSource, call: RestRequest) -> CandleTexts:
         day = day_window(source, now_ns=call.now_ns)
         prices = day.open_units, day.high_units, day.low_units, day.last_units
-        return _texts(source.listing, call.now_ns, prices, day.volume_units, day.quote_units)
+        return _format_candle(source.listing, call.now_ns, prices, day.volume_units, day.quote_units)
 
     def _trades(self, source: MarketSource, call: RestRequest, count: int, end: int | None = None) -> list[TradeTexts]:
         """Return the newest visible trades before a position, ascending."""
@@ -202,7 +202,9 @@ class PlainRest(ABC):
         return [trade_texts(source.listing, one) for one in bent(source.trades(max(0, end - count), end), call)]
 
 
-def _texts(own: SimulatedListing, start_ns: int, prices: tuple[int, ...], volume: int, value: int) -> CandleTexts:
+def _format_candle(
+    own: SimulatedListing, start_ns: int, prices: tuple[int, ...], volume: int, value: int
+) -> CandleTexts:
     first, high, low, last = (shortest_text(price, own.price_decimals) for price in prices)
     volumes = shortest_text(volume, own.size_decimals), shortest_text(value, own.quote_decimals)
     return CandleTexts(start_ns // MILLISECOND_NS, first, high, low, last, *volumes)

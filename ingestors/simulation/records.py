@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 
 from ingestors.simulation.grids import Grid
 
-__all__ = ["BookSource", "BookStep", "Candle", "MarketSource", "SimulatedListing", "SimulatedTrade", "Visible"]
+__all__ = ["BookSource", "BookStep", "Candle", "MarketSource", "SimulatedListing", "SimulatedTrade", "VisibilityCutoff"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +102,7 @@ class Candle:
 
 
 @dataclass(frozen=True, slots=True)
-class Visible:
+class VisibilityCutoff:
     """The cutoff time for the data that a request can see.
 
     Attributes:
@@ -167,7 +167,7 @@ class MarketSource(Protocol):
     def fills_empty(self) -> bool:
         """Whether a bar without a row is known to have no trade, so that an exchange may show it as a flat row."""
 
-    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
+    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: VisibilityCutoff) -> list[Candle]:
         """Return the candles with trades that start in [start_ns, end_ns), ascending."""
 
     def position_at(self, time_ns: int) -> int:

@@ -16,7 +16,7 @@ from ingestors.simulation.books.model import ModelBook
 from ingestors.simulation.books.recorded import RecordedBook
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import Grid
-from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, Visible
+from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, VisibilityCutoff
 from relay.errors import SettingsError
 from relay.files.options import ReadOptions
 from relay.model.periods import MINUTE_NS, SECOND_NS
@@ -97,13 +97,13 @@ class ReplayedMarket:
         books_ns = self._book.times_ns[:1] if self._book else []
         return min([*self._times_ns[:1], *self._starts_ns[:1], *books_ns], default=self.end_ns)
 
-    def listed_by(self, time_ns: int) -> ReplayedMarket:
+    def with_listing_no_later_than(self, time_ns: int) -> ReplayedMarket:
         """Return a copy that is listed by ``time_ns``, even if that is before its first row."""
         other = copy(self)
         other.listing = replace(self.listing, listed_ns=min(self.listing.listed_ns, time_ns))
         return other
 
-    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
+    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: VisibilityCutoff) -> list[Candle]:
         """Return the candles that start in [start_ns, end_ns); none when they can't be made from the rows."""
         if not self._candles:
             edges = grid.edges_ns(start_ns, end_ns)
@@ -187,8 +187,8 @@ def replayed_trades(
         row.trade_id: SimulatedTrade(
             row.trade_id,
             row.time_ns,
-            _units(row.price, price_decimals),
-            _units(row.size, size_decimals),
+            _decimal_to_units(row.price, price_decimals),
+            _decimal_to_units(row.size, size_decimals),
             row.taker_buy,
         )
         for row in rows
@@ -215,33 +215,33 @@ def _market_from_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_
     listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, rows[0]["time"], is_replayed=True)
     # The exchange's clock stops inside a last bar that the file marks as unfinished.
     end_ns = rows[-1]["time"] + period_seconds * SECOND_NS // (2 if rows[-1]["is_unfinished"] else 1)
-    candles = [_candle(row, listing) for row in rows]
+    candles = [_row_to_candle(row, listing) for row in rows]
     return ReplayedMarket(ticker=ticker, listing=listing, end_ns=end_ns, candles=candles, period_seconds=period_seconds)
 
 
-def _candle(row: dict[str, Any], listing: SimulatedListing) -> Candle:
-    def optional(number: Decimal | None, decimals: int) -> int | None:
-        return None if number is None else _units(number, decimals)
+def _row_to_candle(row: dict[str, Any], listing: SimulatedListing) -> Candle:
+    def optional_units(number: Decimal | None, decimals: int) -> int | None:
+        return None if number is None else _decimal_to_units(number, decimals)
 
     price = listing.price_decimals
     size = listing.size_decimals
     quote = listing.quote_decimals
     return Candle(
         start_ns=row["time"],
-        open_units=_units(row["open"], price),
-        high_units=_units(row["high"], price),
-        low_units=_units(row["low"], price),
-        close_units=_units(row["close"], price),
-        volume_units=_units(row["volume"], size),
-        quote_units=optional(row["quote_volume"], quote),
+        open_units=_decimal_to_units(row["open"], price),
+        high_units=_decimal_to_units(row["high"], price),
+        low_units=_decimal_to_units(row["low"], price),
+        close_units=_decimal_to_units(row["close"], price),
+        volume_units=_decimal_to_units(row["volume"], size),
+        quote_units=optional_units(row["quote_volume"], quote),
         trades=row["trades"],
-        buy_volume_units=optional(row["buy_volume"], size),
-        buy_quote_units=optional(row["buy_quote_volume"], quote),
-        vwap_units=optional(row["vwap"], price),
+        buy_volume_units=optional_units(row["buy_volume"], size),
+        buy_quote_units=optional_units(row["buy_quote_volume"], quote),
+        vwap_units=optional_units(row["vwap"], price),
     )
 
 
-def _units(number: Decimal, decimals: int) -> int:
+def _decimal_to_units(number: Decimal, decimals: int) -> int:
     """Return the exact units, of any size, because a value beyond 64 bits must reach the client unchanged."""
     return int(number.scaleb(decimals, _EXACT))
 

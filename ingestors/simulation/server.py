@@ -20,18 +20,18 @@ from aiohttp import web
 from ingestors.simulation.faults import FaultSchedule, HttpFault
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.markets.busy_market import BusyMarket
-from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.driven_market import RateControlledMarket
 from ingestors.simulation.markets.market import ModelledMarket, modelled_markets
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.replay import ReplayedMarket
 from ingestors.simulation.replay_clock import LiveReplay, ReplayClock
 from ingestors.simulation.serving.control import control_application
-from ingestors.simulation.serving.http_server import Clock, ShapeApplication
+from ingestors.simulation.serving.http_server import Clock, SimulatedRestApplication
 from ingestors.simulation.serving.request_log import RequestLog
 from ingestors.simulation.serving.socket_control import add_socket_control
 from ingestors.simulation.serving.socket_hub import SocketHub
 from ingestors.simulation.serving.socket_pump import SocketPump
-from ingestors.simulation.serving.socket_server import SocketSide
+from ingestors.simulation.serving.socket_server import ExchangeSocketServer
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultSchedule
 from ingestors.simulation.socket_values import SessionLimits
 from ingestors.simulation.stand_in import StandIn, stand_ins
@@ -85,20 +85,20 @@ class SimulatedExchange:
     ) -> None:
         self._model = BusyMarket if model == 2 else ModelledMarket
         self._recordings = tuple(recordings)
-        _check_served(self._recordings)
+        _check_exchanges_supported(self._recordings)
         self.replay_clock = _replay_clock(self._recordings, replay)
         if self.replay_clock is not None:
             began_ns = self.replay_clock()
-            self._recordings = tuple(recording.listed_by(began_ns) for recording in self._recordings)
+            self._recordings = tuple(recording.with_listing_no_later_than(began_ns) for recording in self._recordings)
         self._seed = seed
         self._host = host
         self._port = port
         self._wall_clock = wall_clock
-        self._clock = self.replay_clock or clock or _clock_of(self._recordings, wall_clock)
+        self._clock = self.replay_clock or clock or _clock_at_recordings_end(self._recordings, wall_clock)
         self._limits = limits or Limits()
         self._socket_limits = socket_limits or SessionLimits()
         self._markets: dict[str, dict[str, MarketSource]] = {}
-        self._sides: list[SocketSide] = []
+        self._sides: list[ExchangeSocketServer] = []
         self._pumping: asyncio.Task[None] | None = None
         self._runner: web.AppRunner | None = None
         self.faults = FaultSchedule(faults, seed=seed)
@@ -135,7 +135,7 @@ class SimulatedExchange:
         shared = self._markets.setdefault(served, {})
         for symbol, market in modelled_markets(exchange, seed=self._seed, model=self._model).items():
             if symbol not in shared:
-                shared[symbol] = DrivenMarket(market, seed=self._seed)
+                shared[symbol] = RateControlledMarket(market, seed=self._seed)
         shared |= {one.ticker.symbol: one for one in self._recordings if one.ticker.exchange == served}
         return {symbol: market for symbol, market in shared.items() if stand_in.serves(symbol)}
 
@@ -146,7 +146,7 @@ class SimulatedExchange:
             SettingsError: there is no such market, or it is a recording or halted.
         """
         market = self.markets(exchange).get(symbol) if exchange in stand_ins() else None
-        if not isinstance(market, DrivenMarket):
+        if not isinstance(market, RateControlledMarket):
             raise SettingsError(f"expected a model market of {', '.join(stand_ins())}, got {symbol!r} of {exchange!r}")
         from_ns = self._clock() + 1 if from_ns is None else from_ns
         market.drive(per_second, from_ns=from_ns)
@@ -197,7 +197,7 @@ class SimulatedExchange:
     def _application(self) -> web.Application:
         root = web.Application()
         for name, (_, stand_in) in stand_ins().items():
-            side = ShapeApplication(
+            side = SimulatedRestApplication(
                 stand_in.rest(self.markets(name), limits=self._limits),
                 clock=self._clock,
                 wall_clock=self._wall_clock,
@@ -205,7 +205,7 @@ class SimulatedExchange:
                 requests=self.requests,
             )
             root.add_subapp(f"/{name}", side.application())
-        self._sides = [self._socket_side(stand_in, root) for _, stand_in in stand_ins().values()]
+        self._sides = [self._mount_socket_server(stand_in, root) for _, stand_in in stand_ins().values()]
         hubs = [side.hub for side in self._sides]
         self._pump = SocketPump(hubs, clock=self._clock, wall_clock=self._wall_clock, replay=self.replay_clock)
         control = control_application(faults=self.faults, requests=self.requests, health=self._health)
@@ -213,11 +213,11 @@ class SimulatedExchange:
         root.add_subapp("/control", control)
         return root
 
-    def _socket_side(self, stand_in: StandIn, root: web.Application) -> SocketSide:
+    def _mount_socket_server(self, stand_in: StandIn, root: web.Application) -> ExchangeSocketServer:
         feeds = stand_in.feeds(self.markets(stand_in.name))
         limits = self._socket_limits
         published = stand_in.published if limits.are_published else None
-        side = SocketSide(
+        side = ExchangeSocketServer(
             SocketHub(stand_in.name, feeds, limits=limits, faults=self.socket_faults, published=published),
             partial(stand_in.session, feeds, limits),
             clock=self._clock,
@@ -255,7 +255,7 @@ def _replay_clock(recordings: tuple[ReplayedMarket, ...], replay: LiveReplay | N
     return ReplayClock(recordings, replay)
 
 
-def _clock_of(recordings: tuple[ReplayedMarket, ...], wall_clock: Clock) -> Clock:
+def _clock_at_recordings_end(recordings: tuple[ReplayedMarket, ...], wall_clock: Clock) -> Clock:
     """Return a clock fixed at the end of the last recording, so that its last rows are the exchange's newest."""
     if not recordings:
         return wall_clock
@@ -263,7 +263,7 @@ def _clock_of(recordings: tuple[ReplayedMarket, ...], wall_clock: Clock) -> Cloc
     return lambda: end_ns
 
 
-def _check_served(recordings: tuple[ReplayedMarket, ...]) -> None:
+def _check_exchanges_supported(recordings: tuple[ReplayedMarket, ...]) -> None:
     for recording in recordings:
         if recording.ticker.exchange not in (served := registered_exchanges()):
             raise SettingsError(

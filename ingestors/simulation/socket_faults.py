@@ -114,16 +114,18 @@ class SocketFault:
     retry_after_seconds: int = 0
 
     @property
-    def waits_for_book(self) -> bool:
+    def is_triggered_by_book(self) -> bool:
         """Whether the fault is triggered by book updates."""
         return self.kind in _BOOK_FAULTS or (self.channel == "books" and self.kind in OF_TRADES - {_KIND.DISCONNECT})
 
     @property
-    def waits_for_trade(self) -> bool:
+    def is_triggered_by_trade(self) -> bool:
         """Whether the fault is triggered by trades rather than immediately."""
         is_bound = self.first_id is not None or self.last_id is not None or self.every_trades > 0
         return (
-            not self.waits_for_book and self.kind in OF_TRADES and (self.kind != SocketFaultKind.DISCONNECT or is_bound)
+            not self.is_triggered_by_book
+            and self.kind in OF_TRADES
+            and (self.kind != SocketFaultKind.DISCONNECT or is_bound)
         )
 
 
@@ -138,7 +140,7 @@ class SocketFaultState:
 
 
 @dataclass(slots=True)
-class _Entry:
+class _ScheduledFault:
     number: int
     fault: SocketFault
     remaining: int | None
@@ -155,17 +157,23 @@ def parse_socket_fault(value: object) -> SocketFault:
     names = {field.name for field in fields(SocketFault)}
     unknown = set(value) - names if isinstance(value, Mapping) else set()
     if unknown:
-        raise _invalid(f"expected a fault of {', '.join(sorted(names))}; got {', '.join(sorted(map(str, unknown)))}")
+        raise _invalid_request_error(
+            f"expected a fault of {', '.join(sorted(names))}; got {', '.join(sorted(map(str, unknown)))}"
+        )
     try:
         fault = msgspec.convert(value, SocketFault)
     except msgspec.ValidationError as error:
-        raise _invalid(f"expected a fault as a JSON object: {error}") from error
+        raise _invalid_request_error(f"expected a fault as a JSON object: {error}") from error
     if not 1 <= fault.percent <= 100 or (fault.count is not None and fault.count < 1):
-        raise _invalid(f"expected percent 1..100 and count from 1; got {fault}")
+        raise _invalid_request_error(f"expected percent 1..100 and count from 1; got {fault}")
     if min(fault.delay_ms, fault.every_trades, fault.retry_after_seconds) < 0 or fault.window < 1:
-        raise _invalid(f"expected delay_ms, every_trades, retry_after_seconds from 0 and window from 1; got {fault}")
+        raise _invalid_request_error(
+            f"expected delay_ms, every_trades, retry_after_seconds from 0 and window from 1; got {fault}"
+        )
     if fault.channel not in ("*", "trades", "books", "heartbeats") or not 400 <= fault.status <= 599:
-        raise _invalid(f"expected channel *, trades, books or heartbeats and status 400..599; got {fault}")
+        raise _invalid_request_error(
+            f"expected channel *, trades, books or heartbeats and status 400..599; got {fault}"
+        )
     return fault
 
 
@@ -179,7 +187,7 @@ class SocketFaultSchedule:
 
     def __init__(self, faults: Iterable[SocketFault] = (), *, seed: int = 1) -> None:
         self._seed = seed
-        self._entries: list[_Entry] = []
+        self._entries: list[_ScheduledFault] = []
         self._added = 0
         self.has_trade_faults = False
         for fault in faults:
@@ -189,8 +197,8 @@ class SocketFaultSchedule:
         """Activate a fault and return its number."""
         self._added += 1
         remaining = 1 if fault.count is None and fault.kind in _ONE_SHOT_FAULTS else fault.count
-        self._entries.append(_Entry(self._added, fault, remaining))
-        self.has_trade_faults |= fault.waits_for_trade
+        self._entries.append(_ScheduledFault(self._added, fault, remaining))
+        self.has_trade_faults |= fault.is_triggered_by_trade
         return self._added
 
     def clear(self) -> None:
@@ -206,7 +214,11 @@ class SocketFaultSchedule:
         """Return the first due fault of a kind that no trade triggers, and use up one of its occurrences."""
         for entry in self._entries:
             fault = entry.fault
-            if fault.kind == kind and not fault.waits_for_trade and self._try_trigger(entry, exchange, fault.symbol):
+            if (
+                fault.kind == kind
+                and not fault.is_triggered_by_trade
+                and self._try_trigger(entry, exchange, fault.symbol)
+            ):
                 return fault
         return None
 
@@ -228,7 +240,7 @@ class SocketFaultSchedule:
         taken: list[SocketFault] = []
         for entry in self._entries:
             fault = entry.fault
-            if not fault.waits_for_trade or any(fault.kind == other.kind for other in taken):
+            if not fault.is_triggered_by_trade or any(fault.kind == other.kind for other in taken):
                 continue
             if fault.first_id is not None and trade_id < fault.first_id:
                 continue
@@ -240,10 +252,10 @@ class SocketFaultSchedule:
 
     def take_for_book(self, exchange: str, symbol: str) -> set[SocketFaultKind]:
         """Return the fault kinds for one book update, and use up one occurrence of each."""
-        waiting = (entry for entry in self._entries if entry.fault.waits_for_book)
+        waiting = (entry for entry in self._entries if entry.fault.is_triggered_by_book)
         return {entry.fault.kind for entry in waiting if self._try_trigger(entry, exchange, symbol)}
 
-    def _try_trigger(self, entry: _Entry, exchange: str, symbol: str) -> bool:
+    def _try_trigger(self, entry: _ScheduledFault, exchange: str, symbol: str) -> bool:
         fault = entry.fault
         if entry.remaining == 0 or not _matches(fault, exchange, symbol):
             return False
@@ -262,5 +274,5 @@ def _matches(fault: SocketFault, exchange: str, symbol: str) -> bool:
     return fault.exchange in ("*", exchange) and (symbol == fault.symbol or fnmatchcase(symbol, fault.symbol))
 
 
-def _invalid(text: str) -> PeerError:
+def _invalid_request_error(text: str) -> PeerError:
     return PeerError(text, code=ErrorCode.INVALID_REQUEST)

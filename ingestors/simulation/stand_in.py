@@ -10,7 +10,7 @@ from importlib import import_module
 from aiohttp import web
 
 from ingestors.simulation.address_guard import PublishedLimits
-from ingestors.simulation.answers import RestShape
+from ingestors.simulation.answers import SimulatedRestApi
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.replay import TradeRow
@@ -43,7 +43,7 @@ class StandIn:
 
     name: str
     symbols: tuple[str, ...]
-    rest: Callable[..., RestShape]
+    rest: Callable[..., SimulatedRestApi]
     sockets: Mapping[str, str]
     feeds: Callable[[Mapping[str, MarketSource]], dict[str, MarketFeed]]
     session: Callable[[Mapping[str, MarketFeed], SessionLimits, web.Request], SocketSession | web.Response]

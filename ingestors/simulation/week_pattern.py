@@ -16,7 +16,7 @@ import numpy.typing as npt
 from ingestors.simulation.listings import ModelMarket
 from relay.model.periods import MILLISECOND_NS, MINUTE_NS
 
-__all__ = ["WEEK_MINUTES", "Integers", "WeekPattern", "draw", "purpose_key", "week_pattern"]
+__all__ = ["WEEK_MINUTES", "Integers", "WeekPattern", "draw", "random_stream_key", "week_pattern"]
 
 Integers = npt.NDArray[np.int64]
 
@@ -25,7 +25,7 @@ _SPREAD = 3
 _WEEKS_MAX = 64
 
 
-def purpose_key(seed: int, symbol: str, purpose: str) -> int:
+def random_stream_key(seed: int, symbol: str, purpose: str) -> int:
     """Derive the 64-bit key of an independent random stream from a seed, a symbol and a purpose."""
     return int.from_bytes(blake2b(f"{seed}/{symbol}/{purpose}".encode(), digest_size=8).digest(), "big")
 
@@ -77,7 +77,7 @@ def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
     """Generate a market's weekly pattern. It is cached, so all exchanges that list the market share the arrays."""
 
     def random(purpose: str, numbers: Integers, bound: int) -> Integers:
-        return draw(purpose_key(seed, symbol, purpose), numbers, bound)
+        return draw(random_stream_key(seed, symbol, purpose), numbers, bound)
 
     minutes = np.arange(WEEK_MINUTES, dtype=np.int64)
     quiet = random("quiet", minutes, 100) < market.quiet_percent
@@ -85,10 +85,10 @@ def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
     first = np.concatenate([np.zeros(1, np.int64), np.cumsum(count)])
     minute_of = np.repeat(minutes, count)
     trades = np.arange(int(first[-1]), dtype=np.int64)
-    offset_ns = _offsets(random("time", trades, MINUTE_NS), minute_of)
+    offset_ns = _sort_offsets_per_minute(random("time", trades, MINUTE_NS), minute_of)
     on_the_edge = (count > 0) & (random("edge", minutes, 40) == 0)
     offset_ns[first[:-1][on_the_edge]] = 0
-    _pair_up(offset_ns, minute_of, random("pair", trades, 8) == 0)
+    _tie_timestamps(offset_ns, minute_of, random("pair", trades, 8) == 0)
     step = max(1, market.price_units // 30_000)
     price_offset = (random("price", trades, 2 * _SPREAD + 1) - _SPREAD) * step
     price_offset = np.maximum(price_offset, -(market.price_units // 4))
@@ -99,7 +99,7 @@ def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
     busy = count > 0
     starts = first[:-1][busy]
 
-    def by_minute(values: Integers) -> Integers:
+    def to_minute_column(values: Integers) -> Integers:
         column = np.zeros(WEEK_MINUTES, np.int64)
         column[busy] = values
         return column
@@ -107,14 +107,14 @@ def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
     return WeekPattern(
         count=count,
         first=first,
-        open=by_minute(price_offset[starts]),
-        high=by_minute(np.maximum.reduceat(price_offset, starts)),
-        low=by_minute(np.minimum.reduceat(price_offset, starts)),
-        close=by_minute(price_offset[first[1:][busy] - 1]),
-        size=by_minute(np.add.reduceat(trade_size, starts)),
-        size_offset=by_minute(np.add.reduceat(trade_size * price_offset, starts)),
-        buy_size=by_minute(np.add.reduceat(trade_size * taker_buy, starts)),
-        buy_size_offset=by_minute(np.add.reduceat(trade_size * taker_buy * price_offset, starts)),
+        open=to_minute_column(price_offset[starts]),
+        high=to_minute_column(np.maximum.reduceat(price_offset, starts)),
+        low=to_minute_column(np.minimum.reduceat(price_offset, starts)),
+        close=to_minute_column(price_offset[first[1:][busy] - 1]),
+        size=to_minute_column(np.add.reduceat(trade_size, starts)),
+        size_offset=to_minute_column(np.add.reduceat(trade_size * price_offset, starts)),
+        buy_size=to_minute_column(np.add.reduceat(trade_size * taker_buy, starts)),
+        buy_size_offset=to_minute_column(np.add.reduceat(trade_size * taker_buy * price_offset, starts)),
         minute_of=minute_of,
         offset_ns=offset_ns,
         price_offset=price_offset,
@@ -123,13 +123,13 @@ def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
     )
 
 
-def _offsets(drawn_ns: Integers, minute_of: Integers) -> Integers:
+def _sort_offsets_per_minute(drawn_ns: Integers, minute_of: Integers) -> Integers:
     """Sort the trades' random time offsets within each minute."""
     starts_ns = minute_of * MINUTE_NS
     return np.sort(starts_ns + drawn_ns) - starts_ns
 
 
-def _pair_up(offset_ns: Integers, minute_of: Integers, chosen: npt.NDArray[np.bool_]) -> None:
+def _tie_timestamps(offset_ns: Integers, minute_of: Integers, chosen: npt.NDArray[np.bool_]) -> None:
     """Move the chosen trades into their predecessor's millisecond, in place, so that some timestamps tie."""
     late = np.flatnonzero(chosen[1:] & (minute_of[1:] == minute_of[:-1])) + 1
     late = late[late % 2 == 1]  # never two in a row: a pair's first must stay where it is

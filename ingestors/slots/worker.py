@@ -31,7 +31,7 @@ from ingestors.slots.engine.job_state import (
     TakeOver,
 )
 from ingestors.slots.engine.leases import LIVE_TYPES, SlotEngine
-from ingestors.slots.engine.log_watermark import Logged
+from ingestors.slots.engine.log_watermark import LoggedPosition
 from relay.config.forms import split_endpoints
 from relay.errors import RelayError
 from relay.model.ranges import Range
@@ -126,7 +126,7 @@ class Worker:
         else:
             _LOG.info("drain_started", running_jobs=len(self._engine.running))
             if handover_ns and self._live is not None:
-                handover_ns += self._live.snapshots_ns()
+                handover_ns += self._live.snapshot_fetch_duration_ns()
             self._execute(self._engine.leave(now_ns, handover_ns=handover_ns, within_ns=within_ns, may_stay=may_stay))
         self._changed.set()
 
@@ -141,7 +141,7 @@ class Worker:
         ]
         pumps = [asyncio.create_task(self._receive(sockets, manager)) for manager in range(len(sockets))]
         pumps.append(asyncio.create_task(self._send(sockets)))
-        pumps.append(asyncio.create_task(self._explain_silence(context, endpoints)))
+        pumps.append(asyncio.create_task(self._diagnose_broker_silence(context, endpoints)))
         try:
             while not self._is_over and not self._is_orphan():
                 for pump in pumps:
@@ -152,7 +152,7 @@ class Worker:
             await self._cancel_jobs()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._outbox.join(), _LINGER_MS / 1_000)
-            await self._empty_spill()
+            await self._wait_for_spill_drain()
         finally:
             for pump in pumps:
                 pump.cancel()
@@ -185,7 +185,7 @@ class Worker:
             return "all feeds are handed over" + ("; their last records wait for the log" if is_waiting else "")
         return f"{left} feeds left to hand over, for at most {wait_ns // 10**9} s more"
 
-    async def _empty_spill(self) -> None:
+    async def _wait_for_spill_drain(self) -> None:
         """After a handover, wait for the spill to reach the log, because the successors do not fetch those records."""
         if self._live is None or not self._engine.counts.handed_over:
             return
@@ -213,15 +213,15 @@ class Worker:
     def _execute(self, commands: list[SlotCommand]) -> None:
         for command in commands:
             if isinstance(command, SendToBroker):
-                self._post(command.message)
+                self._enqueue_for_broker(command.message)
             elif isinstance(command, StartJob):
-                task = self._jobs[command.key] = asyncio.create_task(self._job(command.key, command.request))
+                task = self._jobs[command.key] = asyncio.create_task(self._run_job(command.key, command.request))
                 # A callback also runs for a task that is cancelled before its first step.
                 task.add_done_callback(partial(self._on_job_done, command.key, command.request.ticker))
             elif isinstance(command, CancelJob):
                 self._cancel(command)
             elif isinstance(command, Release | SetStandby | SetInUse | Abandon):
-                self._steer_attempt(command)
+                self._apply_attempt_command(command)
             elif isinstance(command, TakeOver) and self._live is not None:
                 self._live.take_over(command.key, command.feed, command.cut)
             elif isinstance(command, SetRateLimit):
@@ -229,7 +229,7 @@ class Worker:
             elif isinstance(command, Exit):
                 self._is_over = True
 
-    def _steer_attempt(self, command: Release | SetStandby | SetInUse | Abandon) -> None:
+    def _apply_attempt_command(self, command: Release | SetStandby | SetInUse | Abandon) -> None:
         attempt = None if self._live is None else self._live.attempt_of(command.key)
         if attempt is None:
             return
@@ -242,11 +242,11 @@ class Worker:
         else:
             attempt.abandon(reads_on=command.reads_on)
 
-    async def _job(self, key: JobKey, request: work_pb2.DataRequest) -> JobResult:
+    async def _run_job(self, key: JobKey, request: work_pb2.DataRequest) -> JobResult:
         def progress(rows: int, covered: tuple[Range, ...], newest_ns: int) -> None:
             self._engine.on_progress(key, rows=rows, covered=covered, last_event_ns=newest_ns)
 
-        def live_progress(ticks: int, newest_ns: int, logged: Logged) -> None:
+        def on_live_progress(ticks: int, newest_ns: int, logged: LoggedPosition) -> None:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
             if self._live is not None:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
@@ -260,15 +260,15 @@ class Worker:
         if request.type in LIVE_TYPES and self._live is not None:
             return await self._live.run(
                 request,
-                live_progress,
+                on_live_progress,
                 partial(self._engine.lease_end_ns, key),
                 partial(self._engine.is_confirmed, key),
             )
         return await self._runner.run(request, progress, lambda text: self._engine.on_notice(key, text))
 
     def _report_role(self, key: JobKey, role: AttemptRole) -> None:
-        self._engine.on_holding(key, role.holds_from)
-        if (standby := role.relied_on) is None:
+        self._engine.on_shadow_buffering(key, role.holds_from)
+        if (standby := role.reported_standby) is None:
             self._engine.on_standby(key, 0, None)
         else:
             self._engine.on_standby(key, standby.attempt, standby.mark)
@@ -312,7 +312,7 @@ class Worker:
             if exchange.gate is not None and exchange.gate.host == command.host:
                 exchange.set_weight_per_minute(command.weight_per_minute)
 
-    def _post(self, message: Message) -> None:
+    def _enqueue_for_broker(self, message: Message) -> None:
         is_offer = isinstance(message, work_pb2.WorkerReady)
         is_surplus = is_offer and self._unsent_offers >= _OFFERS_UNSENT_MAX
         is_heartbeat = isinstance(message, work_pb2.WorkHeartbeat | work_pb2.LeaseRenewal)
@@ -332,7 +332,7 @@ class Worker:
             for socket, endpoint in zip(sockets, endpoints, strict=True):
                 reconnect(socket, endpoint)
 
-    async def _explain_silence(self, context: Context, endpoints: list[str]) -> None:
+    async def _diagnose_broker_silence(self, context: Context, endpoints: list[str]) -> None:
         """Find out with a separate handshake whether a silent broker has refused this ingestor, and why."""
         await asyncio.sleep(_FIRST_CHECK_SECONDS)
         if self._engine.broker_epoch is None:
@@ -350,7 +350,7 @@ class Worker:
             # Try a non-blocking receive first. It is far cheaper than awaiting, and thousands of feeds may start at
             # once.
             frames = receive(sockets[manager]) or await sockets[manager].recv_multipart()
-            self._reconnect.worked()
+            self._reconnect.record_success()
             self._refusal = ""
             try:
                 envelope = decode(frames, Channel.WORK_TO_INGESTOR)

@@ -20,7 +20,7 @@ from relay.access.table import CLIENT_ROLES, LOCAL, AccessTable, Key, Label, Rol
 from relay.errors import SettingsError
 from relay.model.kinds.registry import LOG_TOPICS
 
-__all__ = ["PARTS", "Admin", "describe_user", "part_of", "split_key_name"]
+__all__ = ["PARTS", "Admin", "describe_user", "process_owning_key", "split_key_name"]
 
 _SERVERS = ("gateway", "manager", "reader")
 _PROCESS_KEY_LABEL = "part"
@@ -109,10 +109,10 @@ class Admin:
     def add_key(self, name: str, pair: KeyPair, *, days: int = 0, **fields: object) -> KeyFile:
         """Add the key ``user/device``. A new user is created, with these fields of :class:`User`."""
         owner, device = split_key_name(name)
-        password = secrets.token_hex(32) if part_of(name) else ""
+        password = secrets.token_hex(32) if process_owning_key(name) else ""
         if owner in PARTS and owner != "ingestor" and device != _PROCESS_KEY_LABEL:
             raise SettingsError(f"the user {owner} is a part of the platform and has its rights; choose another name")
-        with self.folder.edit("key_added", who=self._who, detail=_describe(name, fields)) as users:
+        with self.folder.edit("key_added", who=self._who, detail=_format_audit_detail(name, fields)) as users:
             keyless = [part for part in _SERVERS if part in users and not users[part]["keys"]]
             if keyless and owner not in _SERVERS:
                 raise SettingsError(
@@ -135,7 +135,7 @@ class Admin:
 
     def add_user(self, name: str, password: str | None, **fields: object) -> None:
         """Create a user without a key."""
-        with self.folder.edit("user_added", who=self._who, detail=_describe(name, fields)) as users:
+        with self.folder.edit("user_added", who=self._who, detail=_format_audit_detail(name, fields)) as users:
             if name in users:
                 raise SettingsError(f"the user {name} exists")
             users[name] = _new_user(name, fields) | (
@@ -150,7 +150,7 @@ class Admin:
 
     def update(self, name: str, **fields: object) -> None:
         """Replace fields of a user."""
-        with self.change(name, "user_changed", _describe("", fields)) as user:
+        with self.change(name, "user_changed", _format_audit_detail("", fields)) as user:
             user.update(fields)
 
     def user(self, name: str) -> User:
@@ -160,7 +160,9 @@ class Admin:
 
     def grant(self, name: str, rights: list[str], *, stream: str, topic: str, fields: dict[str, object]) -> None:
         """Add roles and permission flags, and replace other fields, in one change."""
-        with self.change(name, "granted", _describe(" ".join([*rights, stream or topic or ""]), fields)) as user:
+        with self.change(
+            name, "granted", _format_audit_detail(" ".join([*rights, stream or topic or ""]), fields)
+        ) as user:
             user.update(fields)
             for right in rights:
                 holder, field = _locate_right(user, right, stream, topic)
@@ -183,7 +185,7 @@ class Admin:
     def add_token(self, name: str, label: str, *, days: int = 0, new_user: dict[str, object] | None = None) -> str:
         """Return a new token; only its hash is stored. ``new_user`` holds the fields of a user to create with it."""
         token = secrets.token_hex(32)
-        detail = _describe(f"{name} {label}", new_user or {})
+        detail = _format_audit_detail(f"{name} {label}", new_user or {})
         with self.folder.edit("token_added", who=self._who, detail=detail) as users:
             if new_user is not None:
                 if name in users:
@@ -204,7 +206,7 @@ class Admin:
                 _require_entry({one: kind for kind in kinds for one in user[kind]}, label, "key or token")
                 for kind in kinds:
                     user[kind].pop(label, None)
-                if part_of(name):
+                if process_owning_key(name):
                     # The revoked key file also holds this password, which would still open the event log.
                     user["password"] = None
             elif owner in ("root", *PARTS):
@@ -246,7 +248,7 @@ def split_key_name(name: str) -> tuple[str, str]:
         raise SettingsError(error.errors()[0]["msg"].removeprefix("Value error, ")) from None
 
 
-def part_of(name: str) -> str:
+def process_owning_key(name: str) -> str:
     """Return the name of the platform process that owns the key ``name``; empty for any other key."""
     owner, _, device = name.partition("/")
     return owner if owner in PARTS and device == _PROCESS_KEY_LABEL else ""
@@ -287,5 +289,5 @@ def _expiry(days: int) -> datetime | None:
     return datetime.now(UTC).replace(microsecond=0) + timedelta(days=days) if days else None
 
 
-def _describe(name: str, fields: dict[str, object]) -> str:
+def _format_audit_detail(name: str, fields: dict[str, object]) -> str:
     return " ".join([name, *(f"{field}={value}" for field, value in fields.items())]).strip()

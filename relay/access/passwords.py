@@ -29,14 +29,16 @@ class ScramVerifier(BaseModel, frozen=True, extra="forbid"):
         """Derive a verifier with a new salt."""
         if not 3 <= len(password) <= 100:
             raise SettingsError(f"expected a password of 3 to 100 characters, got {len(password)}")
-        return _derive(password, secrets.token_hex(16), _ITERATIONS)
+        return _derive_scram_verifier(password, secrets.token_hex(16), _ITERATIONS)
 
     def matches(self, password: str) -> bool:
         """Compare in constant time."""
-        return hmac.compare_digest(_derive(password, self.salt, self.iterations).stored_key, self.stored_key)
+        return hmac.compare_digest(
+            _derive_scram_verifier(password, self.salt, self.iterations).stored_key, self.stored_key
+        )
 
 
-def _derive(password: str, salt: str, iterations: int) -> ScramVerifier:
+def _derive_scram_verifier(password: str, salt: str, iterations: int) -> ScramVerifier:
     salted = hashlib.pbkdf2_hmac("sha512", password.encode(errors="surrogatepass"), bytes.fromhex(salt), iterations)
     return ScramVerifier(
         salt=salt,

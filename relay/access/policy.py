@@ -49,7 +49,7 @@ class RequestRate:
         if self._requests.has(now_ns, _REQUEST_COST):
             return None
         self._refusals.take(now_ns)
-        self._overloaded = self._overloaded or self._error(caller)
+        self._overloaded = self._overloaded or self._overloaded_error(caller)
         return self._overloaded
 
     def charge(self, caller: Caller, now_ns: int, request: Message | None = None) -> None:
@@ -57,10 +57,10 @@ class RequestRate:
         is_lookup = isinstance(request, request_pb2.SymbolQuery) and request.ticker and not request.refresh
         if self._requests.take(now_ns, 1 if is_lookup else _REQUEST_COST):
             self._refusals.take(now_ns)
-            raise self._error(caller)
+            raise self._overloaded_error(caller)
 
-    def _error(self, caller: Caller) -> RetryableError:
-        text = str(caller.over_limit("requests_per_second", "slow down"))
+    def _overloaded_error(self, caller: Caller) -> RetryableError:
+        text = str(caller.over_limit_error("requests_per_second", "slow down"))
         interval_ms = -(-1_000 // self.limits.requests_per_second)
         return RetryableError(text, code=ErrorCode.OVERLOADED, retry_after_ms=interval_ms)
 
@@ -72,9 +72,9 @@ def authorize_request(caller: Caller, message: Message) -> None:
             caller.require(Role.SUBMIT)
             caller.require_ticker(message.ticker)
             for private_id in filter(None, (message.request_id, message.client_id)):
-                caller.require_own(private_id)
+                caller.require_own_id(private_id)
         case request_pb2.RequestStatusQuery():
-            caller.require_own(message.request_id)
+            caller.require_own_id(message.request_id)
         case request_pb2.ReplayRequest() if message.topic.startswith("CEP:"):
             authorize_subscription(caller, message.topic.encode())
         case request_pb2.ReplayRequest():
@@ -105,7 +105,7 @@ def authorize_subscription(caller: Caller, subscription: bytes) -> str:
     if prefix in ("RESPONSE", "HISTORY_READY", "CEP"):
         if prefix == "CEP":
             caller.require(Role.TRIGGERS)
-        caller.require_own(private_id)
+        caller.require_own_id(private_id)
         return ""
     caller.require(Role.SUBSCRIBE)
     _require_market_topic(caller, topic)
@@ -124,7 +124,7 @@ def _require_market_topic(caller: Caller, topic: str) -> None:
     except PeerError:
         is_allowed = False
     if not is_allowed:
-        raise caller.outside_list(topic)
+        raise caller.outside_ticker_list_error(topic)
 
 
 def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest) -> None:
@@ -151,12 +151,12 @@ def _authorize_trigger(caller: Caller, message: trigger_pb2.CEPTriggerRequest) -
     message.owner_mark = caller.user.mark if message.action == message.LIST and not manages_all else ""
     if message.action == message.LIST or (message.action == message.CANCEL and manages_all):
         return
-    caller.require_own(message.trigger_id)
+    caller.require_own_id(message.trigger_id)
     may_notify = Role.PROXY in caller.user.roles or caller.may_notify(message.notify_user)
     if message.notify_user not in ("", caller.name) and not may_notify:
         raise AccessError(f"a trigger of {caller.name} may not notify {message.notify_user[:128]!r}")
     if message.client_id:
-        caller.require_own(message.client_id)
+        caller.require_own_id(message.client_id)
     if message.action == message.REGISTER and not caller.has_all_tickers:
         for ticker in check_registration(message).tickers:
             caller.require_ticker(ticker)

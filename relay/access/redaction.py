@@ -6,7 +6,7 @@ import json
 import re
 from urllib.parse import quote, quote_plus
 
-__all__ = ["printable", "redact", "remember_secret"]
+__all__ = ["escape_control_codes", "redact", "remember_secret"]
 
 _MASK = "***"
 _LENGTH_MIN = 8
@@ -24,7 +24,7 @@ def remember_secret(secret: str) -> None:
             _secrets.update((spelling, json.dumps(spelling)[1:-1]))
 
 
-def printable(text: str) -> str:
+def escape_control_codes(text: str) -> str:
     """Escape control codes in text for a terminal, because the text may quote an untrusted file."""
     return "".join(one if one.isprintable() or one == "\n" else ascii(one)[1:-1] for one in text)
 

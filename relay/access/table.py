@@ -12,7 +12,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, AwareDatetime, BaseModel, Field, PositiveInt, model_validator
 
-from relay.access.owners import mark_of
+from relay.access.owners import extract_owner_tag
 from relay.access.passwords import ScramVerifier, token_hash
 from relay.access.permissions import GlobalFlag, Permissions
 from relay.errors import AccessError
@@ -151,18 +151,18 @@ class Caller:
     def require_ticker(self, ticker: str) -> None:
         """Raise unless the user may use the ticker, which must be in the unified form."""
         if not self.may_use(ticker):
-            raise self.outside_list(ticker)
+            raise self.outside_ticker_list_error(ticker)
 
-    def outside_list(self, what: str) -> AccessError:
+    def outside_ticker_list_error(self, what: str) -> AccessError:
         """Return the error for something that the ticker list does not cover."""
         return AccessError(
             f"{what[:200]} is outside the ticker list of {self.name} ({', '.join(self.user.tickers)[:200]}); "
             f"an operator can change it: relay keys allow {self.name} --tickers LIST"
         )
 
-    def require_own(self, private_id: str) -> None:
+    def require_own_id(self, private_id: str) -> None:
         """Raise unless a request, client, trigger or user id belongs to this user, or the user is a proxy."""
-        if mark_of(private_id) != self.user.mark and Role.PROXY not in self.user.roles:
+        if extract_owner_tag(private_id) != self.user.mark and Role.PROXY not in self.user.roles:
             raise AccessError(f"the id {private_id[:40]!r} does not belong to {self.name} (mark {self.user.mark})")
 
     def may_notify(self, recipient: str) -> bool:
@@ -178,7 +178,7 @@ class Caller:
         if not self.is_permitted(action):
             raise AccessError(f"{self.name} lacks {action}; an operator can run: relay keys allow {self.name} {action}")
 
-    def over_limit(self, limit: str, advice: str) -> AccessError:
+    def over_limit_error(self, limit: str, advice: str) -> AccessError:
         """Return the error that names a field of :class:`UserLimits` and the way to raise it."""
         value = getattr(self.user.limits, limit)
         return AccessError(
@@ -217,7 +217,7 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
         return {key.public: Caller(name, user, label) for name, user in users for label, key in user.keys.items()}
 
     @cached_property
-    def _tokens(self) -> dict[str, Caller]:
+    def _callers_by_token(self) -> dict[str, Caller]:
         users = self.users.items()
         return {one.sha256: Caller(name, user, label) for name, user in users for label, one in user.tokens.items()}
 
@@ -236,13 +236,13 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
         return self.revoked_keys | {public: str(caller) for public, caller in self._keys.items()}
 
     @cached_property
-    def former_marks(self) -> frozenset[str]:
+    def removed_user_marks(self) -> frozenset[str]:
         """The user tags of removed users. A tag that is merely unknown may belong to a user of a newer table."""
         return frozenset(self.removed_marks).difference(self._marks)
 
     def by_token(self, token: str, now_ns: int) -> Caller | None:
         """Return the holder of a token, unless it is unknown or has expired."""
-        caller = self._tokens.get(token_hash(token))
+        caller = self._callers_by_token.get(token_hash(token))
         return caller if caller and caller.user.tokens[caller.credential].is_valid(now_ns) else None
 
     def by_password(self, name: str, password: str) -> Caller | None:
@@ -253,4 +253,4 @@ class AccessTable(BaseModel, frozen=True, extra="forbid"):
 
     def owner_of(self, private_id: str) -> Caller | None:
         """Return the user whose tag is embedded in the id."""
-        return self._marks.get(mark_of(private_id))
+        return self._marks.get(extract_owner_tag(private_id))

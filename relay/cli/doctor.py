@@ -58,7 +58,7 @@ def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False,
         lambda: _check_memory(config),
         lambda: _check_settings(config),
     ]
-    findings = [finding for check in checks for finding in _run(check)]
+    findings = [finding for check in checks for finding in _run_check(check)]
     if as_json:
         click.echo(json.dumps([finding._asdict() for finding in findings]))
     else:
@@ -97,7 +97,7 @@ def _check_exchanges(config: Path | None, record: Path | None, *, as_json: bool)
     return int(any(finding.state == "wrong" for finding in findings))
 
 
-def _run(check: Callable[[], list[_Finding]]) -> list[_Finding]:
+def _run_check(check: Callable[[], list[_Finding]]) -> list[_Finding]:
     try:
         return check()
     except RelayError as error:

@@ -19,13 +19,13 @@ import click
 from rich.markup import escape
 from rich.table import Table
 
-from relay.access.admin import PARTS, Admin, describe_user, part_of, split_key_name
+from relay.access.admin import PARTS, Admin, describe_user, process_owning_key, split_key_name
 from relay.access.files import write_private
 from relay.access.folder import KeysFolder
 from relay.access.key_file import default_key_path
 from relay.access.table import Role, UserLimits
 from relay.config import load_settings
-from relay.config.default_folder import chosen_folder
+from relay.config.default_folder import resolve_data_folder
 from relay.errors import SettingsError
 from relay.observability import configure_logging
 from relay.observability.console import table_console
@@ -49,13 +49,13 @@ _TOPIC = click.option("--topic", help="Apply the flags to this topic of the even
 def command(context: click.Context, folder: Path | None, data: Path | None) -> None:
     """Manage who may use the platform. Running processes apply a change within a second."""
     configure_logging(process="keys", level="WARNING")
-    context.obj = partial(_admin, folder, data)
+    context.obj = partial(_open_admin, folder, data)
 
 
-def _admin(folder: Path | None, data: Path | None) -> Admin:
+def _open_admin(folder: Path | None, data: Path | None) -> Admin:
     settings = load_settings(UpSettings, overrides={"keys_folder": folder, "data_folder": data})
     if not (settings.keys_folder or os.environ.get("RELAY_KEYS")):
-        chosen_folder(settings, data)
+        resolve_data_folder(settings, data)
     try:
         login = getpass.getuser()
     except (KeyError, OSError):
@@ -112,7 +112,7 @@ def add(admin: Admin, /, name: str, days: int, output: Path | None, public: str 
     if public or output == Path("-"):
         click.echo(admin.add_key(name, pair, days=days, **_parse_list_options(rights)).text(), nl=False)
         return
-    part = part_of(name)
+    part = process_owning_key(name)
     path = admin.folder.part_key_path(part) if part and not output else _new_key_path(name, output)
     key = admin.add_key(name, pair, days=days, **_parse_list_options(rights))
     try:
@@ -192,8 +192,8 @@ def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topi
     fields = _parse_list_options(lists)
     if not (rights or fields):
         raise SettingsError(f"expected --tickers, --recipients, a permission flag or a role: {', '.join(Role)}")
-    admin.grant(user, _split(",".join(rights)), stream=stream, topic=topic, fields=fields)
-    for unknown in sorted(set(_split(lists["recipients"] or "")) - admin.folder.table().users.keys()):
+    admin.grant(user, _split_comma_list(",".join(rights)), stream=stream, topic=topic, fields=fields)
+    for unknown in sorted(set(_split_comma_list(lists["recipients"] or "")) - admin.folder.table().users.keys()):
         click.echo(f"warning: there is no user {unknown!r} yet; `relay keys list` shows them", err=True)
 
 
@@ -205,7 +205,7 @@ def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topi
 @_pass_admin
 def deny(admin: Admin, user: str, rights: tuple[str, ...], stream: str, topic: str) -> None:
     """Remove roles or permission flags."""
-    admin.withdraw(user, _split(",".join(rights)), stream=stream, topic=topic)
+    admin.withdraw(user, _split_comma_list(",".join(rights)), stream=stream, topic=topic)
 
 
 @command.command()
@@ -260,16 +260,16 @@ def audit(admin: Admin, last: int) -> None:
         click.echo(json.dumps(entry))
 
 
-def _split(text: str) -> list[str]:
+def _split_comma_list(text: str) -> list[str]:
     return [name.strip() for name in text.split(",") if name.strip()]
 
 
 def _parse_list_options(options: dict[str, str | None]) -> dict[str, object]:
-    for pattern in _split(options.get("tickers") or ""):
+    for pattern in _split_comma_list(options.get("tickers") or ""):
         if re.search("[a-z]", pattern) or not re.search(r"[*?\[]|/.+\.", pattern):
             advice = "use upper case and name the exchange, as in BTC/USDT.BINANCE or BTC/USDT.*"
             click.echo(f"warning: {pattern!r} matches no ticker; {advice}", err=True)
-    return {name: _split(text) for name, text in options.items() if text is not None}
+    return {name: _split_comma_list(text) for name, text in options.items() if text is not None}
 
 
 def _new_key_path(name: str, output: Path | None) -> Path:

@@ -13,11 +13,11 @@ from pathlib import Path
 import click
 
 from relay import __version__
-from relay.access.redaction import printable, redact
+from relay.access.redaction import escape_control_codes, redact
 from relay.cli.overview import MAIN_COMMANDS, OVERVIEW
 from relay.cli.suggestions import SuggestingGroup
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
-from relay.observability.garbage import importing
+from relay.observability.garbage import gc_paused_for_imports
 from relay.plugins import entry_points_of
 from relay.protocol.codes import ErrorCode
 
@@ -74,7 +74,7 @@ class _EntryPointGroup(SuggestingGroup):
         if point is None:
             return None
         try:
-            with importing():
+            with gc_paused_for_imports():
                 loaded = point.load()
         except ImportError as error:
             return _missing_extra_command(cmd_name, error)
@@ -88,7 +88,7 @@ def _main_section() -> dict[str, dict[str, str]]:
     return {"Commands": {name: lines[name] for name in MAIN_COMMANDS}}
 
 
-def _show_all(ctx: click.Context, option: click.Parameter, is_given: object) -> None:
+def _show_full_help(ctx: click.Context, option: click.Parameter, is_given: object) -> None:
     del option
     if is_given and not ctx.resilient_parsing:
         ctx.meta[SHOWS_ALL] = True
@@ -99,7 +99,7 @@ def _show_all(ctx: click.Context, option: click.Parameter, is_given: object) -> 
 @click.group(cls=_EntryPointGroup, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, prog_name="market-relay")
 @click.option(
-    "--help-all", is_flag=True, is_eager=True, expose_value=False, callback=_show_all, help="List every command."
+    "--help-all", is_flag=True, is_eager=True, expose_value=False, callback=_show_full_help, help="List every command."
 )
 def root() -> None:
     """Market Relay records market data, fills what is missing, and verifies it.
@@ -145,10 +145,10 @@ def main() -> None:
     except click.ClickException as error:
         shown = io.StringIO()
         error.show(shown)
-        click.echo(printable(shown.getvalue()), err=True, nl=False)
+        click.echo(escape_control_codes(shown.getvalue()), err=True, nl=False)
         sys.exit(EXIT_SETTINGS)
     except RelayError as error:
-        click.echo(printable(redact(f"relay: {error} [{error.code}]")), err=True)
+        click.echo(escape_control_codes(redact(f"relay: {error} [{error.code}]")), err=True)
         sys.exit(_exit_code(error))
     except BrokenPipeError:
         # The reader has closed the pipe. Redirect stdout so that the flush at exit does not fail too.
@@ -156,10 +156,10 @@ def main() -> None:
         sys.exit(EXIT_FAILED)
     except ConnectionError as error:
         text = f"a connection has failed: {error.strerror or error}; see whether the other process still runs"
-        click.echo(f"relay: {printable(redact(text))} [{ErrorCode.UNAVAILABLE}]", err=True)
+        click.echo(f"relay: {escape_control_codes(redact(text))} [{ErrorCode.UNAVAILABLE}]", err=True)
         sys.exit(EXIT_FAILED)
     except (OSError, UnicodeError) as error:
-        click.echo(f"relay: {printable(_describe_os_error(error))} [{ErrorCode.STORAGE}]", err=True)
+        click.echo(f"relay: {escape_control_codes(_describe_os_error(error))} [{ErrorCode.STORAGE}]", err=True)
         sys.exit(EXIT_FAILED)
 
 

@@ -13,8 +13,8 @@ import click
 from rich.table import Table
 from rich.text import Text
 
-from relay.observability.console import table_console, updating
-from relay.observability.counters import shown_name
+from relay.observability.console import live_display, table_console
+from relay.observability.counters import printable_counter_name
 from relay.supervisor.part import part_title
 
 __all__ = ["command"]
@@ -60,23 +60,23 @@ def command(
     for text in source.unknown():
         click.echo(text, err=True)
     if not watch:
-        click.echo(json.dumps(found)) if as_json else _show(found, match, is_reported=bool(source.unknown()))
+        click.echo(json.dumps(found)) if as_json else _print_counters(found, match, is_reported=bool(source.unknown()))
         raise SystemExit(0 if found else 1)
     try:
-        _watch(source, found, interval, as_json=as_json)
+        _watch_counters(source, found, interval, as_json=as_json)
     except KeyboardInterrupt:
         raise SystemExit(0) from None
 
 
-def _show(found: Mapping[str, Values], match: str | None, *, is_reported: bool) -> None:
+def _print_counters(found: Mapping[str, Values], match: str | None, *, is_reported: bool) -> None:
     if any(found.values()):
-        table_console().print(_table(found, {}, 0.0))
+        table_console().print(_counters_table(found, {}, 0.0))
     elif found:
         click.echo(f"no counter's name has {match!r} in it" if match else "no part has counted anything yet", err=True)
     elif not is_reported:
-        from relay.supervisor.own_command import own_command
+        from relay.supervisor.own_command import relay_shell_command
 
-        click.echo(f"nothing answers; start it with: {own_command()} up, or name a part's --url", err=True)
+        click.echo(f"nothing answers; start it with: {relay_shell_command()} up, or name a part's --url", err=True)
 
 
 class _CounterSource:
@@ -86,13 +86,13 @@ class _CounterSource:
         self, data_folder: Path | None, urls: tuple[str, ...], wanted: tuple[str, ...], match: str | None
     ) -> None:
         from relay.config import load_settings
-        from relay.config.default_folder import chosen_folder
+        from relay.config.default_folder import resolve_data_folder
         from relay.supervisor.folder.data_folder import read_state
         from relay.supervisor.settings import UpSettings
 
         self._settings = load_settings(UpSettings, overrides={"data_folder": data_folder})
         if not urls or read_state(self._settings.data_folder) is not None:
-            chosen_folder(self._settings, data_folder)
+            resolve_data_folder(self._settings, data_folder)
         self._urls = urls
         self._selected_processes = wanted
         self._match = match
@@ -119,7 +119,7 @@ class _CounterSource:
             found |= dict(shared.named_clients())
         self._known_processes = {part_title(part["name"]) for part in state["parts"]} | set(map(part_title, found))
         shown = set(map(part_title, (*self._selected_processes, *self._urls) if self._selected_processes else found))
-        return {name: self._matching(values) for name, values in found.items() if part_title(name) in shown}
+        return {name: self._filter_by_name(values) for name, values in found.items() if part_title(name) in shown}
 
     def unknown(self) -> list[str]:
         """Return an error line for each requested process that the last read did not find; none if nothing runs."""
@@ -133,7 +133,7 @@ class _CounterSource:
             if part_title(name) not in self._known_processes
         ]
 
-    def _matching(self, values: Values) -> Values:
+    def _filter_by_name(self, values: Values) -> Values:
         return {name: value for name, value in values.items() if not self._match or self._match in name}
 
 
@@ -168,11 +168,11 @@ def _fetch_counters(url: str, token: str) -> Values | None:
         return None
 
 
-def _watch(source: _CounterSource, before: dict[str, Values], interval_s: float, *, as_json: bool) -> None:
+def _watch_counters(source: _CounterSource, before: dict[str, Values], interval_s: float, *, as_json: bool) -> None:
     at_s = time.monotonic()
-    with updating(screen=not as_json) as show:
+    with live_display(screen=not as_json) as show:
         if not as_json:
-            show(_table(before, {}, 0.0))
+            show(_counters_table(before, {}, 0.0))
         while True:
             time.sleep(interval_s)
             now = source.read()
@@ -180,7 +180,7 @@ def _watch(source: _CounterSource, before: dict[str, Values], interval_s: float,
             if as_json:
                 click.echo(json.dumps({"at": time.time(), "parts": now, "rates": _rates(now, before, now_s - at_s)}))
             else:
-                show(_table(now, before, now_s - at_s))
+                show(_counters_table(now, before, now_s - at_s))
             before = now
             at_s = now_s
 
@@ -197,7 +197,7 @@ def _rates(now: Mapping[str, Values], before: Mapping[str, Values], span_s: floa
     }
 
 
-def _table(parts: Mapping[str, Values], before: Mapping[str, Values], span_s: float) -> Table:
+def _counters_table(parts: Mapping[str, Values], before: Mapping[str, Values], span_s: float) -> Table:
     table = Table("part", "counter")
     table.add_column("value", justify="right")
     if before:
@@ -213,4 +213,4 @@ def _table(parts: Mapping[str, Values], before: Mapping[str, Values], span_s: fl
 
 def _cell(name: str) -> Text:
     """Return a name as literal text. Other processes wrote it, so brackets must not be read as markup."""
-    return Text(shown_name(name, encoding=sys.stdout.encoding or "utf-8"))
+    return Text(printable_counter_name(name, encoding=sys.stdout.encoding or "utf-8"))

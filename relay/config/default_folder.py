@@ -20,10 +20,10 @@ from relay.errors import SettingsError
 __all__ = [
     "DEFAULT_FOLDER",
     "SCOPE_VARIABLE",
-    "chosen_folder",
+    "default_data_folder",
     "refuse_if_another_runs",
+    "resolve_data_folder",
     "running_folders",
-    "unnamed_folder",
 ]
 
 DEFAULT_FOLDER = Path(".data")
@@ -33,7 +33,7 @@ _LOCK_FILE = ("run", "lock")
 _FOLDER_PRINTED_KEY = "relay.data_folder_is_named"
 
 
-class _Settings(Protocol):
+class _DataFolderSettings(Protocol):
     @property
     def data_folder(self) -> Path: ...
 
@@ -41,7 +41,7 @@ class _Settings(Protocol):
     def model_fields_set(self) -> set[str]: ...
 
 
-def chosen_folder(settings: _Settings, option: Path | None, *, is_quiet: bool = False) -> Path:
+def resolve_data_folder(settings: _DataFolderSettings, option: Path | None, *, is_quiet: bool = False) -> Path:
     """Return a command's absolute data folder, and print it on standard error unless ``--data`` was given.
 
     Args:
@@ -62,7 +62,7 @@ def chosen_folder(settings: _Settings, option: Path | None, *, is_quiet: bool = 
     return folder
 
 
-def unnamed_folder(inner: str = "") -> Path:
+def default_data_folder(inner: str = "") -> Path:
     """Return the data folder, or a subfolder of it, for a command without ``--data`` that reads no settings file.
 
     Raises:

@@ -48,7 +48,7 @@ class EnvironmentSource(EnvSettingsSource):
             return [name.strip() for name in text.split(",") if name.strip()]
         variable = f"{self.env_prefix}{field_name}".upper()
         got = "something else" if is_secret(field) else repr(text[:80])
-        raise SettingsError(f"expected JSON in {variable}, such as {_example(field, is_list=is_list)}, got {got}")
+        raise SettingsError(f"expected JSON in {variable}, such as {_example_value(field, is_list=is_list)}, got {got}")
 
 
 def leaf_fields(model: type[BaseModel]) -> Iterator[tuple[tuple[str, ...], FieldInfo]]:
@@ -67,7 +67,7 @@ def is_secret(field: FieldInfo) -> bool:
     return not field.repr or "Secret" in str(field.annotation)
 
 
-def _example(field: FieldInfo, *, is_list: bool) -> str:
+def _example_value(field: FieldInfo, *, is_list: bool) -> str:
     default: Any = None if is_secret(field) else field.get_default(call_default_factory=True, validated_data={})
     if hasattr(default, "model_dump"):
         default = dict(list(default.model_dump().items())[:2])

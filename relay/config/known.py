@@ -11,7 +11,14 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 
-__all__ = ["APPLICATIONS", "CONFIG_FILE_VARIABLE", "SHARED_VARIABLES", "check_variables", "nearest", "read_tables"]
+__all__ = [
+    "APPLICATIONS",
+    "CONFIG_FILE_VARIABLE",
+    "SHARED_VARIABLES",
+    "check_variables",
+    "did_you_mean_hint",
+    "read_tables",
+]
 
 CONFIG_FILE_VARIABLE = "RELAY_CONFIG"
 APPLICATIONS = {
@@ -40,7 +47,7 @@ _KUBERNETES_VARIABLE = re.compile(r"RELAY_(SERVICE_(HOST|PORT)|PORT)(_.*)?")
 """Variables that Kubernetes puts into every container if a service is named relay."""
 
 
-def nearest(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str:
+def did_you_mean_hint(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str:
     """Return ``; did you mean X?`` for a misspelt name, or nothing when no known one is like it."""
     found = get_close_matches(name, list(known), n=1, cutoff=cutoff)
     return f"; did you mean {found[0]}?" if found else ""
@@ -69,7 +76,7 @@ def read_tables(config_file: Path) -> dict[str, dict[str, object]]:
     for name, table in tables.items():
         if name not in APPLICATIONS:
             raise SettingsError(
-                f"unknown name {name!r} in {config_file}{nearest(name, APPLICATIONS)}; "
+                f"unknown name {name!r} in {config_file}{did_you_mean_hint(name, APPLICATIONS)}; "
                 f"expected the tables {', '.join(f'[{known}]' for known in APPLICATIONS)}"
             )
         if not isinstance(table, dict):
@@ -91,12 +98,14 @@ def check_variables(prefix: str, fields: Iterable[str]) -> None:
             head = name.split("__")[0]
             if head not in known:
                 raise SettingsError(
-                    f"unknown environment variable {variable}{nearest(head, known)}; "
+                    f"unknown environment variable {variable}{did_you_mean_hint(head, known)}; "
                     f"expected one of {', '.join(sorted(known))}"
                 )
         elif name.startswith(_PREFIX) and not _is_known(name, prefixes):
             head = "_".join(name.split("_")[:2]) + "_"
-            likely = nearest(name, [*_OTHER_VARIABLES, *known], cutoff=0.9) or nearest(head, prefixes)
+            likely = did_you_mean_hint(name, [*_OTHER_VARIABLES, *known], cutoff=0.9) or did_you_mean_hint(
+                head, prefixes
+            )
             raise SettingsError(
                 f"unknown environment variable {variable}{likely}; expected {CONFIG_FILE_VARIABLE} or one that begins "
                 f"with {', '.join(sorted(prefixes))}; unset it"

@@ -42,7 +42,7 @@ class LogClientSettings(PartSettings):
         """Return librdkafka's options."""
         options = self._common_options()
         if "sasl.mechanism" in options:
-            options["sasl.username"], options["sasl.password"] = self._login()
+            options["sasl.username"], options["sasl.password"] = self._credentials()
         if "SSL" in self.log_security_protocol:
             options["ssl.ca.location"] = str(self.log_ca_file or "probe")
         if self.log_certificate_file:
@@ -55,7 +55,7 @@ class LogClientSettings(PartSettings):
         if "sasl.mechanism" in options:
             module = "plain.PlainLoginModule" if self.log_sasl_mechanism == "PLAIN" else "scram.ScramLoginModule"
             escapes = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r"})
-            user, password = (text.translate(escapes) for text in self._login())
+            user, password = (text.translate(escapes) for text in self._credentials())
             remember_secret(password)
             options["sasl.jaas.config"] = (
                 f'org.apache.kafka.common.security.{module} required username="{user}" password="{password}";'
@@ -75,7 +75,7 @@ class LogClientSettings(PartSettings):
             options["ssl.endpoint.identification.algorithm"] = "https"
         return options
 
-    def _login(self) -> tuple[str, str]:
+    def _credentials(self) -> tuple[str, str]:
         key = None if self.log_user else self.own_key()
         user, password = (key.user, key.password) if key else (self.log_user, self.log_password.get_secret_value())
         if not (user and password):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from relay.config.exchanges import PUBLIC_DATA, RELEASED_PUBLIC_DATA
 
-__all__ = ["VARIABLE", "inherited_notice", "inherited_public_data", "keep_public_data", "switch_advice"]
+__all__ = ["VARIABLE", "inherited_notice", "inherited_public_data", "save_public_data", "switch_advice"]
 
 VARIABLE = "RELAY_INGESTOR_PUBLIC_DATA"
 _FILE = "public-data"
@@ -24,7 +24,7 @@ def inherited_public_data(folder: Path, *, is_used: bool) -> tuple[str, ...]:
         return ()
 
 
-def keep_public_data(folder: Path, names: Iterable[str]) -> None:
+def save_public_data(folder: Path, names: Iterable[str]) -> None:
     """Save a folder's public data names. A write error is ignored, because the folder's next user reports it."""
     text = "".join(f"{name}\n" for name in names)
     path = folder / _FILE

@@ -12,7 +12,7 @@ from relay.protocol.recordings import BARS
 __all__ = ["RetentionDays"]
 
 
-def _known_kinds(days: dict[str, int]) -> dict[str, int]:
+def _validate_kind_names(days: dict[str, int]) -> dict[str, int]:
     kinds = [*(name for name in KINDS if name != GAP.name), BARS]
     named = {kind_name(word): count for word, count in days.items()}
     if len(named) < len(days):
@@ -22,4 +22,4 @@ def _known_kinds(days: dict[str, int]) -> dict[str, int]:
     return named
 
 
-RetentionDays = Annotated[dict[str, Annotated[int, Field(ge=1, le=36_500)]], AfterValidator(_known_kinds)]
+RetentionDays = Annotated[dict[str, Annotated[int, Field(ge=1, le=36_500)]], AfterValidator(_validate_kind_names)]

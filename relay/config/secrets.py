@@ -18,13 +18,13 @@ from relay.access.redaction import remember_secret
 from relay.config.environment import is_secret, leaf_fields
 from relay.errors import SettingsError
 
-__all__ = ["file_settings", "read_secret_files", "remember_secrets"]
+__all__ = ["read_secret_files", "remember_secrets", "secret_file_setting_names"]
 
 _SECRET_PROPERTY = re.compile("secret|password|token|credential|authorization|key$", re.IGNORECASE)
 _PASSWORD_IN_URL = re.compile("://[^/:@]*:(.+)@|password=([^&;]+)")
 
 
-def file_settings(model: type[BaseSettings]) -> list[str]:
+def secret_file_setting_names(model: type[BaseSettings]) -> list[str]:
     """Return ``NAME_file`` for each secret setting."""
     return ["__".join(path) + "_file" for path, field in leaf_fields(model) if is_secret(field)]
 
@@ -59,13 +59,13 @@ def remember_secrets(settings: BaseSettings) -> None:
             continue
         value = reduce(getattr, path, settings)
         if isinstance(value, Mapping):
-            found = [_text(one) for key, one in value.items() if _SECRET_PROPERTY.search(key)]
+            found = [_reveal_secret(one) for key, one in value.items() if _SECRET_PROPERTY.search(key)]
         else:
-            found = [match[1] or match[2] for match in _PASSWORD_IN_URL.finditer(_text(value))]
-            found += [*map(unquote, found), *([_text(value)] if isinstance(value, SecretStr) else [])]
+            found = [match[1] or match[2] for match in _PASSWORD_IN_URL.finditer(_reveal_secret(value))]
+            found += [*map(unquote, found), *([_reveal_secret(value)] if isinstance(value, SecretStr) else [])]
         for secret in found:
             remember_secret(secret)
 
 
-def _text(value: object) -> str:
+def _reveal_secret(value: object) -> str:
     return value.get_secret_value() if isinstance(value, SecretStr) else str(value)

@@ -18,9 +18,9 @@ from pydantic_settings import (
 )
 
 from relay.config.environment import EnvironmentSource, is_secret
-from relay.config.known import CONFIG_FILE_VARIABLE, check_variables, nearest, read_tables
+from relay.config.known import CONFIG_FILE_VARIABLE, check_variables, did_you_mean_hint, read_tables
 from relay.config.released import RELEASED_SETTINGS
-from relay.config.secrets import file_settings, read_secret_files, remember_secrets
+from relay.config.secrets import read_secret_files, remember_secrets, secret_file_setting_names
 from relay.errors import SettingsError
 
 __all__ = ["ApplicationSettings", "load_settings"]
@@ -103,7 +103,9 @@ def load_settings(
         config_file = Path(os.environ[CONFIG_FILE_VARIABLE])
     if config_file is not None and model.application not in read_tables(config_file):
         config_file = None
-    check_variables(str(model.model_config.get("env_prefix", "")), [*model.model_fields, *file_settings(model)])
+    check_variables(
+        str(model.model_config.get("env_prefix", "")), [*model.model_fields, *secret_file_setting_names(model)]
+    )
     given = {key: value for key, value in (overrides or {}).items() if value is not None}
     loading = _LOADING.set((model, config_file))
     try:
@@ -125,6 +127,6 @@ def _describe_error(model: type[ApplicationSettings], error: ErrorDetails) -> st
     name = place[0] if place else ""
     field = model.model_fields.get(name)
     if field is None and name:
-        return f"{model.application}.{'.'.join(place)}: unknown key{nearest(name, model.model_fields)}"
+        return f"{model.application}.{'.'.join(place)}: unknown key{did_you_mean_hint(name, model.model_fields)}"
     got = "" if field is None or is_secret(field) else f" (got {error.get('input')!r})"
     return f"{model.application}.{'.'.join(place)}: {error['msg']}{got}"

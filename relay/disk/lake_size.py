@@ -27,10 +27,10 @@ class LakeSize:
         earlier = self._cached_sizes
         self._cached_sizes = {}
         with suppress(OSError):
-            return self._measure(self._folder, Path(self._folder).stat().st_mtime_ns, earlier)
+            return self._measure_folder(self._folder, Path(self._folder).stat().st_mtime_ns, earlier)
         return 0
 
-    def _measure(self, folder: str, changed_ns: int, earlier: dict[str, tuple[int, int]]) -> int:
+    def _measure_folder(self, folder: str, changed_ns: int, earlier: dict[str, tuple[int, int]]) -> int:
         known_ns, total = earlier.pop(folder, (None, 0))
         if known_ns == changed_ns:
             self._cached_sizes[folder] = changed_ns, total
@@ -45,7 +45,9 @@ class LakeSize:
                     status = entry.stat(follow_symlinks=False)
                     is_folder = entry.is_dir(follow_symlinks=False)
                     total += (
-                        self._measure(entry.path, status.st_mtime_ns, earlier) if is_folder else status.st_blocks * 512
+                        self._measure_folder(entry.path, status.st_mtime_ns, earlier)
+                        if is_folder
+                        else status.st_blocks * 512
                     )
         if is_final:
             self._cached_sizes[folder] = changed_ns, total

@@ -28,13 +28,13 @@ from rich.filesize import decimal
 __all__ = [
     "FREE_BY_HAND",
     "RESERVE_FILE",
-    "RoomWatch",
+    "CachedSpaceCheck",
     "SpaceNeed",
+    "ensure_reserve_file",
     "floor_bytes",
-    "give_up_reserve",
     "has_room",
-    "keep_reserve",
-    "lack_of_room",
+    "low_space_message",
+    "release_reserve_if_full",
     "remove_reserve",
     "write_padded",
 ]
@@ -60,12 +60,12 @@ class SpaceNeed(IntEnum):
     SPILL = 7
     NEW_RESERVE = 12
 
-    def bytes_on(self, total_bytes: int) -> int:
+    def required_free_bytes(self, total_bytes: int) -> int:
         """Return the free bytes that the activity needs on a disk of this size."""
         return self * _step_bytes(total_bytes)
 
 
-class RoomWatch:
+class CachedSpaceCheck:
     """Caches :func:`has_room` briefly, for callers that check the disk before every record."""
 
     def __init__(self, folder: Path, need: SpaceNeed) -> None:
@@ -83,16 +83,16 @@ class RoomWatch:
 
 def has_room(folder: Path, need: SpaceNeed) -> bool:
     """Return whether the disk of a folder, which need not exist yet, has room for an activity."""
-    return not lack_of_room(folder, need)
+    return not low_space_message(folder, need)
 
 
-def lack_of_room(folder: Path, need: SpaceNeed) -> str:
+def low_space_message(folder: Path, need: SpaceNeed) -> str:
     """Return a message with the required and the actual free space; empty if there is enough."""
-    free_bytes, total_bytes = _usage(folder)
-    needed_bytes = need.bytes_on(total_bytes)
+    free_bytes, total_bytes = _free_and_total_bytes(folder)
+    needed_bytes = need.required_free_bytes(total_bytes)
     if free_bytes < needed_bytes:
         return f"expected {decimal(needed_bytes)} free on the disk of {folder}, found {decimal(free_bytes)}"
-    free_inodes, total_inodes = _inodes(folder)
+    free_inodes, total_inodes = _free_and_total_inodes(folder)
     needed_inodes = need * min(total_inodes // _STEPS_PER_DISK, _STEP_INODES_MAX)
     if free_inodes < needed_inodes:
         return f"expected room for {needed_inodes:,} more files on the disk of {folder}, found {free_inodes:,} inodes"
@@ -101,7 +101,9 @@ def lack_of_room(folder: Path, need: SpaceNeed) -> str:
 
 def floor_bytes(total_bytes: int) -> int:
     """Return the free bytes below which raw messages and already stored log records are deleted."""
-    return max(min(int(total_bytes * _FLOOR_SHARE), _FLOOR_BYTES_MAX), SpaceNeed.NEW_RESERVE.bytes_on(total_bytes))
+    return max(
+        min(int(total_bytes * _FLOOR_SHARE), _FLOOR_BYTES_MAX), SpaceNeed.NEW_RESERVE.required_free_bytes(total_bytes)
+    )
 
 
 def write_padded(path: Path, text: str, size_bytes: int) -> None:
@@ -124,10 +126,10 @@ def write_padded(path: Path, text: str, size_bytes: int) -> None:
             file.truncate()
 
 
-def keep_reserve(folder: Path) -> None:
+def ensure_reserve_file(folder: Path) -> None:
     """Create the file that reserves emergency disk space, if it is missing and the feeds would still have room."""
     path = folder / RESERVE_FILE
-    size_bytes = _RESERVE_STEPS * _step_bytes(_usage(folder)[1])
+    size_bytes = _RESERVE_STEPS * _step_bytes(_free_and_total_bytes(folder)[1])
     with suppress(OSError):
         is_whole = path.exists() and path.stat().st_size >= size_bytes
         if is_whole or not has_room(folder, SpaceNeed.NEW_RESERVE):
@@ -139,7 +141,7 @@ def keep_reserve(folder: Path) -> None:
                 file.write(os.urandom(size_bytes))
 
 
-def give_up_reserve(folder: Path) -> None:
+def release_reserve_if_full(folder: Path) -> None:
     """Delete the file that reserves emergency space, if the disk is full."""
     if not has_room(folder, SpaceNeed.LOG_START):
         remove_reserve(folder)
@@ -155,7 +157,7 @@ def _step_bytes(total_bytes: int) -> int:
     return min(total_bytes // _STEPS_PER_DISK, _STEP_BYTES_MAX)
 
 
-def _usage(folder: Path) -> tuple[int, int]:
+def _free_and_total_bytes(folder: Path) -> tuple[int, int]:
     """Return the free and the total bytes. A disk that cannot be measured sets no limit."""
     for place in (folder, *folder.parents):
         with suppress(OSError):
@@ -164,7 +166,7 @@ def _usage(folder: Path) -> tuple[int, int]:
     return 0, 0
 
 
-def _inodes(folder: Path) -> tuple[int, int]:
+def _free_and_total_inodes(folder: Path) -> tuple[int, int]:
     """Return the free and the total inodes; 0 of 0 where they are not limited."""
     if not hasattr(os, "statvfs"):
         return 0, 0

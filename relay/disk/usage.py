@@ -26,10 +26,10 @@ __all__ = [
     "disk_state",
     "folder_growth",
     "folder_sizes",
-    "note_free_space",
     "occupied_bytes",
     "read_budget",
     "remove_budget",
+    "save_free_space_sample",
     "write_budget",
 ]
 
@@ -97,13 +97,13 @@ class DiskState:
     @property
     def is_full(self) -> bool:
         """Whether the disk is so full that the ingestors stop writing."""
-        return self.free_bytes < SpaceNeed.FEEDS.bytes_on(self.total_bytes)
+        return self.free_bytes < SpaceNeed.FEEDS.required_free_bytes(self.total_bytes)
 
     @property
     def warning(self) -> str:
         """The warning for the operator; empty while the disk has room."""
         if self.is_full:
-            needed = decimal(SpaceNeed.FEEDS.bytes_on(self.total_bytes))
+            needed = decimal(SpaceNeed.FEEDS.required_free_bytes(self.total_bytes))
             return f"the disk is full ({self}), so nothing new is stored until {needed} are free; {MAKE_ROOM}"
         if self.budget is not None and self.budget.warning:
             return f"{self.budget.warning} (disk: {self})"
@@ -133,7 +133,7 @@ class DiskState:
 def disk_state(folder: Path, now_s: float) -> DiskState:
     """Return the state of a data folder's disk."""
     usage = shutil.disk_usage(folder)
-    samples = _samples(folder, now_s)
+    samples = _load_recent_samples(folder, now_s)
     rooms = [(one.at_s, one.room_bytes) for one in samples]
     state = DiskState.of(usage.free, usage.total, rooms, now_s, read_budget(folder))
     if state.growth_bytes_per_day is None or state.budget is None or not samples[0].sizes:
@@ -142,15 +142,15 @@ def disk_state(folder: Path, now_s: float) -> DiskState:
     return replace(state, other_bytes_per_day=max(0, state.growth_bytes_per_day - own))
 
 
-def note_free_space(folder: Path, now_s: float, sizes: Mapping[str, int]) -> None:
+def save_free_space_sample(folder: Path, now_s: float, sizes: Mapping[str, int]) -> None:
     """Save a sample of the free space and the subfolders' sizes. Nothing is saved if the disk is full."""
     with suppress(OSError):
         room_bytes = _room_bytes(shutil.disk_usage(folder).free, read_budget(folder))
         # Drop samples without sizes: they come from an earlier release, which computed the room differently.
-        earlier = [one for one in _samples(folder, now_s) if one.sizes]
-        unfinished = _path(folder).with_suffix(".new")
+        earlier = [one for one in _load_recent_samples(folder, now_s) if one.sizes]
+        unfinished = _samples_path(folder).with_suffix(".new")
         unfinished.write_text(json.dumps([*earlier, _Sample(now_s, room_bytes, dict(sizes))]))
-        unfinished.replace(_path(folder))
+        unfinished.replace(_samples_path(folder))
 
 
 def read_budget(folder: Path) -> Budget | None:
@@ -188,7 +188,7 @@ def folder_sizes(folder: Path, lake_bytes: int = 0) -> dict[str, int]:
 
 def folder_growth(folder: Path, sizes: Mapping[str, int], now_s: float) -> dict[str, int]:
     """Return the bytes a day by which the subfolders have grown to ``sizes``; empty before an hour is observed."""
-    oldest = next((one for one in _samples(folder, now_s) if one.sizes), None)
+    oldest = next((one for one in _load_recent_samples(folder, now_s) if one.sizes), None)
     if oldest is None or now_s - oldest.at_s < SAMPLE_EVERY_S:
         return {}
     days = (now_s - oldest.at_s) / DAY_SECONDS
@@ -221,14 +221,14 @@ def _room_bytes(free_bytes: int, budget: Budget | None) -> int:
     return free_bytes + (0 if budget is None else budget.yielding_bytes)
 
 
-def _samples(folder: Path, now_s: float) -> list[_Sample]:
+def _load_recent_samples(folder: Path, now_s: float) -> list[_Sample]:
     try:
-        rows = json.loads(_path(folder).read_text())
+        rows = json.loads(_samples_path(folder).read_text())
         samples = [_Sample(float(at_s), float(room), dict(*sizes)) for at_s, room, *sizes in rows]
     except (OSError, ValueError, TypeError):
         return []
     return [one for one in samples if 0 <= now_s - one.at_s <= _WINDOW_S]
 
 
-def _path(folder: Path) -> Path:
+def _samples_path(folder: Path) -> Path:
     return folder / "run" / "disk.json"

@@ -6,7 +6,7 @@ import logging
 
 from confluent_kafka import Consumer, KafkaError, Message, TopicPartition
 
-__all__ = ["is_damage", "step_over"]
+__all__ = ["is_damage", "skip_damaged_offset"]
 
 _LOG = logging.getLogger(__name__)
 
@@ -22,7 +22,7 @@ def is_damage(message: Message) -> bool:
     return True
 
 
-def step_over(consumer: Consumer, damage: Message, reached: int) -> int:
+def skip_damaged_offset(consumer: Consumer, damage: Message, reached: int) -> int:
     """Move one offset further into a damaged batch; return the new position.
 
     The batch's own length cannot be trusted. The caller drops the partition's later messages, which librdkafka may

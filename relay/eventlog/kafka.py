@@ -21,14 +21,14 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from relay.disk.room import RoomWatch, SpaceNeed
+from relay.disk.room import CachedSpaceCheck, SpaceNeed
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog.client_log import RepeatFilter
-from relay.eventlog.damage import is_damage, step_over
+from relay.eventlog.damage import is_damage, skip_damaged_offset
 from relay.eventlog.kafka_follower import CONSUMER_CONFIG, KafkaFollower
 from relay.eventlog.kafka_producer import OnDelivery, RecoveringProducer
 from relay.eventlog.port import RECORD_BYTES_MAX, LogIdentity, LogPosition, LogRecord, TopicSpec, partition_of
-from relay.eventlog.retention import read_retention, retention_config, update_retention, wanted_ms
+from relay.eventlog.retention import configured_retention_ms, read_retention, retention_config, update_retention
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["KafkaEventLog"]
@@ -74,7 +74,7 @@ class KafkaEventLog:
         disk: Path | None = None,
     ) -> None:
         self._held_topics = held_topics
-        self._has_room = None if disk is None else RoomWatch(disk, SpaceNeed.FEEDS)
+        self._has_room = None if disk is None else CachedSpaceCheck(disk, SpaceNeed.FEEDS)
         self._connection = {
             **(options or {}),
             "bootstrap.servers": bootstrap_servers,
@@ -114,7 +114,7 @@ class KafkaEventLog:
         try:
             existing = admin.list_topics(timeout=_ADMIN_TIMEOUT_S).topics
         except KafkaException as error:
-            raise _unavailable("listing topics", error) from error
+            raise _unavailable_error("listing topics", error) from error
         wanted = []
         for spec in topics:
             found = existing.get(spec.name)
@@ -141,7 +141,7 @@ class KafkaEventLog:
                 created.result()
             except KafkaException as error:
                 if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
-                    raise _unavailable(f"creating topic {name}", error) from error
+                    raise _unavailable_error(f"creating topic {name}", error) from error
         self._await_topics({topic.topic for topic in wanted})
 
     def _await_topics(self, missing: set[str]) -> None:
@@ -151,7 +151,7 @@ class KafkaEventLog:
             try:
                 known = self._admin_client().list_topics(timeout=_ADMIN_TIMEOUT_S).topics
             except KafkaException as error:
-                raise _unavailable("listing topics", error) from error
+                raise _unavailable_error("listing topics", error) from error
             missing = {name for name in missing if name not in known or not known[name].partitions}
             if missing and time.monotonic() > deadline:
                 raise RetryableError(f"topics {', '.join(sorted(missing))} do not show up", code=ErrorCode.UNAVAILABLE)
@@ -171,7 +171,7 @@ class KafkaEventLog:
         admin = self._admin_client()
         try:
             found_ms = read_retention(admin, [topic], timeout_s=_ADMIN_TIMEOUT_S)[topic]
-            keep_ms = wanted_ms(found_ms)
+            keep_ms = configured_retention_ms(found_ms)
             if keep_ms == found_ms:
                 # The broker deletes by age again, as after a change with its own tools. Suspend that once more.
                 update_retention(admin, [TopicSpec(topic, 0, keep_ms)], held=[topic], timeout_s=_ADMIN_TIMEOUT_S)
@@ -181,7 +181,7 @@ class KafkaEventLog:
             expired.update(self.offsets_at(topic, now_ns - keep_ms * 1_000_000))
             starts = self.start_offsets(topic)
         except KafkaException as error:
-            raise _unavailable(f"deleting old records of {topic}", error) from error
+            raise _unavailable_error(f"deleting old records of {topic}", error) from error
         if all(offset <= starts[partition] for partition, offset in expired.items()):
             return 0
         limits = {partition: min(offset, expired.get(partition, 0)) for partition, offset in stored().items()}
@@ -194,9 +194,11 @@ class KafkaEventLog:
             RetryableError: the log refuses, or does not answer.
         """
         try:
-            return wanted_ms(read_retention(self._admin_client(), [topic], timeout_s=_ADMIN_TIMEOUT_S)[topic])
+            return configured_retention_ms(
+                read_retention(self._admin_client(), [topic], timeout_s=_ADMIN_TIMEOUT_S)[topic]
+            )
         except KafkaException as error:
-            raise _unavailable(f"reading the retention of {topic}", error) from error
+            raise _unavailable_error(f"reading the retention of {topic}", error) from error
 
     def delete_before(self, topic: str, offsets: Mapping[int, int]) -> int:
         """Delete the records before an offset of each partition; return how many.
@@ -211,7 +213,7 @@ class KafkaEventLog:
                 for done in self._admin_client().delete_records(due, request_timeout=_ADMIN_TIMEOUT_S).values():
                     done.result()
         except KafkaException as error:
-            raise _unavailable(f"deleting old records of {topic}", error) from error
+            raise _unavailable_error(f"deleting old records of {topic}", error) from error
         return sum(one.offset - starts[one.partition] for one in due)
 
     def prepare(self, topic: str) -> int:
@@ -224,7 +226,7 @@ class KafkaEventLog:
             if not acknowledged.set_running_or_notify_cancel():
                 return
             if error is not None:
-                acknowledged.set_exception(_refused(topic, error))
+                acknowledged.set_exception(_refused_record_error(topic, error))
             else:
                 acknowledged.set_result(LogPosition(topic, message.partition(), message.offset()))
 
@@ -236,7 +238,7 @@ class KafkaEventLog:
     ) -> None:
 
         def on_delivery(error: KafkaError | None, _: Message) -> None:
-            done(None if error is None else _refused(topic, error))
+            done(None if error is None else _refused_record_error(topic, error))
 
         self._produce(topic, key, value, on_delivery)
 
@@ -246,7 +248,7 @@ class KafkaEventLog:
                 "the event log's disk is full; make room there", code=ErrorCode.OVERLOADED, retry_after_ms=500
             )
         try:
-            self._producer.produce(topic, self._partition(topic, key), key, value, on_delivery)
+            self._producer.produce(topic, self._partition_for_key(topic, key), key, value, on_delivery)
         except BufferError as error:
             raise RetryableError(
                 "the buffer towards the event log is full; wait until it drains",
@@ -272,12 +274,12 @@ class KafkaEventLog:
         if partition is None:
             if key is None:
                 raise SettingsError("expected a key or a partition to read from, got neither")
-            partition = self._partition(topic, key)
+            partition = self._partition_for_key(topic, key)
         consumer = Consumer(self._connection | CONSUMER_CONFIG)
         try:
             return self._read(consumer, TopicPartition(topic, partition), key, from_offset, from_time_ns, limit)
         except KafkaException as error:
-            raise _unavailable(f"reading {topic}", error) from error
+            raise _unavailable_error(f"reading {topic}", error) from error
         finally:
             consumer.close()
 
@@ -302,7 +304,7 @@ class KafkaEventLog:
             described = admin.describe_topics(TopicCollection([topic]), request_timeout=_ADMIN_TIMEOUT_S)
             found = described[topic].result()
         except KafkaException as error:
-            raise _unavailable(f"describing {topic}", error) from error
+            raise _unavailable_error(f"describing {topic}", error) from error
         if not cluster.cluster_id:
             raise RetryableError(f"describing {topic}: the event log has no cluster id yet", code=ErrorCode.UNAVAILABLE)
         return LogIdentity(str(cluster.cluster_id), str(found.topic_id), len(found.partitions))
@@ -329,16 +331,16 @@ class KafkaEventLog:
             if consumer is None:
                 consumer = self._bounds_consumer = Consumer(self._connection | CONSUMER_CONFIG)
         try:
-            return _offsets(consumer, topic, partitions, time_ms)
+            return _offsets_at_time(consumer, topic, partitions, time_ms)
         except KafkaException as error:
             # Discard the consumer: its metadata can stay stale after a broker's restart, a topic's recreation or a
             # pause.
             self._bounds_consumer = None
             if error.args[0].code() in _STALE_EPOCH and not is_retry:
                 return self._list_offsets(topic, time_ms, is_retry=True)
-            raise _unavailable(f"reading the bounds of {topic}", error) from error
+            raise _unavailable_error(f"reading the bounds of {topic}", error) from error
 
-    def _partition(self, topic: str, key: bytes) -> int:
+    def _partition_for_key(self, topic: str, key: bytes) -> int:
         return partition_of(key, self._partition_count(topic))
 
     def _partition_count(self, topic: str, *, timeout_s: float = _ADMIN_TIMEOUT_S) -> int:
@@ -346,7 +348,7 @@ class KafkaEventLog:
             try:
                 found = self._producer.client.list_topics(topic, timeout=timeout_s).topics[topic]
             except KafkaException as error:
-                raise _unavailable(f"finding {topic}", error) from error
+                raise _unavailable_error(f"finding {topic}", error) from error
             if found.error is not None or not found.partitions:
                 raise RetryableError(f"topic {topic} does not exist (yet): {found.error}", code=ErrorCode.STORAGE)
             self._partitions[topic] = len(found.partitions)
@@ -362,7 +364,7 @@ class KafkaEventLog:
         limit: int,
     ) -> list[LogRecord]:
         def offset_at(time_ms: int) -> int:
-            return _offsets(consumer, place.topic, [place.partition], time_ms)[0]
+            return _offsets_at_time(consumer, place.topic, [place.partition], time_ms)[0]
 
         low = offset_at(OFFSET_BEGINNING)
         end = offset_at(OFFSET_END)
@@ -379,20 +381,20 @@ class KafkaEventLog:
                 if message.error() is not None:
                     if not is_damage(message):
                         raise KafkaException(message.error())
-                    place.offset = step_over(consumer, message, place.offset)
+                    place.offset = skip_damaged_offset(consumer, message, place.offset)
                     deadline = time.monotonic() + _READ_TIMEOUT_S
                     break
                 # Most records of a partition have other keys, so build no objects for those.
                 is_wanted = key is None or message.key() == key
                 if is_wanted and len(records) < limit and (message.offset() or 0) < end:
-                    records.append(_record(message))
+                    records.append(_message_to_record(message))
                 deadline = time.monotonic() + _READ_TIMEOUT_S
             if time.monotonic() > deadline:
                 raise RetryableError(f"reading {place.topic}: no answer within {_READ_TIMEOUT_S:.0f} s")
         return records
 
 
-def _offsets(consumer: Consumer, topic: str, partitions: Sequence[int], time_ms: int) -> list[int]:
+def _offsets_at_time(consumer: Consumer, topic: str, partitions: Sequence[int], time_ms: int) -> list[int]:
     """Return offsets by time; retries while a partition that was just created or moved has no leader."""
     deadline = time.monotonic() + _READ_TIMEOUT_S
     while True:
@@ -417,14 +419,14 @@ def _position(consumer: Consumer, place: TopicPartition) -> int:
     return max(int(position), int(place.offset))
 
 
-def _record(message: Message) -> LogRecord:
+def _message_to_record(message: Message) -> LogRecord:
     position = LogPosition(message.topic() or "", message.partition() or 0, message.offset() or 0)
     return LogRecord(position, message.timestamp()[1] * 1_000_000, message.key() or b"", message.value() or b"")
 
 
-def _refused(topic: str, error: KafkaError) -> StorageError:
+def _refused_record_error(topic: str, error: KafkaError) -> StorageError:
     return StorageError(f"the event log refused a record of {topic}: {error}")
 
 
-def _unavailable(what: str, error: KafkaException) -> RetryableError:
+def _unavailable_error(what: str, error: KafkaException) -> RetryableError:
     return RetryableError(f"{what}: the event log does not answer: {error}", code=ErrorCode.UNAVAILABLE)

@@ -9,7 +9,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
 from relay.errors import RetryableError
-from relay.eventlog.damage import is_damage, step_over
+from relay.eventlog.damage import is_damage, skip_damaged_offset
 from relay.eventlog.port import LogColumns
 from relay.protocol.codes import ErrorCode
 
@@ -129,7 +129,7 @@ class KafkaFollower:
             found.keys.append(message.key())
             found.values.append(message.value())
         for place, message in damaged.items():
-            self._next_offsets[place] = step_over(self._consumer, message, self._next_offsets[place])
+            self._next_offsets[place] = skip_damaged_offset(self._consumer, message, self._next_offsets[place])
 
     def _skip_transaction_markers(self, places: Iterable[_PartitionKey]) -> None:
         """Advance past offsets that hold no record, such as transaction markers, using the consumer's position."""

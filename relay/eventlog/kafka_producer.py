@@ -53,7 +53,7 @@ class RecoveringProducer:
         self._failure: object = None
         self._lock = threading.Lock()
         self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._poll, name="kafka-acknowledgements", daemon=True)
+        self._thread = threading.Thread(target=self._run_poll_loop, name="kafka-acknowledgements", daemon=True)
         self._thread.start()
 
     def produce(self, topic: str, partition: int, key: bytes, value: bytes, on_delivery: OnDelivery) -> None:
@@ -79,7 +79,7 @@ class RecoveringProducer:
                     raise BufferError from error
                 if isinstance(error, KafkaException) and error.args[0].code() in _NO_TOPIC:
                     # Replace the producer, because it would not refresh the topic's metadata for minutes.
-                    self._fail(self.client, error)
+                    self._record_failure(self.client, error)
                     raise BufferError from error
                 raise
 
@@ -92,7 +92,7 @@ class RecoveringProducer:
                 if client.flush(min(left_s, _POLL_S)) == 0 and self._failure is None and client is self.client:
                     return 0
             except (KafkaException, SystemError) as error:
-                self._fail(client, error)
+                self._record_failure(client, error)
             if self._failure is not None:
                 self._closing.wait(min(left_s, _POLL_S))
         return len(self._unacknowledged)
@@ -103,37 +103,37 @@ class RecoveringProducer:
         self._thread.join()
 
     def _send(self, number: int, topic: str, partition: int, key: bytes, value: bytes) -> None:
-        report = partial(self._delivered, self.client, number)
+        report = partial(self._on_delivery, self.client, number)
         self.client.produce(topic, value, key, partition=partition, on_delivery=report)
 
-    def _delivered(self, client: Producer, number: int, error: KafkaError | None, message: Message) -> None:
+    def _on_delivery(self, client: Producer, number: int, error: KafkaError | None, message: Message) -> None:
         if error is not None and error.code() in (*_PRODUCER_ERRORS, *_NO_TOPIC):
-            self._fail(client, error)
+            self._record_failure(client, error)
         elif (record := self._unacknowledged.pop(number, None)) is not None:
             record[-1](error, message)
 
-    def _fail(self, client: Producer, error: object) -> None:
+    def _record_failure(self, client: Producer, error: object) -> None:
         if client is self.client and self._failure is None:
             self._failure = error
 
-    def _poll(self) -> None:
+    def _run_poll_loop(self) -> None:
         while not self._closing.is_set():
-            self._serve(_POLL_S)
+            self._poll_once(_POLL_S)
             # The pause keeps a cluster that refuses every producer from being flooded with new ones.
             if self._failure is not None and not self._closing.wait(_REPLACE_PAUSE_S):
                 self._replace()
 
-    def _serve(self, timeout_s: float) -> None:
+    def _poll_once(self, timeout_s: float) -> None:
         try:
             self.client.poll(timeout_s)
         except (KafkaException, SystemError) as error:
             # A callback that runs while the fatal error is pending turns it into a SystemError.
-            self._fail(self.client, error)
+            self._record_failure(self.client, error)
 
     def _replace(self) -> None:
         _LOG.error("producer_replaced unacknowledged=%d error=%s", len(self._unacknowledged), self._failure)
         self.client.purge(blocking=False)
-        self._serve(0)
+        self._poll_once(0)
         with self._lock:
             self.client = Producer(self._config)
             try:

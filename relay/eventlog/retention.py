@@ -14,14 +14,14 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from relay.eventlog.port import HELD_MS, TopicSpec, is_held
 
-__all__ = ["read_retention", "retention_config", "update_retention", "wanted_ms"]
+__all__ = ["configured_retention_ms", "read_retention", "retention_config", "update_retention"]
 
 _SEGMENTS_PER_RETENTION = 7
 _SEGMENT_MS_MIN = 600_000
 _LOG = structlog.get_logger(__name__)
 
 
-def wanted_ms(retention_ms: int) -> int:
+def configured_retention_ms(retention_ms: int) -> int:
     """Return how long a topic with this ``retention.ms`` keeps stored records; -1 is forever."""
     return retention_ms - HELD_MS if is_held(retention_ms) else retention_ms
 
@@ -60,7 +60,7 @@ def update_retention(
         changes = []
         for name, found_ms in read_retention(admin, list(concerned), timeout_s=timeout_s).items():
             topic = concerned[name]
-            keep_ms = topic.retention_ms if topic.updates_retention else wanted_ms(found_ms)
+            keep_ms = topic.retention_ms if topic.updates_retention else configured_retention_ms(found_ms)
             # Keep the broker's deletion suspended if it is already: a job in another process may rely on that.
             config = retention_config(keep_ms, holds=name in held or is_held(found_ms))
             if config["retention.ms"] != str(found_ms):

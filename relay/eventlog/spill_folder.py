@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-__all__ = ["SEGMENT_SUFFIX", "give_segments", "given_segments"]
+__all__ = ["SEGMENT_SUFFIX", "transfer_segments", "transferred_segments"]
 
 SEGMENT_SUFFIX = ".spill"
 _ADOPTED_FOLDER = "adopted"
 """The subfolder for segments from other spills. They wait there because only a spill's owner numbers its segments."""
 
 
-def give_segments(source: Path, target: Path) -> None:
+def transfer_segments(source: Path, target: Path) -> None:
     """Move the segments of a spill that nobody uses to another spill.
 
     Raises:
@@ -24,6 +24,6 @@ def give_segments(source: Path, target: Path) -> None:
         segment.rename(inbox / f"{source.name}-{segment.stem}-{segment.stat().st_ino}{SEGMENT_SUFFIX}")
 
 
-def given_segments(folder: Path) -> list[Path]:
+def transferred_segments(folder: Path) -> list[Path]:
     """Return the segments that other ingestors have left to this spill, sorted by origin and age."""
     return sorted((folder / _ADOPTED_FOLDER).glob(f"*{SEGMENT_SUFFIX}"))

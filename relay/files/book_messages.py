@@ -19,20 +19,20 @@ import pyarrow as pa
 from relay.errors import SettingsError
 from relay.files.books import misdated_counts
 from relay.files.content import FileContent
-from relay.files.contracts import without_contract_word
-from relay.files.messages import MessageRows, without_receipts
+from relay.files.contracts import strip_contract_suffix
+from relay.files.messages import MessageRows, clear_receipt_times
 from relay.files.source import OtherMarketError
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import PriceLevels
 from relay.model.books.validity import STEP_NS
 from relay.model.kinds.registry import BOOK
-from relay.model.market_names import is_name_of
+from relay.model.market_names import is_name_of_market
 from relay.model.periods import MILLISECOND_NS
 from relay.model.tickers import Ticker
 from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
-from relay.model.venues import own_symbols
+from relay.model.venues import native_symbols
 
-__all__ = ["UNPACKING_ERRORS", "BookFile", "BookMessages", "book_content", "is_book_file", "line_blocks"]
+__all__ = ["UNPACKING_ERRORS", "BookFile", "BookMessages", "is_book_file", "line_blocks", "open_book_content"]
 
 UNPACKING_ERRORS = (OSError, EOFError, zlib.error, zipfile.BadZipFile)
 _BLOCK_BYTES = 2**20
@@ -76,13 +76,13 @@ _BYBIT_LINES = msgspec.json.Decoder(_BybitLine)
 _OKX_LINES = msgspec.json.Decoder(_OkxLine, strict=False)
 
 
-def _bybit_update(text: bytes) -> _Update:
+def _parse_bybit_update(text: bytes) -> _Update:
     line = _BYBIT_LINES.decode(text)
     data = line.data
     return data.s, line.type == "snapshot", line.cts or line.ts, line.ts, data.u, data.b, data.a
 
 
-def _okx_update(text: bytes) -> _Update:
+def _parse_okx_update(text: bytes) -> _Update:
     line = _OKX_LINES.decode(text)
     return line.inst_id, line.action == "snapshot", line.ts, line.ts, None, line.bids, line.asks
 
@@ -96,7 +96,7 @@ def is_book_file(path: Path) -> bool:
     return bool(_TOPIC.match(head) or _INSTRUMENT.match(head))
 
 
-def book_content(path: Path, ticker: Ticker, *, symbol: str = "") -> FileContent:
+def open_book_content(path: Path, ticker: Ticker, *, symbol: str = "") -> FileContent:
     """Open one market's content of a book file.
 
     OKX packs the books of all futures of a family into one tar archive, with a member for each.
@@ -104,7 +104,7 @@ def book_content(path: Path, ticker: Ticker, *, symbol: str = "") -> FileContent
 
     def is_wanted(member: str) -> bool:
         found = _MEMBER.match(member)
-        return found is None or _is_market(found[1], ticker, symbol)
+        return found is None or _symbol_matches_ticker(found[1], ticker, symbol)
 
     content = FileContent(path, is_wanted=is_wanted)
     # If the market has no member, open another member, so that the error can show what the file holds.
@@ -138,18 +138,18 @@ class BookMessages:
     ) -> None:
         if found := _TOPIC.match(content.head):
             exchange = "BYBIT"
-            self._parse = _bybit_update
+            self._parse = _parse_bybit_update
             self._depth = int(found[1])
             self._symbol = found[2].decode(errors="replace")
         elif found := _INSTRUMENT.match(content.head):
             exchange = "OKX"
-            self._parse = _okx_update
+            self._parse = _parse_okx_update
             is_deep = "5000lv" in content.path.name or content.head.partition(b"\n")[0].count(b"[") > 802
             self._depth = 5_000 if is_deep else 400
             self._symbol = found[1].decode(errors="replace")
         else:
             raise SettingsError(f"expected a book message in each line, found {content.head[:60]!r}")
-        if exchange != ticker.exchange or not _is_market(self._symbol, ticker, symbol):
+        if exchange != ticker.exchange or not _symbol_matches_ticker(self._symbol, ticker, symbol):
             raise OtherMarketError(
                 f"expected books of {ticker}, found those of {self._symbol[:40]} on {exchange}; pass that market's "
                 "ticker, or its name as --symbol"
@@ -249,7 +249,7 @@ class BookFile:
     def __init__(self, path: Path, ticker: Ticker, *, symbol: str = "") -> None:
         self._rows = MessageRows(BOOK)
         try:
-            self.content = book_content(path, ticker, symbol=symbol)
+            self.content = open_book_content(path, ticker, symbol=symbol)
             self.book = BookMessages(self.content, ticker, self._rows.add, symbol=symbol)
         except SettingsError as error:
             raise SettingsError(f"{path}: {error}") from error
@@ -263,20 +263,20 @@ class BookFile:
                 for lines in line_blocks(text):
                     self.book.apply_lines(lines)
                     if self._rows.is_full:
-                        yield without_receipts(self._rows.take())
+                        yield clear_receipt_times(self._rows.take())
         except UNPACKING_ERRORS as error:
             raise SettingsError(f"{self.content.path} is damaged: {error}; download it again") from error
         self.book.end()
         if len(self._rows):
-            yield without_receipts(self._rows.take())
+            yield clear_receipt_times(self._rows.take())
 
 
-def _is_market(symbol: str, ticker: Ticker, stated: str) -> bool:
+def _symbol_matches_ticker(symbol: str, ticker: Ticker, stated: str) -> bool:
     """Return whether a symbol names the ticker. OKX's symbols distinguish spot from contracts; Bybit's do not."""
     if stated:
         return symbol == stated
-    if symbol in own_symbols(ticker):
+    if symbol in native_symbols(ticker):
         return True
     if ticker.exchange == "OKX" and (symbol.count("-") > 1) != bool(ticker.settle):
         return False
-    return is_name_of(without_contract_word(symbol, ticker), ticker)
+    return is_name_of_market(strip_contract_suffix(symbol, ticker), ticker)

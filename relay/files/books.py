@@ -12,17 +12,24 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.messages import MessageRows, without_receipts
+from relay.files.messages import MessageRows, clear_receipt_times
 from relay.files.reader import MarketFile
 from relay.model.books.journal import BookJournal
-from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed, widened
+from relay.model.books.levels import (
+    UNBOUNDED,
+    Bounds,
+    PriceLevels,
+    is_best_within_bounds,
+    narrow_bounds_to_depth,
+    widen_bounds_to_best,
+)
 from relay.model.books.validity import CROSSED, STEP_NS
 from relay.model.kinds.book.file import LEVELS_IN_A_ROW
 from relay.model.kinds.registry import BOOK
 from relay.model.tickers import Ticker
 from relay.model.times import format_ns
 
-__all__ = ["SILENCE_MAX_NS", "BookReader", "losses_in", "misdated_counts"]
+__all__ = ["SILENCE_MAX_NS", "BookReader", "misdated_counts", "problem_counts"]
 
 _SIDES = ("bids", "asks")
 _BAD_NEIGHBOR_FLAGS = ("is_after_bad", "is_before_bad")
@@ -52,7 +59,7 @@ def misdated_counts(journal: BookJournal) -> Counter[str]:
     return +counts
 
 
-def losses_in(counts: Counter[str]) -> Counter[str]:
+def problem_counts(counts: Counter[str]) -> Counter[str]:
     """Return the report counts that indicate a problem, without routine ones such as the number of snapshots."""
     return Counter({name: count for name, count in counts.items() if name not in _ROUTINE_COUNTS})
 
@@ -90,7 +97,7 @@ class BookReader:
         read = self._apply_level_rows if "side" in self._file.columns else self._apply_snapshot_rows
         received_ns = 0
         try:
-            for rows in self._whole_updates(batches):
+            for rows in self._regroup_by_update(batches):
                 if "exchange" in rows.column_names:
                     self._venue = (rows["exchange"][0].as_py() or self._venue).lower()
                 for received_ns in read(rows):  # noqa: B007 - for the end and for the error
@@ -107,9 +114,9 @@ class BookReader:
 
     def _flush_rows(self) -> pa.Table:
         rows = self._rows.take()
-        return rows if "received" in self._file.columns else without_receipts(rows)
+        return rows if "received" in self._file.columns else clear_receipt_times(rows)
 
-    def _whole_updates(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
+    def _regroup_by_update(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
         """Regroup the batches so that rows with the same time are in the same batch.
 
         That time is added as the column ``clock``: the time of receipt, or else the exchange's time.
@@ -138,7 +145,7 @@ class BookReader:
     def _apply_level_rows(self, rows: pa.Table) -> Iterator[int]:
         times, received, is_whole = (rows[name].to_numpy() for name in ("time", "clock", "is_snapshot"))
         is_cut = (np.diff(received) != 0) | np.diff(is_whole)
-        sequences, previous = (_numbers(rows, name) for name in ("sequence", "previous"))
+        sequences, previous = (_column_to_numpy(rows, name) for name in ("sequence", "previous"))
         starts = [0, *(np.flatnonzero(is_cut | (np.diff(sequences) != 0)) + 1).tolist()]
         sides = pc.if_else(rows["side"], ',["bid","', ',["ask","')
         texts = pc.binary_join_element_wise(sides, rows["price"], '","', rows["amount"], '"]', "")
@@ -177,14 +184,14 @@ class BookReader:
                 state = "of a lost book"
             self._counts[f"updates {state}, skipped"] += 1
             return
-        time_ns = self._ordered_ns(time_ns, received_ns)
+        time_ns = self._ordered_update_time_ns(time_ns, received_ns)
         journal.advance(time_ns, received_ns)
         levels.apply_json(changes, None, 0)
         journal.delta(levels, time_ns, received_ns, None)
         self._widen_known_range()
         self._count_faults(was_valid=True)
 
-    def _ordered_ns(self, time_ns: int, received_ns: int) -> int:
+    def _ordered_update_time_ns(self, time_ns: int, received_ns: int) -> int:
         """Return an update's time. If it steps back, use its time of receipt minus the previous update's delay."""
         journal = self._journal
         # If the journal has not confirmed the previous time, a step back means that the previous time is wrong.
@@ -227,20 +234,23 @@ class BookReader:
         if self._journal.levels is not None and self._is_gap(received_ns - self._journal.received_ns):
             self._journal.invalidate("the file is silent", received_ns)
         was_valid = self._journal.levels is not None
-        bounds, depth = (UNBOUNDED, depth) if depth else self._limits(levels)
+        bounds, depth = (UNBOUNDED, depth) if depth else self._snapshot_bounds_and_depth(levels)
         self._journal.snapshot(levels, time_ns, received_ns, None, bounds, depth=depth)
         self._swept = bounds
         self._counts["book snapshots"] += 1
         self._count_faults(was_valid=was_valid)
 
-    def _limits(self, levels: PriceLevels) -> tuple[Bounds, int]:
+    def _snapshot_bounds_and_depth(self, levels: PriceLevels) -> tuple[Bounds, int]:
         """Return the bounds and the depth of an incremental file's snapshot."""
         if self._venue.startswith(_FULL_DEPTH_VENUES) or max(levels.counts) < _TRUNCATED_LEVELS_MIN:
             return UNBOUNDED, 0
         bids, asks = (max(count, _TRUNCATED_LEVELS_MIN) for count in levels.counts)
         if self._venue.startswith("binance"):
             # Binance's deltas cover all prices, but a level outside the snapshot is unknown until it changes.
-            return (narrowed(levels, UNBOUNDED, bids)[0], narrowed(levels, UNBOUNDED, asks)[1]), 0
+            return (
+                narrow_bounds_to_depth(levels, UNBOUNDED, bids)[0],
+                narrow_bounds_to_depth(levels, UNBOUNDED, asks)[1],
+            ), 0
         # A feed truncates both sides at the same depth, so the side with fewer levels is complete.
         return UNBOUNDED, max(bids, asks)
 
@@ -258,9 +268,9 @@ class BookReader:
             self._swept = journal.bounds
             self._swept_from = journal.bounds
         best = levels.best()
-        self._swept = widened(best, self._swept)
+        self._swept = widen_bounds_to_best(best, self._swept)
         is_due = self._swept != journal.bounds and journal.time_ns - self._widened_ns >= _WIDEN_NS
-        if is_due and is_within(best, self._swept):
+        if is_due and is_best_within_bounds(best, self._swept):
             self._widened_ns = journal.time_ns
             journal.snapshot(levels, journal.time_ns, journal.received_ns, None, self._swept)
 
@@ -269,7 +279,7 @@ class BookReader:
         if levels is None:
             if was_valid:
                 self._counts["books that stayed crossed for 5 s, unavailable until the next snapshot"] += 1
-        elif self._journal.bounds != UNBOUNDED and not is_within(levels.best(), self._journal.bounds):
+        elif self._journal.bounds != UNBOUNDED and not is_best_within_bounds(levels.best(), self._journal.bounds):
             self._counts["updates with a best price outside the known range, where the book is incomplete"] += 1
 
     def _is_gap(self, silence_ns: int) -> bool:
@@ -282,7 +292,7 @@ def _level_columns(side: str, at: int) -> tuple[str, str]:
     return f"{side}[{at}].price", f"{side}[{at}].amount"
 
 
-def _numbers(rows: pa.Table, name: str) -> Any:
+def _column_to_numpy(rows: pa.Table, name: str) -> Any:
     return rows[name].fill_null(-1).to_numpy() if name in rows.column_names else np.full(len(rows), -1)
 
 

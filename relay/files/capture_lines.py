@@ -16,7 +16,17 @@ import json
 import re
 from typing import Final, NamedTuple
 
-__all__ = ["ANSWER", "CONNECTED", "NOTE", "SENT", "CaptureLine", "line_of", "message_of", "one_line", "parse_line"]
+__all__ = [
+    "ANSWER",
+    "CONNECTED",
+    "NOTE",
+    "SENT",
+    "CaptureLine",
+    "encode_message_line",
+    "format_capture_line",
+    "message_of",
+    "parse_line",
+]
 
 CONNECTED: Final = b"<->"
 SENT: Final = b"<-"
@@ -35,7 +45,7 @@ class CaptureLine(NamedTuple):
     text: bytes
 
 
-def line_of(url: str, arrow: bytes, time_ns: int, text: bytes = b"") -> bytes:
+def format_capture_line(url: str, arrow: bytes, time_ns: int, text: bytes = b"") -> bytes:
     """Return a line without the newline."""
     head = b"%d.%09d" % divmod(time_ns, 10**9)
     if arrow:
@@ -51,7 +61,7 @@ def parse_line(line: bytes) -> CaptureLine | None:
     return CaptureLine((found[1] or b"").decode(), found[2] or b"", time_ns, line[found.end() :])
 
 
-def one_line(data: bytes) -> bytes:
+def encode_message_line(data: bytes) -> bytes:
     """Return one line of JSON: other text becomes a JSON string, and binary data one that begins with ``base64:``."""
     try:
         text = data.decode()
@@ -65,7 +75,7 @@ def one_line(data: bytes) -> bytes:
 
 
 def message_of(text: bytes) -> bytes:
-    """Undo :func:`one_line`."""
+    """Undo :func:`encode_message_line`."""
     if not text.startswith(b'"'):
         return text
     try:

@@ -25,7 +25,7 @@ __all__ = [
     "CapturedTick",
     "ReadCapture",
     "captured_tickers",
-    "exchange_of",
+    "exchange_from_url",
     "is_capture",
     "read_captures",
 ]
@@ -95,7 +95,7 @@ def is_capture(path: Path) -> bool:
     return _FIRST_LINE.match(head) is not None or is_collector_file(head)
 
 
-def exchange_of(url: str, names: Iterable[str]) -> str:
+def exchange_from_url(url: str, names: Iterable[str]) -> str:
     """Return the exchange that a connection's URL, or its fragment, names; empty for none."""
     address, _, fragment = url.upper().partition("#")
     return next((name for name in names if (name == fragment if fragment else name in address)), "")

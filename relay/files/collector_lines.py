@@ -12,15 +12,15 @@ from itertools import chain, islice
 from typing import NamedTuple
 
 from relay.errors import SettingsError
-from relay.files.capture_lines import ANSWER, CONNECTED, line_of
+from relay.files.capture_lines import ANSWER, CONNECTED, format_capture_line
 
-__all__ = ["Addresses", "as_capture", "is_collector_file"]
+__all__ = ["CaptureUrls", "is_collector_file", "to_capture_lines"]
 
 _LINE = re.compile(rb"(\d{16}|\d{19}) (?=\{)")
 _HEAD_LINES = 2_000
 
 
-class Addresses(NamedTuple):
+class CaptureUrls(NamedTuple):
     """The URLs that a capture would have for the connection, and for its book's snapshots if they are fetched."""
 
     connection: str
@@ -32,7 +32,7 @@ def is_collector_file(head: bytes) -> bool:
     return _LINE.match(head) is not None
 
 
-def as_capture(lines: Iterator[bytes], recognize: Callable[[bytes], Addresses | None]) -> Iterable[bytes]:
+def to_capture_lines(lines: Iterator[bytes], recognize: Callable[[bytes], CaptureUrls | None]) -> Iterable[bytes]:
     """Yield capture lines: one for the connection, then one for each message. Unrecognized lines are unchanged.
 
     Args:
@@ -48,11 +48,11 @@ def as_capture(lines: Iterator[bytes], recognize: Callable[[bytes], Addresses | 
             "expected messages that an adapter reads in this file of hftbacktest's collector, found "
             f"{head[0][:80]!r}; convert it to a table"
         )
-    yield line_of(addresses.connection, CONNECTED, 0)
+    yield format_capture_line(addresses.connection, CONNECTED, 0)
     for line in chain(head, lines):
         if (found := _LINE.match(line)) is None:
             yield line
             continue
         time_ns = int(found[1].ljust(19, b"0"))
         text = line[found.end() :]
-        yield line_of(addresses.snapshots, ANSWER if b'"lastUpdateId"' in text[:20] else b"", time_ns, text)
+        yield format_capture_line(addresses.snapshots, ANSWER if b'"lastUpdateId"' in text[:20] else b"", time_ns, text)

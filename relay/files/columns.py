@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from relay.errors import SettingsError
 from relay.files.cells.day_numbers import is_day_number
 from relay.files.forms import KindForm
-from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, TAKER_FLAGS, Layout, normal_name
+from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, TAKER_FLAGS, Layout, normalize_column_name
 from relay.files.options import ReadOptions
 from relay.model.tickers import Ticker
 
@@ -18,12 +18,12 @@ __all__ = [
     "Sample",
     "candidate_plans",
     "check_one_market",
+    "detect_kind_and_roles",
     "extra_column_error",
     "listed",
     "named_layout",
     "parse_roles",
     "roles_by_name",
-    "usual_roles",
 ]
 
 _CLOCK = re.compile(r"\d\d?:\d\d.*|\d{1,6}|0[.,]\d+")
@@ -90,12 +90,12 @@ def candidate_plans(
     given = parse_roles(options.columns, names) if options.columns else {}
     if priced:
         given |= dict.fromkeys(_NON_PRICE_ROLES)
-    plans = _plans(header, names, sample, ticker, options, given, note)
-    is_export = any(set(map(normal_name, names)) >= own for own in _EXPORT_HEADERS)
+    plans = _build_column_plans(header, names, sample, ticker, options, given, note)
+    is_export = any(set(map(normalize_column_name, names)) >= own for own in _EXPORT_HEADERS)
     return [replace(plan, stated=frozenset(given), is_export=is_export) for plan in plans]
 
 
-def usual_roles(
+def detect_kind_and_roles(
     header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions
 ) -> tuple[str, dict[str, int]]:
     """Return whether the columns are those of ``bars``, of ``trades`` or of neither, and their positions by role."""
@@ -108,10 +108,10 @@ def usual_roles(
         roles = roles_by_name(header, sample, ticker, roles)
     if roles.get("open") is None and "volume" in roles:
         roles = {"amount": roles["volume"]} | roles
-    return _kind(roles), {role: at for role, at in roles.items() if at is not None}
+    return _kind_from_roles(roles), {role: at for role, at in roles.items() if at is not None}
 
 
-def _plans(
+def _build_column_plans(
     header: Sequence[str] | None,
     names: Sequence[str],
     sample: Sample,
@@ -122,18 +122,27 @@ def _plans(
 ) -> list[ColumnPlan]:
     layout = named_layout(options.layout) if options.layout else None
     if options.columns and "=" not in options.columns:
-        return [_plan("given", given, names)]
+        return [_build_column_plan("given", given, names)]
     if layout is not None and "=" not in layout.roles:
-        return [_plan(layout.name, _merge_roles(parse_roles(layout.roles, names, layout.optional), given), names)]
+        return [
+            _build_column_plan(
+                layout.name, _merge_roles(parse_roles(layout.roles, names, layout.optional), given), names
+            )
+        ]
     if header is None:
-        plans = [_plan(name, _merge_roles(roles, given), names) for name, roles in _matching_layouts(names, sample)]
-        is_whole = _kind(given) == "trades" or (_kind(given) and given.keys() & {"volume", "quote_volume"})
-        return [_plan("given", given, names)] if is_whole else plans
+        plans = [
+            _build_column_plan(name, _merge_roles(roles, given), names)
+            for name, roles in _matching_layouts(names, sample)
+        ]
+        is_whole = _kind_from_roles(given) == "trades" or (
+            _kind_from_roles(given) and given.keys() & {"volume", "quote_volume"}
+        )
+        return [_build_column_plan("given", given, names)] if is_whole else plans
     layout = layout or _layout_from_header(header, sample, ticker, given, note)
     if layout is not None:
         given = {r: at for r, at in parse_roles(layout.roles, names).items() if at not in given.values()} | given
     roles = roles_by_name(header, sample, ticker, given)
-    plan = _plan(layout.name if layout else "header", roles, names)
+    plan = _build_column_plan(layout.name if layout else "header", roles, names)
     _check_unambiguous(plan, header, sample, given)
     return [plan]
 
@@ -162,26 +171,30 @@ def parse_roles(
     roles: _Roles
     if "=" in text:
         pairs = (item.partition("=") for item in items)
-        roles = {role.strip().lower(): _position(name.strip(), names) for role, _, name in pairs}
+        roles = {role.strip().lower(): _column_position(name.strip(), names) for role, _, name in pairs}
     elif len(items) - optional <= len(names) <= len(items):
         roles = {role.lower(): at for at, role in enumerate(items[: len(names)])}
     else:
         raise SettingsError(f"expected {len(items)} columns ({text}), found {len(names)}; write - for one to ignore")
-    roles = {(role_of or _role)(role): at for role, at in roles.items() if role not in ("-", "")}
+    roles = {(role_of or _parse_role_name)(role): at for role, at in roles.items() if role not in ("-", "")}
     return dict.fromkeys(SIDES) | roles if role_of is None and roles.keys() & SIDES.keys() else roles
 
 
-def _role(name: str) -> str:
-    role = name if name in ALIASES else next((r for r, known in ALIASES.items() if normal_name(name) in known), None)
+def _parse_role_name(name: str) -> str:
+    role = (
+        name
+        if name in ALIASES
+        else next((r for r, known in ALIASES.items() if normalize_column_name(name) in known), None)
+    )
     if role is None:
         raise SettingsError(f"expected a role in --columns out of {', '.join(ALIASES)}, got {name!r}")
     return role
 
 
-def _position(name: str, names: Sequence[str]) -> int | None:
+def _column_position(name: str, names: Sequence[str]) -> int | None:
     if name.lower() in ("none", ""):
         return None
-    for key in (str, normal_name):
+    for key in (str, normalize_column_name):
         if key(name) in (known := [key(one) for one in names]):
             return known.index(key(name))
     if name.isdecimal() and 1 <= int(name) <= len(names):
@@ -211,10 +224,10 @@ def _matching_layouts(names: Sequence[str], sample: Sample) -> list[tuple[str, _
 def _layout_from_header(
     header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles, note: Callable[[str], None]
 ) -> Layout | None:
-    normal = [normal_name(name) for name in header]
+    normal = [normalize_column_name(name) for name in header]
 
     def has(name: str) -> bool:
-        return name in header if len(name) == 1 else normal_name(name) in normal
+        return name in header if len(name) == 1 else normalize_column_name(name) in normal
 
     layouts = (
         one for one in LAYOUTS if not one.kind and "=" in one.roles and all(map(has, re.findall(r"=(\w+)", one.roles)))
@@ -235,14 +248,16 @@ def _layout_from_header(
 
 def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: _Roles) -> _Roles:
     """Return the position of each bar or trade role, found by the column names in the header."""
-    free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
+    free = {
+        normalize_column_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()
+    }
     clocks = {at for at in free.values() if sample[at] and all(map(_CLOCK.fullmatch, sample[at]))}
     dates = [free[name] for name in ("date", "datum", "day", *ALIASES["time"]) if name in free]
     if "time" not in given and all(at in clocks for at in dates):
         # Spreadsheet day numbers look like times of day. If the file has no other date, read the first as its date.
         clocks -= set([at for at in dates if all(map(is_day_number, sample[at]))][:1])
-    base = normal_name(ticker.base)
-    quote = normal_name(ticker.quote)
+    base = normalize_column_name(ticker.base)
+    quote = normalize_column_name(ticker.quote)
     assets = {"volume": base, "amount": base, "quote_volume": quote, "quote_amount": quote}
     assets |= dict.fromkeys(("price", "open", "high", "low", "close"), quote)
     roles: _Roles = {}
@@ -260,7 +275,7 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
         if role == "received_us":
             # Check the values, because in an unknown layout local_timestamp may mean the time in a local zone.
             times = () if (time := roles.get("time")) is None else sample[time]
-            found = [at for at in found if at == free.get("receipttimestamp") or _are_receipts(sample[at], times)]
+            found = [at for at in found if at == free.get("receipttimestamp") or _are_receipt_times(sample[at], times)]
         if role == "is_taker" and "side" not in free and given.get("side") is None:
             # The flag applies only to a column called side. A name such as taker_side already says whose side it is.
             found = []
@@ -289,7 +304,7 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
     return roles
 
 
-def _are_receipts(cells: Sequence[str], times: Sequence[str]) -> bool:
+def _are_receipt_times(cells: Sequence[str], times: Sequence[str]) -> bool:
     """Return whether a column holds times of receipt: epoch times too close to the row's time to be a zone offset."""
     if not (cells and times and re.fullmatch(r"\d{16}|\d{19}", cells[0]) and re.match(r"\d{10}", times[0])):
         return False
@@ -301,7 +316,7 @@ def _are_flags(cells: Sequence[str]) -> bool:
     return bool(cells) and all(cell.strip().lower() in (*true, *false) for cell in cells)
 
 
-def _kind(roles: _Roles) -> str:
+def _kind_from_roles(roles: _Roles) -> str:
     return next((kind for kind, needed in REQUIRED.items() if all(roles.get(role) is not None for role in needed)), "")
 
 
@@ -310,10 +325,10 @@ def _missing_roles(roles: _Roles) -> str:
     return ", ".join(role for role in REQUIRED[kind] if roles.get(role) is None)
 
 
-def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
+def _build_column_plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
     if roles.get("open") is None and "volume" in roles:
         roles = {"amount": roles["volume"]} | roles
-    kind = _kind(roles)
+    kind = _kind_from_roles(roles)
     if not kind or (kind == "trades" and all(roles.get(role) is not None for role in ("open", "high", "low"))):
         raise SettingsError(
             "expected columns of candles (time, open, high, low, close, volume) or of trades (time, price, amount); "
@@ -331,7 +346,7 @@ def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
 
 
 def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, given: _Roles) -> None:
-    unused = {at: normal_name(name) for at, name in enumerate(header) if at not in plan.positions.values()}
+    unused = {at: normalize_column_name(name) for at, name in enumerate(header) if at not in plan.positions.values()}
     if header[-1] == "\0" and sample[-1]:
         raise extra_column_error(header)
     for role, at in plan.positions.items():
@@ -346,7 +361,7 @@ def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, 
         chosen = header[plan.positions["volume"]]
         alternatives = [header[at] for at, name in unused.items() if re.fullmatch(r"vol(ume)?[a-z]{3,4}|amount", name)]
         alternatives = [name for name in alternatives if not re.search("ma$|avg|mean|std|diff", name.lower())]
-        if alternatives and normal_name(chosen) in ("volume", "vol"):
+        if alternatives and normalize_column_name(chosen) in ("volume", "vol"):
             raise SettingsError(
                 f"expected one volume in the base asset, found {chosen!r} and {alternatives[0]!r}; "
                 "pass --columns volume=NAME"
@@ -359,7 +374,7 @@ def _check_trades(
     plan: ColumnPlan, header: Sequence[str], sample: Sample, given: _Roles, unused: dict[int, str]
 ) -> None:
     amount = plan.positions["amount"]
-    may_be_other_unit = not given.keys() & {"amount", "volume"} and normal_name(header[amount]) in _AMOUNTS
+    may_be_other_unit = not given.keys() & {"amount", "volume"} and normalize_column_name(header[amount]) in _AMOUNTS
     for at, name in unused.items():
         if (
             may_be_other_unit
@@ -396,15 +411,15 @@ def extra_column_error(header: Sequence[str]) -> SettingsError:
 def check_one_market(plan: ColumnPlan, header: Sequence[str], sample: Sample, noun: str) -> None:
     """Refuse a file in which an unused column shows more markets than the symbol column does."""
     for at, name in enumerate(header):
-        is_part = at not in plan.positions.values() and normal_name(name) in _MARKET_PARTS
-        if is_part and len(set(sample[at])) > len(set(_symbols(plan, sample))):
+        is_part = at not in plan.positions.values() and normalize_column_name(name) in _MARKET_PARTS
+        if is_part and len(set(sample[at])) > len(set(_sampled_symbols(plan, sample))):
             raise SettingsError(
                 f"expected {noun} of one market, found {listed(sorted(set(sample[at])))} in {name!r}; "
                 f"pass --columns symbol={name} and choose one with --symbol"
             )
 
 
-def _symbols(plan: ColumnPlan, sample: Sample) -> Sequence[str]:
+def _sampled_symbols(plan: ColumnPlan, sample: Sample) -> Sequence[str]:
     return (sample[plan.positions["symbol"]] if "symbol" in plan.positions else ()) or [""]
 
 

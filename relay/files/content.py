@@ -76,7 +76,7 @@ class FileContent:
             if self.compression == "gzip":
                 inner = stack.enter_context(gzip.GzipFile(fileobj=file))
             elif self.compression == "zip":
-                inner = stack.enter_context(_only_member(stack.enter_context(zipfile.ZipFile(file))))
+                inner = stack.enter_context(_open_only_member(stack.enter_context(zipfile.ZipFile(file))))
             if self._is_tar:
                 archive = stack.enter_context(tarfile.open(fileobj=inner, mode="r:"))
                 inner = stack.enter_context(_TarMember(archive, inner, self._is_wanted, is_head=is_head))
@@ -145,7 +145,7 @@ class _TarMember(io.RawIOBase):
         return count
 
 
-def _only_member(archive: zipfile.ZipFile) -> IO[bytes]:
+def _open_only_member(archive: zipfile.ZipFile) -> IO[bytes]:
     if "xl/workbook.bin" in archive.NameToInfo or "content.xml" in archive.NameToInfo:
         raise SettingsError("expected an .xlsx workbook, found one of another format; save it as .xlsx")
     # macOS adds hidden files to every archive.

@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.columns import ColumnPlan, Sample
-from relay.files.layouts import normal_name
+from relay.files.layouts import normalize_column_name
 from relay.model.kinds.form import Columns
 from relay.model.kinds.registry import OPEN_INTEREST
 from relay.model.tickers import ASSET_ALIASES, Ticker
@@ -20,16 +20,16 @@ from relay.model.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_
 __all__ = [
     "TARDIS_NAMES",
     "adjust_to_feed",
+    "are_ids_row_numbers",
     "check_market",
     "check_nautilus_market",
     "check_tardis_market",
-    "counts_contracts",
+    "has_amounts_in_contracts",
     "has_contract_size",
     "has_finer_times",
     "has_non_sequential_ids",
-    "is_row_count",
     "resembles_ticker",
-    "without_contract_word",
+    "strip_contract_suffix",
     "writes_rows_twice",
 ]
 
@@ -92,7 +92,7 @@ def check_market(
     """
     header = [name.lower() for name in header]
     names = set(header)
-    normal = [normal_name(name) for name in header]
+    normal = [normalize_column_name(name) for name in header]
     is_tardis = set(normal) >= TARDIS_NAMES
     if plan.form is not None and plan.form.kind.of_contracts and not ticker.settle:
         raise SettingsError(
@@ -154,7 +154,7 @@ def _check_interest_unit(header: Sequence[str], sample: Sample, plan: ColumnPlan
     """Refuse open interest given as a currency value, as many vendors do, unless the market's amounts are dollars."""
     role = "amount" if plan.data_kind == OPEN_INTEREST.name else "open_interest"
     at = plan.positions.get(role)
-    counts_dollars = counts_contracts(ticker) and not has_contract_size(ticker)
+    counts_dollars = has_amounts_in_contracts(ticker) and not has_contract_size(ticker)
     if at is None or not header or counts_dollars:
         return
     if any(re.search("[$€£]", text) for text in (header[at], *sample[at])):
@@ -169,7 +169,7 @@ def writes_rows_twice(plan: ColumnPlan) -> bool:
     return plan.layout == "binance-liquidations"
 
 
-def counts_contracts(ticker: Ticker) -> bool:
+def has_amounts_in_contracts(ticker: Ticker) -> bool:
     """Return whether a market's feed gives amounts in contracts instead of the base asset."""
     is_inverse = ticker.settle_asset == ticker.base and ticker.exchange in ("BYBIT", "DERIBIT")
     # Exclude options, whose suffix has more hyphens because it includes the strike and the type.
@@ -181,24 +181,27 @@ def has_non_sequential_ids(ticker: Ticker, header: Sequence[str], position: int,
 
     Deribit's feed has ``trade_seq``. Its ``trade_id``, which Tardis keeps, is shared by all markets of a currency.
     """
-    if header and normal_name(header[position]) == "tradenumber":
+    if header and normalize_column_name(header[position]) == "tradenumber":
         return False
     if ticker.exchange == "DERIBIT" and header and not is_stated:
-        return set(map(normal_name, header)) >= TARDIS_NAMES or normal_name(header[position]) == "tradeid"
+        return (
+            set(map(normalize_column_name, header)) >= TARDIS_NAMES
+            or normalize_column_name(header[position]) == "tradeid"
+        )
     return ticker.exchange in ("BYBIT", "HYPERLIQUID")
 
 
 def has_finer_times(ticker: Ticker, header: Sequence[str]) -> bool:
     """Return whether a file's trade times are more precise than the milliseconds of the exchange's live feed."""
-    return ticker.exchange == "BYBIT" and "trdmatchid" in map(normal_name, header)
+    return ticker.exchange == "BYBIT" and "trdmatchid" in map(normalize_column_name, header)
 
 
-def is_row_count(ticker: Ticker, ids: Sequence[str]) -> bool:
+def are_ids_row_numbers(ticker: Ticker, ids: Sequence[str]) -> bool:
     """Return whether ids are only row numbers, as in Bybit's spot archive. Bybit's real trade ids have 19 digits."""
     return ticker.exchange == "BYBIT" and all(cell.isdecimal() and len(cell) < 12 for cell in ids)
 
 
-def without_contract_word(symbol: str, ticker: Ticker) -> str:
+def strip_contract_suffix(symbol: str, ticker: Ticker) -> str:
     """Return a perpetual's symbol without a suffix such as ``-SWAP`` or ``-PERP``."""
     if not ticker.settle or "-" in ticker.settle:
         return symbol
@@ -236,7 +239,7 @@ def adjust_to_feed(
     if "open_interest" in rows and pc.any(has_both_sides).as_py():
         note("this exchange counts the open interest of both sides, so it is halved")
         interest = rows["open_interest"]
-        rows = rows | {"open_interest": pc.if_else(has_both_sides, _half(interest), interest)}
+        rows = rows | {"open_interest": pc.if_else(has_both_sides, _halve_values(interest), interest)}
     if plan.form is not None and "is_sample" in plan.form.roles and "is_sample" not in rows:
         is_old_bybit = pc.and_(pc.equal(venues, "bybit"), pc.less(rows["time"], _ALL_LIQUIDATIONS_NS))
         rows = rows | {"is_sample": pc.or_(pc.match_substring_regex(venues, "^(binance|okex)"), is_old_bybit)}
@@ -250,7 +253,9 @@ def _has_only_receipts(plan: ColumnPlan, header: Sequence[str], ticker: Ticker, 
     is_undated = sends_no_time(ticker, plan.data_kind)
     if "received" in rows:
         return is_undated and rows["received"].null_count > 0
-    is_named_so = bool(header) and normal_name(header[plan.positions["time"]]) in plan.form.aliases["received"]
+    is_named_so = (
+        bool(header) and normalize_column_name(header[plan.positions["time"]]) in plan.form.aliases["received"]
+    )
     return (is_undated or is_named_so) and "received" not in plan.stated
 
 
@@ -261,7 +266,7 @@ def _halve_open_interest(
 
     Our own exports, recognized by the column ``time_ns``, are left unchanged.
     """
-    names = [normal_name(name) for name in header]
+    names = [normalize_column_name(name) for name in header]
     if ticker.exchange.lower() not in _TWO_SIDED_INTEREST_VENUES or not names or "timens" in names:
         return rows
     halves = {}
@@ -271,11 +276,11 @@ def _halve_open_interest(
                 f"this exchange counts the open interest of both sides, so {header[at]!r} is halved; a column that "
                 "--columns names is stored as it is"
             )
-            halves[role] = _half(rows[role])
+            halves[role] = _halve_values(rows[role])
     return rows | halves
 
 
-def _half(values: pa.Array) -> pa.Array:
+def _halve_values(values: pa.Array) -> pa.Array:
     return pc.round(pc.multiply(values.cast(pa.decimal256(38, 18)), Decimal("0.5")), 18).cast(values.type)
 
 

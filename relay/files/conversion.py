@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRows
 from relay.files.cells.numbers import (
-    cleaned,
+    clean_text_cells,
     expand_suffixes,
     refuse,
     to_flags,
@@ -22,10 +22,10 @@ from relay.files.cells.numbers import (
     to_numbers,
     without_formula_escape,
 )
-from relay.files.cells.sides import without_signs
+from relay.files.cells.sides import make_sale_amounts_positive
 from relay.files.cells.times import TimeParser
 from relay.files.layouts import REQUIRED, SIDES, TAKER_FLAGS
-from relay.files.rows import any_of, check_rows
+from relay.files.rows import check_rows, union_of_masks
 from relay.files.source import BadCellError
 
 __all__ = ["FAULT", "PARTIAL_BARS", "PARTIAL_TRADES", "ZERO_TRADES", "Batch", "Converter", "is_text", "refuse_nulls"]
@@ -51,7 +51,7 @@ class Batch:
         """Drop the rows in a mask, and count them as skipped."""
         if count := pc.sum(mask).as_py():
             self.skipped[reason] += count
-            self._keep(pc.invert(mask.fill_null(False)))
+            self._filter_rows(pc.invert(mask.fill_null(False)))
 
     def reject(
         self, indexes: Sequence[int], describe: Callable[[int], str], place: str = "", times: pa.Array | None = None
@@ -63,9 +63,9 @@ class Batch:
         self.bad_numbers += numbers.take(indexes).to_pylist()
         is_kept = np.ones(len(numbers), bool)
         is_kept[list(indexes)] = False
-        self._keep(pa.array(is_kept))
+        self._filter_rows(pa.array(is_kept))
 
-    def _keep(self, mask: pa.Array) -> None:
+    def _filter_rows(self, mask: pa.Array) -> None:
         self.columns = {name: column.filter(mask) for name, column in self.columns.items()}
 
 
@@ -99,7 +99,7 @@ class Converter:
         roles = batch.columns.keys() - {"order", "symbol", "clock", "time", FAULT}
         self.parse_times(batch)
         for role in sorted(roles):
-            self._step(batch, role, partial(self._column, role))
+            self._step(batch, role, partial(self._convert_column, role))
         batch.columns = {"taker_buy" if role in SIDES else role: one for role, one in batch.columns.items()}
         if (received := batch.columns.pop("received_us", None)) is not None:
             # A time of receipt that equals the exchange's time is a placeholder in a required column, so store null.
@@ -109,11 +109,11 @@ class Converter:
             batch.skip(_is_partial_bar(batch.columns, needed), PARTIAL_BARS)
         else:
             batch.skip(pc.xor(batch.columns["price"].is_null(), batch.columns["amount"].is_null()), PARTIAL_TRADES)
-        batch.skip(any_of(batch.columns[name].is_null() for name in needed), "rows without values")
+        batch.skip(union_of_masks(batch.columns[name].is_null() for name in needed), "rows without values")
         for role in sorted(batch.columns.keys() & {"time", "id"}):
             self._step(batch, role, partial(refuse_nulls, role))
         if self.is_signed:
-            batch.columns = without_signs(batch.columns, gives_side=self.sign_gives_side)
+            batch.columns = make_sale_amounts_positive(batch.columns, gives_side=self.sign_gives_side)
         for role in roles & TAKER_FLAGS.keys():
             self.note(
                 f"the side is a user's, and is turned where {self.names[role]!r} shows a maker; a trade that the file "
@@ -150,7 +150,7 @@ class Converter:
                 batch.columns |= {} if values is None else {role: values}
                 return
 
-    def _column(self, role: str, cells: _Columns) -> pa.Array:
+    def _convert_column(self, role: str, cells: _Columns) -> pa.Array:
         text = cells[role]
         if role in SIDES:
             return to_flags(text, *self.side_words, f"; --buy or another role ({', '.join(SIDES)}) may fit")
@@ -163,7 +163,7 @@ class Converter:
         if role in ("id", "received_ns", "sequence", "trades", "period_seconds", "price_decimals", "amount_decimals"):
             return to_integers(text, self.mark)
         if (decimals := cells.get(f"{role}_decimals")) is not None:
-            text = pc.binary_join_element_wise(cleaned(text), cleaned(decimals), "e-")
+            text = pc.binary_join_element_wise(clean_text_cells(text), clean_text_cells(decimals), "e-")
         elif role.endswith(("volume", "amount")) and (whole := expand_suffixes(text)) is not None:
             self.note(f"column {self.names[role]!r} has numbers such as 98.4K, which the file's source has rounded")
             text = whole
@@ -209,7 +209,7 @@ def _receipts_ns(cells: pa.Array) -> pa.Array:
 
 def _is_partial_bar(rows: _Columns, needed: Iterable[str]) -> pa.Array:
     """Return a mask of the bars that show trading but lack a value. A row without prices and volume had no trades."""
-    was_traded = any_of(rows[name].is_valid() for name in REQUIRED["bars"][1:])
+    was_traded = union_of_masks(rows[name].is_valid() for name in REQUIRED["bars"][1:])
     if "volume" in rows:
         was_traded = pc.coalesce(pc.greater(rows["volume"].cast(pa.float64()), 0), was_traded)
-    return pc.and_(was_traded, any_of(rows[name].is_null() for name in needed))
+    return pc.and_(was_traded, union_of_masks(rows[name].is_null() for name in needed))

@@ -10,17 +10,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from relay.errors import SettingsError
-from relay.files.columns import ColumnPlan, Sample, candidate_plans, listed, named_layout, usual_roles
+from relay.files.columns import ColumnPlan, Sample, candidate_plans, detect_kind_and_roles, listed, named_layout
 from relay.files.contracts import TARDIS_NAMES
 from relay.files.form_columns import form_plan, form_roles, has_stated_roles
 from relay.files.forms import FORMS, KindForm, plain_name
-from relay.files.layouts import SIDES, normal_name
+from relay.files.layouts import SIDES, normalize_column_name
 from relay.files.options import ReadOptions
 from relay.model.kinds.registry import BOOK, TICK, kind_name, kind_word
 from relay.model.tickers import Ticker
 from relay.protocol.recordings import BARS
 
-__all__ = ["ambiguous_kind_error", "detect", "named_kind", "stated_kind"]
+__all__ = ["ambiguous_kind_error", "detect_column_plans", "kind_from_path", "stated_kind"]
 
 _BAR_OR_TRADE = {BARS: "bars", TICK.name: "trades"}
 _KIND_OF_TABLE = {plain_name(one.kind.storage.table): one.kind.name for one in FORMS}
@@ -46,7 +46,7 @@ def stated_kind(options: ReadOptions) -> str:
     return kind
 
 
-def named_kind(path: Path, ticker: Ticker, *, is_tardis: bool = False) -> str:
+def kind_from_path(path: Path, ticker: Ticker, *, is_tardis: bool = False) -> str:
     """Return the kind that a file's name or the nearest folder shows, or empty text.
 
     Users name folders freely, so only folder names that data sources create count. For Tardis, any name of the file's
@@ -75,7 +75,7 @@ def ambiguous_kind_error(expected: str, found: str, likely: str, otherwise: str)
     )
 
 
-def detect(
+def detect_column_plans(
     path: Path,
     header: Sequence[str] | None,
     sample: Sample,
@@ -88,14 +88,14 @@ def detect(
     Raises:
         SettingsError: the file's name, columns and values suggest different kinds, or columns are missing.
     """
-    return _Detector(path, header, sample, ticker, options, note).plans()
+    return _ColumnPlanDetector(path, header, sample, ticker, options, note).plans()
 
 
-def _is_ladder(prices: Sequence[float]) -> bool:
+def _are_distinct_price_levels(prices: Sequence[float]) -> bool:
     return len(set(prices)) == len(prices) >= _LADDER_LEVELS
 
 
-class _Detector:
+class _ColumnPlanDetector:
     def __init__(
         self,
         path: Path,
@@ -112,8 +112,10 @@ class _Detector:
         self._options = options
         self._note = note
         self._roles: dict[str, dict[str, int]] = {}
-        self._names = [normal_name(name) for name in header or ()]
-        self._named_kind = self._kind_in_cells() or named_kind(path, ticker, is_tardis=set(self._names) >= TARDIS_NAMES)
+        self._names = [normalize_column_name(name) for name in header or ()]
+        self._named_kind = self._kind_in_cells() or kind_from_path(
+            path, ticker, is_tardis=set(self._names) >= TARDIS_NAMES
+        )
 
     def plans(self) -> list[ColumnPlan]:
         stated = stated_kind(self._options)
@@ -137,7 +139,7 @@ class _Detector:
 
     def _bar_or_trade_kind(self) -> str:
         try:
-            return usual_roles(self._header, self._sample, self._ticker, self._options)[0]
+            return detect_kind_and_roles(self._header, self._sample, self._ticker, self._options)[0]
         except SettingsError:
             # --columns has a role of another kind, or is invalid. The latter is reported once the kind is chosen.
             return ""
@@ -159,7 +161,7 @@ class _Detector:
                 return [replace(plan, form=forms[0]) for plan in plans if plan.kind == "bars"]
             raise SettingsError(f"expected {forms[0].form.noun}, found no columns of candles; pass --columns")
         forms = [one for one in forms if has_stated_roles(one, self._options)] or forms
-        return [self._plan(max(forms, key=lambda one: (self._fits(one), self._score(one))))]
+        return [self._plan(max(forms, key=lambda one: (self._fits_form(one), self._form_match_score(one))))]
 
     def _plan(self, one: KindForm) -> ColumnPlan:
         return form_plan(one, self._header, self._sample, self._ticker, self._options)
@@ -171,12 +173,12 @@ class _Detector:
                 self._roles[one.form.noun] = form_roles(one, self._header, self._sample, self._ticker, self._options)[1]
         return self._roles[one.form.noun]
 
-    def _fits(self, one: KindForm) -> bool:
+    def _fits_form(self, one: KindForm) -> bool:
         found = self._role_positions(one)
         has_values = any(role.name in found for role in one.form.roles)
         return has_values and all(role in found for role in one.needed)
 
-    def _score(self, one: KindForm) -> int:
+    def _form_match_score(self, one: KindForm) -> int:
         """Return how many of the file's columns match a form. A time column with a form-specific name scores two."""
         found = self._role_positions(one)
         has_own_time = "time" in found and not set(one.form.time_aliases.split()).isdisjoint(self._names)
@@ -191,28 +193,30 @@ class _Detector:
                 bool(self._options.columns) and not self._bar_or_trade_kind() and has_stated_roles(one, self._options)
             )
             is_meant = is_given or (one.kind.name == self._named_kind and not one.form.role_in_open)
-            if is_meant and self._fits(one):
+            if is_meant and self._fits_form(one):
                 return [self._plan(one)]
         plans = self._bar_or_trade_plans()
         candles = [plan for plan in plans if plan.kind == "bars"]
-        if candles and self._are_other_candles(candles[0].positions):
+        if candles and self._are_non_trade_candles(candles[0].positions):
             return self._plans_for_kind(self._named_kind)
         named = next((one for one in FORMS if one.kind.name == self._named_kind and not one.form.is_candles), None)
         if named is None or candles or self._options.layout or self._options.columns:
             return plans
-        if self._fits(named):
+        if self._fits_form(named):
             return [self._plan(named)]
         raise ambiguous_kind_error(
             "a header or a known layout", f"neither, and a name of {named.form.noun}", self._named_kind, TICK.name
         )
 
     def _plans_for_candles(self) -> list[ColumnPlan]:
-        _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
-        return self._plans_for_kind(self._named_kind) if self._are_other_candles(roles) else self._bar_or_trade_plans()
+        _, roles = detect_kind_and_roles(self._header, self._sample, self._ticker, self._options)
+        return (
+            self._plans_for_kind(self._named_kind) if self._are_non_trade_candles(roles) else self._bar_or_trade_plans()
+        )
 
-    def _are_other_candles(self, roles: dict[str, int]) -> bool:
+    def _are_non_trade_candles(self, roles: dict[str, int]) -> bool:
         """Return whether candles are of the kind in the file's name, such as mark prices, instead of bars of trades."""
-        has_volume = any(not self._is_zero(roles[role]) for role in ("volume", "quote_volume") if role in roles)
+        has_volume = any(not self._is_zero_column(roles[role]) for role in ("volume", "quote_volume") if role in roles)
         named = next((one for one in FORMS if one.kind.name == self._named_kind), None)
         if has_volume:
             if named is not None and named.form.is_candles and self._ticker.settle:
@@ -224,7 +228,7 @@ class _Detector:
                 f"{BARS} if these are the market's bars"
             )
         closes = self._sample[roles["close"]]
-        is_hollow = self._is_zero(roles["close"]) or closes == self._sample[roles["open"]]
+        is_hollow = self._is_zero_column(roles["close"]) or closes == self._sample[roles["open"]]
         if named is not None and (named.form.is_candles or (named.form.role_in_open and is_hollow)):
             return True
         if named is not None and named.kind.of_contracts:
@@ -232,7 +236,12 @@ class _Detector:
                 "bars of trades", f"no volume, and a name of {named.form.noun}", self._named_kind, BARS
             )
         in_open = next((one for one in FORMS if one.form.role_in_open), None)
-        if in_open is not None and closes and self._is_zero(roles["close"]) and not self._is_zero(roles["open"]):
+        if (
+            in_open is not None
+            and closes
+            and self._is_zero_column(roles["close"])
+            and not self._is_zero_column(roles["open"])
+        ):
             raise ambiguous_kind_error(
                 "bars of trades", "values only in the column of the open", in_open.kind.name, BARS
             )
@@ -246,7 +255,7 @@ class _Detector:
     def _check_zero_volume_candles(self, roles: dict[str, int]) -> None:
         """Refuse candles with only zero volumes if their other columns show that they are not built from trades."""
         likely = " or ".join(_CANDLE_KINDS)
-        if self._ticker.settle and "trades" in roles and not self._is_zero(roles["trades"]):
+        if self._ticker.settle and "trades" in roles and not self._is_zero_column(roles["trades"]):
             raise ambiguous_kind_error("bars of trades", "counts of trades but no volume", likely, BARS)
         has_all_volumes = all(self._sample[roles[role]] if role in roles else () for role in _EXCHANGE_VOLUMES)
         if has_all_volumes and self._sample[roles["high"]] != self._sample[roles["low"]]:
@@ -268,12 +277,12 @@ class _Detector:
                 return min(values & words)
         return ""
 
-    def _is_zero(self, position: int) -> bool:
+    def _is_zero_column(self, position: int) -> bool:
         return all(map(_ZERO.fullmatch, self._sample[position]))
 
     def _plans_for_trades(self) -> list[ColumnPlan]:
         """Return the plans for a file with a time, a price and an amount, which may be trades or another kind."""
-        _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
+        _, roles = detect_kind_and_roles(self._header, self._sample, self._ticker, self._options)
         has_ids = "id" in roles and bool(self._sample[roles["id"]])
         taken = {self._names[roles[role]] for role in ("price", "amount")}
         for one in FORMS:
@@ -282,12 +291,17 @@ class _Detector:
                 continue
             found = self._role_positions(one)
             is_alike = found.get("price") == roles["price"]
-            if is_alike and self._fits(one):
+            if is_alike and self._fits_form(one):
                 return [self._plan(one)]
             if marks := [name for name in self._names if name in one.marks and (is_alike or name in taken)]:
                 column = (self._header or ())[self._names.index(marks[0])]
                 raise ambiguous_kind_error("trades", f"the column {column!r:.40}", one.kind.name, TICK.name)
-            if is_named and not has_ids and "trades" not in self._path.name.lower() and (is_alike or self._fits(one)):
+            if (
+                is_named
+                and not has_ids
+                and "trades" not in self._path.name.lower()
+                and (is_alike or self._fits_form(one))
+            ):
                 raise ambiguous_kind_error(
                     "trades", f"no trade ids, and a name of {one.form.noun}", one.kind.name, TICK.name
                 )
@@ -299,11 +313,11 @@ class _Detector:
                 raise ambiguous_kind_error("trades", f"no trade ids, and the type {word!r}", one.kind.name, TICK.name)
         if any(pair <= values for values in self._row_types() for pair in _ORDER_ACTIONS):
             raise ambiguous_kind_error("trades", "orders that enter and leave a book", BOOK.name, TICK.name)
-        if not has_ids and self._are_levels(roles):
+        if not has_ids and self._are_book_levels(roles):
             raise ambiguous_kind_error("trades", "bids and asks that rest side by side", BOOK.name, TICK.name)
         return self._bar_or_trade_plans()
 
-    def _are_levels(self, roles: dict[str, int]) -> bool:
+    def _are_book_levels(self, roles: dict[str, int]) -> bool:
         """Return whether the rows are book levels instead of trades.
 
         Some sources call a taker's purchase a bid, but then its price is the higher one, and no amount is zero.
@@ -325,7 +339,7 @@ class _Detector:
         resting = [(bids, asks) for bids, asks in moments.values() if bids and asks and max(bids) < min(asks)]
         if not has_book_words:
             # Require several distinct prices a side, because trades with the maker's side also have buys below sells.
-            resting = [both for both in resting if all(map(_is_ladder, both))]
+            resting = [both for both in resting if all(map(_are_distinct_price_levels, both))]
         return 2 * len(resting) > len(moments) > 0
 
     def _plans_for_other_columns(self) -> list[ColumnPlan]:
@@ -333,11 +347,13 @@ class _Detector:
         forms = [one for one in FORMS if not one.form.is_candles and has_stated_roles(one, self._options)]
         shown = [one for one in forms if self._has_identifying_column(one) or one.kind.name == self._named_kind]
         is_given = bool(self._options.columns) and not has_stated_roles(None, self._options)
-        fitting = [one for one in (forms if is_export or is_given else shown) if self._fits(one)]
+        fitting = [one for one in (forms if is_export or is_given else shown) if self._fits_form(one)]
         if fitting:
             # A matching file name weighs more than one matching column.
             scores = [
-                self._score(one) + 1.5 * (one.kind.name == self._named_kind) + 0.25 * self._has_identifying_column(one)
+                self._form_match_score(one)
+                + 1.5 * (one.kind.name == self._named_kind)
+                + 0.25 * self._has_identifying_column(one)
                 for one in fitting
             ]
             best = [one for one, score in zip(fitting, scores, strict=True) if score == max(scores)]
@@ -347,4 +363,4 @@ class _Detector:
                 )
             return [self._plan(best[0])]
         marked = [one for one in (forms if is_given else shown) if is_given or self._has_identifying_column(one)]
-        return [self._plan(max(marked, key=self._score))] if marked else self._bar_or_trade_plans()
+        return [self._plan(max(marked, key=self._form_match_score))] if marked else self._bar_or_trade_plans()

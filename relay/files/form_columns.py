@@ -18,7 +18,7 @@ from relay.files.columns import (
 )
 from relay.files.contracts import TARDIS_NAMES
 from relay.files.forms import TIME_ALIASES, KindForm, plain_name
-from relay.files.layouts import ALIASES, LAYOUTS, Layout, normal_name
+from relay.files.layouts import ALIASES, LAYOUTS, Layout, normalize_column_name
 from relay.files.options import ReadOptions
 from relay.model.tickers import Ticker
 
@@ -46,7 +46,7 @@ def form_plan(
         SettingsError: a column is lacking, or there are two of one name.
     """
     layout, positions = form_roles(one, header, sample, ticker, options)
-    names = _names(header, sample)
+    names = _column_names(header, sample)
     own = [role.name for role in one.form.roles]
     lacking = [role for role in one.needed if role not in positions]
     if lacking or positions.keys().isdisjoint(own):
@@ -80,12 +80,12 @@ def form_roles(
     one: KindForm, header: Sequence[str] | None, sample: Sample, ticker: Ticker, options: ReadOptions
 ) -> tuple[Layout, dict[str, int]]:
     """Return the layout, and the position of each role that a file has."""
-    names = _names(header, sample)
+    names = _column_names(header, sample)
     given = _parse_form_roles(one, options.columns, names)
     layout = Layout("given", "")
     roles: dict[str, int | None] = {}
     if not options.columns or "=" in options.columns:
-        layout = _layout(one, header, len(names), options)
+        layout = _choose_layout(one, header, len(names), options)
         if header is not None and (not layout.roles or "=" in layout.roles):
             roles = _roles_from_header(one, header, sample, ticker, given)
         if layout.roles:
@@ -93,34 +93,40 @@ def form_roles(
     return layout, {role: at for role, at in (roles | given).items() if at is not None}
 
 
-def _names(header: Sequence[str] | None, sample: Sample) -> Sequence[str]:
+def _column_names(header: Sequence[str] | None, sample: Sample) -> Sequence[str]:
     return header or [f"column {at + 1}" for at in range(len(sample))]
 
 
 def _parse_form_roles(one: KindForm, text: str, names: Sequence[str]) -> dict[str, int | None]:
-    return parse_roles(text, names, role_of=partial(_role, one)) if text else {}
+    return parse_roles(text, names, role_of=partial(_parse_role_name, one)) if text else {}
 
 
-def _role(one: KindForm, name: str) -> str:
+def _parse_role_name(one: KindForm, name: str) -> str:
     aliases = {role: ALIASES[role] for role in _SHARED_ROLES} | one.aliases
-    role = name if name in aliases else next((r for r, known in aliases.items() if normal_name(name) in known), None)
+    role = (
+        name
+        if name in aliases
+        else next((r for r, known in aliases.items() if normalize_column_name(name) in known), None)
+    )
     if role is None:
         raise SettingsError(f"expected a role in --columns out of {listed(list(aliases))}, got {name!r}")
     return role
 
 
-def _layout(one: KindForm, header: Sequence[str] | None, width: int, options: ReadOptions) -> Layout:
+def _choose_layout(one: KindForm, header: Sequence[str] | None, width: int, options: ReadOptions) -> Layout:
     if options.layout:
         layout = named_layout(options.layout)
         if layout.kind != one.kind.name:
             raise SettingsError(f"expected a layout of the kind {one.kind.name}, got {layout.name}")
         return layout
-    normal = set(map(normal_name, header or ()))
+    normal = set(map(normalize_column_name, header or ()))
     for layout in LAYOUTS:
         if layout.kind != one.kind.name:
             continue
         if "=" in layout.roles:
-            is_fitting = all(normal_name(pair.partition("=")[2]) in normal for pair in layout.roles.split(","))
+            is_fitting = all(
+                normalize_column_name(pair.partition("=")[2]) in normal for pair in layout.roles.split(",")
+            )
         else:
             is_fitting = header is None and layout.roles.count(",") + 1 == width
         if is_fitting:
@@ -131,7 +137,9 @@ def _layout(one: KindForm, header: Sequence[str] | None, width: int, options: Re
 def _roles_from_header(
     one: KindForm, header: Sequence[str], sample: Sample, ticker: Ticker, given: dict[str, int | None]
 ) -> dict[str, int | None]:
-    free = {normal_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()}
+    free = {
+        normalize_column_name(name): at for at, name in reversed(list(enumerate(header))) if at not in given.values()
+    }
     roles: dict[str, int | None] = {}
     for role, aliases in one.aliases.items():
         roles[role] = next((free[name] for name in aliases if name in free), None)

@@ -17,9 +17,9 @@ __all__ = [
     "SIDES",
     "TAKER_FLAGS",
     "Layout",
-    "count_known",
-    "name_of_extra",
-    "normal_name",
+    "count_known_column_names",
+    "normalize_column_name",
+    "unnamed_last_column_name",
 ]
 
 _ALIASES = {
@@ -141,7 +141,7 @@ LAYOUTS: Final = (
 )
 
 
-def normal_name(name: str) -> str:
+def normalize_column_name(name: str) -> str:
     """Drop case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` becomes ``opentime``.
 
     A translated name after a slash is also dropped, whatever encoding it was read in.
@@ -151,12 +151,12 @@ def normal_name(name: str) -> str:
     return short if plain not in _BAR_AND_TRADE_NAMES and len(short) > 1 and short in ALIASES["time"] else plain
 
 
-def name_of_extra(header: Iterable[str]) -> str:
+def unnamed_last_column_name(header: Iterable[str]) -> str:
     """Return the name of a last column that a known source leaves out of its header; empty for any other header."""
     # Bybit's monthly spot files have had the unnamed column rpi since March 2025.
     return "rpi" if tuple(header) == ("id", "timestamp", "price", "volume", "side") else ""
 
 
-def count_known(names: Iterable[str]) -> int:
+def count_known_column_names(names: Iterable[str]) -> int:
     """Return how many of a row's cells are usual column names."""
-    return len({normal_name(name) for name in names} & _ALL_COLUMN_NAMES)
+    return len({normalize_column_name(name) for name in names} & _ALL_COLUMN_NAMES)

@@ -8,7 +8,7 @@ import pyarrow.compute as pc
 from relay.model.kinds.kind import Kind
 from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
 
-__all__ = ["MessageRows", "without_receipts"]
+__all__ = ["MessageRows", "clear_receipt_times"]
 
 _WAITING_MAX = 4_096
 _WAITING_BYTES_MAX = 2**20
@@ -52,7 +52,7 @@ class MessageRows:
         return rows
 
 
-def without_receipts(rows: pa.Table) -> pa.Table:
+def clear_receipt_times(rows: pa.Table) -> pa.Table:
     """Zero the times of receipt. The journal may have been given exchange times, which must not be stored as such."""
     at = rows.schema.get_field_index("received_ns")
     return rows.set_column(at, rows.schema.field(at), pa.repeat(0, len(rows)))

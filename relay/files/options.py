@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
-__all__ = ["ReadOptions", "read_options"]
+__all__ = ["ReadOptions", "add_read_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 _HELP = {
@@ -53,15 +53,15 @@ class ReadOptions:
 
     def arguments(self) -> list[str]:
         """Return the options as a command line."""
-        return [f"{_flag(name)}={getattr(self, name)}" for name in _HELP if getattr(self, name)]
+        return [f"{_field_to_cli_flag(name)}={getattr(self, name)}" for name in _HELP if getattr(self, name)]
 
 
-def read_options(command: F) -> F:
+def add_read_options(command: F) -> F:
     """Add the options to a command."""
     for name, text in reversed(_HELP.items()):
-        command = click.option(_flag(name), help=text)(command)
+        command = click.option(_field_to_cli_flag(name), help=text)(command)
     return command
 
 
-def _flag(name: str) -> str:
+def _field_to_cli_flag(name: str) -> str:
     return "--" + name.replace("_", "-")

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from relay.files.columns import ColumnPlan, Sample
-from relay.files.contracts import counts_contracts
-from relay.files.layouts import normal_name
+from relay.files.contracts import has_amounts_in_contracts
+from relay.files.layouts import normalize_column_name
 from relay.files.options import ReadOptions
 from relay.model.kinds.registry import LATE_KINDS
 from relay.model.tickers import Ticker
@@ -35,7 +35,7 @@ class _Qualifier(NamedTuple):
     def is_neutral(self, cell: str, ticker: Ticker) -> bool:
         """Return whether a value changes nothing. The base asset's name is ``base``, unless amounts are contracts."""
         words = [cell.lower()]
-        if cell.lower() == ticker.base.lower() and not counts_contracts(ticker):
+        if cell.lower() == ticker.base.lower() and not has_amounts_in_contracts(ticker):
             words.append("base")
         return any(re.fullmatch(self.neutral, word) for word in words)
 
@@ -114,7 +114,7 @@ def qualifier_warnings(
         if is_settled or plan.positions.keys().isdisjoint(one.roles):
             continue
         for name, cells in unread:
-            if not re.fullmatch(one.names, normal_name(name)):
+            if not re.fullmatch(one.names, normalize_column_name(name)):
                 continue
             if example := next((cell for cell in cells if not one.is_neutral(cell, ticker)), ""):
                 yield (

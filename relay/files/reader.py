@@ -18,21 +18,21 @@ import pyarrow.compute as pc
 from relay.errors import PeerError, SettingsError
 from relay.files.bad_rows import BAD_ROWS, BadRows, BadRowsError
 from relay.files.cells.clock_changes import ClockChanges, find_clock_changes
-from relay.files.cells.numbers import cleaned, decimal_mark
+from relay.files.cells.numbers import clean_text_cells, decimal_mark
 from relay.files.cells.sides import POSITIVE, side_words
 from relay.files.cells.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.files.columns import ColumnPlan, listed
 from relay.files.contracts import (
     adjust_to_feed,
+    are_ids_row_numbers,
     check_market,
     check_nautilus_market,
     has_non_sequential_ids,
-    is_row_count,
     resembles_ticker,
-    without_contract_word,
+    strip_contract_suffix,
 )
 from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
-from relay.files.detection import ambiguous_kind_error, detect
+from relay.files.detection import ambiguous_kind_error, detect_column_plans
 from relay.files.formats.containers import open_raw_table
 from relay.files.layouts import REQUIRED, SIDES
 from relay.files.options import ReadOptions
@@ -40,10 +40,10 @@ from relay.files.qualifiers import qualifier_warnings
 from relay.files.records import RecordConverter
 from relay.files.rows import (
     ROW_COLUMNS,
-    any_of,
     bar_starts,
     clash_error,
-    distances,
+    count_time_intervals,
+    union_of_masks,
     unique_bars,
     unique_trades,
     usual_period,
@@ -52,10 +52,10 @@ from relay.files.rows import (
 from relay.files.source import DAMAGE, NoRowsError, OtherMarketError
 from relay.files.units import VolumeUnit, is_all_zero
 from relay.model.kinds.form import CellType
-from relay.model.market_names import is_name_of
+from relay.model.market_names import is_name_of_market
 from relay.model.periods import SECOND_NS, parse_period
 from relay.model.tickers import Ticker
-from relay.model.venues import own_symbols
+from relay.model.venues import native_symbols
 
 __all__ = ["DUPLICATES", "PARTIAL_BARS", "PARTIAL_TRADES", "MarketFile"]
 
@@ -101,7 +101,7 @@ class MarketFile:
     @property
     def columns(self) -> dict[str, str]:
         """The file's column of each role."""
-        return {role: self._name(at) for role, at in self.plan.positions.items()}
+        return {role: self._column_name(at) for role, at in self.plan.positions.items()}
 
     @property
     def unread_columns(self) -> list[str]:
@@ -129,7 +129,7 @@ class MarketFile:
         count = 0
         last = pa.array([], pa.int64())
         with self._errors_with_path():
-            for rows, batch in self._converted():
+            for rows, batch in self._converted_batches():
                 self.skipped += batch.skipped
                 self.bad_rows.add(batch.bad.count, batch.bad.first, batch.bad.times_ns)
                 if self._has_form:
@@ -138,7 +138,7 @@ class MarketFile:
                     count += len(rows)
                     if self.plan.kind == "bars":
                         times = pa.concat_arrays([last, *rows["time"].chunks])
-                        self._distances += distances(times)
+                        self._distances += count_time_intervals(times)
                         last = times[-1:]
                     yield rows
             self._check_markets(self._markets)
@@ -197,8 +197,8 @@ class MarketFile:
         head = next(self.source.batches(range(self.source.width)), None)
         if head is None:
             raise NoRowsError("expected a file of trades or candles, found no rows")
-        sample = [_texts(cells[:_SAMPLE_ROWS], self._name(at)) for at, cells in enumerate(head)]
-        plans = detect(self.path, self.source.header, sample, self._ticker, options, self._note)
+        sample = [_non_null_cell_texts(cells[:_SAMPLE_ROWS], self._column_name(at)) for at, cells in enumerate(head)]
+        plans = detect_column_plans(self.path, self.source.header, sample, self._ticker, options, self._add_note)
         is_certain = len(plans) == 1 and (plans[0].layout == "given" or plans[0].kind not in ROW_COLUMNS)
         if self.source.header is None and not options.layout and not is_certain:
             plans = [self._choose_plan(plans, head, sample)]
@@ -209,14 +209,16 @@ class MarketFile:
         self.is_descending = len(times) > 1 and times[0].as_py() > times[-1].as_py()
         if self.plan.form is None and not self.plan.is_export:
             self._drop_zero_columns(first.columns)
-        self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
+        self._end_period = self._bar_end_offset_seconds(head) if self.plan.kind == "bars" else 0
         header = list(self.source.header or ())
         check_market(header, sample, self.plan, self._ticker, symbol=options.symbol, layout=options.layout)
         self.warnings = list(qualifier_warnings(self.plan, header, sample, options, ticker=self._ticker))
         self._unit = None
         if self.plan.form is None:
             is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
-            self._unit = VolumeUnit(self.plan, header, self._ticker, options.volume_unit, self._note, is_yahoo=is_yahoo)
+            self._unit = VolumeUnit(
+                self.plan, header, self._ticker, options.volume_unit, self._add_note, is_yahoo=is_yahoo
+            )
             self._unit.apply(first.columns)
         elif not options.kind and not self.plan.is_export:
             self._check_density(times)
@@ -231,13 +233,13 @@ class MarketFile:
         if "instrument" in facts and options.symbol.casefold() == facts["instrument"].casefold():
             options = replace(options, symbol=facts["symbol"])
         if "bar_time" in facts and not options.bar_time:
-            self._note(f"a bar's time is read as its {facts['bar_time']}; --bar-time changes that")
+            self._add_note(f"a bar's time is read as its {facts['bar_time']}; --bar-time changes that")
         names = facts.keys() & {"kind", "period", "bar_time"}
         return replace(options, **{name: getattr(options, name) or facts[name] for name in names})
 
     def _check_density(self, times: pa.Array) -> None:
         one = self.plan.form
-        usual_seconds = usual_period(distances(times))
+        usual_seconds = usual_period(count_time_intervals(times))
         if one is not None and usual_seconds and usual_seconds * SECOND_NS < one.form.distance_ns:
             raise ambiguous_kind_error(
                 one.form.noun, f"a row every {usual_seconds} s", one.form.if_denser, one.kind.name
@@ -280,13 +282,13 @@ class MarketFile:
             for column in numbers
             if is_text(column)
             for part in range(0, len(column), _SAMPLE_ROWS)
-            for cell in _texts(column[part : part + _SAMPLE_ROWS])
+            for cell in _non_null_cell_texts(column[part : part + _SAMPLE_ROWS])
             if cell[-1].isdigit() or cell[0].isdigit()
         )
         mark = _DECIMAL_MARKS[options.decimal] or decimal_mark(
             cells, may_group_by_point=any(name in self.source.container for name in ("semicolon", "tab"))
         )
-        name = self._name(positions.get("clock", positions["time"])).lower()
+        name = self._column_name(positions.get("clock", positions["time"])).lower()
         zone = (
             self._zone
             or plan.zone
@@ -295,40 +297,42 @@ class MarketFile:
 
         @cache
         def date_order() -> str:
-            return options.date_order or find_date_order(self._cells_of("time"))
+            return options.date_order or find_date_order(self._cells_for_role("time"))
 
-        clock_digits = cache(lambda: find_clock_digits(self._cells_of("clock")))
+        clock_digits = cache(lambda: find_clock_digits(self._cells_for_role("clock")))
         has_day_numbers = bool(self.source.header or options.columns or options.layout)
         parser = partial(
             TimeParser,
             date_order=date_order,
             clock_digits=clock_digits,
-            note=self._note,
+            note=self._add_note,
             has_day_numbers=has_day_numbers,
         )
         get_clock_changes = cache(lambda: self._find_clock_changes(parser("UTC"), zone))
-        common = plan.kind, self.columns, parser(zone, get_clock_changes=get_clock_changes), mark, self._note
+        common = plan.kind, self.columns, parser(zone, get_clock_changes=get_clock_changes), mark, self._add_note
         self._converter = Converter(*common, keeps_empty=plan.is_export)
         if plan.form is not None and self._has_form:
-            adjust = partial(adjust_to_feed, plan, self.source.header or (), self._ticker, self._note)
+            adjust = partial(adjust_to_feed, plan, self.source.header or (), self._ticker, self._add_note)
             self._converter = RecordConverter(
                 *common, keeps_empty=plan.is_export, form=plan.form, adjust=adjust, rate_unit=options.rate_unit
             )
         if plan.kind == "trades":
             self._find_sides(sample)
-        return self._converter.convert(self._batch({r: head[at][:_SAMPLE_ROWS] for r, at in positions.items()}, 0))
+        return self._converter.convert(
+            self._build_batch({r: head[at][:_SAMPLE_ROWS] for r, at in positions.items()}, 0)
+        )
 
     def _check_ids(self, positions: dict[str, int], ids: list[str], *, is_stated: bool) -> None:
         """Check the id column. Ids that cannot number the trades are kept only as ``exchange_trade_id``."""
         at = positions["id"]
         if not any(cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in ids):
-            self._note(f"column {self._name(at)!r} holds no numbers, so it is not used as trade id")
+            self._add_note(f"column {self._column_name(at)!r} holds no numbers, so it is not used as trade id")
         elif has_non_sequential_ids(self._ticker, self.source.header or (), at, is_stated=is_stated):
-            self._note(f"column {self._name(at)!r} is not used: this exchange's ids do not count up")
+            self._add_note(f"column {self._column_name(at)!r} is not used: this exchange's ids do not count up")
         else:
             return
         del positions["id"]
-        if ids and not is_row_count(self._ticker, ids):
+        if ids and not are_ids_row_numbers(self._ticker, ids):
             positions.setdefault("exchange_trade_id", at)
 
     def _accept_similar_symbol(self, symbols: list[str]) -> None:
@@ -355,7 +359,7 @@ class MarketFile:
             has_gate_columns = self.source.header is None and plan.positions == _GATE_COLUMNS
             is_gate = has_gate_columns or self._ticker.exchange in ("GATE", "GATEIO")
             cells = (batch.columns[role] for batch in self._batches())
-            converter.side_words = side_words(role, cells, buy, self._note, is_gate=is_gate)
+            converter.side_words = side_words(role, cells, buy, self._add_note, is_gate=is_gate)
         amounts = sample[plan.positions["amount"]]
         if self._options.volume_unit and is_all_zero(batch.columns["amount"] for batch in self._batches()):
             converter.keeps_empty = True
@@ -363,7 +367,7 @@ class MarketFile:
         converter.is_signed = buy.lower() == POSITIVE or 10 * sum(cell[0] == "-" for cell in amounts) > len(amounts)
         converter.sign_gives_side = converter.is_signed and role is None and "side" not in plan.stated
         if converter.sign_gives_side:
-            self._note("a negative amount is read as a sale, a positive one as a purchase")
+            self._add_note("a negative amount is read as a sale, a positive one as a purchase")
 
     def _find_clock_changes(self, as_written: TimeParser, zone: str) -> ClockChanges:
         def times() -> Iterator[tuple[pa.Array, pa.Array]]:
@@ -382,7 +386,7 @@ class MarketFile:
         """
         is_bars = self.plan.kind == "bars"
         if is_bars and "volume" not in first:
-            self._note("the bars have no volume in the base asset, so it is stored as null")
+            self._add_note("the bars have no volume in the base asset, so it is stored as null")
         for role in sorted(first.keys() & {"volume", "quote_volume", "trades", "amount", "quote_amount"}):
             is_unused = role not in ("volume", "amount") and first[role].null_count == len(first[role])
             if self._options.volume_unit or is_unused or (len(first[role]) and not is_all_zero([first[role]])):
@@ -394,25 +398,27 @@ class MarketFile:
                     raise SettingsError(
                         "expected amounts, found only zeros; --volume-unit base stores them as they are"
                     )
-                self._note(f"column {self.columns[role]!r} has only zeros or no values, so {role} is stored as null")
+                self._add_note(
+                    f"column {self.columns[role]!r} has only zeros or no values, so {role} is stored as null"
+                )
                 del self.plan.positions[role]
 
-    def _period_of_ends(self, head: list[pa.Array]) -> int:
+    def _bar_end_offset_seconds(self, head: list[pa.Array]) -> int:
         """Return the seconds to subtract from each bar's time: the period if the times are bar ends, else 0."""
         name = self.columns["time"]
         if not self._options.bar_time and re.search(r"clos|stop|(?<![a-z])end|end$", name, re.IGNORECASE):
             raise SettingsError(f"expected the bars' starts, found {name!r}; pass --bar-time end or --bar-time start")
         if self._options.bar_time != "end":
             return 0
-        batch = self._batch({role: head[at] for role, at in self.plan.positions.items()}, 0)
+        batch = self._build_batch({role: head[at] for role, at in self.plan.positions.items()}, 0)
         times = self._converter.convert(batch).columns["time"]
-        period = self.period_seconds or usual_period(distances(times))
+        period = self.period_seconds or usual_period(count_time_intervals(times))
         if period is None:
             raise SettingsError("expected --period with --bar-time end, because the file does not show it")
         self._periods.add(period)
         return period
 
-    def _cells_of(self, role: str) -> Iterator[pa.Array]:
+    def _cells_for_role(self, role: str) -> Iterator[pa.Array]:
         return (columns[0] for columns in self.source.batches([self.plan.positions[role]]))
 
     def _batches(self) -> Iterator[Batch]:
@@ -420,10 +426,10 @@ class MarketFile:
         positions = sorted(set(roles.values()))
         rows_before = 0
         for columns in self.source.batches(positions):
-            yield self._batch({role: columns[positions.index(at)] for role, at in roles.items()}, rows_before)
+            yield self._build_batch({role: columns[positions.index(at)] for role, at in roles.items()}, rows_before)
             rows_before += len(columns[0])
 
-    def _batch(self, cells: dict[str, pa.Array], rows_before: int) -> Batch:
+    def _build_batch(self, cells: dict[str, pa.Array], rows_before: int) -> Batch:
         batch = Batch(cells | {"order": pa.array(np.arange(rows_before + 1, rows_before + 1 + len(cells["time"])))})
         first = next((role for role in self._number_roles() if role in cells), "time")
         if self.source.header and is_text(cells[first]):
@@ -432,7 +438,7 @@ class MarketFile:
             batch.skip(self._is_other_market(batch.columns["symbol"]), "rows of other markets")
         return batch
 
-    def _converted(self) -> Iterator[tuple[pa.Table, Batch]]:
+    def _converted_batches(self) -> Iterator[tuple[pa.Table, Batch]]:
         """Convert batches on threads while the next one is parsed; Arrow releases the GIL."""
         pending: deque[Future[tuple[pa.Table, Batch]]] = deque()
         with ThreadPoolExecutor(_THREADS) as pool:
@@ -462,7 +468,7 @@ class MarketFile:
             closed_ns = min(int(self.source.facts.get("closed_until", 2**32)), 2**32) * SECOND_NS
             flags = [rows[name] for name in ("incomplete", "is_provisional") if name in rows]
             flags += [pc.invert(rows["is_final"])] if "is_final" in rows else []
-            rows["is_unfinished"] = any_of([pc.greater(rows["time"], closed_ns), *flags])
+            rows["is_unfinished"] = union_of_masks([pc.greater(rows["time"], closed_ns), *flags])
         if self.plan.form is not None:
             columns = columns.append(pa.field("period_seconds", pa.int64()))
         values = [rows[f.name] if f.name in rows else pa.nulls(count, f.type) for f in columns]
@@ -472,13 +478,13 @@ class MarketFile:
         symbol = self._options.symbol
         if symbol:
             return market.casefold() == symbol.casefold()
-        if market == self._similar_symbol or market.upper() in own_symbols(self._ticker):
+        if market == self._similar_symbol or market.upper() in native_symbols(self._ticker):
             return True
-        return is_name_of(without_contract_word(market, self._ticker), self._ticker)
+        return is_name_of_market(strip_contract_suffix(market, self._ticker), self._ticker)
 
     def _is_other_market(self, cells: pa.Array) -> pa.Array:
         encoded = cells.cast(pa.string()).dictionary_encode()
-        names = cleaned(encoded.dictionary).to_pylist()
+        names = clean_text_cells(encoded.dictionary).to_pylist()
         wanted = {name: self._is_selected_market(name) for name in names if name is not None}
         self._markets.update(
             {name: is_wanted for name, is_wanted in wanted.items() if is_wanted or len(self._markets) < 10}
@@ -495,10 +501,10 @@ class MarketFile:
                 f"{listed(list(markets)[:10])}; correct --ticker, or choose one with --symbol"
             )
 
-    def _name(self, position: int) -> str:
+    def _column_name(self, position: int) -> str:
         return self.source.header[position] if self.source.header else f"column {position + 1}"
 
-    def _note(self, text: str) -> None:
+    def _add_note(self, text: str) -> None:
         self.notes[text] = None
 
     @contextmanager
@@ -515,8 +521,8 @@ class MarketFile:
             ) from error
 
 
-def _texts(cells: pa.Array, header: str = "") -> list[str]:
+def _non_null_cell_texts(cells: pa.Array, header: str = "") -> list[str]:
     try:
-        return [cell for cell in cleaned(cells).drop_null().to_pylist() if cell != header]
+        return [cell for cell in clean_text_cells(cells).drop_null().to_pylist() if cell != header]
     except (pa.ArrowNotImplementedError, pa.ArrowInvalid):
         return []

@@ -14,18 +14,18 @@ import pyarrow.compute as pc
 from relay.errors import PeerError
 from relay.files.cells.numbers import (
     refuse,
-    to_digits,
     to_flags,
     to_integers,
     to_lists,
     to_numbers,
+    to_plain_number_text,
     to_rates,
     without_formula_escape,
 )
 from relay.files.conversion import Batch, Converter, is_text, refuse_nulls
 from relay.files.forms import KindForm
 from relay.files.layouts import SIDES
-from relay.files.rows import any_of
+from relay.files.rows import union_of_masks
 from relay.files.source import BadCellError
 from relay.model.kinds.form import CellType, ColumnRole, Columns, own_columns
 
@@ -61,7 +61,7 @@ class RecordConverter(Converter):
                 self._drop_zeros(batch, role)
         # For kinds with a feed, keep rows that have only a time: they show that the values are unknown or lost.
         shown = [role.name for role in own] + ([] if self.form.kind.no_feed else ["time"])
-        batch.skip(pc.invert(any_of(batch.columns[name].is_valid() for name in shown)), "rows without values")
+        batch.skip(pc.invert(union_of_masks(batch.columns[name].is_valid() for name in shown)), "rows without values")
         filled = [role.name for role in own if role.is_needed and not role.may_be_empty]
         for name in ("time", *filled, *(batch.columns.keys() & {"number"})):
             self._step(batch, name, partial(refuse_nulls, name))
@@ -70,7 +70,7 @@ class RecordConverter(Converter):
             self._step(batch, "", _check_levels)
             batch.columns = {name: one for name, one in batch.columns.items() if name not in ("symbol", "clock")}
         else:
-            self._finish(batch)
+            self._finalize_batch(batch)
         return batch
 
     def _drop_zeros(self, batch: Batch, role: ColumnRole) -> None:
@@ -87,19 +87,19 @@ class RecordConverter(Converter):
         unit = self.rate_unit or self.names[role.name].lower()
         is_percent = any(word in unit for word in _PERCENT_WORDS)
         readers: dict[CellType, Callable[[], pa.Array]] = {
-            CellType.NUMBER: lambda: self._numbers(role, cells),
-            CellType.SIGNED: lambda: self._numbers(role, cells),
-            CellType.DIGITS: lambda: to_digits(cells, self.mark),
+            CellType.NUMBER: lambda: self._parse_numbers(role, cells),
+            CellType.SIGNED: lambda: self._parse_numbers(role, cells),
+            CellType.DIGITS: lambda: to_plain_number_text(cells, self.mark),
             CellType.RATE: lambda: to_rates(cells, self.mark, is_percent=is_percent),
             CellType.INTEGER: lambda: to_integers(cells, self.mark),
             CellType.FLAG: lambda: to_flags(cells, *(role.words or SIDES["taker_buy"])),
-            CellType.TIME: lambda: self.times.parse(_without_zeros(cells), columns["order"]),
-            CellType.TEXT: lambda: _texts(cells),
+            CellType.TIME: lambda: self.times.parse(_zeros_to_nulls(cells), columns["order"]),
+            CellType.TEXT: lambda: _parse_text_cells(cells),
             CellType.LIST: lambda: to_lists(cells),
         }
         return readers[role.cell]()
 
-    def _numbers(self, role: ColumnRole, cells: pa.Array) -> pa.Array:
+    def _parse_numbers(self, role: ColumnRole, cells: pa.Array) -> pa.Array:
         numbers, rounded = to_numbers(cells, self.mark)
         if rounded:
             self.note(f"binary floats in column {self.names[role.name]!r} are rounded to 18 decimals")
@@ -107,7 +107,7 @@ class RecordConverter(Converter):
             refuse(pc.less(pc.sign(numbers), 0), cells, "a number of zero or more")
         return numbers
 
-    def _finish(self, batch: Batch) -> None:
+    def _finalize_batch(self, batch: Batch) -> None:
         form = self.form.form
         values = batch.columns if form.finish is None else form.finish(batch.columns)
         count = len(values["time"])
@@ -160,13 +160,13 @@ def _check_levels(rows: Columns) -> None:
             )
 
 
-def _without_zeros(cells: pa.Array) -> pa.Array:
+def _zeros_to_nulls(cells: pa.Array) -> pa.Array:
     if is_text(cells):
         return pc.if_else(pc.is_in(cells, pa.array(["0", "0.0", ""], cells.type)), None, cells)
     is_number = pa.types.is_integer(cells.type) or pa.types.is_floating(cells.type)
     return pc.if_else(pc.equal(cells, 0), None, cells) if is_number else cells
 
 
-def _texts(cells: pa.Array) -> pa.Array:
+def _parse_text_cells(cells: pa.Array) -> pa.Array:
     encoded = cells.cast(pa.string()).dictionary_encode()
     return without_formula_escape(encoded.dictionary).take(encoded.indices)

@@ -26,15 +26,15 @@ __all__ = [
     "OTHER_GRID",
     "ROW_COLUMNS",
     "UNFINISHED",
-    "any_of",
     "bar_starts",
     "check_rows",
     "clash_error",
     "clash_lines",
-    "distances",
+    "count_time_intervals",
     "grid_offsets",
     "is_mostly_on_grid",
     "off_grid_error",
+    "union_of_masks",
     "unique_bars",
     "unique_trades",
     "usual_period",
@@ -69,7 +69,7 @@ _ZERO = pa.scalar(Decimal(0), NUMBER)
 _ID_ADVICE = "; if that column is not the exchange's trade id, pass --columns id=none"
 
 
-def any_of(masks: Iterable[pa.Array]) -> pa.Array:
+def union_of_masks(masks: Iterable[pa.Array]) -> pa.Array:
     """Return where any mask is true; null counts as false."""
     return reduce(pc.or_kleene, masks).fill_null(False)
 
@@ -87,7 +87,7 @@ def check_rows(kind: str, rows: dict[str, pa.Array]) -> None:
         masks = [pc.less_equal(rows["price"], _ZERO), pc.less(rows["amount"], _ZERO)]
         expected = "a price above 0 and an amount from 0"
         shown = ["price", "amount"]
-    is_bad = any_of(masks)
+    is_bad = union_of_masks(masks)
 
     def describe(index: int) -> str:
         values = ((name, rows[name][index].as_py()) for name in shown if name in rows)
@@ -98,7 +98,7 @@ def check_rows(kind: str, rows: dict[str, pa.Array]) -> None:
         raise BadCellError(pc.indices_nonzero(is_bad).to_pylist(), describe)
 
 
-def distances(times: pa.Array) -> Counter[int]:
+def count_time_intervals(times: pa.Array) -> Counter[int]:
     """Count the distances between neighboring times."""
     values, counts = np.unique(np.diff(np.unique(times.to_numpy())), return_counts=True)
     return Counter(dict(zip(values.tolist(), counts.tolist(), strict=True)))
@@ -168,8 +168,8 @@ def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
     early = rows.slice(0, len(rows) - 1)
     late = rows.slice(1)
     is_repeat = pc.equal(early["time"], late["time"])
-    narrows = any_of([pc.greater(early["high"], late["high"]), pc.less(early["low"], late["low"])])
-    differs = any_of([narrows, pc.not_equal(early["open"], late["open"])])
+    narrows = union_of_masks([pc.greater(early["high"], late["high"]), pc.less(early["low"], late["low"])])
+    differs = union_of_masks([narrows, pc.not_equal(early["open"], late["open"])])
     # An unfinished or zero-volume row is no conflict: a running bar without a trade repeats the previous close.
     is_firm = pc.and_not(pc.greater(early["volume"], _ZERO).fill_null(True), early["is_unfinished"])
     clashes = early.filter(pc.and_(is_repeat, pc.and_(differs, is_firm)))
@@ -188,7 +188,7 @@ def unique_trades(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
     early = rows.slice(0, len(rows) - 1)
     late = rows.slice(1)
     is_repeat = pc.equal(early["id"], late["id"])
-    differs = any_of(pc.not_equal(early[name], late[name]) for name in ("time", "price", "amount", "taker_buy"))
+    differs = union_of_masks(pc.not_equal(early[name], late[name]) for name in ("time", "price", "amount", "taker_buy"))
     clashes = early.filter(pc.and_(is_repeat, differs))
     if len(clashes) and clashes["id"][0].as_py() < 0:
         when = format_ns(clashes["time"][0].as_py())

@@ -19,7 +19,7 @@ from relay.files.books import BookReader
 from relay.files.contracts import writes_rows_twice
 from relay.files.forms import KindForm
 from relay.files.reader import DUPLICATES, MarketFile
-from relay.files.rows import OFF_GRID, UNFINISHED, any_of, grid_offsets, off_grid_error
+from relay.files.rows import OFF_GRID, UNFINISHED, grid_offsets, off_grid_error, union_of_masks
 from relay.files.staging import Staging
 from relay.model.kinds.form import own_columns
 from relay.model.kinds.kind import Kind
@@ -76,12 +76,12 @@ class SeriesReader:
             self.lost_until_ns = book.lost_until_ns
             return
         kind = self._form.kind
-        for rows in self._in_order(batches):
+        for rows in self._sort_batches(batches):
             table = self._number_by_time(rows) if kind.no_feed else self._number_consecutively(rows)
             if len(table):
                 yield table
 
-    def _in_order(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
+    def _sort_batches(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
         """Sort the rows, because some archives interleave distant parts of a day. A feed's rows sort by receipt."""
         is_by_receipt = not self._form.kind.no_feed and not self._file.plan.is_export
         with closing(Staging(LocalFileSystem(), tempfile.mkdtemp(prefix="relay-import-"), key="key")) as staging:
@@ -99,19 +99,19 @@ class SeriesReader:
     def _number_by_time(self, rows: pa.Table) -> pa.Table:
         form = self._form.form
         if form.is_candles:
-            rows = self._candles(rows)
-        table = _table(self._form.kind, self._ticker, rows, np.zeros(len(rows), np.int64))
+            rows = self._prepare_candles(rows)
+        table = _build_storage_table(self._form.kind, self._ticker, rows, np.zeros(len(rows), np.int64))
         table = table.set_column(1, table.schema.field(1), pa.array(form.number(table), pa.int64()))
         joined = table if self._last is None else pa.concat_tables([self._last, table])
         self._last = joined[-1:] if len(joined) else None
         if form.proved is not None:
-            self.proved = union([*self.proved, *_ranges(*form.proved(joined, self._options.is_complete))])
+            self.proved = union([*self.proved, *_merge_into_ranges(*form.proved(joined, self._options.is_complete))])
         elif self._options.is_complete and len(joined):
             times = joined["time_ns"]
             self.proved = union([*self.proved, Range(times[0].as_py(), times[-1].as_py() + 1)])
         return table
 
-    def _candles(self, rows: pa.Table) -> pa.Table:
+    def _prepare_candles(self, rows: pa.Table) -> pa.Table:
         file = self._file
         if file.period_seconds is None:
             raise SettingsError(f"{file.path}: expected --period, because a single candle does not show it")
@@ -138,7 +138,7 @@ class SeriesReader:
         is_first = self._last is None
         joined = pa.concat_tables([rows[:1] if self._last is None else self._last, rows])
         self._last = rows[-1:]
-        is_repeat = self._repeats(joined)
+        is_repeat = self._repeated_row_mask(joined)
         is_repeat[0] &= not is_first
         self._file.skipped += Counter({DUPLICATES: int(is_repeat.sum())})
         if self._file.plan.is_export:
@@ -150,9 +150,9 @@ class SeriesReader:
             self._number = self._number or rows["time"][0].as_py() // 1_000
             numbers = self._number + np.cumsum(is_after_gap.astype(np.int64) + ~is_repeat)
             self._number = int(numbers[-1])
-        return _table(self._form.kind, self._ticker, rows.filter(~is_repeat), numbers[~is_repeat])
+        return _build_storage_table(self._form.kind, self._ticker, rows.filter(~is_repeat), numbers[~is_repeat])
 
-    def _repeats(self, joined: pa.Table) -> Any:
+    def _repeated_row_mask(self, joined: pa.Table) -> Any:
         """Return a mask of the rows that repeat the previous one.
 
         Equal rows of a state, such as quotes, are duplicates. Equal events, such as liquidations, may both be real.
@@ -166,7 +166,7 @@ class SeriesReader:
         names = ["time", "key", *(column.name for column in own_columns(self._form.kind))]
         masks = [pc.not_equal(early[name], late[name]) for name in names]
         masks += [pc.xor(early[name].is_null(), late[name].is_null()) for name in names]
-        return ~np.array(any_of(masks))
+        return ~np.array(union_of_masks(masks))
 
     def _gaps(self, joined: pa.Table) -> Any:
         """Return which rows follow a bad row, a stated hole or a long silence. Few files mark disconnections."""
@@ -200,7 +200,7 @@ def _with_callback(batches: Iterable[pa.Table], watch: Callable[[pa.Table], None
         yield rows
 
 
-def _table(kind: Kind, ticker: Ticker, rows: pa.Table, numbers: Any) -> pa.Table:
+def _build_storage_table(kind: Kind, ticker: Ticker, rows: pa.Table, numbers: Any) -> pa.Table:
     count = len(rows)
     columns = {column.name: rows[column.name] for column in own_columns(kind)}
     columns |= {
@@ -217,7 +217,7 @@ def _table(kind: Kind, ticker: Ticker, rows: pa.Table, numbers: Any) -> pa.Table
     return pa.table([columns.get(one.name, pa.nulls(count)).cast(one.type) for one in schema], schema=schema)
 
 
-def _ranges(starts: Any, ends: Any) -> list[Range]:
+def _merge_into_ranges(starts: Any, ends: Any) -> list[Range]:
     """Return ranges from ascending starts and ends, merging those that touch."""
     if not len(starts):
         return []

@@ -83,7 +83,7 @@ class Staging:
     def flush(self) -> None:
         """Write the rows that wait in memory."""
         if self._pending_rows:
-            self._write(pa.concat_tables(self._pending))
+            self._write_sorted_file(pa.concat_tables(self._pending))
         self._pending = []
         self._pending_rows = 0
         self.pending_bytes = 0
@@ -114,7 +114,7 @@ class Staging:
         with contextlib.suppress(OSError):
             self._files.delete_dir(self._folder)
 
-    def _write(self, rows: pa.Table) -> None:
+    def _write_sorted_file(self, rows: pa.Table) -> None:
         rows = rows.sort_by(self._key)
         path = f"{self._folder}/{len(self._runs)}.parquet"
         chunk_rows = min(CHUNK_ROWS, self._chunk_bytes * len(rows) // rows.nbytes)

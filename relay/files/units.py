@@ -12,10 +12,10 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from relay.errors import SettingsError
-from relay.files.cells.numbers import NUMBER, cleaned
+from relay.files.cells.numbers import NUMBER, clean_text_cells
 from relay.files.columns import ColumnPlan
-from relay.files.contracts import counts_contracts, has_contract_size
-from relay.files.layouts import normal_name
+from relay.files.contracts import has_amounts_in_contracts, has_contract_size
+from relay.files.layouts import normalize_column_name
 from relay.model.periods import DAY_NS
 from relay.model.tickers import Ticker
 
@@ -60,9 +60,9 @@ class VolumeUnit:
         self._size, self._is_quote = _parse_unit(stated, ticker)
         self._stated = stated
         self._is_inverse = ticker.settle_asset == ticker.base
-        names = set(map(normal_name, header))
+        names = set(map(normalize_column_name, header))
         self._is_yahoo = is_yahoo or ticker.exchange == "YAHOO" or bool(names & {"adjclose", "stocksplits"})
-        is_plain = normal_name(self._name) in ("volume", "vol") and "quote_volume" not in plan.positions
+        is_plain = normalize_column_name(self._name) in ("volume", "vol") and "quote_volume" not in plan.positions
         if not self._is_stated and is_plain and plan.kind == "bars" and "marketcap" in names:
             note("beside a market cap, the volume is read in the quote asset; --volume-unit base changes that")
             self._is_stated = self._is_quote = True
@@ -79,10 +79,10 @@ class VolumeUnit:
         quote = f"quote_{self._role}"
         if role not in rows or (self._plan.is_export and not self._stated):
             return rows
-        if counts_contracts(self._ticker):
+        if has_amounts_in_contracts(self._ticker):
             return self._as_contracts(rows)
         if not self._is_stated:
-            self._check(rows)
+            self._check_volumes(rows)
         parts = [name for name in (role, "buy_volume", "sell_volume") if name in rows]
         if self._size != 1:
             rows = rows | {
@@ -112,7 +112,7 @@ class VolumeUnit:
                 f"--volume-unit {size}{ticker.quote if self._is_inverse else ticker.base}; "
                 "`relay symbols --contracts --json` shows it"
             )
-        if not is_sized and not self._stated and (_floats(rows[role]) % 1).any():
+        if not is_sized and not self._stated and (_to_float_array(rows[role]) % 1).any():
             raise SettingsError(
                 f"expected the {role} of {ticker} in {ticker.quote}, found fractions; ccxt's candles count "
                 f"{ticker.base}. Pass --volume-unit quote if it is {ticker.quote}; bars can also be stored without it: "
@@ -127,12 +127,14 @@ class VolumeUnit:
             }
         return rows
 
-    def _check(self, rows: _Rows) -> None:
+    def _check_volumes(self, rows: _Rows) -> None:
         role = self._role
-        low, high = (_floats(rows[name]) for name in (("low", "high") if role == "volume" else ("price", "price")))
-        base = _floats(rows[role])
+        low, high = (
+            _to_float_array(rows[name]) for name in (("low", "high") if role == "volume" else ("price", "price"))
+        )
+        base = _to_float_array(rows[role])
         if f"quote_{role}" in rows:
-            self._check_ratio(base, _floats(rows[f"quote_{role}"]), low, high)
+            self._check_ratio(base, _to_float_array(rows[f"quote_{role}"]), low, high)
             return
         is_option = (self._ticker.settle or "").count("-") > 1
         if self._is_inverse and not is_option and base.any() and not (base % 1).any():
@@ -185,7 +187,9 @@ def is_all_zero(columns: Iterable[pa.Array]) -> bool:
     """Return whether there are rows, and all their cells are zero or empty."""
     has_rows = False
     for cells in columns:
-        if not pc.all(pc.match_substring_regex(cleaned(cells), r"^[-+]?[0.,]+([eE].*)?$"), min_count=0).as_py():
+        if not pc.all(
+            pc.match_substring_regex(clean_text_cells(cells), r"^[-+]?[0.,]+([eE].*)?$"), min_count=0
+        ).as_py():
             return False
         has_rows = has_rows or bool(len(cells))
     return has_rows
@@ -204,7 +208,7 @@ def _parse_unit(text: str, ticker: Ticker) -> tuple[Decimal, bool]:
     return Decimal(size), assets[asset]
 
 
-def _floats(column: pa.Array) -> NDArray[np.float64]:
+def _to_float_array(column: pa.Array) -> NDArray[np.float64]:
     return np.asarray(column.cast(pa.float64()).fill_null(0), np.float64)
 
 

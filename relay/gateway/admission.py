@@ -14,13 +14,13 @@ from relay.access.table import CLIENT_ROLES, AccessTable, Caller, Role
 from relay.errors import AccessError, RetryableError
 from relay.gateway.engine.commands import Command
 from relay.gateway.engine.router import GatewayEngine
-from relay.gateway.engine.subscribers import Holders, Subscriber
+from relay.gateway.engine.subscribers import FeedSubscribers, Subscriber
 from relay.gateway.settings import GatewaySettings
-from relay.gateway.subscription_queue import is_stray
+from relay.gateway.subscription_queue import is_non_subscription
 from relay.observability import Counters
 from relay.protocol.registry import MessageType
 from relay.transport import Socket, SubscriptionCanary
-from relay.transport.authenticator import Authenticator, PortRules, Received
+from relay.transport.authenticator import Authenticator, PortRules, ReceivedMessage
 from relay.transport.connections import AcceptedConnection
 
 __all__ = ["Admission", "port_rules"]
@@ -50,11 +50,11 @@ class Admission:
         self._rates: dict[str, RequestRate] = {}
         self._subscribers: dict[AcceptedConnection, Subscriber] = {}
         self._tickers: defaultdict[str, Counter[str]] = defaultdict(Counter)
-        self._holders = Holders()
+        self._holders = FeedSubscribers()
         self._is_misaligned = self._checks_ingestors = False
         self._table: AccessTable | None = None
 
-    def release_closed(self) -> list[Command]:
+    def release_closed_subscribers(self) -> list[Command]:
         """Release the subscriptions of closed connections."""
         for connection in [one for one in self._subscribers if not one.is_open]:
             self._subscribers.pop(connection).close()
@@ -80,9 +80,9 @@ class Admission:
             rate.limits = caller.user.limits
             now_ns = time.monotonic_ns()
             if rate.is_flooding(now_ns):
-                self._suspend(router, received, "kept sending far above requests_per_second")
+                self._suspend_sender(router, received, "kept sending far above requests_per_second")
             elif received.frames[-1][:1] not in _CHEAP_TYPES and (error := rate.refusal(caller, now_ns)):
-                self._refuse(router, received, error)
+                self._record_refusal(router, received, error)
                 yield self._engine.refuse(received.frames, error)
             else:
                 authorize = partial(self._authorize, router, received, caller, rate)
@@ -96,15 +96,15 @@ class Admission:
             if (received := self._authenticator.receive(xpub)) is None:
                 return
             frames = received.frames
-            if is_stray(frames):
+            if is_non_subscription(frames):
                 self._is_misaligned = True
-                self._suspend(xpub, received, "sent something other than a subscription")
+                self._suspend_sender(xpub, received, "sent something other than a subscription")
             elif self._is_misaligned:
-                yield from self._skip(received, canary)
+                yield from self._discard_subscription(received, canary)
             elif not received.public:
                 yield from handle(frames)
             elif received.caller is not None and received.connection is not None and received.connection.is_open:
-                yield from self._subscription(xpub, received, received.caller, received.connection, handle)
+                yield from self._handle_subscription(xpub, received, received.caller, received.connection, handle)
             elif frames[0][0] == 0:
                 yield from handle(frames)
             if self._is_misaligned and not xpub.poll(0):
@@ -124,25 +124,25 @@ class Admission:
             if len(frames) != 3 or not frames[2]:
                 self._engine.on_malformed(frames)
             elif caller is None or not caller.may_use(ticker):
-                self._refuse(fast_path, received, f"may not publish {ticker}")
+                self._record_refusal(fast_path, received, f"may not publish {ticker}")
             elif self._engine.passes_fast_path(frames[0], frames[1], frames[2][0]):
                 yield frames
 
     def _authorize(
-        self, router: Socket, received: Received, caller: Caller, rate: RequestRate, request: Message
+        self, router: Socket, received: ReceivedMessage, caller: Caller, rate: RequestRate, request: Message
     ) -> None:
         try:
             rate.charge(caller, time.monotonic_ns(), request)
             authorize_request(caller, request)
         except (AccessError, RetryableError) as error:
-            self._refuse(router, received, error)
+            self._record_refusal(router, received, error)
             raise
 
-    def _subscription(
-        self, xpub: Socket, received: Received, caller: Caller, connection: AcceptedConnection, handle: Handler
+    def _handle_subscription(
+        self, xpub: Socket, received: ReceivedMessage, caller: Caller, connection: AcceptedConnection, handle: Handler
     ) -> Iterator[Command]:
         if connection not in self._subscribers:
-            yield from self.release_closed()
+            yield from self.release_closed_subscribers()
             # A proxy such as the web server subscribes for many users, so its subscriptions get no user tag.
             mark = "" if Role.PROXY in caller.user.roles else caller.user.mark
             holds = partial(self._holders.count, mark)
@@ -153,17 +153,17 @@ class Admission:
             if subscriber.unsubscribe(frame[1:]):
                 yield from handle(received.frames)
         elif error := subscriber.subscribe(caller, frame[1:]):
-            self._refuse(xpub, received, error)
+            self._record_refusal(xpub, received, error)
         else:
             # Report the user first, so that the manager never sees a subscription without knowing whose it is.
             yield from self._holders.take_changes()
             yield from handle(received.frames)
         yield from self._holders.take_changes()
         yield from subscriber.take_notices()
-        if subscriber.is_hoarding(caller):
-            self._suspend(xpub, received, "kept subscribing far above the limit subscriptions")
+        if subscriber.exceeds_topic_memory(caller):
+            self._suspend_sender(xpub, received, "kept subscribing far above the limit subscriptions")
 
-    def _skip(self, received: Received, canary: SubscriptionCanary) -> Iterable[Command]:
+    def _discard_subscription(self, received: ReceivedMessage, canary: SubscriptionCanary) -> Iterable[Command]:
         """Discard a subscription that follows a stray message, and disconnect its sender so that it resubscribes."""
         if received.connection is not None:
             self._authenticator.disconnect(received.connection)
@@ -171,11 +171,11 @@ class Admission:
             return ()
         return self._engine.on_subscription(received.frames)[2] if received.frames[0][0] == 0 else ()
 
-    def _refuse(self, socket: Socket, received: Received, reason: object) -> None:
+    def _record_refusal(self, socket: Socket, received: ReceivedMessage, reason: object) -> None:
         self._counters.add("access.refused")
         self._authenticator.refused(socket, received, reason)
 
-    def _suspend(self, socket: Socket, received: Received, reason: str) -> None:
+    def _suspend_sender(self, socket: Socket, received: ReceivedMessage, reason: str) -> None:
         if received.caller is not None:
             self._counters.add("access.suspended")
             self._authenticator.suspend(socket, received, reason)

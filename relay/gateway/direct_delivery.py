@@ -65,7 +65,7 @@ class DirectDelivery:
                 if not self._may_send(hello.public_key, user):
                     continue
                 if producer in self._leases or (
-                    hello.gateway_host in ("", socket.gethostname()) and self._open(producer)
+                    hello.gateway_host in ("", socket.gethostname()) and self._connect_producer(producer)
                 ):
                     self._leases[producer] = now_ns + LEASE_NS
 
@@ -109,7 +109,7 @@ class DirectDelivery:
         self._poller.remove(source)
         source.close(0)
 
-    def _open(self, producer: _Producer) -> bool:
+    def _connect_producer(self, producer: _Producer) -> bool:
         if len(self._producers) >= _PRODUCERS_MAX:
             return False
         limits = SocketLimits(receive_queue_max=128, frame_bytes_max=2 * LIMITS.message_bytes_max)

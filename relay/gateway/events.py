@@ -36,7 +36,7 @@ from relay.transport import (
     receive,
     send,
 )
-from relay.transport.authenticator import Authenticator, PortRules, Received
+from relay.transport.authenticator import Authenticator, PortRules, ReceivedMessage
 from relay.transport.sockets import bound_port
 
 __all__ = ["EventPort"]
@@ -122,7 +122,7 @@ class EventPort:
             else:
                 self._direct.forward(source, frames, time.monotonic_ns())
 
-    def _on_request(self, received: Received) -> None:
+    def _on_request(self, received: ReceivedMessage) -> None:
         if received.caller is None:
             return
         frames = received.frames

@@ -17,7 +17,7 @@ from relay.gateway.engine.commands import (
     Broadcast,
     Command,
     Publish,
-    Recheck,
+    RecheckSubscribers,
     SendToClient,
     SendToManager,
     ServeUnicast,
@@ -209,7 +209,7 @@ class GatewayLoop:
                 if socket in ready:
                     self._drain(socket, handle)
             if time.monotonic_ns() >= self._poll_due_ns:
-                self._poll(now_ns(), poller)
+                self._run_periodic_tasks(now_ns(), poller)
             if drain_until is None and stopping():
                 drain_until = time.monotonic() + self._settings.drain_ms / 1000
                 handlers.pop()
@@ -225,7 +225,7 @@ class GatewayLoop:
             ready = poller.wait(self._sleep_ms(), used)
             used = (self.xpub,)
             if rings is not None:
-                count("fast_path.by_ring", rings.turn_all(_BURST))
+                count("fast_path.by_ring", rings.forward_from_all_rings(_BURST))
             if self.fast_path in ready:
                 used = self.xpub, self.fast_path
                 count("fast_path.forwarded", self._forward_fast_path(_BURST)[1])
@@ -277,7 +277,7 @@ class GatewayLoop:
         """
         if self._admission is None:
             return self._fast_forwarder.turn
-        self._execute(self._admission.release_closed())
+        self._execute(self._admission.release_closed_subscribers())
         if self._admission.checks_ingestors():
             return partial(self._forward_checked, self._admission)
         return self._fast_forwarder.turn
@@ -296,9 +296,9 @@ class GatewayLoop:
         self._counters.add("published.forwarded", sent)
         if received:
             # Heartbeats may be late, but any message shows that the connection is alive, so do not reconnect.
-            self._heartbeats.worked()
+            self._heartbeats.record_success()
 
-    def _poll(self, now_ns: int, poller: Poller) -> None:
+    def _run_periodic_tasks(self, now_ns: int, poller: Poller) -> None:
         """Do the periodic work, which is too costly for each of the thousands of loop iterations a second."""
         if self._rings is not None:
             self._poll_rings(self._rings, poller)
@@ -307,7 +307,7 @@ class GatewayLoop:
         self._watch_heartbeats(now_ns)
         self._managers.poll()
         self._forward_fast_path = self._choose_fast_path_forwarder()
-        self._counters.set("topics.upstream", self._engine.topics_upstream)
+        self._counters.set("topics.upstream", self._engine.upstream_topic_count)
         if self._broadcast is not None:
             self._counters.set("broadcast.topics", self._broadcast.topics)
             self._counters.set("broadcast.written", self._broadcast.records())
@@ -337,7 +337,7 @@ class GatewayLoop:
     def _watch_heartbeats(self, now_ns: int) -> None:
         """Connect to the manager's publisher again after a long silence; libzmq sends the subscriptions again."""
         if self._engine.manager_available(now_ns):
-            self._heartbeats.worked()
+            self._heartbeats.record_success()
         elif self._heartbeats.failed(time.monotonic_ns()):
             self._counters.add("publisher.reconnects")
             for endpoint in split_endpoints(self._settings.manager_publish_endpoint):
@@ -345,7 +345,7 @@ class GatewayLoop:
 
     def _on_subscription(self, frames: list[bytes]) -> Iterable[Command]:
         if self._canary.is_mark(frames):
-            return self._recheck()
+            return self._recheck_unsubscribed_topics()
         if self._canary.is_echo(frames):
             return []
         wanted, topic, commands = self._engine.on_subscription(frames)
@@ -353,7 +353,7 @@ class GatewayLoop:
             accept_subscription(self.xpub, topic, on=wanted)
         return commands
 
-    def _recheck(self) -> list[Command]:
+    def _recheck_unsubscribed_topics(self) -> list[Command]:
         """Check whether recently unsubscribed topics still have subscribers, once for many unsubscriptions."""
         # Check a share of the backlog, so that it stays bounded however fast topics are dropped.
         count = min(len(self._topics_to_recheck), _RECHECKS + len(self._topics_to_recheck) // 512)
@@ -394,7 +394,7 @@ class GatewayLoop:
                 case ServeUnicast(port, topics):
                     if self._udp is None or not self._udp.serve(self._requester, port, topics):
                         self._counters.add("udp.refused")
-                case Recheck(topic):
+                case RecheckSubscribers(topic):
                     self._topics_to_recheck.add(topic)
                     self._canary.ask()
                 case Broadcast(topic, on, is_sbe):

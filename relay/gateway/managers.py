@@ -60,14 +60,14 @@ class ManagerLinks:
         if not isinstance(reply, work_pb2.LeaderReply):
             return self._engine.on_reply(frames)
         if not reply.is_leader:
-            self._tracker.resign(manager)
+            self._tracker.on_not_leader(manager)
             return []
         self._tracker.claim(manager, reply.term, time.monotonic_ns())
         return self._engine.on_manager_term(self._tracker.term, time.time_ns())
 
     def _send(self, manager: int, frames: Sequence[bytes]) -> bool:
         if send(self.sockets[manager], frames) is SendOutcome.SENT:
-            self._timers[manager].worked()
+            self._timers[manager].record_success()
             return True
         if self._timers[manager].failed(time.monotonic_ns()):
             self._counters.add("manager.reconnects")

@@ -35,10 +35,10 @@ def run_gateway(settings: GatewaySettings, *, parent_pid: int | None = None) -> 
         SettingsError: an address cannot be bound.
     """
     with ExitStack() as opened:
-        return _run(_without_open_udp(settings), parent_pid, opened)
+        return _run(_restrict_udp_topics(settings), parent_pid, opened)
 
 
-def _without_open_udp(settings: GatewaySettings) -> GatewaySettings:
+def _restrict_udp_topics(settings: GatewaySettings) -> GatewaySettings:
     """Return the settings with UDP limited to ``udp_topics`` if keys are in use: it has no encryption or checks."""
     group = settings.udp_group if settings.udp_topics else ""
     if settings.keys_folder is None or (group == settings.udp_group and not settings.udp_unicast_clients):
@@ -53,7 +53,7 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
     counters, shared = new_counters("gateway", shared_memory=settings.shared_memory)
     relay_epoch = secrets.randbits(63)
     # The authenticator holds a second descriptor for each connection.
-    _allow_connections(settings.connections_max * (2 if settings.keys_folder else 1))
+    _raise_descriptor_limit(settings.connections_max * (2 if settings.keys_folder else 1))
     broadcast = _open_broadcast(settings, relay_epoch)
     if broadcast is not None:
         opened.callback(broadcast.close)
@@ -122,7 +122,7 @@ def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -
     return 0
 
 
-def _allow_connections(connections_max: int) -> None:
+def _raise_descriptor_limit(connections_max: int) -> None:
     wanted = connections_max + OWN_DESCRIPTORS
     allowed = allow_descriptors(wanted)
     if allowed < wanted:

@@ -9,10 +9,10 @@ from relay.gateway.engine.router import GatewayEngine
 from relay.transport import Socket, SubscriptionCanary, receive
 from relay.transport.connections import receive_and_disconnect
 
-__all__ = ["SubscriptionQueue", "is_stray"]
+__all__ = ["SubscriptionQueue", "is_non_subscription"]
 
 
-def is_stray(frames: list[bytes]) -> bool:
+def is_non_subscription(frames: list[bytes]) -> bool:
     """Return whether a message of an XPUB is neither a subscription nor an unsubscription.
 
     libzmq queues the sender of each subscription, but dequeues one for every message. After a stray message, accepting
@@ -40,7 +40,7 @@ class SubscriptionQueue:
             frames = receive_and_disconnect(self._xpub, self._endpoint) if self._is_misaligned else receive(self._xpub)
             if frames is None:
                 return
-            if is_stray(frames):
+            if is_non_subscription(frames):
                 self._is_misaligned = True
                 self._engine.on_subscription(frames)
             elif not self._is_misaligned:

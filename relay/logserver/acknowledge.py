@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from relay.config.default_folder import unnamed_folder
+from relay.config.default_folder import default_data_folder
 from relay.errors import SettingsError, StorageError
 from relay.observability.replaced_log import CHECKPOINTS, acknowledge_replacement
 
@@ -21,7 +21,7 @@ def acknowledge(data: Path | None) -> None:
 
     Without --data, RELAY_JOB_CHECKPOINT_FOLDER names the jobs' folder, as in the containers.
     """
-    checkpoints = _checkpoints(data).resolve()
+    checkpoints = _checkpoint_folder(data).resolve()
     if not checkpoints.is_dir():
         raise SettingsError(f"expected the jobs' folder {checkpoints}, but there is none; check --data")
     try:
@@ -32,9 +32,9 @@ def acknowledge(data: Path | None) -> None:
     click.echo(f"{outcome} in {checkpoints}")
 
 
-def _checkpoints(data: Path | None) -> Path:
+def _checkpoint_folder(data: Path | None) -> Path:
     if data is not None:
         return data / CHECKPOINTS
     if own := os.environ.get("RELAY_JOB_CHECKPOINT_FOLDER"):
         return Path(own)
-    return unnamed_folder() / CHECKPOINTS
+    return default_data_folder() / CHECKPOINTS

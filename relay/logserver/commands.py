@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from relay.config.default_folder import unnamed_folder
+from relay.config.default_folder import default_data_folder
 from relay.config.descriptors import allow_descriptors
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.port import HELD_MS, is_held
@@ -41,7 +41,7 @@ _json = click.option("--json", "as_json", is_flag=True, help="Print one JSON obj
 def _resolve_log_folder(_context: click.Context, _option: click.Parameter, given: Path | None) -> Path:
     if given is not None:
         return given
-    folder = unnamed_folder("eventlog")
+    folder = default_data_folder("eventlog")
     click.echo(f"folder of the log: {folder.resolve()}", err=True)
     return folder
 
@@ -94,7 +94,7 @@ def _require_log(folder: Path) -> None:
         raise SettingsError(f"expected the folder of a log, but {folder} holds none{advice}")
 
 
-def _with_log(function: Callable[..., None]) -> Callable[..., None]:
+def _pass_open_log(function: Callable[..., None]) -> Callable[..., None]:
     @click.option(
         "--server", envvar="EVENTLOG_URL", show_envvar=True, help="The server's URL.  [default: 127.0.0.1:9092]"
     )
@@ -125,16 +125,16 @@ def _parse_pairs(_: object, __: object, given: Sequence[str]) -> dict[str, str]:
     return dict(pair.split("=", 1) for pair in given)
 
 
-def _printable(text: str) -> str:
+def _escape_unprintable(text: str) -> str:
     return "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in text)
 
 
-def _show(columns: Sequence[str], rows: Iterable[Sequence[object]], as_json: bool) -> None:
+def _print_rows(columns: Sequence[str], rows: Iterable[Sequence[object]], as_json: bool) -> None:
     if as_json:
         for row in rows:
             click.echo(json.dumps(dict(zip(columns, row, strict=True))))
         return
-    lines = [["-" if cell is None else _printable(str(cell)) for cell in row] for row in (columns, *rows)]
+    lines = [["-" if cell is None else _escape_unprintable(str(cell)) for cell in row] for row in (columns, *rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         click.echo("  ".join(map(str.ljust, line, widths)).rstrip())
@@ -144,7 +144,7 @@ def _show(columns: Sequence[str], rows: Iterable[Sequence[object]], as_json: boo
 @click.argument("topic")
 @click.option("--partitions", type=click.IntRange(1, 1000), default=1, show_default=True, help="Number of partitions.")
 @click.option("--set", "settings", multiple=True, callback=_parse_pairs, metavar="NAME=VALUE", help="A topic setting.")
-@_with_log
+@_pass_open_log
 def create(log: Log | RemoteLog, topic: str, partitions: int, settings: dict[str, str]) -> None:
     """Create a topic."""
     log.create_topic(topic, partitions=partitions, settings=settings)
@@ -153,7 +153,7 @@ def create(log: Log | RemoteLog, topic: str, partitions: int, settings: dict[str
 @command.command()
 @click.argument("topic")
 @click.confirmation_option(prompt="Delete the topic and all its messages?")
-@_with_log
+@_pass_open_log
 def delete(log: Log | RemoteLog, topic: str) -> None:
     """Delete a topic and its messages."""
     log.delete_topic(topic)
@@ -162,11 +162,11 @@ def delete(log: Log | RemoteLog, topic: str) -> None:
 @command.command("list")
 @click.option("--stream", help="Only the topics of this stream.")
 @_json
-@_with_log
+@_pass_open_log
 def list_topics(log: Log | RemoteLog, stream: str | None, as_json: bool) -> None:
     """List the partitions of all topics, with their first and next offsets."""
     rows = [(t.name, n, p.start, p.end) for t in log.topics(stream=stream) for n, p in enumerate(t.partitions)]
-    _show(("topic", "partition", "start", "end"), rows, as_json)
+    _print_rows(("topic", "partition", "start", "end"), rows, as_json)
 
 
 @command.command()
@@ -177,7 +177,7 @@ def list_topics(log: Log | RemoteLog, stream: str | None, as_json: bool) -> None
 @click.option(
     "--header", "headers", multiple=True, callback=_parse_pairs, metavar="NAME=VALUE", help="A message header."
 )
-@_with_log
+@_pass_open_log
 def append(log: Log | RemoteLog, topic: str, messages: Sequence[str], key: str | None, **options: Any) -> None:
     """Append MESSAGES, or else each line of standard input."""
     from relay_accel.log import Publisher
@@ -199,7 +199,7 @@ def append(log: Log | RemoteLog, topic: str, messages: Sequence[str], key: str |
 @click.option("--count", type=click.IntRange(0, 1 << 62), help="Stop after this many messages.")
 @click.option("--follow", "-f", is_flag=True, help="Wait for new messages.")
 @_json
-@_with_log
+@_pass_open_log
 def tail(
     log: Log | RemoteLog,
     topic: str,
@@ -228,7 +228,9 @@ def tail(
                 click.echo(json.dumps(message_json(message)))
             else:
                 value = message.value or b""
-                click.echo(_printable(value.decode(errors="backslashreplace")) if sys.stdout.isatty() else value)
+                click.echo(
+                    _escape_unprintable(value.decode(errors="backslashreplace")) if sys.stdout.isatty() else value
+                )
 
 
 def _seek(reader: Subscriber, start: Any) -> None:
@@ -255,7 +257,7 @@ def _read_until(reader: Subscriber, ends: list[int]) -> Iterator[Message]:
 
 @command.command()
 @_json
-@_with_log
+@_pass_open_log
 def groups(log: Log | RemoteLog, as_json: bool) -> None:
     """Show the consumer groups: offsets, lag, and which member reads which partition."""
     found = log.groups()
@@ -271,13 +273,13 @@ def groups(log: Log | RemoteLog, as_json: bool) -> None:
             rows.append((group.name, group.state, *place, offset, lag, owners.get(place)))
         idle = [member.id for member in group.members if member.id not in owners.values()]
         rows += [(group.name, group.state, None, None, None, None, member) for member in idle]
-    _show(("group", "state", "topic", "partition", "offset", "lag", "member"), rows, as_json)
+    _print_rows(("group", "state", "topic", "partition", "offset", "lag", "member"), rows, as_json)
 
 
 @command.command("delete-group")
 @click.argument("group")
 @click.confirmation_option(prompt="Delete the group's offsets?")
-@_with_log
+@_pass_open_log
 def delete_group(log: Log | RemoteLog, group: str) -> None:
     """Delete the offsets of a group that has no members."""
     log.delete_group(group)
@@ -288,7 +290,7 @@ def delete_group(log: Log | RemoteLog, group: str) -> None:
 @click.option("--partitions", type=click.IntRange(1, 1_000_000), help="Add partitions until there are this many.")
 @click.option("--set", "settings", multiple=True, callback=_parse_pairs, metavar="NAME=VALUE", help="A topic setting.")
 @click.option("--release", is_flag=True, help="Delete by age alone again, also what no job has stored.")
-@_with_log
+@_pass_open_log
 def alter(
     log: Log | RemoteLog, topic: str, partitions: int | None, settings: dict[str, str], release: bool = False
 ) -> None:
@@ -312,10 +314,10 @@ def alter(
 @command.command("settings")
 @click.argument("topic")
 @_json
-@_with_log
+@_pass_open_log
 def show_settings(log: Log | RemoteLog, topic: str, as_json: bool) -> None:
     """Show a topic's settings. With --data, the server's defaults are not known."""
-    _show(("setting", "value"), sorted(log.topic(topic).settings.items()), as_json)
+    _print_rows(("setting", "value"), sorted(log.topic(topic).settings.items()), as_json)
 
 
 @command.command()
@@ -323,7 +325,7 @@ def show_settings(log: Log | RemoteLog, topic: str, as_json: bool) -> None:
 @click.option("--partition", type=click.IntRange(0, 1_000_000), help="Only this partition.")
 @click.option("--before", type=click.IntRange(0, 1 << 62), help="Only the messages before this offset.")
 @click.confirmation_option(prompt="Delete the messages?")
-@_with_log
+@_pass_open_log
 def purge(log: Log | RemoteLog, topic: str, partition: int | None, before: int | None) -> None:
     """Delete a topic's messages. The topic stays, and its offsets keep counting."""
     for index, found in enumerate(log.topic(topic).partitions):
@@ -334,7 +336,7 @@ def purge(log: Log | RemoteLog, topic: str, partition: int | None, before: int |
 
 @command.command()
 @_json
-@_with_log
+@_pass_open_log
 def sizes(log: Log | RemoteLog, as_json: bool) -> None:
     """Show the bytes that each partition takes."""
     from relay_accel.log import RemoteLog
@@ -343,7 +345,7 @@ def sizes(log: Log | RemoteLog, as_json: bool) -> None:
         found = log.sizes()
     else:
         found = {(topic.name, n): part.size for topic in log.topics() for n, part in enumerate(topic.partitions)}
-    _show(("topic", "partition", "bytes"), [(*place, size) for place, size in sorted(found.items())], as_json)
+    _print_rows(("topic", "partition", "bytes"), [(*place, size) for place, size in sorted(found.items())], as_json)
 
 
 def _require_server(log: Log | RemoteLog) -> RemoteLog:
@@ -356,18 +358,18 @@ def _require_server(log: Log | RemoteLog) -> RemoteLog:
 
 @command.command()
 @_json
-@_with_log
+@_pass_open_log
 def clients(log: Log | RemoteLog, as_json: bool) -> None:
     """List the server's connections, including this command's."""
-    _show(("client", "server"), _require_server(log).clients().items(), as_json)
+    _print_rows(("client", "server"), _require_server(log).clients().items(), as_json)
 
 
 @command.command()
 @_json
-@_with_log
+@_pass_open_log
 def stats(log: Log | RemoteLog, as_json: bool) -> None:
     """Show the server's counters since its start."""
-    _show(("counter", "value"), _require_server(log).stats().items(), as_json)
+    _print_rows(("counter", "value"), _require_server(log).stats().items(), as_json)
 
 
 @command.command()

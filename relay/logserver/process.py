@@ -15,7 +15,7 @@ from relay.access.folder import KeysFolder
 from relay.config.descriptors import allow_descriptors
 from relay.errors import SettingsError, StorageError
 from relay.logserver.settings import EventLogSettings
-from relay.logserver.users import log_users
+from relay.logserver.users import build_log_users
 from relay.observability import Counters, StatusServer, new_counters, watch_parent
 from relay.observability.hosts import is_loopback
 from relay_accel import AccelError, ArgumentError
@@ -96,7 +96,7 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
         )
     )
     options = ServerOptions(**{field.name: getattr(settings, field.name) for field in fields(ServerOptions)})
-    server = log.serve(options, users=log_users(table) if table else None)
+    server = log.serve(options, users=build_log_users(table) if table else None)
     servers = [server]
     transports = None
     if settings.transport_ports:
@@ -106,13 +106,13 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
         # The transports get a separate server, which advertises the TLS address and has its own connection limits.
         inner = replace(options, host="127.0.0.1", port=0, shards="auto")
         inner = replace(inner, advertised_host=settings.server_names[0], advertised_port=settings.tls_port)
-        servers.append(log.serve(inner, users=log_users(table) if table else None))
+        servers.append(log.serve(inner, users=build_log_users(table) if table else None))
         transports = Transports(settings, servers[1].ports[0], keys, opened)
     counters, shared = new_counters("eventlog", shared_memory=settings.shared_memory)
     if shared is not None:
         opened.callback(shared.close)
     troubles: dict[str, str] = {}
-    _report(log, servers, counters, keys, troubles)
+    _report_metrics_and_events(log, servers, counters, keys, troubles)
     status = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,
@@ -132,12 +132,12 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
         if keys is not None and keys.table() is not table:
             table = keys.table()
             for one in servers:
-                one.set_users(log_users(table))
+                one.set_users(build_log_users(table))
         if transports:
             for name, value in transports.stats().items():
                 counters.set(f"eventlog.{name}", value)
-        _report(log, servers, counters, keys, troubles)
-    _report(log, servers, counters, keys, troubles)
+        _report_metrics_and_events(log, servers, counters, keys, troubles)
+    _report_metrics_and_events(log, servers, counters, keys, troubles)
     if not stopping.is_set():
         raise StorageError("a shard or a transport of the log server has stopped; start the server again")
 
@@ -147,7 +147,7 @@ def _status(log: Log, server: Server) -> dict[str, object]:
     return {"ready": server.is_running, "ports": server.ports, "clients": server.clients(), "topics": topics}
 
 
-def _report(
+def _report_metrics_and_events(
     log: Log, servers: list[Server], counters: Counters, keys: KeysFolder | None, troubles: dict[str, str]
 ) -> None:
     gauges = {

@@ -9,7 +9,7 @@ from operator import or_
 from relay.access import table
 from relay_accel.log import Permission, Scram, User
 
-__all__ = ["log_users"]
+__all__ = ["build_log_users"]
 
 # A stream is only a group of topics, so its flags grant the same permissions as topic flags.
 _GRANTS = {
@@ -24,16 +24,16 @@ _GRANTS = {
 }
 
 
-def log_users(access: table.AccessTable) -> dict[str, User]:
+def build_log_users(access: table.AccessTable) -> dict[str, User]:
     """Return every user with their password, tokens and permissions."""
-    return {name: _user(user) for name, user in access.users.items()}
+    return {name: _to_log_user(user) for name, user in access.users.items()}
 
 
-def _granted(flags: Iterable[str]) -> Permission:
+def _flags_to_permission(flags: Iterable[str]) -> Permission:
     return reduce(or_, (_GRANTS.get(flag.removesuffix("s"), Permission.NONE) for flag in flags), Permission.NONE)
 
 
-def _user(user: table.User) -> User:
+def _to_log_user(user: table.User) -> User:
     scram = None
     if password := user.password:
         salt, stored_key, server_key = map(bytes.fromhex, (password.salt, password.stored_key, password.server_key))
@@ -44,7 +44,7 @@ def _user(user: table.User) -> User:
             bytes.fromhex(token.sha256): int(token.expires.timestamp() * 1000) if token.expires else None
             for token in user.tokens.values()
         },
-        everywhere=Permission.ALL if table.Role.ADMIN in user.roles else _granted(user.permissions.server),
-        streams={name: _granted(flags) for name, flags in user.permissions.streams.items()},
-        topics={name: _granted(flags) for name, flags in user.permissions.topics.items()},
+        everywhere=Permission.ALL if table.Role.ADMIN in user.roles else _flags_to_permission(user.permissions.server),
+        streams={name: _flags_to_permission(flags) for name, flags in user.permissions.streams.items()},
+        topics={name: _flags_to_permission(flags) for name, flags in user.permissions.topics.items()},
     )

@@ -13,7 +13,7 @@ from relay.manager.process import require_accelerator, run_manager
 from relay.manager.settings import ManagerSettings
 from relay.observability import configure_logging, watch_parent
 from relay.observability.footprint import keep_pandas_out
-from relay.observability.garbage import collect_seldom
+from relay.observability.garbage import reduce_gc_frequency
 from relay.protocol.codes import ErrorCode
 from relay.tables import TableSettings
 from relay.tables.port import TableReader
@@ -74,7 +74,7 @@ def command(
                 return
             folder.set_aside_for_rejoin(settings)
         watch_parent(parent_pid, lambda: None)
-        collect_seldom()
+        reduce_gc_frequency()
         run_manager(
             settings,
             open_tables=lambda: _open_tables(settings),

@@ -92,7 +92,7 @@ class CommandExecutor:
         """After a failed commit, send a refusal in place of each reply that would have confirmed it."""
         for command in commands:
             if isinstance(command, SendReply):
-                self.answer(SendReply(command.routing, _refusal(command.message)))
+                self.answer(SendReply(command.routing, _to_storage_refusal(command.message)))
 
     def answer(self, answer: SendReply) -> None:
         """Send a reply. If the gateway is gone, the reply is counted as dropped, and the client repeats its request."""
@@ -127,7 +127,7 @@ class CommandExecutor:
         return outcome is SendOutcome.SENT
 
 
-def _refusal(message: Message) -> Message:
+def _to_storage_refusal(message: Message) -> Message:
     if isinstance(message, request_pb2.SubmitResponse) and message.status == request_pb2.SubmitResponse.QUEUED:
         return request_pb2.SubmitResponse(
             request_id=message.request_id,

@@ -55,7 +55,7 @@ class NotificationForwarder:
         """Handle or forward one notification. An invalid one is counted by its reason."""
         try:
             envelope = decode(frames, Channel.NOTIFICATION, limits=self._limits)
-            topic = self._topic(envelope)
+            topic = self._validated_topic(envelope)
         except EnvelopeError as error:
             self._counters.add(f"manager.notifications.rejected.{error.reason}")
             return
@@ -74,10 +74,10 @@ class NotificationForwarder:
         self._counters.add("manager.notifications.forwarded")
         self._publisher.publish(topic, envelope.body, now_ns=now_ns)
 
-    def _topic(self, envelope: Envelope) -> bytes:
+    def _validated_topic(self, envelope: Envelope) -> bytes:
         """Return a notification's topic if it fits the message. Only the manager may publish a request's outcome."""
         topic = envelope.routing[0] if len(envelope.routing) == 1 else b""
-        if not topic or len(topic) > TOPIC_BYTES_MAX or not _is_fitting(topic, envelope.message):
+        if not topic or len(topic) > TOPIC_BYTES_MAX or not _topic_matches_message(topic, envelope.message):
             raise EnvelopeError(
                 RejectReason.WRONG_TOPIC,
                 "expected a hint on OUTCOME:{job_id}, a firing on CEP:{its trigger_id} or RESPONSE:{client_id}, or a "
@@ -86,7 +86,7 @@ class NotificationForwarder:
         return topic
 
 
-def _is_fitting(topic: bytes, message: Message) -> bool:
+def _topic_matches_message(topic: bytes, message: Message) -> bool:
     match message:
         case request_pb2.HistoryReadyNotification():
             return topic.startswith(_OUTCOME)

@@ -47,7 +47,7 @@ class Inbox:
         self._counters = counters
         self._sessions: dict[str, dict[Route, int]] = {}
         self._producers: dict[str, dict[bytes, int]] = {}
-        self._head_ns = store.inbox.head_ns()
+        self._head_ns = store.inbox.newest_event_ns()
         self._expire_due_ns = self._prune_due_ns = 0
         self._read_usage()
 
@@ -83,11 +83,11 @@ class Inbox:
                 self._store.commit(list(added.values()))
         except StorageError:
             for change in added.values():
-                self._count(change.user_id, -1, -len(change.body))
+                self._add_usage(change.user_id, -1, -len(change.body))
             raise
         self._counters.add("manager.events.stored", len(added))
         for user in {user for user, _ in added}:
-            self._wake(user)
+            self._wake_sessions(user)
         return acks
 
     def tick(self, now_ns: int) -> None:
@@ -95,8 +95,8 @@ class Inbox:
         if now_ns < self._expire_due_ns <= now_ns + SECOND_NS:
             return
         self._expire_due_ns = now_ns + SECOND_NS
-        self._sessions = _alive(self._sessions, now_ns)
-        self._producers = _alive(self._producers, now_ns)
+        self._sessions = _unexpired_leases(self._sessions, now_ns)
+        self._producers = _unexpired_leases(self._producers, now_ns)
         if now_ns >= self._prune_due_ns:
             self._prune_due_ns = now_ns + HOUR_NS
             old_ns = now_ns - self._settings.retention_days * DAY_NS
@@ -116,14 +116,14 @@ class Inbox:
         replies: list[tuple[Route, Message]] = [(route, ack) for (route, _), ack in zip(events, acks, strict=True)]
         for route, hello in requests:
             if isinstance(hello, ProducerHello):
-                if _renew(self._producers, hello.user_id, hello.SerializeToString(), now_ns):
-                    self._wake(hello.user_id)
+                if _renew_lease(self._producers, hello.user_id, hello.SerializeToString(), now_ns):
+                    self._wake_sessions(hello.user_id)
                 replies.append((route, EventAck()))
-        return replies + [(route, self._page(route, query, now_ns)) for route, query in queries]
+        return replies + [(route, self._build_page(route, query, now_ns)) for route, query in queries]
 
-    def _page(self, route: Route, query: InboxQuery, now_ns: int) -> InboxPage:
+    def _build_page(self, route: Route, query: InboxQuery, now_ns: int) -> InboxPage:
         if query.listen:
-            _renew(self._sessions, query.user_id, route, now_ns)
+            _renew_lease(self._sessions, query.user_id, route, now_ns)
         return InboxPage(
             user_id=query.user_id,
             query_id=query.query_id,
@@ -149,7 +149,7 @@ class Inbox:
             # The time is also the sessions' cursor, so it must grow even if the clock does not.
             self._head_ns = max(self._head_ns + 1, now_ns)
             added[key] = AddEvent(self._head_ns, *key, body)
-            self._count(event.user_id, 1, len(body))
+            self._add_usage(event.user_id, 1, len(body))
         note = _NO_CHANNEL if any(channel.type for channel in event.delivery.channels) else ""
         status = EventAck.DELIVERED if is_acknowledged else EventAck.QUEUED
         return EventAck(event_id=event.event_id, status=status, error_message=note)
@@ -157,23 +157,23 @@ class Inbox:
     def _make_room(self, user: str, size: int) -> str:
         """Evict acknowledged events as needed; return the setting that is still exceeded, if any."""
         while self._events[user] >= self._settings.inbox_events_max:
-            if not self._evict(user):
+            if not self._evict_oldest_acknowledged(user):
                 return "inbox_events_max"
         while self._bytes[user] + size > self._settings.inbox_bytes_max:
-            if not self._evict(user):
+            if not self._evict_oldest_acknowledged(user):
                 return "inbox_bytes_max"
         while self._bytes.total() + size > self._settings.inbox_total_bytes_max:
-            if not any(self._evict(largest) for largest, _ in self._bytes.most_common(_PEERS_MAX)):
+            if not any(self._evict_oldest_acknowledged(largest) for largest, _ in self._bytes.most_common(_PEERS_MAX)):
                 return "inbox_total_bytes_max"
         return ""
 
-    def _evict(self, user: str) -> bool:
+    def _evict_oldest_acknowledged(self, user: str) -> bool:
         if oldest := self._store.inbox.oldest_acknowledged(user, self._events[user] // 100 + 1):
             self._store.commit([DropEvents(user, oldest[-1][0], only_acknowledged=True)])
-            self._count(user, -len(oldest), -sum(size for _, size in oldest))
+            self._add_usage(user, -len(oldest), -sum(size for _, size in oldest))
         return bool(oldest)
 
-    def _count(self, user: str, events: int, size: int) -> None:
+    def _add_usage(self, user: str, events: int, size: int) -> None:
         self._events[user] += events
         self._bytes[user] += size
 
@@ -182,13 +182,13 @@ class Inbox:
         self._events = Counter({user: events for user, events, _, _ in usage})
         self._bytes = Counter({user: size for user, _, size, _ in usage})
 
-    def _wake(self, user: str) -> None:
+    def _wake_sessions(self, user: str) -> None:
         """Wake each session once; its next query registers it again."""
         for route in self._sessions.pop(user, ()):
             self._reply(SendReply(route, InboxPage(user_id=user)))
 
 
-def _renew(leases: dict[str, dict[T, int]], user: str, peer: T, now_ns: int) -> bool:
+def _renew_lease(leases: dict[str, dict[T, int]], user: str, peer: T, now_ns: int) -> bool:
     """Extend a lease, and return whether it is new."""
     peers = leases.setdefault(user, {}) if user in leases or len(leases) < _USERS_MAX else {}
     before = len(peers)
@@ -197,6 +197,6 @@ def _renew(leases: dict[str, dict[T, int]], user: str, peer: T, now_ns: int) -> 
     return len(peers) > before
 
 
-def _alive(leases: dict[str, dict[T, int]], now_ns: int) -> dict[str, dict[T, int]]:
+def _unexpired_leases(leases: dict[str, dict[T, int]], now_ns: int) -> dict[str, dict[T, int]]:
     kept = {user: {peer: end for peer, end in peers.items() if end > now_ns} for user, peers in leases.items()}
     return {user: peers for user, peers in kept.items() if peers}

@@ -48,7 +48,7 @@ class InboxTable:
                     (user, only_acknowledged, through_ns),
                 )
 
-    def head_ns(self) -> int:
+    def newest_event_ns(self) -> int:
         """Return when the newest event was stored, or 0."""
         [(head_ns,)] = self._rows("SELECT max(stored_ns) FROM events")
         return head_ns or 0

@@ -48,7 +48,7 @@ _NEVER_STORED = ("partial_code", "expected_ns")
 def encode_job(job: Job) -> str:
     """Return a job as text."""
     left_out = (*_NEVER_STORED, *_SINCE_FORMAT_4) if job.trade_number < 0 else _NEVER_STORED
-    return _encode(_without(job, left_out if job.data_kind else (*left_out, *_SINCE_FORMAT_6)))
+    return _encode(_fields_except(job, left_out if job.data_kind else (*left_out, *_SINCE_FORMAT_6)))
 
 
 def decode_job(text: str) -> Job:
@@ -58,7 +58,7 @@ def decode_job(text: str) -> Job:
     return _type_checked(
         Job(
             **values
-            | _kinds(values["kind"])
+            | _decode_kind_fields(values["kind"])
             | {
                 "state": JobState(values["state"]),
                 "fetch": Range(**values["fetch"]),
@@ -73,8 +73,8 @@ def decode_job(text: str) -> Job:
 def encode_request(request: HistoryRequest) -> str:
     """Return a request as text."""
     if request.kind is JobKind.HISTORICAL:
-        return _encode(_without(request, ("kind", *_SINCE_FORMAT_4, *_SINCE_FORMAT_6)))
-    return _encode(request if request.data_kind else _without(request, _SINCE_FORMAT_6))
+        return _encode(_fields_except(request, ("kind", *_SINCE_FORMAT_4, *_SINCE_FORMAT_6)))
+    return _encode(request if request.data_kind else _fields_except(request, _SINCE_FORMAT_6))
 
 
 def decode_request(text: str) -> HistoryRequest:
@@ -83,10 +83,10 @@ def decode_request(text: str) -> HistoryRequest:
     kind = values.get("kind", JobKind.HISTORICAL)
     if str(kind).upper() in RELEASED_TYPES:
         values["released_type"] = request_pb2.SubmitHistoricalRequest.Type.Value(kind.upper())
-    return _type_checked(HistoryRequest(**values | _kinds(kind)))
+    return _type_checked(HistoryRequest(**values | _decode_kind_fields(kind)))
 
 
-def _kinds(stored: str) -> dict[str, Any]:
+def _decode_kind_fields(stored: str) -> dict[str, Any]:
     """Return the fields for a stored job kind. Before format 6, that also named the data kind."""
     if str(stored).upper() not in RELEASED_TYPES:
         return {"kind": JobKind(stored)}
@@ -130,7 +130,7 @@ def decode_trigger(trigger_id: str, definition: bytes, registered_ns: int, state
     return _type_checked(StoredTrigger(trigger_id, definition, registered_ns, TriggerState(state), ended_ns))
 
 
-def _without(value: Job | HistoryRequest, names: tuple[str, ...]) -> dict[str, Any]:
+def _fields_except(value: Job | HistoryRequest, names: tuple[str, ...]) -> dict[str, Any]:
     return {name: getattr(value, name) for name in value.__dataclass_fields__ if name not in names}
 
 

@@ -16,7 +16,7 @@ from relay.eventlog import TRIGGER_TOPIC
 from relay.eventlog.access import offsets_since, read_range
 from relay.manager.inbox import Inbox
 from relay.manager.settings import ManagerSettings
-from relay.manager.triggers.engine import Notified
+from relay.manager.triggers.engine import NotificationTarget
 from relay.manager.workers import WorkerPool
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.times import format_ns
@@ -60,10 +60,10 @@ class TriggerNotifier:
         """Store events of the manager's own with the next batch."""
         self._events += events
 
-    def tick(self, notified: Mapping[str, Notified], now_ns: int) -> None:
+    def tick(self, notified: Mapping[str, NotificationTarget], now_ns: int) -> None:
         """Store a batch of firings. ``notified`` is by trigger id."""
         batch = [self._firings.popleft() for _ in range(min(_BATCH, len(self._firings)))]
-        events = [_event(one, notified[one.trigger_id]) for one in batch if one.trigger_id in notified]
+        events = [_firing_to_user_event(one, notified[one.trigger_id]) for one in batch if one.trigger_id in notified]
         if events or self._events:
             try:
                 self._inbox.add([*events, *self._events], now_ns)
@@ -97,7 +97,7 @@ class TriggerNotifier:
             self._since_ns = started_ns - _OVERLAP_NS
 
 
-def _event(firing: CEPTriggerEvent, notified: Notified) -> UserEvent:
+def _firing_to_user_event(firing: CEPTriggerEvent, notified: NotificationTarget) -> UserEvent:
     price = firing.matched[-1].price if firing.matched else ""
     pattern = notified.pattern
     if len(pattern) > _PATTERN_CHARACTERS_MAX:

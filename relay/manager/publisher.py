@@ -57,9 +57,9 @@ class Publisher:
         """How many periods are subscribed over the bound, by ticker."""
         return self._demand.refused
 
-    def holders_of(self, feed: str) -> set[str]:
+    def subscriber_marks(self, feed: str) -> set[str]:
         """Return the id tags of the users who subscribe to a feed."""
-        return self._demand.holders_of(feed)
+        return self._demand.subscriber_marks(feed)
 
     def take_demand_change(self) -> bool:
         """Return whether the wanted tickers have changed since the last call."""
@@ -114,15 +114,15 @@ class Publisher:
 
     def heartbeat(self, *, now_ns: int) -> None:
         """Publish the manager's own heartbeat."""
-        self._heartbeat(MANAGER_HEARTBEAT, market_pb2.Heartbeat.UP, None, now_ns=now_ns)
+        self._publish_heartbeat(MANAGER_HEARTBEAT, market_pb2.Heartbeat.UP, None, now_ns=now_ns)
 
-    def heartbeat_down(self, feed: str, *, reason: str = "", now_ns: int) -> None:
+    def publish_feed_down(self, feed: str, *, reason: str = "", now_ns: int) -> None:
         """Say that a wanted feed has no ingestor now."""
         topic = heartbeat_topic(feed).encode()
         (ticker, _) = split_feed(feed)
-        self._heartbeat(topic, market_pb2.Heartbeat.DOWN, ticker, reason=reason, now_ns=now_ns)
+        self._publish_heartbeat(topic, market_pb2.Heartbeat.DOWN, ticker, reason=reason, now_ns=now_ns)
 
-    def _heartbeat(
+    def _publish_heartbeat(
         self, topic: bytes, state: market_pb2.Heartbeat.State, ticker: str | None, *, reason: str = "", now_ns: int
     ) -> None:
         heartbeat = market_pb2.Heartbeat(

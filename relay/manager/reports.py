@@ -18,9 +18,9 @@ from relay.model.kinds.registry import KINDS
 from relay.model.periods import WANTED_PERIODS_MAX
 from relay.model.times import format_ns
 from relay.observability import Counters
-from relay.protocol.reasons import general_reason
+from relay.protocol.reasons import reason_grouping_key
 
-__all__ = ["engine_gauges", "recording_failures", "report_end", "report_refused_periods"]
+__all__ = ["engine_gauges", "recording_failures", "report_job_end", "report_refused_periods"]
 
 _log = structlog.get_logger(__name__)
 _FAILURES_MAX = 100
@@ -37,7 +37,7 @@ def report_refused_periods(counters: Counters, periods: Mapping[str, int]) -> No
     counters.set("manager.periods.refused", count)
 
 
-def report_end(counters: Counters, job: Job) -> None:
+def report_job_end(counters: Counters, job: Job) -> None:
     """Count and log the end of a job."""
     counters.add("manager.jobs.ended")
     _log.info(
@@ -54,13 +54,13 @@ def recording_failures(recorder: Recorder, now_ns: int) -> list[dict[str, object
             continue
         by_reason: defaultdict[str, list[HealthProblem]] = defaultdict(list)
         for one in failures:
-            by_reason[general_reason(one.reason, one.place.ticker)].append(one)
-        reasons = [_described(own) for own in heapq.nlargest(_REASONS_MAX, by_reason.values(), key=len)]
-        found.append({"name": entry.recording.name, **_described(failures), "reasons": reasons})
+            by_reason[reason_grouping_key(one.reason, one.place.ticker)].append(one)
+        reasons = [_summarize_failures(own) for own in heapq.nlargest(_REASONS_MAX, by_reason.values(), key=len)]
+        found.append({"name": entry.recording.name, **_summarize_failures(failures), "reasons": reasons})
     return found[:_FAILURES_MAX]
 
 
-def _described(failures: Sequence[HealthProblem]) -> dict[str, object]:
+def _summarize_failures(failures: Sequence[HealthProblem]) -> dict[str, object]:
     first = failures[0]
     return {
         "ticker": first.place.ticker,

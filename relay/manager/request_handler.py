@@ -16,9 +16,9 @@ from relay.manager.engine.requests import (
     notification_topic,
     read_request,
 )
-from relay.manager.feeds.engine.repair import RepairQuery, read_replay
+from relay.manager.feeds.engine.repair import RepairQuery, parse_replay_request
 from relay.manager.fetches.engine.jobs import JobTable
-from relay.manager.fetches.engine.outcomes import pending, unknown_request
+from relay.manager.fetches.engine.outcomes import pending, unknown_request_notification
 from relay.manager.fetches.lookups import SymbolsLookup
 from relay.manager.markets.statistics import StatisticsService
 from relay.manager.markets.symbols import SymbolService
@@ -89,14 +89,14 @@ class RequestHandler:
         try:
             envelope = decode(frames, Channel.MANAGER_REQUEST, limits=self._limits)
         except EnvelopeError as error:
-            return self._malformed(error, frames)
+            return self._reject_malformed(error, frames)
         try:
             return self._dispatch(envelope, now_ns=now_ns)
         except StorageError as error:
             request_id = getattr(envelope.message, "request_id", "")
             return [_submit_response(envelope.routing, request_id, _Status.ERROR, error.code, str(error))]
 
-    def _malformed(self, error: EnvelopeError, frames: Sequence[bytes]) -> list[Command]:
+    def _reject_malformed(self, error: EnvelopeError, frames: Sequence[bytes]) -> list[Command]:
         self._counters.add(f"manager.requests.rejected.{error.reason}")
         retired = error.reason is RejectReason.RETIRED_TYPE
         status = _Status.UNSUPPORTED if retired else _Status.INVALID
@@ -122,7 +122,7 @@ class RequestHandler:
                 self._counters.add("manager.statistics.asked")
                 commands = self._statistics.ask(message, routing, now_ns=now_ns)
             case request_pb2.ReplayRequest():
-                commands = self._replayed(message, routing)
+                commands = self._on_replay_request(message, routing)
             case trigger_pb2.CEPTriggerRequest():
                 self._counters.add("manager.triggers.asked")
                 commands = self._triggers.handle(message, routing, now_ns=now_ns)
@@ -136,9 +136,9 @@ class RequestHandler:
                 ]
         return commands
 
-    def _replayed(self, message: request_pb2.ReplayRequest, routing: Route) -> list[Command]:
+    def _on_replay_request(self, message: request_pb2.ReplayRequest, routing: Route) -> list[Command]:
         try:
-            refused = self._replay(read_replay(message), routing)
+            refused = self._replay(parse_replay_request(message), routing)
         except PeerError as error:
             self._counters.add("manager.repairs.invalid")
             invalid = request_pb2.ReplayResponse(
@@ -151,9 +151,9 @@ class RequestHandler:
     def _submit(self, message: request_pb2.SubmitHistoricalRequest, routing: Route, *, now_ns: int) -> list[Command]:
         try:
             request = read_request(message, job_id=self._new_id(), now_ns=now_ns)
-            known = self._find(request.request_id)
+            known = self._find_request(request.request_id)
             if known is not None:
-                return self._repeated(request, known, routing)
+                return self._answer_repeated_request(request, known, routing)
             check_admission(request, exchanges=self._exchanges, rules=self._rules, now_ns=now_ns)
         except PeerError as error:
             self._counters.add("manager.requests.invalid")
@@ -171,7 +171,7 @@ class RequestHandler:
         queued = _submit_response(routing, request.request_id, _Status.QUEUED, topic=notification_topic(request))
         return [*self._table.submit(request, now_ns=now_ns), queued]
 
-    def _repeated(self, request: HistoryRequest, known: StoredRequest, routing: Route) -> list[Command]:
+    def _answer_repeated_request(self, request: HistoryRequest, known: StoredRequest, routing: Route) -> list[Command]:
         """Answer a request whose id is known: as a duplicate, or with a conflict if it differs."""
         if not is_same_request(request, known.request):
             raise PeerError(
@@ -187,15 +187,15 @@ class RequestHandler:
         return [duplicate, PublishOutcome(known.outcome)]
 
     def _status(self, request_id: str, routing: Route) -> SendReply:
-        known = self._find(request_id)
+        known = self._find_request(request_id)
         if known is None:
-            return SendReply(routing, unknown_request(request_id))
+            return SendReply(routing, unknown_request_notification(request_id))
         if known.outcome is None:
             self._table.mark(known.request.job_id)
             return SendReply(routing, pending(known.request, self._table.notices.get(known.request.job_id, "")))
         return SendReply(routing, request_pb2.HistoryReadyNotification.FromString(known.outcome.notification))
 
-    def _find(self, request_id: str) -> StoredRequest | None:
+    def _find_request(self, request_id: str) -> StoredRequest | None:
         running = self._table.find_request(request_id)
         return StoredRequest(running, None) if running is not None else self._store.find(request_id)
 

@@ -26,8 +26,8 @@ from relay.manager.feeds.repairs import RepairService
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.engine.refetch import repair_jobs
 from relay.manager.fetches.job_checks import JobChecks
-from relay.manager.fetches.log_watch import LogWatch
-from relay.manager.fetches.lookups import Failed, JobsFound, JobsLookup, Result, TableLookups
+from relay.manager.fetches.log_watch import LogEndsPoller
+from relay.manager.fetches.lookups import FailedLookup, JobsFound, JobsLookup, Result, TableLookups
 from relay.manager.forwarder import NotificationForwarder
 from relay.manager.inbox import Inbox
 from relay.manager.markets.statistics import StatisticsService
@@ -40,7 +40,7 @@ from relay.manager.publisher import Publisher
 from relay.manager.recordings.engine.reconciler import Reconciler
 from relay.manager.recordings.engine.recordings import RecordingList
 from relay.manager.recordings.recorder import Recorder, RecorderReads
-from relay.manager.reports import engine_gauges, recording_failures, report_end, report_refused_periods
+from relay.manager.reports import engine_gauges, recording_failures, report_job_end, report_refused_periods
 from relay.manager.request_handler import RequestHandler
 from relay.manager.settings import ManagerSettings
 from relay.manager.sockets import ManagerSockets
@@ -108,7 +108,7 @@ class ManagerService:
         self._imported = ImportedTickers(pool, open_tables, is_simulated=settings.simulated)
         self._names = StoredNames(pool, open_tables, now_ns=now_ns)
         prefix = settings.topic_prefix
-        self._log_watch = LogWatch(pool, topic_prefix=prefix)
+        self._log_watch = LogEndsPoller(pool, topic_prefix=prefix)
         reconcile_ns = settings.reconcile_seconds * SECOND_NS
         self._checks = JobChecks(self._lookups, self._log_watch, counters, reconcile_ns=reconcile_ns)
         self._control = ControlPublisher(pool, topic_prefix=prefix, term=self._term)
@@ -123,7 +123,7 @@ class ManagerService:
             self._startup_reads["repair"] = StartupRead(
                 pool.new_queue("table_read_failed"),
                 lambda: open_tables().premature_ranges(),
-                self._repair,
+                self._schedule_repair_jobs,
                 "tables_not_read",
             )
         self._counters = counters
@@ -290,7 +290,7 @@ class ManagerService:
             self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
         if self._publisher.take_demand_change() | self._triggers.take_demand_change():
             self._execute(self._realtime.set_subscribed(self._publisher.demand | self._triggers.tickers), now_ns=now_ns)
-            self._execute(self._realtime.demand(self._demand(), now_ns=now_ns), now_ns=now_ns)
+            self._execute(self._realtime.demand(self._admitted_feeds(), now_ns=now_ns), now_ns=now_ns)
         if not any(topic.startswith((b"RESPONSE:", b"HISTORY_READY:")) for topic in topics):
             return
         since_ns = now_ns - self._settings.republish_seconds * SECOND_NS
@@ -298,21 +298,21 @@ class ManagerService:
         due = [outcome for outcome in outbox if outcome.topic.encode().startswith(tuple(topics))]
         self._execute([PublishOutcome(outcome) for outcome in due], now_ns=now_ns)
 
-    def _demand(self) -> frozenset[str]:
+    def _admitted_feeds(self) -> frozenset[str]:
         """Return the feeds that are to run: those of subscribers, triggers and recordings, within their shares."""
-        wanted = self._wanted()
+        wanted = self._wanted_feeds()
         if not self._quotas.table.users:
             return wanted
         holders: dict[str, set[str]] = {feed: set() for feed in wanted}
         for feed in self._publisher.demand & wanted:
-            holders[feed] |= self._publisher.holders_of(feed) or {ANONYMOUS}
+            holders[feed] |= self._publisher.subscriber_marks(feed) or {ANONYMOUS}
         for feed, mark in (*self._triggers.feeds_with_owners(), *self._recordings.feeds_with_owners()):
             if feed in holders:
                 holders[feed].add(mark)
         slots = self._broker.slots.counts(work_pb2.WorkerReady.REALTIME)
         return self._shares.admit(holders, table=self._quotas.table, slots=slots, is_running=self._realtime.is_running)
 
-    def _wanted(self) -> frozenset[str]:
+    def _wanted_feeds(self) -> frozenset[str]:
         return self._imported.allowed(self._publisher.demand | self._triggers.tickers | self._recordings.feeds)
 
     def on_lookups(self, *, now_ns: int) -> None:
@@ -322,7 +322,7 @@ class ManagerService:
     def _on_lookup(self, result: Result, now_ns: int) -> list[Command]:
         if isinstance(result, JobsFound):
             return self._checks.answered(self._table, result, now_ns)
-        if isinstance(result, Failed):
+        if isinstance(result, FailedLookup):
             self._counters.add("manager.lookups.failed")
             _log.warning("tables_not_read", error_code=result.code, error=result.text)
             if isinstance(result.question, JobsLookup):
@@ -334,12 +334,12 @@ class ManagerService:
         for trigger_id, at_ns in fired.items():
             self._triggers.mark_fired(trigger_id, at_ns)
 
-    def _repair(self, ranges: Sequence[PrematureRange], now_ns: int) -> list[Command]:
+    def _schedule_repair_jobs(self, ranges: Sequence[PrematureRange], now_ns: int) -> list[Command]:
         jobs = repair_jobs(ranges, jobs_max=self._settings.repair_jobs_max, new_id=_new_job_id, now_ns=now_ns)
         self._counters.set("manager.repair.ranges", len(ranges))
         if jobs:
             _log.info("repair_scheduled", ranges=len(ranges), jobs=len(jobs))
-        return [command for job in jobs for command in self._table.schedule(job)]
+        return [command for job in jobs for command in self._table.schedule_refetch(job)]
 
     def tick(self, *, now_ns: int) -> None:
         """Do what is due: leases, deadlines, dispatch, look-ups, heartbeats, upkeep."""
@@ -348,7 +348,7 @@ class ManagerService:
         self._configured = []
         self._realtime.standby_feeds = self._recordings.standby_feeds
         if self._imported.poll(now_ns) | self._recorder.take_demand_change():
-            due += self._realtime.demand(self._demand(), now_ns=now_ns)
+            due += self._realtime.demand(self._admitted_feeds(), now_ns=now_ns)
             self._realtime.stop_now(self._imported.tickers)
         due += [*self._work.expire(now_ns), *self._table.check_deadlines(now_ns), *self._realtime.on_timer(now_ns)]
         due += [*self._statistics.tick(now_ns), *self._triggers.on_timer(now_ns)]
@@ -390,18 +390,18 @@ class ManagerService:
             self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
             report_refused_periods(self._counters, self._publisher.periods_refused)
             for ticker in self._realtime.unserved():
-                self._publisher.heartbeat_down(ticker, reason=self._realtime.failure_of(ticker), now_ns=now_ns)
+                self._publisher.publish_feed_down(ticker, reason=self._realtime.failure_of(ticker), now_ns=now_ns)
             for feed, reason in self._shares.reasons.items():
                 if not self._realtime.is_running(feed):
-                    self._publisher.heartbeat_down(feed, reason=reason, now_ns=now_ns)
+                    self._publisher.publish_feed_down(feed, reason=reason, now_ns=now_ns)
             for ticker in self._imported.tickers & (self._publisher.demand | self._triggers.tickers):
-                self._publisher.heartbeat_down(ticker, reason=IMPORTED_REASON, now_ns=now_ns)
+                self._publisher.publish_feed_down(ticker, reason=IMPORTED_REASON, now_ns=now_ns)
             for name, count in self._gauges():
                 self._counters.set(name, count)
             self._failing_recordings = recording_failures(self._recorder, now_ns)
         if now_ns >= self._next_prune_ns:
             self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
-            self._prune(now_ns=now_ns)
+            self._prune_ended_jobs(now_ns=now_ns)
             self._execute(self._realtime.prune(now_ns), now_ns=now_ns)
 
     def clear_gauges(self) -> None:
@@ -412,7 +412,7 @@ class ManagerService:
     def _gauges(self) -> list[tuple[str, int]]:
         return [
             *engine_gauges(self._table, self._broker, self._realtime, self._recorder),
-            ("manager.realtime.wanted", len(self._wanted())),
+            ("manager.realtime.wanted", len(self._wanted_feeds())),
             ("manager.triggers.active", len(self._triggers)),
             ("manager.triggers.unpublished", self._control.pending_count),
             ("manager.periods.unpublished", self._control.refused_count),
@@ -432,7 +432,7 @@ class ManagerService:
         except StorageError as error:
             _log.warning("commit_failed", error=str(error))
 
-    def _prune(self, *, now_ns: int) -> None:
+    def _prune_ended_jobs(self, *, now_ns: int) -> None:
         try:
             pruned = self._store.prune(ended_before_ns=now_ns - self._settings.retention_days * DAY_NS)
         except StorageError as error:
@@ -456,7 +456,7 @@ class ManagerService:
             return
         for end in (c for c in commands if isinstance(c, EndJob)):
             job = end.job
-            report_end(self._counters, job)
+            report_job_end(self._counters, job)
             self._symbols.ended(job, now_ns=now_ns)
             self._recorder.ended(end, now_ns=now_ns)
             self._execute(self._statistics.ended(job, now_ns=now_ns), now_ns=now_ns)

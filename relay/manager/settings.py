@@ -21,7 +21,7 @@ from relay.manager.markets.statistics import StatisticsRules
 from relay.manager.triggers.engine import TRIGGERS_MAX, TriggerRules
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.tickers import BUILT_IN_EXCHANGES
-from relay.tables.settings import check_address
+from relay.tables.settings import catalog_type_from_uri
 
 __all__ = ["ManagerSettings"]
 
@@ -164,7 +164,7 @@ class ManagerSettings(LogClientSettings):
     @classmethod
     def _check_catalog(cls, catalog_uri: str) -> str:
         try:
-            check_address(catalog_uri)
+            catalog_type_from_uri(catalog_uri)
         except SettingsError as error:
             raise ValueError(str(error)) from None
         return catalog_uri

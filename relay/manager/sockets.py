@@ -38,7 +38,7 @@ class ManagerSockets:
             while len(messages) < _TURN_MESSAGES_MAX and (frames := receive(socket)) is not None:
                 messages.append(frames)
             return messages
-        is_allowed = _may_request if socket is self.requests else _may_work
+        is_allowed = _may_request if socket is self.requests else _may_send_work_message
         for _ in range(_TURN_MESSAGES_MAX):
             if (received := authenticator.receive(socket)) is None:
                 break
@@ -54,7 +54,7 @@ def _may_request(caller: Caller, frames: list[bytes]) -> bool:
     return Role.GATEWAY in caller.user.roles or frames[-1][:1] == bytes([MessageType.LEADER_QUERY])
 
 
-def _may_work(caller: Caller, frames: list[bytes]) -> bool:
+def _may_send_work_message(caller: Caller, frames: list[bytes]) -> bool:
     """Return whether an ingestor may send a message.
 
     Only offers need a check: the other messages name a job id, which an ingestor learns by being given the job.

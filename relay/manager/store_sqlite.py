@@ -98,17 +98,17 @@ class SqliteJobStore:
     def __init__(self, path: Path, *, is_durable: bool = True) -> None:
         self._path = path
         self._is_durable = is_durable
-        _check_place(path)
+        _check_store_path(path)
         with self._storage_errors("opening"):
             self._connection = sqlite3.connect(path, isolation_level=None, timeout=1.0)
             try:
-                self._prepare()
+                self._initialize_database()
             except BaseException:
                 self._connection.close()
                 raise
         self.inbox = InboxTable(self._connection)
 
-    def _prepare(self) -> None:
+    def _initialize_database(self) -> None:
         run = self._connection.execute
         run("PRAGMA locking_mode=EXCLUSIVE")
         run("PRAGMA journal_mode=WAL")
@@ -148,11 +148,11 @@ class SqliteJobStore:
         with self._storage_errors("reading"):
             run = self._connection.execute
             jobs = [
-                self._decoded(decode_job, "jobs", *row)
+                self._decode_row(decode_job, "jobs", *row)
                 for row in run("SELECT job_id, body FROM jobs WHERE is_ended = 0")
             ]
             requests = [
-                self._decoded(decode_request, "requests", *row)
+                self._decode_row(decode_request, "requests", *row)
                 for row in run(
                     "SELECT r.request_id, r.body FROM jobs j JOIN requests r ON r.job_id = j.job_id "
                     "WHERE j.is_ended = 0"
@@ -160,18 +160,18 @@ class SqliteJobStore:
             ]
             exchanges = frozenset(name for (name,) in run("SELECT exchange FROM exchanges"))
             realtime = [
-                self._decoded(decode_realtime, "realtime", *row)
+                self._decode_row(decode_realtime, "realtime", *row)
                 for row in run("SELECT job_id, body FROM realtime ORDER BY job_id")
             ]
             triggers = [
-                self._decoded(decode_trigger, "triggers", *row)
+                self._decode_row(decode_trigger, "triggers", *row)
                 for row in run(
                     "SELECT trigger_id, trigger_id, definition, registered_ns, state, ended_ns FROM triggers "
                     "ORDER BY trigger_id"
                 )
             ]
             recordings = [
-                self._decoded(Recording.FromString, "recordings", *row)
+                self._decode_row(Recording.FromString, "recordings", *row)
                 for row in run("SELECT key, body FROM recordings ORDER BY key")
             ]
         return StoredState(
@@ -193,7 +193,7 @@ class SqliteJobStore:
         if row is None:
             return None
         body, *outcome = row
-        request = self._decoded(decode_request, "requests", request_id, body)
+        request = self._decode_row(decode_request, "requests", request_id, body)
         return StoredRequest(request, StoredOutcome(request_id, *outcome) if outcome[0] is not None else None)
 
     def commit(self, changes: Sequence[Change]) -> None:
@@ -307,7 +307,7 @@ class SqliteJobStore:
         )
         self._expect_unfinished(changed, job.job_id)
 
-    def _decoded(self, decode: Callable[..., T], table: str, row_id: str, *body: Any) -> T:
+    def _decode_row(self, decode: Callable[..., T], table: str, row_id: str, *body: Any) -> T:
         try:
             return decode(*body)
         except (ValueError, KeyError, TypeError, AttributeError, DecodeError) as error:
@@ -331,14 +331,14 @@ class SqliteJobStore:
                 raise SettingsError(
                     f"{what} {self._path}: another process holds it; stop that manager or use another file"
                 ) from error
-            raise StorageError(f"{what} {self._path} failed: {error}; {_advice(str(error))}") from error
+            raise StorageError(f"{what} {self._path} failed: {error}; {_advice_for_error(str(error))}") from error
         except sqlite3.IntegrityError as error:
             raise ConflictError(f"{what} {self._path} failed: {error}") from error
         except sqlite3.Error as error:
             raise StorageError(f"{what} {self._path} failed: {error}") from error
 
 
-def _check_place(path: Path) -> None:
+def _check_store_path(path: Path) -> None:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -351,7 +351,7 @@ def _check_place(path: Path) -> None:
         )
 
 
-def _advice(error: str) -> str:
+def _advice_for_error(error: str) -> str:
     if "unable to open" in error or "readonly" in error:
         return "check the path and its rights"
     if "full" in error or "disk I/O" in error:

@@ -11,7 +11,7 @@ from relay.manager.engine.commands import Command, RememberExchange, SendWork
 from relay.manager.engine.lease_owner import NAME_BYTES_MAX, LeaseOwner
 from relay.manager.engine.model import Route
 from relay.manager.engine.quotas import Quotas
-from relay.manager.engine.slots import offer_of
+from relay.manager.engine.slots import parse_offer
 from relay.manager.feeds.engine.handovers import Handovers
 from relay.manager.feeds.engine.leases import FeedLeases, ShadowLeases
 from relay.manager.feeds.engine.realtime import RealtimeTable
@@ -63,7 +63,7 @@ class WorkEngine:
     def handle(self, message: Message, route: Route, *, now_ns: int) -> list[Command]:
         """Handle one message of an ingestor; offers and heartbeats are always answered with BrokerPing."""
         if isinstance(message, work_pb2.WorkerReady):
-            return [*self._offered(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
+            return [*self._on_slot_offered(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkHeartbeat):
             return self._on_heartbeat(message, route, now_ns=now_ns)
         if isinstance(message, work_pb2.LeaseRenewal):
@@ -72,7 +72,7 @@ class WorkEngine:
             name = self._handovers.lease_name(message.job_id, message.attempt)
             return self._owner_of(name).on_completed(name, message, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkReject):
-            return self._rejected(message, now_ns=now_ns)
+            return self._on_rejected(message, now_ns=now_ns)
         return []
 
     def unreachable(self, job_id: str, attempt: int, *, now_ns: int) -> list[Command]:
@@ -84,14 +84,14 @@ class WorkEngine:
         """End the leases whose ingestor has sent no heartbeat for too long."""
         commands: list[Command] = []
         for lease in self._broker.expire(now_ns):
-            commands += self._lost(lease.job_id, "its ingestor missed its heartbeats", now_ns=now_ns)
+            commands += self._on_lease_lost(lease.job_id, "its ingestor missed its heartbeats", now_ns=now_ns)
         return commands
 
     def assign(self, now_ns: int) -> list[Command]:
         """Give waiting jobs to free slots: each attempt is stored, then sent."""
         commands: list[Command] = []
         for lease, slot in self._broker.assign(now_ns):
-            if self._realtime.owns(lease.job_id):
+            if self._realtime.has_job(lease.job_id):
                 commands += self._feeds.on_assigned(lease, slot, now_ns=now_ns)
             else:
                 commands += self._fetches.on_assigned(lease, slot)
@@ -100,10 +100,10 @@ class WorkEngine:
     def _owner_of(self, lease_name: str) -> LeaseOwner:
         if self._handovers.is_shadow(lease_name):
             return self._shadows
-        return self._feeds if self._realtime.owns(lease_name) else self._fetches
+        return self._feeds if self._realtime.has_job(lease_name) else self._fetches
 
-    def _offered(self, message: work_pb2.WorkerReady, route: Route, *, now_ns: int) -> list[Command]:
-        offer = offer_of(message)
+    def _on_slot_offered(self, message: work_pb2.WorkerReady, route: Route, *, now_ns: int) -> list[Command]:
+        offer = parse_offer(message)
         result = self._broker.offered(offer, route, now_ns=now_ns, takes_over=message.takes_over)
         if result.accepted:
             self._broker.slots.set_count(offer, message.slot_count)
@@ -112,7 +112,7 @@ class WorkEngine:
             self._exchanges.add(offer.exchange)
             commands.append(RememberExchange(offer.exchange))
         for job_id, _ in result.lost:
-            commands += self._lost(job_id, "its ingestor was killed, crashed or was paused", now_ns=now_ns)
+            commands += self._on_lease_lost(job_id, "its ingestor was killed, crashed or was paused", now_ns=now_ns)
         if result.resend is not None:
             commands += self._owner_of(result.resend.job_id).resend(result.resend)
         return commands
@@ -122,7 +122,7 @@ class WorkEngine:
         owner = self._shadows if message.is_shadow else self._owner_of(message.job_id)
         commands = owner.on_heartbeat(message, route, now_ns=now_ns)
         name = self._handovers.lease_name(message.job_id, message.attempt)
-        is_renewed = self._broker.lease_of(name, message.attempt) is not None
+        is_renewed = self._broker.lease_for_attempt(name, message.attempt) is not None
         return [*commands, self.ping(route, message if is_renewed else None, now_ns=now_ns)]
 
     def _on_renewal(self, message: work_pb2.LeaseRenewal, route: Route, *, now_ns: int) -> list[Command]:
@@ -134,7 +134,7 @@ class WorkEngine:
         declined = []
         unsubscribed = []
         for slot_id, offer_sequence in zip(message.slot_ids, message.offer_sequences, strict=True):
-            lease = self._broker.lease_on(*sender, slot_id, offer_sequence)
+            lease = self._broker.lease_for_offer(*sender, slot_id, offer_sequence)
             if lease is None or not self._realtime.is_steady(lease) or self._handovers.concerns(lease.job_id):
                 declined.append(slot_id)
                 continue
@@ -145,13 +145,13 @@ class WorkEngine:
             if slot_id in progress:
                 commands += self._realtime.on_progress(lease.job_id, progress[slot_id])
         echo = work_pb2.LeaseRenewal(sent_at=message.sent_at, slot_ids=list(renewed), offer_sequences=renewed.values())
-        ping = self._ping(now_ns)
+        ping = self._build_ping(now_ns)
         ping.renewal.CopyFrom(echo)
         ping.declined_slots.extend(declined)
         ping.unawaited_slots.extend(unsubscribed)
         return [*commands, SendWork(route, ping)]
 
-    def _rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
+    def _on_rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
         name = self._handovers.lease_name(message.job_id, message.attempt)
         lease = self._broker.reject(name, message.attempt, now_ns=now_ns)
         job = self._realtime.jobs.get(message.job_id) or self._table.jobs.get(message.job_id)
@@ -159,34 +159,34 @@ class WorkEngine:
             return []
         # A rejection with a cut may only mean that the connection has failed, so the ingestor's slots stay in use.
         if not message.HasField("cut"):
-            self._park(message, lease, job.exchange, now_ns=now_ns)
+            self._park_rejecting_slots(message, lease, job.exchange, now_ns=now_ns)
         return self._owner_of(name).on_rejected(name, message, now_ns=now_ns)
 
-    def _park(self, message: work_pb2.WorkReject, lease: Lease, exchange: str, *, now_ns: int) -> None:
+    def _park_rejecting_slots(self, message: work_pb2.WorkReject, lease: Lease, exchange: str, *, now_ns: int) -> None:
         """Park or drop the slots that would reject the job again for the same reason."""
         ingestor_id, _ = lease.slot_key
         until_ns = now_ns + message.retry_after_ms * 1_000_000
         if message.reason == _Reject.SHUTTING_DOWN:
-            self._broker.drop_free(ingestor_id)
+            self._broker.drop_free_slots(ingestor_id)
             return
         is_ban = message.reason == _Reject.RATE_LIMITED
         if not is_ban:
             until_ns = max(until_ns, now_ns + _REFUSED_SLOT_NS)
         self._broker.park(lease.slot_key, exchange, until_ns=until_ns, now_ns=now_ns, is_ban=is_ban)
 
-    def _lost(self, name: str, why: str, *, now_ns: int) -> list[Command]:
+    def _on_lease_lost(self, name: str, why: str, *, now_ns: int) -> list[Command]:
         return self._owner_of(name).on_lost(name, why, now_ns=now_ns)
 
     def ping(self, route: Route, renewed: work_pb2.WorkHeartbeat | None = None, *, now_ns: int) -> SendWork:
         """Tell an ingestor the epoch; a new one makes it repeat its offers and heartbeats."""
-        ping = self._ping(now_ns)
+        ping = self._build_ping(now_ns)
         if renewed is not None:
             lease = work_pb2.RenewedLease(job_id=renewed.job_id, attempt=renewed.attempt, sent_at=renewed.sent_at)
             lease.is_unawaited = self._realtime.has_no_subscriber(renewed.job_id)
             ping.renewed.CopyFrom(lease)
         return SendWork(route, ping)
 
-    def _ping(self, now_ns: int) -> work_pb2.BrokerPing:
+    def _build_ping(self, now_ns: int) -> work_pb2.BrokerPing:
         return work_pb2.BrokerPing(
             broker_epoch=self._epoch,
             sent_at=now_ns,

@@ -33,7 +33,7 @@ class AmountUnit:
 
     def named(self, ticker: str) -> AmountUnit:
         """Return this unit with ``asset`` set from a ticker."""
-        base, quote = _assets(ticker)
+        base, quote = _base_and_quote(ticker)
         return replace(self, asset=quote if self.is_inverse else base)
 
     @classmethod
@@ -94,10 +94,10 @@ def parse_unit(ticker: str, text: str) -> AmountUnit | None:
     if not text:
         return None if is_contract(ticker) else BASE_UNIT.named(ticker)
     size, _, asset = text.partition(" ")
-    return AmountUnit(Decimal(size), asset != _assets(ticker)[0], asset)
+    return AmountUnit(Decimal(size), asset != _base_and_quote(ticker)[0], asset)
 
 
-def _assets(ticker: str) -> tuple[str, str]:
+def _base_and_quote(ticker: str) -> tuple[str, str]:
     base, _, rest = ticker.rpartition(".")[0].partition("/")
     return base, rest.partition(":")[0]
 

@@ -25,13 +25,13 @@ __all__ = [
     "Run",
     "Span",
     "SpanSource",
+    "count_rows_without_id",
+    "find_consecutive_runs",
     "joined",
     "proved",
-    "runs_of",
     "source_of",
-    "spans_of",
-    "spans_of_rows",
-    "unnumbered_in",
+    "unrefuted_spans",
+    "unrefuted_spans_from_dicts",
 ]
 
 LOCAL_NUMBERS = range(10**15, 10**16)
@@ -87,7 +87,7 @@ def source_of(span: Mapping[str, Any]) -> str:
     return span.get("fetched_from") or sources.UNKNOWN
 
 
-def runs_of(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> list[Run]:
+def find_consecutive_runs(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> list[Run]:
     """Return the runs of consecutive values in the column ``number``, ascending. The rows also need ``time_ns``."""
     import numpy as np
 
@@ -109,7 +109,7 @@ def runs_of(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> li
     return list(map(Run, *(column.tolist() for column in columns)))
 
 
-def unnumbered_in(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> int:
+def count_rows_without_id(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> int:
     """Return how many rows were imported without an id."""
     import numpy as np
 
@@ -127,16 +127,16 @@ def joined(runs: Iterable[Run]) -> list[Run]:
     return found
 
 
-def spans_of(spans: pa.Table, gaps: pa.Table) -> list[Span]:
+def unrefuted_spans(spans: pa.Table, gaps: pa.Table) -> list[Span]:
     """Return the rows of one ticker in ``market.spans`` that its rows in ``market.gaps`` do not refute.
 
     A feed that missed a trade without noticing has wrongly recorded that time as having no trades.
     """
-    return spans_of_rows(spans.to_pylist(), gaps.select(["first_number", "cause"]).to_pylist())
+    return unrefuted_spans_from_dicts(spans.to_pylist(), gaps.select(["first_number", "cause"]).to_pylist())
 
 
-def spans_of_rows(spans: Iterable[Mapping[str, Any]], gaps: Iterable[Mapping[str, Any]]) -> list[Span]:
-    """Return the same as :func:`spans_of`, for rows that are dictionaries."""
+def unrefuted_spans_from_dicts(spans: Iterable[Mapping[str, Any]], gaps: Iterable[Mapping[str, Any]]) -> list[Span]:
+    """Return the same as :func:`unrefuted_spans`, for rows that are dictionaries."""
     unnoticed = (gap["first_number"] for gap in gaps if gap["cause"] in _UNNOTICED_GAP_CAUSES)
     refuted = {first - 1 for first in unnoticed if first is not None}
     return [

@@ -35,12 +35,12 @@ def limit_warnings(recordings: Iterable[RecordedFeeds]) -> dict[str, str]:
     warnings = {}
     for exchange, most in FEEDS_MAX.items():
         own = {feed: count for feed, count in copies.items() if feed[0].endswith(f".{exchange}")}
-        if warning := _warning(exchange, most, own):
+        if warning := _format_limit_warning(exchange, most, own):
             warnings[exchange] = warning
     return warnings
 
 
-def _warning(exchange: str, most: int, copies: dict[tuple[str, str], int]) -> str:
+def _format_limit_warning(exchange: str, most: int, copies: dict[tuple[str, str], int]) -> str:
     needed = sum(copies.values())
     replaced = min(_FEEDS_PER_CONNECTION, max(Counter(kind for _, kind in copies).values(), default=0))
     if needed + replaced <= most:

@@ -77,7 +77,7 @@ class IntervalSet:
         """Remove all numbers from first to last; return how many were members."""
         gone = self.present(first, last)
         for low, high in gone:
-            self._cut(low, high)
+            self._remove_from_interval(low, high)
         return sum(high - low + 1 for low, high in gone)
 
     def present(self, first: int, last: int) -> list[Interval]:
@@ -102,7 +102,7 @@ class IntervalSet:
         """Return how many numbers from first to last are there."""
         return sum(high - low + 1 for low, high in self.present(first, last))
 
-    def _cut(self, low: int, high: int) -> None:
+    def _remove_from_interval(self, low: int, high: int) -> None:
         index = bisect_right(self._firsts, low) - 1
         first = self._firsts[index]
         last = self._lasts[index]

@@ -11,7 +11,7 @@ from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.v1.market_pb2 import Market
 
-__all__ = ["OUTSIDE_LIFE", "Absence", "absences_of"]
+__all__ = ["OUTSIDE_LIFE", "Absence", "unlisted_periods"]
 
 OUTSIDE_LIFE: Final = "OUTSIDE_LIFE"
 """The first word of a result's warning about time in which the market was not listed."""
@@ -39,7 +39,7 @@ class Absence(NamedTuple):
         return text
 
 
-def absences_of(states: Sequence[Market]) -> list[Absence]:
+def unlisted_periods(states: Sequence[Market]) -> list[Absence]:
     """Return the times in which a ticker was not listed, ascending, given its states from the oldest on."""
     lives = _listing_periods(states)
     found = []

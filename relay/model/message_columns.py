@@ -73,18 +73,18 @@ class DecodedMessageColumns:
     def lists(self, name: str) -> tuple[Numbers, Numbers]:
         lengths = np.fromiter(map(len, map(attrgetter(name), self._messages)), np.int64, len(self._messages))
         offsets = np.append(0, np.cumsum(lengths))
-        values = np.asarray(getattr(self._merged, name))
+        values = np.asarray(getattr(self._merged_message, name))
         if len(values) and values.max() > INT64_MAX:
             raise ValueError(f"expected {name} of at most {INT64_MAX} units")
         values = values.astype(np.int64)
-        if self._merged.DESCRIPTOR.fields_by_name[name].type == FieldDescriptor.TYPE_SINT64:
+        if self._merged_message.DESCRIPTOR.fields_by_name[name].type == FieldDescriptor.TYPE_SINT64:
             # The sums may wrap around, but their differences within a message do not.
             sums = np.append(0, np.cumsum(values))
             values = sums[1:] - np.repeat(sums[offsets[:-1]], lengths)
         return offsets, values
 
     @cached_property
-    def _merged(self) -> Any:
+    def _merged_message(self) -> Any:
         """All messages merged into one, which concatenates repeated fields without a Python object per item."""
         merged = type(self._messages[0])()
         for one in self._messages:
@@ -136,7 +136,7 @@ def columns_of_records(
     """
     from relay_accel._ticks import record_fields
 
-    fields = _fields_of(message.DESCRIPTOR, "key")
+    fields = _accelerator_fields(message.DESCRIPTOR, "key")
     counts, buffers = record_fields(list(fields.values()), type_id, keys, values)
     return np.array(counts, np.int64), _BufferColumns(list(fields), buffers)
 
@@ -145,32 +145,32 @@ def columns_of_runs(message: type[Message], runs: Sequence[Batch]) -> MessageCol
     """Return the columns of serialized messages."""
     from relay_accel._ticks import run_fields
 
-    fields = _fields_of(message.DESCRIPTOR, "text")
+    fields = _accelerator_fields(message.DESCRIPTOR, "text")
     if (buffers := run_fields(list(fields.values()), runs)) is not None:
         return _BufferColumns(list(fields), buffers)
     return DecodedMessageColumns([message.FromString(body) for run in runs for body in run.payloads()])
 
 
 @cache
-def _fields_of(descriptor: Any, ticker_kind: str) -> dict[str, _Field]:
+def _accelerator_fields(descriptor: Any, ticker_kind: str) -> dict[str, _Field]:
     fields: dict[str, _Field] = {}
-    for name, field in _walk(descriptor):
+    for name, field in _walk_fields(descriptor):
         owner = name.rpartition(".")[0]
         parent = list(fields).index(owner) if owner else None
-        kind = ticker_kind if name == "ticker" else _kind_of(field)
+        kind = ticker_kind if name == "ticker" else _field_kind(field)
         limit = 2**64 - 1 if name == _EPOCH else _LIMITS.get(field.type, 0)
         fields[name] = _Field(parent, field.number, kind, limit)
     return fields
 
 
-def _walk(descriptor: Any, prefix: str = "") -> Iterator[tuple[str, Any]]:
+def _walk_fields(descriptor: Any, prefix: str = "") -> Iterator[tuple[str, Any]]:
     for field in descriptor.fields:
         yield prefix + field.name, field
         if field.message_type is not None:
-            yield from _walk(field.message_type, f"{prefix}{field.name}.")
+            yield from _walk_fields(field.message_type, f"{prefix}{field.name}.")
 
 
-def _kind_of(field: Any) -> str:
+def _field_kind(field: Any) -> str:
     if field.is_repeated:
         return "steps" if field.type == FieldDescriptor.TYPE_SINT64 else "list"
     if field.message_type is not None:

@@ -36,7 +36,7 @@ class OverlappingTrades:
         """Record a trade; return False if another run has already delivered the trades of its time."""
         if number not in LOCAL_NUMBERS:
             return True
-        own = self._run_of(number)
+        own = self._extend_or_start_run(number)
         if any(run.first_ns <= time_ns <= run.last_ns for run in self.runs if run is not own):
             return False
         own.first_ns = min(own.first_ns or time_ns, time_ns)
@@ -50,10 +50,10 @@ class OverlappingTrades:
         """
         if number not in LOCAL_NUMBERS:
             return True
-        own = self._run_of(number)
+        own = self._extend_or_start_run(number)
         return all(run.last_ns < time_ns for run in self.runs if run is not own)
 
-    def _run_of(self, number: int) -> _Run:
+    def _extend_or_start_run(self, number: int) -> _Run:
         for run in reversed(self.runs):
             if run.first - _SAME_RUN_DISTANCE_MAX <= number <= run.last + _SAME_RUN_DISTANCE_MAX:
                 run.first = min(run.first, number)

@@ -28,13 +28,13 @@ class RangeArray(Sequence[Range]):
     @classmethod
     def of(cls, *parts: Sequence[Range]) -> RangeArray:
         """Concatenate sequences of ranges, without sorting or merging them."""
-        arrays = [part if isinstance(part, RangeArray) else cls._of_list(part) for part in parts if part]
+        arrays = [part if isinstance(part, RangeArray) else cls._from_ranges(part) for part in parts if part]
         if len(arrays) <= 1:
             return arrays[0] if arrays else cls()
         return cls(np.concatenate([one.starts for one in arrays]), np.concatenate([one.ends for one in arrays]))
 
     @classmethod
-    def _of_list(cls, ranges: Sequence[Range]) -> RangeArray:
+    def _from_ranges(cls, ranges: Sequence[Range]) -> RangeArray:
         return cls([max(one.start_ns, INT64_MIN) for one in ranges], [min(one.end_ns, INT64_MAX) for one in ranges])
 
     def __len__(self) -> int:

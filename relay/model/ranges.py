@@ -48,19 +48,19 @@ ALL_TIME = Range(0, 2**63 - 1)
 
 def union(ranges: Iterable[Range]) -> list[Range]:
     """Return ascending, disjoint, non-touching ranges that cover the same times."""
-    return [Range(first, last + 1) for first, last in _as_set(ranges).spans]
+    return [Range(first, last + 1) for first, last in _to_interval_set(ranges).spans]
 
 
 def subtract(whole: Range, covered: Iterable[Range]) -> list[Range]:
     """Return what of the whole is not covered, ascending."""
-    absent = _as_set(covered).absent(whole.start_ns, whole.end_ns - 1)
+    absent = _to_interval_set(covered).absent(whole.start_ns, whole.end_ns - 1)
     return [Range(first, last + 1) for first, last in absent]
 
 
 def subtract_all(ranges: Iterable[Range], others: Iterable[Range]) -> list[Range]:
     """Return the parts of the ranges that lie outside all of ``others``, united and ascending."""
-    taken = _as_set(others)
-    return [Range(first, last + 1) for span in _as_set(ranges).spans for first, last in taken.absent(*span)]
+    taken = _to_interval_set(others)
+    return [Range(first, last + 1) for span in _to_interval_set(ranges).spans for first, last in taken.absent(*span)]
 
 
 def intersect(whole: Range, ranges: Iterable[Range]) -> list[Range]:
@@ -76,7 +76,7 @@ def common(some: Iterable[Range], others: Iterable[Range]) -> list[Range]:
 
 def length_ns(ranges: Iterable[Range]) -> int:
     """Return the total length of some ranges. Overlaps count once."""
-    return sum(last + 1 - first for first, last in _as_set(ranges).spans)
+    return sum(last + 1 - first for first, last in _to_interval_set(ranges).spans)
 
 
 def minute_of(time_ns: int) -> Range:
@@ -101,5 +101,5 @@ def to_wire(ranges: Iterable[Range]) -> list[common_pb2.TimeRange]:
     return [common_pb2.TimeRange(start=r.start_ns, end=r.end_ns) for r in ranges]
 
 
-def _as_set(ranges: Iterable[Range]) -> IntervalSet:
+def _to_interval_set(ranges: Iterable[Range]) -> IntervalSet:
     return IntervalSet((r.start_ns, r.end_ns - 1) for r in ranges)

@@ -8,7 +8,7 @@ from decimal import Decimal, InvalidOperation
 
 from relay.errors import SettingsError
 from relay.model.scaled import is_storable
-from relay.model.time_arguments import SpanLike, checked_every
+from relay.model.time_arguments import SpanLike, parse_interval_ns
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["checked_markouts", "checked_size"]
@@ -33,17 +33,17 @@ def checked_markouts(given: Sequence[SpanLike]) -> dict[str, int]:
     """Return each markout's offset in nanoseconds, keyed by its column name."""
     if len(given) > _MARKOUTS_MAX:
         raise SettingsError(f"expected at most {_MARKOUTS_MAX} markouts, got {len(given)}; ask for the others later")
-    return dict(map(_markout, given))
+    return dict(map(_parse_markout, given))
 
 
-def _markout(given: SpanLike) -> tuple[str, int]:
+def _parse_markout(given: SpanLike) -> tuple[str, int]:
     """Return a markout's column name and its offset in nanoseconds."""
     if isinstance(given, timedelta) and not given % timedelta(milliseconds=1):
         milliseconds = given // timedelta(milliseconds=1)
         given = f"{milliseconds}ms" if milliseconds % 1_000 else f"{milliseconds // 1_000}s"
     text = given.strip() if isinstance(given, str) else ""
     try:
-        offset_ns = checked_every(text.removeprefix("-"))
+        offset_ns = parse_interval_ns(text.removeprefix("-"))
     except SettingsError:
         raise SettingsError(
             f"markouts: expected whole milliseconds or more, such as 100ms, 1s, 5m or -1s, got {given!a:.80}",

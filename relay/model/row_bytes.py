@@ -9,7 +9,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-__all__ = ["RowBytes", "bounded_parts", "value_bytes"]
+__all__ = ["RowBytes", "split_into_bounded_tables", "value_bytes"]
 
 _TEXT_BYTES = 16
 """The assumed mean size of a string cell, with its offset. It holds a ticker, a short word, or null."""
@@ -23,7 +23,7 @@ def value_bytes(kind: pa.DataType) -> int:
     return _OFFSET_BYTES if pa.types.is_nested(kind) else _TEXT_BYTES
 
 
-def bounded_parts(pages: Iterable[pa.Table], *, rows_max: int, bytes_max: int) -> Iterator[pa.Table]:
+def split_into_bounded_tables(pages: Iterable[pa.Table], *, rows_max: int, bytes_max: int) -> Iterator[pa.Table]:
     """Yield the rows of some tables in parts that keep to both bounds, unless a single row does not."""
     for page in pages:
         for part in RowBytes(page).slices(rows_max=rows_max, bytes_max=bytes_max):
@@ -45,7 +45,7 @@ class RowBytes:
         sizes += flat_bytes // max(1, len(rows))
         self._before: npt.NDArray[np.int64] = np.append(0, sizes.cumsum())
 
-    def end_of(self, start: int, *, rows_max: int, bytes_max: int) -> int:
+    def slice_end_index(self, start: int, *, rows_max: int, bytes_max: int) -> int:
         """Return the end index of the longest slice from ``start`` within both limits. It has at least one row."""
         fitting = int(self._before.searchsorted(self._before[start] + bytes_max, "right")) - 1
         return max(start + 1, min(start + rows_max, fitting))
@@ -54,6 +54,6 @@ class RowBytes:
         """Yield consecutive slices of all rows, each within both limits."""
         start = 0
         while start < len(self._before) - 1:
-            end = self.end_of(start, rows_max=rows_max, bytes_max=bytes_max)
+            end = self.slice_end_index(start, rows_max=rows_max, bytes_max=bytes_max)
             yield slice(start, end)
             start = end

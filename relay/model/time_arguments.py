@@ -12,7 +12,7 @@ from relay.model.periods import SECOND_NS
 from relay.model.times import TimeUnit, check_time_ns, from_unit, parse_iso_ns
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["SpanLike", "TimeLike", "checked_every", "parse_span_ns", "parse_time_ns"]
+__all__ = ["SpanLike", "TimeLike", "parse_interval_ns", "parse_span_ns", "parse_time_ns"]
 
 TimeLike = datetime | date | str | SupportsIndex
 """Aware datetime (pandas Timestamp too), date or ISO text, or an integer whose unit is stated."""
@@ -70,7 +70,7 @@ def parse_span_ns(text: SpanLike, *, what: str = "last") -> int:
     return span_s * SECOND_NS
 
 
-def checked_every(every: SpanLike) -> int:
+def parse_interval_ns(every: SpanLike) -> int:
     """Return the nanoseconds of a span, which may also be whole milliseconds."""
     if isinstance(every, str) and (found := re.fullmatch(r"([1-9][0-9]{0,8})ms", every.strip())):
         return int(found[1]) * 10**6

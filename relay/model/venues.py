@@ -16,10 +16,10 @@ __all__ = [
     "has_base_amounts",
     "is_inverse_future",
     "market_of_venue",
-    "own_symbols",
+    "native_symbols",
     "sends_no_time",
+    "tardis_venue_name",
     "usual_unit",
-    "venue_of",
 ]
 
 _VENUES = {
@@ -75,7 +75,7 @@ def is_inverse_future(ticker: Ticker) -> bool:
     return ticker.settle_asset == ticker.base and not is_option
 
 
-def venue_of(ticker: Ticker) -> str:
+def tardis_venue_name(ticker: Ticker) -> str:
     """Return Tardis's name for a market's exchange, as in the column ``exchange``."""
     names = [name for name, market in _VENUES.items() if market == (ticker.exchange, bool(ticker.settle))]
     is_second = "-" in (ticker.settle or "") if ticker.exchange == "OKX" else ticker.settle_asset == ticker.base
@@ -99,7 +99,7 @@ def expiry_of(ticker: Ticker) -> date | None:
         return None
 
 
-def own_symbols(ticker: Ticker) -> tuple[str, ...]:
+def native_symbols(ticker: Ticker) -> tuple[str, ...]:
     """Return a market's possible native symbols, the usual one first; empty if the naming rules are unknown."""
     expiry = expiry_of(ticker)
     has_other_terms = expiry is None and "-" in (ticker.settle or "")

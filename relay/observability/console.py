@@ -15,7 +15,7 @@ from rich.console import Console, RenderableType
 from rich.measure import measure_renderables
 from rich.table import Column, Table
 
-__all__ = ["table_console", "updating"]
+__all__ = ["live_display", "table_console"]
 
 _WIDTH_MAX = 10_000
 _WRAPPED_WIDTH_MIN = 20
@@ -43,7 +43,7 @@ class _TerminalConsole(Console):
         columns = [self._measure_column(column) for column in table.columns]
         if sum(one.wanted for one in columns) <= self._text_width(table, len(columns)):
             return [table]
-        keys = columns[: _key_count(table)]
+        keys = columns[: _key_column_count(table)]
         groups = [list(keys)]
         for one in columns[len(keys) :]:
             group = [*groups[-1], one]
@@ -83,7 +83,7 @@ class _TerminalConsole(Console):
         return part
 
 
-def _key_count(table: Table) -> int:
+def _key_column_count(table: Table) -> int:
     """Return how many leading columns each piece of a split table repeats: one, or two if the first is not unique."""
     names = [str(cell) for column in table.columns[:1] for cell in column.cells]
     return 1 if len(set(names)) == len(names) else 2
@@ -97,7 +97,7 @@ def table_console() -> Console:
 
 
 @contextmanager
-def updating(*, screen: bool = False) -> Iterator[Callable[[RenderableType], None]]:
+def live_display(*, screen: bool = False) -> Iterator[Callable[[RenderableType], None]]:
     """Yield a function that redraws the terminal's output. To a pipe it prints every update, which Rich would not.
 
     Args:

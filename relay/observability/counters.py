@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from relay.observability.released import released_name
+from relay.observability.released import legacy_metric_name
 
-__all__ = ["CounterCell", "Counters", "shown_name"]
+__all__ = ["CounterCell", "Counters", "printable_counter_name"]
 
 
 class CounterCell(Protocol):
@@ -23,13 +23,13 @@ class CounterCell(Protocol):
         """Return the value."""
 
 
-def shown_name(name: str, *, encoding: str = "utf-8") -> str:
+def printable_counter_name(name: str, *, encoding: str = "utf-8") -> str:
     """Return a counter's name on one line, for people: what cannot be printed or encoded is replaced."""
     line = "".join(one if one.isprintable() else "\ufffd" for one in name)
     return line.encode(encoding, "replace").decode(encoding)
 
 
-class _LocalCell:
+class _InProcessCounterCell:
     """A counter of unbounded size that only this process sees."""
 
     __slots__ = ("_value",)
@@ -107,7 +107,7 @@ class Counters:
 
     def _create_cell(self, name: str) -> CounterCell:
         made = self._new_cell(name) if self._new_cell is not None else None
-        cell: CounterCell = made if made is not None else _LocalCell()
-        if (alias := released_name(name)) is not None:
+        cell: CounterCell = made if made is not None else _InProcessCounterCell()
+        if (alias := legacy_metric_name(name)) is not None:
             cell = _AliasedCell(cell, self._create_cell(alias))
         return self._cells.setdefault(name, cell)

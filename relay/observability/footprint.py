@@ -8,7 +8,7 @@ import threading
 __all__ = ["keep_pandas_out", "release_freed_memory"]
 
 
-class _NoPandas:
+class _PandasImportBlocker:
     """An import finder that makes ``import pandas`` fail, only in the thread that created the finder."""
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ def keep_pandas_out() -> None:
     """
     import pyarrow as pa
 
-    refusal = _NoPandas()
+    refusal = _PandasImportBlocker()
     # Assign a new list, because another thread may be iterating over the current one.
     sys.meta_path = [refusal, *sys.meta_path]
     try:

@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from relay.observability.counters import Counters, shown_name
+from relay.observability.counters import Counters, printable_counter_name
 
 __all__ = ["metrics_text"]
 
@@ -36,7 +36,7 @@ class _CounterCollector(Collector):
         metrics: dict[str, tuple[str, int]] = {}
         for name, value in self._counters.snapshot().items():
             metric = f"market_{_NOT_IN_A_METRIC.sub('_', name)}"
-            text, before = metrics.get(metric, (shown_name(name), 0))
+            text, before = metrics.get(metric, (printable_counter_name(name), 0))
             # Sum counters that map to the same metric name, because a duplicate would make the whole output invalid.
             metrics[metric] = (text, before + value)
         for metric, (text, value) in metrics.items():

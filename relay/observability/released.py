@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["RELEASED_METRICS", "released_name"]
+__all__ = ["RELEASED_METRICS", "legacy_metric_name"]
 
 RELEASED_METRICS: Final[dict[str, str]] = {
     # Gateway and manager
@@ -44,7 +44,7 @@ RELEASED_METRICS: Final[dict[str, str]] = {
 """Current name to released name. One ``*`` stands for a variable part, such as an exchange."""
 
 
-def released_name(name: str) -> str | None:
+def legacy_metric_name(name: str) -> str | None:
     """Return the released name of a metric, or None if it has only one name."""
     for current, released in RELEASED_METRICS.items():
         prefix, star, suffix = current.partition("*")

@@ -12,7 +12,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-__all__ = ["CHECKPOINTS", "acknowledge_replacement", "note_topic", "replacement_warning"]
+__all__ = ["CHECKPOINTS", "acknowledge_replacement", "record_topic_identity", "replacement_warning"]
 
 CHECKPOINTS = "checkpoints"
 """The jobs' folder in a data folder."""
@@ -20,7 +20,7 @@ _FOLDER = "log"
 _SUFFIX = ".replaced"
 
 
-def note_topic(checkpoints: Path, topic: str, identity: str, *, at: str) -> bool:
+def record_topic_identity(checkpoints: Path, topic: str, identity: str, *, at: str) -> bool:
     """Save a topic's identity; return whether a different one was saved before.
 
     Raises:
@@ -32,8 +32,8 @@ def note_topic(checkpoints: Path, topic: str, identity: str, *, at: str) -> bool
         return False
     path.parent.mkdir(parents=True, exist_ok=True)
     if known:
-        _write(path.with_name(topic + _SUFFIX), at)
-    _write(path, identity)
+        _write_atomically(path.with_name(topic + _SUFFIX), at)
+    _write_atomically(path, identity)
     return bool(known)
 
 
@@ -65,7 +65,7 @@ def _replacement_files(checkpoints: Path) -> list[Path]:
     return []
 
 
-def _write(path: Path, text: str) -> None:
+def _write_atomically(path: Path, text: str) -> None:
     draft = path.with_name(f"{path.name}.draft")
     with draft.open("w") as file:
         file.write(text)

@@ -40,8 +40,8 @@ class SharedSet:
     """
 
     def __init__(self, part: str, *, folder: str = "") -> None:
-        _remove_stale(folder)
-        self._set = _create(part.lower(), folder)
+        _remove_stale_segments(folder)
+        self._set = _create_counter_segment(part.lower(), folder)
         self._close = weakref.finalize(self, _unlink, self._set, os.getpid())
 
     def new_cell(self, name: str) -> CounterCell | None:
@@ -101,17 +101,17 @@ def read_shared_counters(*, shared_memory: str = "") -> Mapping[tuple[str, int],
             part, pid, _ = name.removeprefix(_PREFIX).rsplit(".", 2)
             if not counters.is_stale and pid.isdigit():
                 found = living if counters.creator()[0] == "alive" else unknown
-                _add_up(found.setdefault((part, int(pid)), {}), counters)
+                _add_counter_values(found.setdefault((part, int(pid)), {}), counters)
     # Prefer live processes: an ended container's process 1 must not be added to this container's process 1.
     return unknown | living
 
 
-def _add_up(values: dict[str, int], counters: relay_accel.Counters) -> None:
+def _add_counter_values(values: dict[str, int], counters: relay_accel.Counters) -> None:
     for _, label, value in counters.snapshot():
         values[label] = values.get(label, 0) + value
 
 
-def _create(part: str, folder: str) -> relay_accel.Counters:
+def _create_counter_segment(part: str, folder: str) -> relay_accel.Counters:
     """Create the counters. Retry under a new name, because containers can share a process id."""
     import relay_accel
 
@@ -146,7 +146,7 @@ def _open_counter_sets(folder: str) -> Iterator[tuple[str, relay_accel.Counters]
                 yield name, relay_accel.Counters.open(name, **place)
 
 
-def _remove_stale(folder: str) -> None:
+def _remove_stale_segments(folder: str) -> None:
     """Remove the segments that dead processes have left. Waits at most once for the folder's lock."""
     import relay_accel
 

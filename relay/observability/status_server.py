@@ -103,27 +103,27 @@ class StatusServer:
             def do_GET(self) -> None:
                 host = host_name(self.headers.get("Host", "localhost"))
                 if is_local and host not in allowed and not is_loopback(host):
-                    self._answer(403, _WRONG_HOST, "application/json")
+                    self._send_reply(403, _WRONG_HOST, "application/json")
                     return
                 token = self.headers.get("Authorization", "")
                 peer = self.client_address[0]
                 if keys is not None and self.path != "/health" and not _is_permitted(keys, token, peer):
-                    self._answer(401, _NO_TOKEN, "application/json")
+                    self._send_reply(401, _NO_TOKEN, "application/json")
                     return
                 if self.path == "/metrics":
-                    self._answer(200, metrics(), "text/plain; version=0.0.4")
+                    self._send_reply(200, metrics(), "text/plain; version=0.0.4")
                     return
                 state = dict(status())
                 ready = bool(state.get("ready", False))
                 if self.path == "/health":
-                    self._answer(200 if ready else 503, json.dumps({"ready": ready}).encode(), "application/json")
+                    self._send_reply(200 if ready else 503, json.dumps({"ready": ready}).encode(), "application/json")
                 elif self.path == "/status":
                     state["counters"] = counters.snapshot()
-                    self._answer(200, redact(json.dumps(state)).encode(), "application/json")
+                    self._send_reply(200, redact(json.dumps(state)).encode(), "application/json")
                 else:
-                    self._answer(404, b'{"error": "expected /metrics, /status or /health"}', "application/json")
+                    self._send_reply(404, b'{"error": "expected /metrics, /status or /health"}', "application/json")
 
-            def _answer(self, code: int, body: bytes, content_type: str) -> None:
+            def _send_reply(self, code: int, body: bytes, content_type: str) -> None:
                 self.send_response(code)
                 self.send_header("Content-Type", content_type)
                 self.send_header("Content-Length", str(len(body)))

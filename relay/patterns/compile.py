@@ -13,7 +13,15 @@ from relay.errors import PeerError
 from relay.model.times import check_time_ns
 from relay.patterns.conditions import ConditionTable
 from relay.patterns.fields import PatternError, choice, duration_ns
-from relay.patterns.values import COOLDOWN_MS_MAX, STEPS_MAX, WINDOW_MS_MAX, CompiledPattern, Source, Stage, Tail
+from relay.patterns.values import (
+    COOLDOWN_MS_MAX,
+    STEPS_MAX,
+    WINDOW_MS_MAX,
+    CompiledPattern,
+    Source,
+    Stage,
+    TrailingNegation,
+)
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = ["CompiledPattern", "PatternError", "check_registration", "compile_pattern"]
@@ -83,7 +91,7 @@ def compile_pattern(pattern: trigger_pb2.Pattern) -> CompiledPattern:
     return CompiledPattern(
         conditions=table.conditions,
         stages=tuple(stages),
-        tail=_tail(ending, table, within_ns) if ending else None,
+        tail=_compile_tail(ending, table, within_ns) if ending else None,
         within_ns=within_ns,
         skips_past_last=after_match is _AfterMatch.SKIP_PAST_LAST_EVENT,
         sources=table.sources(),
@@ -118,7 +126,7 @@ def _build_stages(steps: Sequence[_Step], table: ConditionTable) -> tuple[list[S
         for negation in waiting:
             _check_inner_negation(negation, step)
         is_next = step.contiguity is _Contiguity.NEXT
-        not_next, not_between = _masks(waiting)
+        not_next, not_between = _negation_masks(waiting)
         stages.append(
             Stage(
                 step=step.index,
@@ -148,14 +156,14 @@ def _check_inner_negation(negation: _Step, following: _Step) -> None:
         )
 
 
-def _tail(ending: Sequence[_Step], table: ConditionTable, pattern_ns: int) -> Tail:
+def _compile_tail(ending: Sequence[_Step], table: ConditionTable, pattern_ns: int) -> TrailingNegation:
     windows = {step.within_ns for step in ending if step.within_ns}
     if len(windows) > 1:
         raise PatternError(
             f"{ending[-1].place}.within_ms", "expected one window for all negations at the end, got different ones"
         )
     within_ns = windows.pop() if windows else 0
-    not_next, not_between = _masks(ending)
+    not_next, not_between = _negation_masks(ending)
     if not_between and not (within_ns or pattern_ns):
         raise PatternError(
             f"{ending[-1].place}.within_ms",
@@ -163,10 +171,10 @@ def _tail(ending: Sequence[_Step], table: ConditionTable, pattern_ns: int) -> Ta
             "set it here or as the pattern's within_ms",
         )
     absent = _absence_sources(table, is_strict=not_next != 0, not_between=not_between)
-    return Tail(ending[-1].index, not_next, not_between, within_ns, absent)
+    return TrailingNegation(ending[-1].index, not_next, not_between, within_ns, absent)
 
 
-def _masks(negations: Sequence[_Step]) -> tuple[int, int]:
+def _negation_masks(negations: Sequence[_Step]) -> tuple[int, int]:
     not_next = not_between = 0
     for step in negations:
         if step.contiguity is _Contiguity.NOT_NEXT:

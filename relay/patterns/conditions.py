@@ -23,15 +23,15 @@ from relay.patterns.values import (
     BarTest,
     Comparison,
     Condition,
-    Cross,
     Direction,
     Field,
     Leaf,
-    Move,
+    LevelCrossing,
     NOfM,
     Operator,
+    PriceMove,
     Reference,
-    Repeat,
+    RepeatCondition,
     Silence,
     Source,
     TickSurge,
@@ -64,7 +64,7 @@ class ConditionTable:
                 match condition:
                     case NOfM(members=members):
                         found.update(self.sources(sum(1 << member for member in members)))
-                    case Repeat(member=member):
+                    case RepeatCondition(member=member):
                         found.update(self.sources(1 << member))
                     case _:
                         found.add(condition.source)
@@ -78,10 +78,10 @@ class ConditionTable:
         """
         kind = step.WhichOneof("condition")
         if kind == "n_of_m":
-            return self._add(f"{place}.n_of_m", self._n_of_m(f"{place}.n_of_m", step.n_of_m))
+            return self._add(f"{place}.n_of_m", self._compile_n_of_m(f"{place}.n_of_m", step.n_of_m))
         if kind == "repeat":
-            return self._add(f"{place}.repeat", self._repeat(f"{place}.repeat", step.repeat))
-        return self._add(place, _leaf(place, step))
+            return self._add(f"{place}.repeat", self._compile_repeat(f"{place}.repeat", step.repeat))
+        return self._add(place, _compile_leaf(place, step))
 
     def _add(self, place: str, condition: Condition) -> int:
         signal = self._signals.setdefault(condition, len(self._signals))
@@ -93,45 +93,45 @@ class ConditionTable:
             )
         return signal
 
-    def _n_of_m(self, place: str, condition: trigger_pb2.NOfMCondition) -> NOfM:
+    def _compile_n_of_m(self, place: str, condition: trigger_pb2.NOfMCondition) -> NOfM:
         count = whole(f"{place}.conditions", len(condition.conditions), low=1, high=MEMBERS_MAX)
         n = whole(f"{place}.n", condition.n, low=1, high=count)
         window_ns = duration_ns(f"{place}.window_ms", condition.window_ms, max_ms=WINDOW_MS_MAX)
         members: list[int] = []
         for index, member in enumerate(condition.conditions):
             where = f"{place}.conditions[{index}]"
-            signal = self._add(where, _leaf(where, member))
+            signal = self._add(where, _compile_leaf(where, member))
             if signal in members:
                 raise PatternError(where, f"expected different conditions, got that of {place}.conditions twice")
             members.append(signal)
         return NOfM(n, tuple(members), window_ns)
 
-    def _repeat(self, place: str, condition: trigger_pb2.RepeatCondition) -> Repeat:
+    def _compile_repeat(self, place: str, condition: trigger_pb2.RepeatCondition) -> RepeatCondition:
         n = whole(f"{place}.n", condition.n, low=1, high=REPEATS_MAX)
         of_events = whole(f"{place}.of_events", condition.of_events, low=0, high=REPEAT_EVENTS_MAX)
         window_ns = duration_ns(f"{place}.window_ms", condition.window_ms, max_ms=WINDOW_MS_MAX, is_optional=True)
-        leaf = _leaf(f"{place}.condition", condition.condition)
+        leaf = _compile_leaf(f"{place}.condition", condition.condition)
         if not (of_events or window_ns):
             raise PatternError(place, "expected of_events or window_ms (or both): else it counts for ever")
         if of_events and of_events < n:
             raise PatternError(f"{place}.of_events", f"expected at least n = {n}, got {of_events}")
         if of_events and isinstance(leaf, Silence):
             raise PatternError(f"{place}.of_events", "expected 0: a silence is no event of its ticker; use window_ms")
-        return Repeat(n, self._add(f"{place}.condition", leaf), of_events, window_ns)
+        return RepeatCondition(n, self._add(f"{place}.condition", leaf), of_events, window_ns)
 
 
-def _leaf(place: str, holder: _ConditionMessage) -> Leaf:
+def _compile_leaf(place: str, holder: _ConditionMessage) -> Leaf:
     match holder.WhichOneof("condition"):
         case "threshold":
-            return _cross(f"{place}.threshold", holder.threshold)
+            return _compile_threshold(f"{place}.threshold", holder.threshold)
         case "series":
-            return _series(f"{place}.series", holder.series)
+            return _compile_series_threshold(f"{place}.series", holder.series)
         case "move":
-            return _move(f"{place}.move", holder.move)
+            return _compile_move(f"{place}.move", holder.move)
         case "volume":
-            return _volume(f"{place}.volume", holder.volume)
+            return _compile_volume_surge(f"{place}.volume", holder.volume)
         case "bar":
-            return _bar(f"{place}.bar", holder.bar)
+            return _compile_bar_test(f"{place}.bar", holder.bar)
         case "silence":
             duration = duration_ns(f"{place}.silence.duration_ms", holder.silence.duration_ms, max_ms=SILENCE_MS_MAX)
             return Silence(Source(ticker(f"{place}.silence.ticker", holder.silence.ticker), 0), duration)
@@ -142,21 +142,21 @@ def _leaf(place: str, holder: _ConditionMessage) -> Leaf:
             )
 
 
-def _cross(place: str, condition: trigger_pb2.ThresholdCondition) -> Cross:
+def _compile_threshold(place: str, condition: trigger_pb2.ThresholdCondition) -> LevelCrossing:
     source = Source(ticker(f"{place}.ticker", condition.ticker), 0)
     level = units(f"{place}.price", condition.price, scale=EXACT_DECIMALS)
-    return Cross(source, level, choice(f"{place}.direction", Direction, condition.direction))
+    return LevelCrossing(source, level, choice(f"{place}.direction", Direction, condition.direction))
 
 
-def _series(place: str, condition: trigger_pb2.SeriesCondition) -> Cross:
+def _compile_series_threshold(place: str, condition: trigger_pb2.SeriesCondition) -> LevelCrossing:
     if condition.series not in SERIES:
         raise PatternError(f"{place}.series", f"expected one of {', '.join(SERIES)}, got {condition.series[:80]!r}")
     source = Source(series_name(ticker(f"{place}.ticker", condition.ticker), condition.series), 0)
     level = units(f"{place}.level", condition.level, scale=EXACT_DECIMALS)
-    return Cross(source, level, choice(f"{place}.direction", Direction, condition.direction))
+    return LevelCrossing(source, level, choice(f"{place}.direction", Direction, condition.direction))
 
 
-def _move(place: str, condition: trigger_pb2.MoveCondition) -> Move:
+def _compile_move(place: str, condition: trigger_pb2.MoveCondition) -> PriceMove:
     source = Source(ticker(f"{place}.ticker", condition.ticker), 0)
     direction = choice(f"{place}.direction", Direction, condition.direction)
     percent = units(
@@ -168,10 +168,10 @@ def _move(place: str, condition: trigger_pb2.MoveCondition) -> Move:
     )
     window_ns = duration_ns(f"{place}.window_ms", condition.window_ms, max_ms=TICK_REACH_MS_MAX)
     reference = choice(f"{place}.reference", Reference, condition.reference)
-    return Move(source, percent, window_ns, direction, reference)
+    return PriceMove(source, percent, window_ns, direction, reference)
 
 
-def _volume(place: str, condition: trigger_pb2.VolumeCondition) -> BarSurge | TickSurge:
+def _compile_volume_surge(place: str, condition: trigger_pb2.VolumeCondition) -> BarSurge | TickSurge:
     name = ticker(f"{place}.ticker", condition.ticker)
     multiple = units(
         f"{place}.multiple",
@@ -195,16 +195,16 @@ def _volume(place: str, condition: trigger_pb2.VolumeCondition) -> BarSurge | Ti
     return TickSurge(Source(name, 0), multiple, window_ns, count)
 
 
-def _bar(place: str, condition: trigger_pb2.BarCondition) -> BarTest:
+def _compile_bar_test(place: str, condition: trigger_pb2.BarCondition) -> BarTest:
     source = Source(
         ticker(f"{place}.ticker", condition.ticker), period(f"{place}.period_seconds", condition.period_seconds)
     )
     whole(f"{place}.comparisons", len(condition.comparisons), low=1, high=COMPARISONS_MAX)
-    comparisons = [_comparison(f"{place}.comparisons[{i}]", c) for i, c in enumerate(condition.comparisons)]
+    comparisons = [_compile_comparison(f"{place}.comparisons[{i}]", c) for i, c in enumerate(condition.comparisons)]
     return BarTest(source, tuple(comparisons))
 
 
-def _comparison(place: str, comparison: trigger_pb2.BarCondition.Comparison) -> Comparison:
+def _compile_comparison(place: str, comparison: trigger_pb2.BarCondition.Comparison) -> Comparison:
     left = choice(f"{place}.left", Field, comparison.left)
     operator = choice(f"{place}.operator", Operator, comparison.operator)
     right: int | Field

@@ -43,18 +43,20 @@ def units(place: str, text: str, *, decimals: int = LEVEL_DECIMALS, scale: int, 
     """
     match = _DECIMAL.fullmatch(text)
     if match is None:
-        raise PatternError(place, f"expected a plain decimal number such as 50000.5, got {_shown(text)}")
+        raise PatternError(place, f"expected a plain decimal number such as 50000.5, got {_truncated_repr(text)}")
     sign = match[1]
     whole_digits = match[2].lstrip("0")
     fraction = (match[3] or "").rstrip("0")
     if len(whole_digits) > LEVEL_DIGITS or len(fraction) > decimals:
         raise PatternError(
-            place, f"expected at most {LEVEL_DIGITS} digits before the point and {decimals} after, got {_shown(text)}"
+            place,
+            f"expected at most {LEVEL_DIGITS} digits before the point and {decimals} after, "
+            f"got {_truncated_repr(text)}",
         )
     number: int = int((whole_digits + fraction) or "0") * 10 ** (scale - len(fraction))
     number = -number if sign else number
     if positive_max is not None and not 0 < number <= positive_max * 10**scale:
-        raise PatternError(place, f"expected a number above 0 and up to {positive_max}, got {_shown(text)}")
+        raise PatternError(place, f"expected a number above 0 and up to {positive_max}, got {_truncated_repr(text)}")
     return number
 
 
@@ -118,5 +120,5 @@ def choice(place: str, kind: type[E], number: int) -> E:
         raise PatternError(place, f"expected one of {names}, got {number}") from error
 
 
-def _shown(text: str) -> str:
+def _truncated_repr(text: str) -> str:
     return repr(text[:_SHOWN_MAX])

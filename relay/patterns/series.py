@@ -11,7 +11,15 @@ from relay.model.kinds.registry import DERIVATIVE, QUOTE
 from relay.model.scaled import decimals_needed, stored_number
 from relay.protocol.topics import feed_name
 
-__all__ = ["SERIES", "SERIES_TOPICS", "Series", "feed_of", "series_fault", "series_name", "split_series"]
+__all__ = [
+    "SERIES",
+    "SERIES_TOPICS",
+    "Series",
+    "feed_for_source",
+    "series_name",
+    "split_series",
+    "unsupported_series_reason",
+]
 
 _Value = tuple[int, int] | None
 _RATIO_DECIMALS = 18
@@ -74,7 +82,7 @@ def split_series(name: str) -> tuple[str, str]:
     return ticker, series
 
 
-def series_fault(name: str) -> str:
+def unsupported_series_reason(name: str) -> str:
     """Return why a source can never have a value, or empty text."""
     ticker, series = split_series(name)
     if series == "funding_rate" and "-" in ticker.partition(":")[2]:
@@ -82,7 +90,7 @@ def series_fault(name: str) -> str:
     return ""
 
 
-def feed_of(name: str) -> str:
+def feed_for_source(name: str) -> str:
     """Return the feed that a source needs."""
     ticker, series = split_series(name)
     return feed_name(ticker, SERIES[series].kind.name) if series else ticker

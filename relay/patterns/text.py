@@ -37,78 +37,82 @@ def pattern_text(pattern: trigger_pb2.Pattern) -> str:
     """Return a pattern in words, such as ``X crosses above 50, then Y falls 2.5 % in 10m within 5m``."""
     text = ""
     for index, step in enumerate(pattern.steps):
-        joined = f", {_name(_CONTIGUITY_WORDS, step.contiguity)} " if index else ""
-        text += joined + _condition(step) + (f" within {_time(step.within_ms)}" if step.within_ms else "")
+        joined = f", {_enum_label(_CONTIGUITY_WORDS, step.contiguity)} " if index else ""
+        text += (
+            joined + _format_condition(step) + (f" within {_format_duration(step.within_ms)}" if step.within_ms else "")
+        )
     if pattern.within_ms:
-        text += f"; all within {_time(pattern.within_ms)}"
+        text += f"; all within {_format_duration(pattern.within_ms)}"
     if pattern.after_match == trigger_pb2.Pattern.SKIP_PAST_LAST_EVENT:
         text += "; a match ends those that run"
     return text
 
 
-def _condition(step: trigger_pb2.PatternStep | trigger_pb2.PatternCondition) -> str:
+def _format_condition(step: trigger_pb2.PatternStep | trigger_pb2.PatternCondition) -> str:
     kind = str(step.WhichOneof("condition"))
     return _KINDS[kind](getattr(step, kind)) if kind in _KINDS else "a condition of a newer version"
 
 
-def _threshold(threshold: trigger_pb2.ThresholdCondition) -> str:
-    return f"{threshold.ticker} {_name(_CROSSES, threshold.direction)} {threshold.price}"
+def _format_threshold(threshold: trigger_pb2.ThresholdCondition) -> str:
+    return f"{threshold.ticker} {_enum_label(_CROSSES, threshold.direction)} {threshold.price}"
 
 
-def _series(series: trigger_pb2.SeriesCondition) -> str:
-    return f"{series.ticker} {series.series} {_name(_CROSSES, series.direction)} {series.level}"
+def _format_series_condition(series: trigger_pb2.SeriesCondition) -> str:
+    return f"{series.ticker} {series.series} {_enum_label(_CROSSES, series.direction)} {series.level}"
 
 
-def _move(move: trigger_pb2.MoveCondition) -> str:
+def _format_move(move: trigger_pb2.MoveCondition) -> str:
     first = " from its first price" if move.reference == trigger_pb2.MoveCondition.FIRST else ""
-    return f"{move.ticker} {_name(_MOVES, move.direction)} {move.percent} % in {_time(move.window_ms)}{first}"
+    window = _format_duration(move.window_ms)
+    return f"{move.ticker} {_enum_label(_MOVES, move.direction)} {move.percent} % in {window}{first}"
 
 
-def _volume(volume: trigger_pb2.VolumeCondition) -> str:
-    span = format_period(volume.period_seconds) if volume.period_seconds else _time(volume.window_ms)
+def _format_volume_condition(volume: trigger_pb2.VolumeCondition) -> str:
+    span = format_period(volume.period_seconds) if volume.period_seconds else _format_duration(volume.window_ms)
     kind = "bars" if volume.period_seconds else "windows"
     return f"{volume.ticker} {span} volume above {volume.multiple} x the mean of {volume.count} {kind} before"
 
 
-def _bar(bar: trigger_pb2.BarCondition) -> str:
+def _format_bar_condition(bar: trigger_pb2.BarCondition) -> str:
     reported = [
-        f"{_name(_FIELDS, c.left)} {_name(_SIGNS, c.operator)} "
-        f"{_name(_FIELDS, c.field) if c.WhichOneof('right') == 'field' else c.number}"
+        f"{_enum_label(_FIELDS, c.left)} {_enum_label(_SIGNS, c.operator)} "
+        f"{_enum_label(_FIELDS, c.field) if c.WhichOneof('right') == 'field' else c.number}"
         for c in bar.comparisons
     ]
     return f"{bar.ticker} {format_period(bar.period_seconds)} bar with {' and '.join(reported)}"
 
 
-def _silence(silence: trigger_pb2.SilenceCondition) -> str:
-    return f"{silence.ticker} silent for {_time(silence.duration_ms)}"
+def _format_silence(silence: trigger_pb2.SilenceCondition) -> str:
+    return f"{silence.ticker} silent for {_format_duration(silence.duration_ms)}"
 
 
-def _n_of(members: trigger_pb2.NOfMCondition) -> str:
-    return f"{members.n} of ({'; '.join(map(_condition, members.conditions))}) in {_time(members.window_ms)}"
+def _format_n_of_m(members: trigger_pb2.NOfMCondition) -> str:
+    window = _format_duration(members.window_ms)
+    return f"{members.n} of ({'; '.join(map(_format_condition, members.conditions))}) in {window}"
 
 
-def _repeat(repeat: trigger_pb2.RepeatCondition) -> str:
+def _format_repeat(repeat: trigger_pb2.RepeatCondition) -> str:
     of_last = f" of the last {repeat.of_events}" if repeat.of_events else ""
-    in_last = f" in {_time(repeat.window_ms)}" if repeat.window_ms else ""
-    return f"{repeat.n} times ({_condition(repeat.condition)}){of_last}{in_last}"
+    in_last = f" in {_format_duration(repeat.window_ms)}" if repeat.window_ms else ""
+    return f"{repeat.n} times ({_format_condition(repeat.condition)}){of_last}{in_last}"
 
 
-def _name(names: Mapping[int, str], number: int) -> str:
+def _enum_label(names: Mapping[int, str], number: int) -> str:
     return names.get(number, f"?{number}")
 
 
-def _time(milliseconds: int) -> str:
+def _format_duration(milliseconds: int) -> str:
     seconds, rest = divmod(milliseconds, 1_000)
     return f"{milliseconds}ms" if rest else format_period(seconds)
 
 
 _KINDS: Mapping[str, Callable[[Any], str]] = {
-    "threshold": _threshold,
-    "series": _series,
-    "move": _move,
-    "volume": _volume,
-    "bar": _bar,
-    "silence": _silence,
-    "n_of_m": _n_of,
-    "repeat": _repeat,
+    "threshold": _format_threshold,
+    "series": _format_series_condition,
+    "move": _format_move,
+    "volume": _format_volume_condition,
+    "bar": _format_bar_condition,
+    "silence": _format_silence,
+    "n_of_m": _format_n_of_m,
+    "repeat": _format_repeat,
 }

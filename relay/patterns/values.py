@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from relay.model.periods import DAY_MS
 from relay.model.scaled import DECIMALS_MAX
-from relay.patterns.series import feed_of, split_series
+from relay.patterns.series import feed_for_source, split_series
 
 __all__ = [
     "COMPARISONS_MAX",
@@ -39,21 +39,21 @@ __all__ = [
     "Comparison",
     "CompiledPattern",
     "Condition",
-    "Cross",
     "Derived",
     "Direction",
     "Field",
     "Leaf",
-    "Move",
+    "LevelCrossing",
     "NOfM",
     "Operator",
+    "PriceMove",
     "Reference",
-    "Repeat",
+    "RepeatCondition",
     "Silence",
     "Source",
     "Stage",
-    "Tail",
     "TickSurge",
+    "TrailingNegation",
 ]
 
 EXACT_DECIMALS = DECIMALS_MAX
@@ -130,7 +130,7 @@ class Operator(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Cross:
+class LevelCrossing:
     """The price goes through a level (units of ``10^-EXACT_DECIMALS``)."""
 
     source: Source
@@ -139,7 +139,7 @@ class Cross:
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class PriceMove:
     """The price move in a window reaches a percentage (units of ``10^-RATIO_DECIMALS`` percent)."""
 
     source: Source
@@ -193,7 +193,7 @@ class Silence:
     duration_ns: int
 
 
-Leaf = Cross | Move | TickSurge | BarSurge | BarTest | Silence
+Leaf = LevelCrossing | PriceMove | TickSurge | BarSurge | BarTest | Silence
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,7 +206,7 @@ class NOfM:
 
 
 @dataclass(frozen=True, slots=True)
-class Repeat:
+class RepeatCondition:
     """A condition that holds when another condition has matched ``n`` times.
 
     Attributes:
@@ -221,7 +221,7 @@ class Repeat:
     window_ns: int
 
 
-Derived = NOfM | Repeat
+Derived = NOfM | RepeatCondition
 Condition = Leaf | Derived
 
 
@@ -253,7 +253,7 @@ class Stage:
 
 
 @dataclass(frozen=True, slots=True)
-class Tail:
+class TrailingNegation:
     """What must not come after the last matched event.
 
     With ``not_between`` the match is complete when the window ends, else with the next event.
@@ -286,7 +286,7 @@ class CompiledPattern:
 
     conditions: tuple[Condition, ...]
     stages: tuple[Stage, ...]
-    tail: Tail | None
+    tail: TrailingNegation | None
     within_ns: int
     skips_past_last: bool
     sources: tuple[Source, ...]
@@ -304,4 +304,4 @@ class CompiledPattern:
     @property
     def feeds(self) -> tuple[str, ...]:
         """The feeds that the manager must keep running for the pattern, sorted."""
-        return tuple(sorted({feed_of(source.ticker) for source in self.sources}))
+        return tuple(sorted({feed_for_source(source.ticker) for source in self.sources}))

@@ -165,7 +165,7 @@ def decode_body(body: bytes, channel: Channel) -> tuple[int, Message]:
     known = channel_types(channel)
     message_class = known.get(type_id)
     if message_class is None:
-        raise _unknown_type(type_id, channel)
+        raise _unknown_type_error(type_id, channel)
     message = message_class()
     try:
         message.ParseFromString(body[1:])
@@ -195,7 +195,7 @@ def decode_record(value: bytes) -> tuple[int, Message]:
     return decode_body(value[1:], Channel.EVENT_LOG)
 
 
-def _unknown_type(type_id: int, channel: Channel) -> EnvelopeError:
+def _unknown_type_error(type_id: int, channel: Channel) -> EnvelopeError:
     if type_id in RETIRED_IDS:
         return EnvelopeError(
             RejectReason.RETIRED_TYPE,

@@ -28,7 +28,7 @@ class LeaderTracker:
             self.term = term
             self._until_ns = now_ns + self._silence_ns
 
-    def resign(self, manager: int) -> None:
+    def on_not_leader(self, manager: int) -> None:
         """Record that a manager has reported that it is not the leader."""
         if manager == self._leader:
             self._leader = None

@@ -20,10 +20,10 @@ from relay_accel.sbe import DecodeError, EncodeError
 
 __all__ = [
     "SymbolDefinition",
-    "decode_known",
+    "decode_with_known_symbols",
     "encode_body",
     "encode_definition",
-    "encode_known",
+    "encode_with_known_symbols",
     "read_definition",
     "ticker_of",
 ]
@@ -53,7 +53,7 @@ def ticker_of(body: bytes) -> str:
     try:
         return market.ticker(body[0], body[1:])
     except DecodeError as error:
-        raise _refusal(error) from error
+        raise _to_envelope_error(error) from error
 
 
 def encode_body(body: bytes, symbol_id: int) -> bytes:
@@ -71,10 +71,10 @@ def encode_body(body: bytes, symbol_id: int) -> bytes:
     try:
         return market.to_sbe(body[0], body[1:], symbol_id)
     except (DecodeError, EncodeError) as error:
-        raise _refusal(error) from error
+        raise _to_envelope_error(error) from error
 
 
-def encode_known(body: bytes, symbol_ids: dict[str, int]) -> bytes | None:
+def encode_with_known_symbols(body: bytes, symbol_ids: dict[str, int]) -> bytes | None:
     """Return a message's record, using known ticker numbers; None if its ticker has no number yet.
 
     Raises:
@@ -83,7 +83,7 @@ def encode_known(body: bytes, symbol_ids: dict[str, int]) -> bytes | None:
     try:
         return market.to_sbe_by(body[0], body[1:], symbol_ids)
     except (DecodeError, EncodeError) as error:
-        raise _refusal(error) from error
+        raise _to_envelope_error(error) from error
 
 
 def encode_definition(definition: SymbolDefinition) -> bytes:
@@ -95,10 +95,10 @@ def encode_definition(definition: SymbolDefinition) -> bytes:
     try:
         return market.define(*definition)
     except EncodeError as error:
-        raise _refusal(error) from error
+        raise _to_envelope_error(error) from error
 
 
-def decode_known(record: bytes, tickers: dict[int, str]) -> Message | None:
+def decode_with_known_symbols(record: bytes, tickers: dict[int, str]) -> Message | None:
     """Return a record's message, using known ticker numbers; None for a definition or an unknown number.
 
     Raises:
@@ -107,7 +107,7 @@ def decode_known(record: bytes, tickers: dict[int, str]) -> Message | None:
     try:
         found = market.to_protobuf_by(record, tickers)
     except DecodeError as error:
-        raise _refusal(error) from error
+        raise _to_envelope_error(error) from error
     return None if found is None else _PARSERS[found[0]](found[1])
 
 
@@ -124,10 +124,10 @@ def read_definition(record: bytes) -> SymbolDefinition | None:
     try:
         template_id, symbol_id, epoch, ticker = market.head(record)
     except DecodeError as error:
-        raise _refusal(error) from error
+        raise _to_envelope_error(error) from error
     return SymbolDefinition(symbol_id, epoch, ticker) if template_id == SYMBOL_DEFINITION_ID else None
 
 
-def _refusal(error: DecodeError | EncodeError) -> EnvelopeError:
+def _to_envelope_error(error: DecodeError | EncodeError) -> EnvelopeError:
     is_unencodable = isinstance(error, EncodeError)
     return EnvelopeError(RejectReason.INVALID_FIELD if is_unencodable else RejectReason.UNDECODABLE, str(error))

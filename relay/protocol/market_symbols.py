@@ -15,10 +15,10 @@ from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError
 from relay.protocol.market_sbe import (
     SymbolDefinition,
-    decode_known,
+    decode_with_known_symbols,
     encode_body,
     encode_definition,
-    encode_known,
+    encode_with_known_symbols,
     read_definition,
     ticker_of,
 )
@@ -66,26 +66,26 @@ class SbeMarketEncoder:
         Raises:
             KeyError: the message has no form in SBE.
         """
-        record = encode_known(body, self._symbol_ids)
+        record = encode_with_known_symbols(body, self._symbol_ids)
         return self._encode_new_ticker(body) if record is None else (record,)
 
     def known(self, ticker: str) -> bytes | None:
         """Return the definition of a ticker; None when it has no number yet: it gets one with its first message."""
         symbol_id = self._symbol_ids.get(ticker)
-        return None if symbol_id is None else self._definition(ticker, symbol_id)
+        return None if symbol_id is None else self._encode_definition(ticker, symbol_id)
 
     def definitions(self) -> tuple[bytes, ...]:
         """Return the definitions of all tickers so far, for a reader that joins."""
-        return tuple(self._definition(*item) for item in self._symbol_ids.items())
+        return tuple(self._encode_definition(*item) for item in self._symbol_ids.items())
 
     def _encode_new_ticker(self, body: bytes) -> tuple[bytes, bytes]:
         ticker = ticker_of(body)
         symbol_id = self._next_symbol_id(ticker)
-        records = self._definition(ticker, symbol_id), encode_body(body, symbol_id)
+        records = self._encode_definition(ticker, symbol_id), encode_body(body, symbol_id)
         self._symbol_ids[ticker] = symbol_id
         return records
 
-    def _definition(self, ticker: str, symbol_id: int) -> bytes:
+    def _encode_definition(self, ticker: str, symbol_id: int) -> bytes:
         return encode_definition(SymbolDefinition(symbol_id, self.epoch, ticker))
 
     def _next_symbol_id(self, ticker: str) -> int:
@@ -117,17 +117,17 @@ class SbeMarketDecoder:
     def decode(self, record: bytes) -> Message | SbeOutcome:
         """Return the message of a record of version 0x02, or why it brings none."""
         try:
-            message = decode_known(record, self._tickers)
+            message = decode_with_known_symbols(record, self._tickers)
             if message is not None:
                 return message
             definition = read_definition(record)
-            outcome = SbeOutcome.UNDEFINED_SYMBOL if definition is None else self._learn(definition)
+            outcome = SbeOutcome.UNDEFINED_SYMBOL if definition is None else self._register_definition(definition)
         except EnvelopeError:
             outcome = SbeOutcome.UNDECODABLE
         self.outcomes[outcome] += 1
         return outcome
 
-    def _learn(self, definition: SymbolDefinition) -> SbeOutcome:
+    def _register_definition(self, definition: SymbolDefinition) -> SbeOutcome:
         number = definition.symbol_id
         epoch = definition.epoch
         if number >> 32 != epoch & _EPOCH_MASK or not number & _EPOCH_MASK or not definition.ticker:

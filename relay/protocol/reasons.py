@@ -6,7 +6,7 @@ import re
 
 from relay.protocol.recordings import FEED_STARTING
 
-__all__ = ["LATE", "general_reason", "says_waiting"]
+__all__ = ["LATE", "is_startup_status", "reason_grouping_key"]
 
 LATE = "the exchange's messages arrive 3 s late or more"
 _PREFIX = re.compile(r"^(?:UNAVAILABLE: |no book: |no connection to the exchange: )+")
@@ -14,7 +14,7 @@ _NUMBER = re.compile(r"(?<!http )\b\w*\d[\w.,]*")
 _SEPARATORS = re.compile(r"[-/_]")
 
 
-def general_reason(reason: str, ticker: str) -> str:
+def reason_grouping_key(reason: str, ticker: str) -> str:
     """Return a grouping key, not for display: the reason without its ticker and numbers, except an HTTP status."""
     text = _SEPARATORS.sub("", _PREFIX.sub("", reason)).lower()
     name = _SEPARATORS.sub("", ticker).lower()
@@ -24,6 +24,6 @@ def general_reason(reason: str, ticker: str) -> str:
     return _NUMBER.sub("", text)
 
 
-def says_waiting(reason: str) -> bool:
+def is_startup_status(reason: str) -> bool:
     """Return whether a feed's status text only names a start-up step, such as "connecting", and no failure."""
     return _PREFIX.sub("", reason).startswith((FEED_STARTING, "connecting", "waiting for"))

@@ -15,7 +15,7 @@ from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, decode_body
 from relay.protocol.registry import Channel
 
-__all__ = ["RECORD_BATCH_PREFIX", "batch_bodies", "batch_head", "batch_messages", "framed", "record_batch"]
+__all__ = ["RECORD_BATCH_PREFIX", "batch_bodies", "batch_head", "batch_messages", "encode_record_batch", "framed"]
 
 RECORD_BATCH_PREFIX = b"\x04"
 
@@ -30,7 +30,7 @@ def framed(body: bytes) -> bytes:
     return len(body).to_bytes(4, "little") + body
 
 
-def record_batch(type_id: int, bodies: Sequence[bytes]) -> bytes:
+def encode_record_batch(type_id: int, bodies: Sequence[bytes]) -> bytes:
     """Return the log record of serialized messages."""
     return b"".join([batch_head(type_id), *map(framed, bodies)])
 

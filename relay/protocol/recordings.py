@@ -23,11 +23,11 @@ __all__ = [
     "STARTING_NS",
     "checked_recording",
     "has_fetched_series",
+    "is_market_ended_notice",
+    "is_no_history_error",
     "live_kinds",
-    "no_past_text",
+    "no_history_error_prefix",
     "planned_wait_seconds",
-    "says_ended",
-    "says_no_past",
     "snapshot_wait_notice",
 ]
 
@@ -64,19 +64,19 @@ def planned_wait_seconds(notice: str) -> int:
     return int(found[1]) * (60 if found[2] == "min" else 1)
 
 
-def says_ended(notice: str) -> bool:
+def is_market_ended_notice(notice: str) -> bool:
     """Return whether a feed receives nothing because its market has ceased to exist."""
     return notice.endswith((DELISTED, EXPIRED))
 
 
-def no_past_text(exchange: str, noun: str) -> str:
+def no_history_error_prefix(exchange: str, noun: str) -> str:
     """Return the start of the error text for a data kind whose history is not served for a whole market type."""
     return f"{exchange} serves no past {noun} here; load its files with `relay import`"
 
 
-def says_no_past(text: str) -> bool:
-    """Return whether a refusal begins with a :func:`no_past_text`."""
-    return re.match(no_past_text(r"\S+", ".+"), text) is not None
+def is_no_history_error(text: str) -> bool:
+    """Return whether a refusal begins with a :func:`no_history_error_prefix`."""
+    return re.match(no_history_error_prefix(r"\S+", ".+"), text) is not None
 
 
 def checked_recording(entry: Recording, *, now_ns: int) -> Recording:

@@ -12,7 +12,13 @@ from relay.protocol.v1.market_pb2 import PastRows, PastTrades
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification, SubmitHistoricalRequest
 from relay.protocol.v1.work_pb2 import DataRequest
 
-__all__ = ["RELEASED_TYPES", "answer_as_released", "current_record", "current_request", "current_work"]
+__all__ = [
+    "RELEASED_TYPES",
+    "downgrade_outcome",
+    "request_type_and_kind",
+    "upgrade_past_record",
+    "upgrade_work_request",
+]
 
 RELEASED_TYPES = {
     "TRADES": ("PAST", TICK.name),
@@ -24,7 +30,7 @@ _REQUESTS = {SubmitHistoricalRequest.Type.Value(name): current for name, current
 _WORK = {DataRequest.Type.Value(name): current for name, current in RELEASED_TYPES.items()}
 
 
-def current_request(request: SubmitHistoricalRequest) -> tuple[SubmitHistoricalRequest.Type, str]:
+def request_type_and_kind(request: SubmitHistoricalRequest) -> tuple[SubmitHistoricalRequest.Type, str]:
     """Return the type and the data kind that a client of any release asks for."""
     if request.type not in _REQUESTS:
         return request.type, request.kind
@@ -32,7 +38,7 @@ def current_request(request: SubmitHistoricalRequest) -> tuple[SubmitHistoricalR
     return getattr(SubmitHistoricalRequest, name), kind
 
 
-def current_work(request: DataRequest) -> DataRequest:
+def upgrade_work_request(request: DataRequest) -> DataRequest:
     """Convert a work request from a manager of any release to the current form."""
     if request.type not in _WORK:
         return request
@@ -44,7 +50,7 @@ def current_work(request: DataRequest) -> DataRequest:
     return current
 
 
-def current_record(message: Message) -> Message:
+def upgrade_past_record(message: Message) -> Message:
     """Convert a ``market-past`` record from an ingestor of any release to the current form."""
     if isinstance(message, PastTrades):
         record = PastRows.FromString(message.SerializeToString())
@@ -60,7 +66,7 @@ def current_record(message: Message) -> Message:
     return message
 
 
-def answer_as_released(outcome: HistoryReadyNotification, request_type: int) -> None:
+def downgrade_outcome(outcome: HistoryReadyNotification, request_type: int) -> None:
     """Rewrite an outcome in place for a client that used a request type of 0.3.0."""
     if request_type == SubmitHistoricalRequest.TRADES_COST and outcome.cost:
         outcome.error_message = outcome.cost

@@ -9,7 +9,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import encode
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["refusal", "reply_routing", "unavailable"]
+__all__ = ["refusal_frames", "reply_routing", "unavailable"]
 
 _CORRELATION_BYTES = 4
 _RETRY = "the manager does not answer; retry with the same request_id after 1 s"
@@ -28,7 +28,7 @@ def reply_routing(frames: list[bytes]) -> tuple[bytes, ...]:
     return tuple(frames[:1])
 
 
-def refusal(error: RelayError, message: Message | None) -> tuple[bytes, bytes]:
+def refusal_frames(error: RelayError, message: Message | None) -> tuple[bytes, bytes]:
     """Return the frames of an error SubmitResponse; it answers a malformed or refused request of any kind."""
     retired = error.code == ErrorCode.RETIRED_MESSAGE
     status = request_pb2.SubmitResponse.UNSUPPORTED if retired else request_pb2.SubmitResponse.INVALID

@@ -20,9 +20,9 @@ __all__ = [
     "ROWS_MAX",
     "TAKER_BUY",
     "TickRow",
-    "batch_ends",
     "batch_epoch",
     "batch_rows",
+    "first_and_last_rows",
     "tick_of_row",
 ]
 
@@ -57,7 +57,7 @@ def batch_epoch(value: bytes) -> int:
     return int(HEADER.unpack_from(value)[1])
 
 
-def batch_ends(value: bytes) -> tuple[TickRow, TickRow]:
+def first_and_last_rows(value: bytes) -> tuple[TickRow, TickRow]:
     """Return the first and the last row of a batch whose length was checked."""
     return TickRow._make(ROW.unpack_from(value, HEADER.size)), TickRow._make(ROW.unpack_from(value, -ROW.size))
 

@@ -38,13 +38,13 @@ __all__ = [
     "heartbeat_topic",
     "holder_topic",
     "is_broadcast_topic",
+    "is_lossless_in_sbe",
     "is_refused_subscription",
     "is_unstamped",
     "is_uuid_text",
-    "is_whole_in_sbe",
     "market_topic",
     "outcome_topic",
-    "parse_demand",
+    "parse_feed_subscription",
     "parse_holder_topic",
     "parse_market_topic",
     "probe_topic",
@@ -258,7 +258,7 @@ def has_sbe_form(topic: bytes) -> bool:
     return is_broadcast_topic(topic) and topic.rpartition(b"|")[2].partition(b":")[0] in _SBE_KINDS
 
 
-def is_whole_in_sbe(topic: bytes) -> bool:
+def is_lossless_in_sbe(topic: bytes) -> bool:
     """Return whether SBE carries every field of a topic's messages; a heartbeat loses its lag and reason."""
     return has_sbe_form(topic) and not topic.endswith(b"|heartbeat")
 
@@ -269,7 +269,7 @@ def without_broadcast_prefix(subscription: bytes) -> bytes:
     return subscription.removeprefix(prefix)
 
 
-def parse_demand(topic: bytes) -> MarketTopic | None:
+def parse_feed_subscription(topic: bytes) -> MarketTopic | None:
     """Return the market topic of a subscription that keeps a feed running. Prefixes and private topics do not."""
     if b"|" not in topic:
         return None

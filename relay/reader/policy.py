@@ -34,9 +34,9 @@ class ReadPolicy:
             case TickerScope.ONE | TickerScope.ONE_OR_ALL if request.ticker:
                 caller.require_ticker(request.ticker)
             case _ if not caller.has_all_tickers:
-                raise caller.outside_list("a read across all tickers")
+                raise caller.outside_ticker_list_error("a read across all tickers")
         if (day := now_ns // DAY_NS) != self._day:
             self._day = day
             self.sent = Counter()
         if self.sent[caller.name] >= caller.user.limits.read_bytes_per_day:
-            raise caller.over_limit("read_bytes_per_day", f"wait until {format_ns((day + 1) * DAY_NS)}")
+            raise caller.over_limit_error("read_bytes_per_day", f"wait until {format_ns((day + 1) * DAY_NS)}")

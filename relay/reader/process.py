@@ -25,7 +25,7 @@ from relay.reader.reads import Read, ReadQueue, check_read
 from relay.reader.settings import ReaderSettings
 from relay.tables.errors import reply_code, unreadable_file
 from relay.transport import Poller, SocketKind, SocketLimits, Waker, new_context
-from relay.transport.authenticator import Authenticator, PortRules, Received
+from relay.transport.authenticator import Authenticator, PortRules, ReceivedMessage
 from relay.transport.bulk import send_bulk
 
 __all__ = ["ReaderServer", "run_reader"]
@@ -78,7 +78,7 @@ class ReaderServer:
                 if (received := self._authenticator.receive(self._socket)) is None:
                     break
                 self._on_message(received)
-            self._advance()
+            self._advance_reads()
             if self._scans or len(self._queue):
                 busy_s = time.monotonic()
             elif time.monotonic() - busy_s >= _IDLE_S:
@@ -88,7 +88,7 @@ class ReaderServer:
     def status(self) -> dict[str, object]:
         return {"ready": True, "part": "reader", **self._authenticator.status()}
 
-    def _on_message(self, received: Received) -> None:
+    def _on_message(self, received: ReceivedMessage) -> None:
         if (caller := received.caller) is None:
             return
         peer = received.frames[0]
@@ -102,31 +102,31 @@ class ReaderServer:
                     self._queue.add(Read(peer, caller.name, message, now_ns, caller.user.limits.reads))
                     self.counters.add("reader.reads")
                 case ReadMore(read_id=read_id):
-                    if self._queue.credit(peer, caller.name, message, now_ns).header is None:
+                    if self._queue.grant_credit(peer, caller.name, message, now_ns).header is None:
                         send_bulk(self._socket, [peer, b"", *encode(ReadPart(read_id=read_id))])
         except RelayError as error:
             self._authenticator.refused(self._socket, received, error)
             self._refuse(peer, getattr(message, "read_id", 0), error)
 
-    def _advance(self) -> None:
+    def _advance_reads(self) -> None:
         for scan in [scan for scan in self._scans if scan.done()]:
             read = self._scans.pop(scan)
             try:
                 self._queue.finish(read, *scan.result(), time.monotonic_ns())
             except Exception as error:  # noqa: BLE001 - one failed scan must not end the other clients' reads
                 self._queue.drop(read)
-                self._refuse(read.peer, read.request.read_id, self._refusal_of(error))
-        for read, header, data in self._queue.sendable(time.monotonic_ns()):
+                self._refuse(read.peer, read.request.read_id, self._client_facing_error(error))
+        for read, header, data in self._queue.sendable_parts(time.monotonic_ns()):
             if send_bulk(self._socket, [read.peer, data, *encode(header)]):
                 self.counters.add("reader.bytes_sent", len(data))
                 self._policy.sent[read.user] += len(data)
             else:
                 self._queue.drop(read)
         while len(self._scans) < self._settings.scans_max and (due := self._queue.start_next()):
-            self._start(due)
+            self._start_scan(due)
         self.counters.set("reader.reads_open", len(self._queue))
 
-    def _refusal_of(self, error: Exception) -> RelayError:
+    def _client_facing_error(self, error: Exception) -> RelayError:
         """Log an error and return the reply for it. With keys, hide the cause: it may name the storage's accounts."""
         text = "the reader could not read the tables; its log has the cause"
         if not isinstance(error, RelayError):
@@ -137,7 +137,7 @@ class ReaderServer:
             text = f"the data file {location.rpartition('/')[2]} is damaged or gone; the reader's log says more"
         return RelayError(text if self._authenticator.has_keys else redact(str(error)), code=reply_code(error))
 
-    def _start(self, read: Read) -> None:
+    def _start_scan(self, read: Read) -> None:
         try:
             # The reads ahead of this one may have used up the quota.
             if user := self._authenticator.table.users.get(read.user):

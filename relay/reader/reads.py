@@ -36,7 +36,7 @@ def check_read(request: ReadRequest) -> None:
     # Only reads of bars need a period. In a read of coverage, the period 0 stands for fetched trades.
     if read.page_by in (PageBy.BARS, PageBy.BAR_STARTS) or request.period_seconds:
         check_period(request.period_seconds)
-    _check_verifying(request)
+    _check_verification_request(request)
     if "pattern" in read.arguments:
         request.text = check_ticker_pattern(request.text)
     if read.scope is TickerScope.ALLOWED:
@@ -44,7 +44,7 @@ def check_read(request: ReadRequest) -> None:
     if request.data_kind and (request.kind, request.data_kind) != (ReadRequest.INVENTORY, BARS):
         readable_kind(request.data_kind)
     if request.columns:
-        known = _columns_of(request)
+        known = _column_names(request)
         if len(set(request.columns) & set(known)) < len(request.columns):
             raise PeerError(f"expected different columns out of {', '.join(known)}; upgrade the reader if one is new")
     if not request.start <= request.end < 2**63:
@@ -55,13 +55,13 @@ def check_read(request: ReadRequest) -> None:
         raise PeerError(f"expected a limit below 2^63, got {request.limit}", code=ErrorCode.INVALID_LIMIT)
 
 
-def _columns_of(request: ReadRequest) -> list[str]:
+def _column_names(request: ReadRequest) -> list[str]:
     if request.kind == ReadRequest.VERDICTS:
         return list(VERDICTS_COLUMNS.names)
     return list(kind_of(request).storage.columns.names)
 
 
-def _check_verifying(request: ReadRequest) -> None:
+def _check_verification_request(request: ReadRequest) -> None:
     if request.kind == ReadRequest.FILES:
         if not 0 < len(request.tickers) <= _FILES_TICKERS_MAX:
             raise PeerError(f"expected 1 to {_FILES_TICKERS_MAX:,} tickers, got {len(request.tickers):,}")
@@ -111,7 +111,7 @@ class ReadQueue:
             )
         self._reads.setdefault((read.peer, read.request.read_id), read)
 
-    def credit(self, peer: bytes, user: str, more: ReadMore, now_ns: int) -> Read:
+    def grant_credit(self, peer: bytes, user: str, more: ReadMore, now_ns: int) -> Read:
         """Note a client's progress; the read ends when it has every part."""
         # Peers can choose their routing ids, so the id alone does not prove whose read it is.
         if (read := self._reads.get((peer, more.read_id))) is None or read.user != user:
@@ -140,7 +140,7 @@ class ReadQueue:
         read.size = sum(map(len, parts))
         read.progress_ns = now_ns
 
-    def sendable(self, now_ns: int) -> Iterator[tuple[Read, ReadPart, memoryview]]:
+    def sendable_parts(self, now_ns: int) -> Iterator[tuple[Read, ReadPart, memoryview]]:
         """Yield the parts that clients have credit for, and drop the reads of silent or stalled clients."""
         for read in list(self._reads.values()):
             if now_ns - read.heard_ns > SILENCE_NS or (read.header and now_ns - read.progress_ns > _STALL_NS):

@@ -7,12 +7,12 @@ import pyarrow as pa
 from relay.model.kinds.registry import TICK
 from relay.protocol.v1.read_pb2 import ReadRequest
 
-__all__ = ["as_released"]
+__all__ = ["to_legacy_columns"]
 
 _LATER = {"sources", "fetched_from", "exchange_trade_id", "is_block", "depth", "is_special"}
 
 
-def as_released(request: ReadRequest, rows: pa.Table) -> pa.Table:
+def to_legacy_columns(request: ReadRequest, rows: pa.Table) -> pa.Table:
     """Return a reply in the columns of 0.3.0, in which only bars and trades had ``imported_from``."""
     is_of_other_kind = request.kind == ReadRequest.RECORDS and request.data_kind not in ("", TICK.name)
     later = {*_LATER, "imported_from"} if is_of_other_kind else _LATER

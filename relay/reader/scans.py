@@ -12,7 +12,7 @@ import pyarrow as pa
 from relay.errors import RelayError
 from relay.model.ranges import Range
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
-from relay.reader.released import as_released
+from relay.reader.released import to_legacy_columns
 from relay.tables import TableSettings
 from relay.tables.pages import PagedTables
 from relay.tables.read.catalog_file import FollowedCatalog
@@ -39,7 +39,7 @@ def scan(where: TableSettings, request: ReadRequest, page_rows: int) -> tuple[Re
         vars(_opened).pop("tables").close()
         raise
     if not request.takes_new_columns:
-        rows = as_released(request, rows)
+        rows = to_legacy_columns(request, rows)
     step = max(1, _PART_BYTES * len(rows) // max(1, rows.nbytes))
     options = pa.ipc.IpcWriteOptions(compression="lz4" if request.compress else None, use_threads=False)
     # Table.slice is avoided: on a table without columns, it returns as many rows as it is asked for.

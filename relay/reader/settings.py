@@ -9,7 +9,7 @@ from pydantic_settings import SettingsConfigDict
 
 from relay.config.forms import Endpoint
 from relay.config.parts import PartSettings
-from relay.tables.settings import TableSettings, check_address
+from relay.tables.settings import TableSettings, catalog_type_from_uri
 
 __all__ = ["ReaderSettings"]
 
@@ -48,6 +48,6 @@ class ReaderSettings(PartSettings):
     def tables(self) -> TableSettings:
         """Return where the tables are."""
         uri = self.catalog_uri.get_secret_value()
-        check_address(uri)
+        catalog_type_from_uri(uri)
         properties = {name: value.get_secret_value() for name, value in self.catalog_properties.items()}
         return TableSettings(uri, self.warehouse, self.catalog_name, properties)

@@ -18,11 +18,11 @@ from typing import Any
 import psutil
 
 from relay.errors import RelayError, SettingsError
-from relay.observability.exit_codes import how_ended
+from relay.observability.exit_codes import describe_exit_code
 from relay.supervisor.failure_reason import error_count, failure_reason
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from relay.supervisor.restarts import RestartPolicy
-from relay.supervisor.start_watch import ProcessActivity, StartWatch
+from relay.supervisor.start_watch import AdaptiveStartTimeout, ProcessActivity
 
 __all__ = ["Child", "check_can_start", "get_json", "is_ready", "stop_all"]
 
@@ -46,7 +46,7 @@ class Child:
         inherited: the base environment, to which the process's own variables are added.
     """
 
-    def __init__(self, part: Part, log: Path) -> None:
+    def __init__(self, part: ProcessSpec, log: Path) -> None:
         self.part = part
         self.inherited: Mapping[str, str] = os.environ
         self.log = log
@@ -87,7 +87,7 @@ class Child:
         self.start_at_s = None
         self.ready = False
 
-    def renew(self, part: Part) -> None:
+    def renew(self, part: ProcessSpec) -> None:
         """Give this child a new process specification and reset its back-off. Its process must have ended."""
         self.part = part
         self.policy = RestartPolicy()
@@ -119,9 +119,9 @@ class Child:
         """Exit code of a process that has ended since its start, else None."""
         return self._process.poll() if self._process is not None else None
 
-    def note_death(self, code: int) -> str:
+    def record_exit(self, code: int) -> str:
         """Remember how the process has ended, for ``relay status``, and return that."""
-        how = how_ended(code)
+        how = describe_exit_code(code)
         if code > 0:
             how = f"{how}: {self.failure_reason()}"[:_DEATH_CHARACTERS_MAX]
         self.last_death = {"at_ns": int(time.time()) * 10**9, "how": how}
@@ -136,7 +136,7 @@ class Child:
         except OSError as error:
             return f"its log cannot be read: {error}"
 
-    def is_late(self, watch: StartWatch, now_s: float) -> bool:
+    def is_late(self, watch: AdaptiveStartTimeout, now_s: float) -> bool:
         """Return whether to stop waiting for the process to become ready."""
         if watch.is_due(now_s):
             self._count_errors()
@@ -189,7 +189,7 @@ def check_can_start(child: Child) -> None:
         return
     if code == _WRONG_SETTINGS or child.policy.deaths >= _START_ATTEMPTS:
         kind = SettingsError if code == _WRONG_SETTINGS else RelayError
-        raise kind(f"{child.part.title} cannot start (it {how_ended(code)}): {child.failure_reason()}")
+        raise kind(f"{child.part.title} cannot start (it {describe_exit_code(code)}): {child.failure_reason()}")
 
 
 def get_json(url: str, token: str = "", *, timeout_s: float = 2) -> dict[str, Any]:
@@ -206,7 +206,7 @@ def get_json(url: str, token: str = "", *, timeout_s: float = 2) -> dict[str, An
     return found if isinstance(found, dict) else {}
 
 
-def is_ready(part: Part, pid: int | None) -> bool:
+def is_ready(part: ProcessSpec, pid: int | None) -> bool:
     """Return whether a process is ready. An open port proves that only if the process or its child listens on it."""
     if pid is None:
         return False
@@ -219,10 +219,10 @@ def is_ready(part: Part, pid: int | None) -> bool:
         probe.settimeout(1)
         if probe.connect_ex(("127.0.0.1", part.ready_port)) != 0:
             return False
-    return _listens(pid, part.ready_port)
+    return _is_listening_on(pid, part.ready_port)
 
 
-def _listens(pid: int, port: int) -> bool:
+def _is_listening_on(pid: int, port: int) -> bool:
     try:
         root = psutil.Process(pid)
         return any(

@@ -21,11 +21,11 @@ from rich.markup import escape
 
 from relay.access.folder import KeysFolder
 from relay.config import load_settings
-from relay.config.default_folder import DEFAULT_FOLDER, chosen_folder
+from relay.config.default_folder import DEFAULT_FOLDER, resolve_data_folder
 from relay.disk.usage import disk_state, folder_growth, folder_sizes
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.captures import captured_tickers, is_capture
-from relay.files.options import ReadOptions, read_options
+from relay.files.options import ReadOptions, add_read_options
 from relay.model.periods import align_down_ns
 from relay.model.tickers import parse_ticker
 from relay.model.times import format_ns, parse_iso_ns
@@ -33,16 +33,23 @@ from relay.observability.console import table_console
 from relay.plugins import entry_points_of
 from relay.supervisor.children import get_json
 from relay.supervisor.folder.data_folder import RESTART_LEVEL, killed_parts, read_state
-from relay.supervisor.folder.folder_exchanges import with_folders_exchanges
+from relay.supervisor.folder.folder_exchanges import with_remembered_exchanges
 from relay.supervisor.launched import launched_pid
-from relay.supervisor.own_command import own_command
+from relay.supervisor.own_command import relay_shell_command
 from relay.supervisor.planning.keys import status_token
 from relay.supervisor.planning.plan import RELAY
 from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
-from relay.supervisor.service import source_options, unit_text, variables_notice
+from relay.supervisor.service import missing_variables_warning, price_source_options, unit_text
 from relay.supervisor.settings import UpSettings, unread_tables_notice
-from relay.supervisor.status_page import death_lines, describe_parts, disk_lines, is_working, tables_of, verdict
+from relay.supervisor.status_page import (
+    describe_parts,
+    disk_lines,
+    is_working,
+    recent_crash_lines,
+    status_tables,
+    verdict,
+)
 from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "restart", "service", "status", "up"]
@@ -78,7 +85,7 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--listen", metavar="ADDRESS", help="Serve clients on this address, such as 0.0.0.0; needs keys.")
 @click.option("--once", is_flag=True, help="Exit after the first result.")
 @click.option("--no-first-request", is_flag=True, help="Only start the processes.")
-@read_options
+@add_read_options
 def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: Any) -> None:
     """Run the whole platform on this machine, without a container engine.
 
@@ -91,7 +98,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     4 not ready in time.
     """
     overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
-    settings = with_folders_exchanges(_settings(overrides, config, is_quiet=False), overrides, config)
+    settings = with_remembered_exchanges(_settings(overrides, config, is_quiet=False), overrides, config)
     if config is not None and (notice := unread_tables_notice(config)):
         click.echo(notice, err=True)
     _check_replay(settings)
@@ -116,11 +123,13 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
         supervisor.prepare()
         supervisor.start(needs_jobs=once)
         if supervisor.is_ready and not supervisor.stopping and not no_first_request:
-            code = _first_request(settings, supervisor, report)
+            code = _run_first_history_request(settings, supervisor, report)
         if not (once or supervisor.stopping):
             _print_next_steps(settings, console)
             if supervisor.web_url:
-                console.print(f"\n[bold]Charts:[/bold] {supervisor.web_url}{_first_view(settings)}", soft_wrap=True)
+                console.print(
+                    f"\n[bold]Charts:[/bold] {supervisor.web_url}{_first_view_url_path(settings)}", soft_wrap=True
+                )
             supervisor.archive_classes()
             supervisor.run_until_stopped()
     finally:
@@ -172,7 +181,7 @@ def restart(*, config: Path | None, **overrides: Any) -> None:
     folder = settings.data_folder.resolve()
     state = read_state(folder)
     if state is None:
-        raise RelayError(_not_running(folder, overrides["data_folder"], config))
+        raise RelayError(_not_running_message(folder, overrides["data_folder"], config))
     if not state["parts"]:
         raise RetryableError(f"the relay up on {folder} is starting or stopping; try again")
     if state.get("restart_level") != RESTART_LEVEL:
@@ -211,9 +220,9 @@ def service(
     if config is None and os.environ.get("RELAY_CONFIG"):
         config = Path(os.environ["RELAY_CONFIG"])
     settings = _settings(overrides, config, is_quiet=True)
-    options += source_options(settings, config, given, is_simulated=is_simulated)
+    options += price_source_options(settings, config, given, is_simulated=is_simulated)
     click.echo(unit_text(settings, config, options, is_user=is_user), nl=False)
-    if notice := variables_notice(settings, os.environ):
+    if notice := missing_variables_warning(settings, os.environ):
         click.echo(notice, err=True)
 
 
@@ -251,7 +260,7 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
         report = {"running": state is not None, "restarting": is_restarting, "data_folder": str(folder)}
         click.echo(json.dumps({**report, "parts": parts, **usage}))
     elif disk is None:
-        click.echo(f"not ok: {_not_running(folder, overrides['data_folder'], config)}")
+        click.echo(f"not ok: {_not_running_message(folder, overrides['data_folder'], config)}")
     else:
         warnings = list(filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))))
         click.echo(verdict(parts, warnings, is_disk_full=disk.is_full))
@@ -259,27 +268,27 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
             click.echo("a restart is replacing the parts one at a time; each is not ready during its turn")
         for warning in warnings:
             click.echo(f"warning: {warning}")
-        for line in death_lines(parts, time.time_ns()):
+        for line in recent_crash_lines(parts, time.time_ns()):
             click.echo(line)
-        for table in tables_of(parts, shows_all=shows_all):
+        for table in status_tables(parts, shows_all=shows_all):
             table_console().print(table)
         click.echo("\n".join(disk_lines(folder, disk, sizes, growth)))
     is_storing = disk is not None and not disk.is_full
     raise SystemExit(0 if is_storing and parts and all(map(is_working, parts)) else 1)
 
 
-def _not_running(folder: Path, data: Path | None, config: Path | None) -> str:
+def _not_running_message(folder: Path, data: Path | None, config: Path | None) -> str:
     if (pid := launched_pid(folder)) is not None:
         return f"the platform is not running in {folder}, but relay up (pid {pid}) is starting or stopping; try again"
     given = {"--data": data, "--config": config}
     options = "".join(f" {name} {shlex.quote(str(path))}" for name, path in given.items() if path is not None)
-    start = f"start it with: {own_command()} up{options}"
+    start = f"start it with: {relay_shell_command()} up{options}"
     return f"the platform is not running in {folder} (--data names another folder); {start}"
 
 
 def _settings(overrides: dict[str, Any], config: Path | None, *, is_quiet: bool) -> UpSettings:
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
-    chosen_folder(settings, overrides["data_folder"], is_quiet=is_quiet)
+    resolve_data_folder(settings, overrides["data_folder"], is_quiet=is_quiet)
     return settings
 
 
@@ -325,10 +334,10 @@ def _example_tickers(settings: UpSettings) -> list[str]:
     return [known.get(name, f"BTC/USDT.{name}") for name in settings.exchanges[:2]]
 
 
-def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) -> int:
+def _run_first_history_request(settings: UpSettings, supervisor: Supervisor, report: Any) -> int:
     """Run ``relay history`` as a subprocess and return its exit code. The supervisor itself contains no client."""
     ticker = settings.replay_ticker or _example_tickers(settings)[0]
-    command = [*RELAY, "history", ticker, *_first_range(settings)]
+    command = [*RELAY, "history", ticker, *_first_range_arguments(settings)]
     report(f"first request: relay {' '.join(command[3:])}")
     environment = {**os.environ, "RELAY_CONFIG": str(supervisor.config_file)}
     child = subprocess.Popen(command, env=environment, start_new_session=True)
@@ -349,7 +358,7 @@ def _first_request(settings: UpSettings, supervisor: Supervisor, report: Any) ->
     return 0 if supervisor.stopping else int(child.returncode)
 
 
-def _first_range(settings: UpSettings) -> list[str]:
+def _first_range_arguments(settings: UpSettings) -> list[str]:
     if settings.replay_file is None:
         return ["--last", "2h", "--period", "1m"]
     url = f"http://{settings.host}:{settings.ports.simulation}/control/health"
@@ -358,10 +367,10 @@ def _first_range(settings: UpSettings) -> list[str]:
     return ["--start", start, "--end", recording["end"], "--period", f"{recording['period_seconds']}s"]
 
 
-def _first_view(settings: UpSettings) -> str:
+def _first_view_url_path(settings: UpSettings) -> str:
     if settings.replay_file is None or settings.replay_speed:
         return ""
-    _, _, _, end, _, period = _first_range(settings)
+    _, _, _, end, _, period = _first_range_arguments(settings)
     return "markets?" + urlencode({"ticker": settings.replay_ticker, "end": end, "period": period})
 
 
@@ -375,14 +384,14 @@ def _access_lines(settings: UpSettings) -> list[str]:
     return [
         f"\nEvery port needs a key. Open on {settings.listen or settings.host}: {opened}.",
         f"  On this machine: export RELAY_CLIENT_KEY={keys.root_key_path}",
-        f"  For a team member: {own_command()} keys{data} add NAME/DEVICE",
+        f"  For a team member: {relay_shell_command()} keys{data} add NAME/DEVICE",
         "  The web page's login is root, with the password that `relay keys init` printed.",
     ]
 
 
 def _print_next_steps(settings: UpSettings, console: Console) -> None:
     data = "" if settings.data_folder == DEFAULT_FOLDER else f" --data {shlex.quote(str(settings.data_folder))}"
-    relay = own_command()
+    relay = relay_shell_command()
     tickers = _example_tickers(settings)
     commands = [
         f"history {tickers[0]} --last 6h --period 5m",
@@ -395,7 +404,9 @@ def _print_next_steps(settings: UpSettings, console: Console) -> None:
         commands = [shlex.join(["watch", settings.replay_ticker, f"{settings.replay_ticker}|depth:5:1000"])]
     elif settings.replay_file is not None:
         commands = [
-            shlex.join(["history", settings.replay_ticker, *_first_range(settings), "--output", "bars.parquet"])
+            shlex.join(
+                ["history", settings.replay_ticker, *_first_range_arguments(settings), "--output", "bars.parquet"]
+            )
         ]
     if not settings.live:
         real = f"{settings.replay_ticker} and imported files" if settings.replay_ticker else "imported files"

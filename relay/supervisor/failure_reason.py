@@ -13,23 +13,23 @@ _CHARACTERS_MAX = 1_000
 
 def failure_reason(output: str) -> str:
     """Return the last error in the output of a Python or Java process, or else say that there is none."""
-    lines = _lines(output)
+    lines = _nonblank_lines(output)
     if not lines:
         return "it printed nothing"
-    errors = (error for line in reversed(lines) if (error := _error_in(line)))
+    errors = (error for line in reversed(lines) if (error := _extract_error_text(line)))
     return next(errors, f"it reported no error; its last line was: {lines[-1]}")[:_CHARACTERS_MAX]
 
 
 def error_count(output: str) -> int:
     """Return the number of error lines in a process's output."""
-    return sum(1 for line in _lines(output) if _error_in(line))
+    return sum(1 for line in _nonblank_lines(output) if _extract_error_text(line))
 
 
-def _lines(output: str) -> list[str]:
+def _nonblank_lines(output: str) -> list[str]:
     return [line for line in output.splitlines() if line.strip()]
 
 
-def _error_in(line: str) -> str:
+def _extract_error_text(line: str) -> str:
     try:
         event = json.loads(line)
     except ValueError:

@@ -9,15 +9,15 @@ from typing import Any
 from rich.markup import escape
 from rich.table import Table
 
-from relay.protocol.reasons import general_reason
+from relay.protocol.reasons import reason_grouping_key
 from relay.protocol.topics import split_feed
 
-__all__ = ["failing_feeds", "recordings_table", "tickers_table"]
+__all__ = ["count_failing_feeds", "recordings_table", "tickers_table"]
 
 _Fields = Mapping[str, Any]
 
 
-def failing_feeds(part: _Fields) -> int:
+def count_failing_feeds(part: _Fields) -> int:
     """Return how many feeds fail in a process's status, not counting delisted or expired markets."""
     return sum(1 for feed in part.get("tickers", {}).values() if feed.get("reason") and not feed.get("has_ended"))
 
@@ -31,15 +31,15 @@ def tickers_table(parts: Iterable[_Fields], *, shows_all: bool = True) -> Table 
             if shows_all:
                 rows[part["name"], name].append(shown)
             elif shown["lagging"] or shown["reason"]:
-                rows[_group_of(shown["reason"], split_feed(name)[0])].append(shown)
+                rows[_failure_group_key(shown["reason"], split_feed(name)[0])].append(shown)
     table = Table("live ticker", "state")
     table.add_column("data age", justify="right")
     table.add_column("reason")
     for feeds in rows.values():
         first = min(feeds, key=lambda one: one.get("is_shadow", False))
-        names = _and_more(first["name"], len({one["name"] for one in feeds}))
+        names = _format_first_and_count(first["name"], len({one["name"] for one in feeds}))
         age_ms = max(one["data_age_ms"] for one in feeds)
-        table.add_row(names, _state(first), f"{age_ms / 1_000:.2f} s", _one_line(first["reason"]))
+        table.add_row(names, _format_feed_state(first), f"{age_ms / 1_000:.2f} s", _one_line(first["reason"]))
     return table if rows else None
 
 
@@ -50,22 +50,22 @@ def recordings_table(parts: Iterable[_Fields]) -> Table | None:
         for recording in part.get("failing_recordings", ()):
             # Until `relay restart`, the manager may be of a release that gives only the first reason.
             for one in recording.get("reasons", [recording]):
-                rows[_group_of(one["reason"], one["ticker"])].append({**one, "name": recording["name"]})
+                rows[_failure_group_key(one["reason"], one["ticker"])].append({**one, "name": recording["name"]})
     table = Table("failing recording", "feed", "since", "reason")
     for failures in rows.values():
         worst = max(failures, key=lambda one: one["count"])
-        names = _and_more(worst["name"], len(failures))
-        feeds = _and_more(f"{worst['ticker']} {worst['kind']}".strip(), worst["count"])
+        names = _format_first_and_count(worst["name"], len(failures))
+        feeds = _format_first_and_count(f"{worst['ticker']} {worst['kind']}".strip(), worst["count"])
         table.add_row(f"[red]{names}[/red]", feeds, worst["since"], _one_line(worst["reason"]))
     return table if rows else None
 
 
-def _group_of(reason: str, ticker: str) -> tuple[str, str]:
+def _failure_group_key(reason: str, ticker: str) -> tuple[str, str]:
     """Return the key that groups failures: the exchange and the normalized reason."""
-    return ticker.rpartition(".")[2], general_reason(reason, ticker)
+    return ticker.rpartition(".")[2], reason_grouping_key(reason, ticker)
 
 
-def _state(feed: _Fields) -> str:
+def _format_feed_state(feed: _Fields) -> str:
     state = "ENDED" if feed.get("has_ended") else str(feed["state"])
     if feed["lagging"]:
         state += " [red]lagging[/red]"
@@ -74,7 +74,7 @@ def _state(feed: _Fields) -> str:
     return state
 
 
-def _and_more(first: str, count: int) -> str:
+def _format_first_and_count(first: str, count: int) -> str:
     return escape(first if count == 1 else f"{first} and {count - 1:,} more")
 
 

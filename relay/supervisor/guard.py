@@ -18,7 +18,7 @@ import threading
 import time
 from pathlib import Path
 
-from relay.disk.room import SpaceNeed, lack_of_room
+from relay.disk.room import SpaceNeed, low_space_message
 from relay.observability.orphan import watch_parent
 
 __all__ = ["main"]
@@ -33,7 +33,7 @@ def main(arguments: list[str]) -> int:
     if arguments[0] == "--disk":
         disk = Path(arguments[1])
         arguments = arguments[2:]
-        if lack := lack_of_room(disk, SpaceNeed.LOG_START):
+        if lack := low_space_message(disk, SpaceNeed.LOG_START):
             _print_error(f"not started: {lack}")
             return 1
     parent_pid = int(arguments[0])
@@ -56,13 +56,13 @@ def main(arguments: list[str]) -> int:
         child.terminate()
     watch_parent(parent_pid, child.terminate)
     if disk is not None:
-        threading.Thread(target=_kill_when_full, args=(child, disk), daemon=True).start()
+        threading.Thread(target=_kill_when_disk_full, args=(child, disk), daemon=True).start()
     code = child.wait()
     return 128 - code if code < 0 else code
 
 
-def _kill_when_full(child: subprocess.Popen[bytes], disk: Path) -> None:
-    while not (lack := lack_of_room(disk, SpaceNeed.LOG_RUNNING)):
+def _kill_when_disk_full(child: subprocess.Popen[bytes], disk: Path) -> None:
+    while not (lack := low_space_message(disk, SpaceNeed.LOG_RUNNING)):
         time.sleep(_DISK_CHECK_INTERVAL_S)
     child.kill()
     _print_error(f"ended: {lack}")

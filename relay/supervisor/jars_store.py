@@ -47,10 +47,10 @@ def ensure_jars(group: str, java: Java, *, report: Callable[[str], None]) -> Pat
     folder = jars_folder(group)
     if folder.is_dir():
         return folder
-    with _locked(cache_folder() / f"{group}.lock"):
+    with _hold_file_lock(cache_folder() / f"{group}.lock"):
         if not folder.is_dir():
             report(f"fetching {len(pinned_sums(group))} jars for {group} (once; they stay in {folder.parent})")
-            _fetch(group, java, folder)
+            _download_jars(group, java, folder)
     return folder
 
 
@@ -63,7 +63,7 @@ def jars_folder(group: str) -> Path:
     return cache_folder() / "jars" / f"{group}-{pins[:12]}"
 
 
-def _fetch(group: str, java: Java, folder: Path) -> None:
+def _download_jars(group: str, java: Java, folder: Path) -> None:
     folder.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as draft:
         command = [
@@ -82,7 +82,7 @@ def _fetch(group: str, java: Java, folder: Path) -> None:
             raise RetryableError(
                 f"could not fetch {len(missing)} of {len(pinned_sums(group))} jars for {group} "
                 f"({', '.join(missing[:3])} …). Is this machine offline, or is the Maven repository not reachable? "
-                f"Try again; finished downloads are kept. Resolver output: {_last_lines(answer.stdout)}",
+                f"Try again; finished downloads are kept. Resolver output: {_last_error_lines(answer.stdout)}",
                 code=ErrorCode.UNAVAILABLE,
             )
         for name, digest in pinned_sums(group).items():
@@ -108,14 +108,14 @@ def _ivy_jar() -> Path:
     return found[0]
 
 
-def _last_lines(text: str) -> str:
+def _last_error_lines(text: str) -> str:
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     wrong = [line for line in lines if "not found" in line or "ERROR" in line or "Exception" in line]
     return " | ".join((wrong or lines)[-3:])
 
 
 @contextmanager
-def _locked(path: Path) -> Iterator[None]:
+def _hold_file_lock(path: Path) -> Iterator[None]:
     """Let one process fetch at a time; the lock ends with its holder."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("w") as handle:

@@ -46,7 +46,7 @@ class Java:
         return self.home / "bin" / "java"
 
     @property
-    def can_archive(self) -> bool:
+    def has_base_class_archive(self) -> bool:
         """Whether this Java has the base class archive that ours builds on. The packaged JRE has none."""
         return (self.home / "lib" / "server" / "classes.jsa").is_file()
 

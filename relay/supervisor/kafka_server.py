@@ -15,7 +15,7 @@ from relay.errors import StorageError
 from relay.supervisor.folder.event_log import segment_bytes
 from relay.supervisor.java import Java
 
-__all__ = ["JAVA_ENVIRONMENT", "KafkaServer", "is_prepared", "property_text"]
+__all__ = ["JAVA_ENVIRONMENT", "KafkaServer", "escape_property_value", "is_prepared"]
 
 JAVA_ENVIRONMENT = {"LC_ALL": "C.UTF-8"}
 """Gives Java a UTF-8 locale. Under the plain C locale it cannot open files with non-ASCII names."""
@@ -68,7 +68,7 @@ logger.server.level = info
 """
 
 
-def property_text(value: str) -> str:
+def escape_property_value(value: str) -> str:
     """Escape a value for a Java properties file, which is Latin-1 with UTF-16 escapes for other characters."""
     units = value.encode("utf-16-be")
     codes = [int.from_bytes(units[i : i + 2]) for i in range(0, len(units), 2)]
@@ -141,7 +141,7 @@ class KafkaServer:
                 port=self.port,
                 controller_port=self.controller_port,
                 segment_bytes=segment_bytes(self.folder, budget_bytes),
-                data=property_text(str(self.folder / "data")),
+                data=escape_property_value(str(self.folder / "data")),
             )
             + (_sasl_properties(logins) if logins else ""),
         )
@@ -151,7 +151,7 @@ class KafkaServer:
         cluster_id = urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
         answer = subprocess.run(
             [
-                *self._java("64m"),
+                *self._java_command("64m"),
                 "kafka.tools.StorageTool",
                 "format",
                 # One id in 64 starts with a dash, and as a separate argument would be read as an option.
@@ -170,9 +170,9 @@ class KafkaServer:
 
     def command(self, heap: str = "512m") -> list[str]:
         """Return the command line of the broker; SIGTERM stops it cleanly."""
-        return [*self._java(heap), "kafka.Kafka", str(self.folder / "server.properties")]
+        return [*self._java_command(heap), "kafka.Kafka", str(self.folder / "server.properties")]
 
-    def _java(self, heap: str) -> list[str]:
+    def _java_command(self, heap: str) -> list[str]:
         return [
             str(self.java.executable),
             f"-Xmx{heap}",

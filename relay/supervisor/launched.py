@@ -17,12 +17,12 @@ def launched_pid(folder: Path) -> int | None:
     """Return a ``relay up`` that was launched for this absolute folder; None if this user sees none."""
     for process in psutil.process_iter():
         with suppress(psutil.Error, OSError):
-            if _folder_of(process) == folder:
+            if _data_folder_of_process(process) == folder:
                 return int(process.pid)
     return None
 
 
-def _folder_of(process: psutil.Process) -> Path | None:
+def _data_folder_of_process(process: psutil.Process) -> Path | None:
     """Return the data folder of a ``relay up`` process; None for other commands, or if a settings file may name it."""
     words = [part for word in process.cmdline() for part in (word.split("=", 1) if word.startswith("--") else [word])]
     following = dict(pairwise(words))

@@ -7,10 +7,10 @@ import shutil
 import sys
 from pathlib import Path
 
-__all__ = ["own_command"]
+__all__ = ["relay_shell_command"]
 
 
-def own_command(program: Path | None = None, *, search_path: str | None = None) -> str:
+def relay_shell_command(program: Path | None = None, *, search_path: str | None = None) -> str:
     """Return what to type for ``relay`` in the shell that this process was started from, quoted for it.
 
     Args:

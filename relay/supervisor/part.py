@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-__all__ = ["Part", "guarded", "part_title"]
+__all__ = ["ProcessSpec", "guarded", "part_title"]
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class ProcessSpec:
     """How to start, check and stop one process of the platform.
 
     Attributes:

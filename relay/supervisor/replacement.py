@@ -17,13 +17,13 @@ from typing import Any
 from relay.errors import RelayError, SettingsError
 from relay.supervisor.children import Child, check_can_start, get_json
 from relay.supervisor.failure_reason import failure_reason
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from relay.supervisor.planning.ingestors import SPARE
 from relay.supervisor.planning.layout import PlatformLayout
 from relay.supervisor.settings import UpSettings
-from relay.supervisor.start_watch import StartWatch
+from relay.supervisor.start_watch import AdaptiveStartTimeout
 
-__all__ = ["Replacement", "new_layout"]
+__all__ = ["RollingRestart", "new_layout"]
 
 _HAND_OVER_OR_STAY = signal.SIGUSR2
 _PROGRESS_S = 5.0
@@ -58,11 +58,13 @@ def new_layout(
     if "refusal" in answer:
         raise SettingsError(answer["refusal"])
     found = answer["layout"]
-    layout = PlatformLayout([Part(**one) for one in found["parts"]], Part(**found["spare"]), found["config"])
+    layout = PlatformLayout(
+        [ProcessSpec(**one) for one in found["parts"]], ProcessSpec(**found["spare"]), found["config"]
+    )
     return layout, answer["settings"]
 
 
-class Replacement:
+class RollingRestart:
     """One run of ``relay restart``, which replaces the platform's processes one at a time.
 
     Args:
@@ -110,10 +112,10 @@ class Replacement:
             yield from self._stop(child)
             self._children.remove(child)
 
-    def _replace(self, part: Part) -> Iterator[None]:
-        child = self._child(part.name)
+    def _replace(self, part: ProcessSpec) -> Iterator[None]:
+        child = self._find_child(part.name)
         if child is None:
-            yield from self._add(part)
+            yield from self._add_and_start(part)
             return
         yield from self._stop(child)
         former = child.part
@@ -126,10 +128,10 @@ class Replacement:
             child.inherited = formerly_inherited
             raise
 
-    def _replace_ingestors(self, parts: list[Part], spare: Part) -> Iterator[None]:
+    def _replace_ingestors(self, parts: list[ProcessSpec], spare: ProcessSpec) -> Iterator[None]:
         """Replace the ingestors. Feeds move to the spare and back, so each keeps its name, port and spill."""
-        if self._child(SPARE) is None:
-            yield from self._add(spare)
+        if self._find_child(SPARE) is None:
+            yield from self._add_and_start(spare)
         for part in parts:
             try:
                 yield from self._replace(part)
@@ -142,7 +144,7 @@ class Replacement:
         for name in [one.part.name for one in self._children if one.part.hands_over and one.part.name not in wanted]:
             yield from self._stop_and_remove(name)
 
-    def _add(self, part: Part) -> Iterator[None]:
+    def _add_and_start(self, part: ProcessSpec) -> Iterator[None]:
         child = Child(part, self._config_file.parents[1] / "logs" / f"{part.title}.log")
         self._children.append(child)
         try:
@@ -154,16 +156,16 @@ class Replacement:
             raise
 
     def _stop_and_remove(self, name: str) -> Iterator[None]:
-        if (child := self._child(name)) is not None:
+        if (child := self._find_child(name)) is not None:
             yield from self._stop(child)
             self._children.remove(child)
 
-    def _start(self, child: Child, part: Part) -> Iterator[None]:
+    def _start(self, child: Child, part: ProcessSpec) -> Iterator[None]:
         self._report(f"starting {part.title}")
         child.renew(part)
         child.inherited = self._environment
         began_s = time.monotonic()
-        watch = StartWatch(self._settings.ready_seconds, began_s)
+        watch = AdaptiveStartTimeout(self._settings.ready_seconds, began_s)
         report_at_s = _STARTING_S
         while not child.ready:
             check_can_start(child)
@@ -216,7 +218,7 @@ class Replacement:
             return get_json(child.part.ready_url.removesuffix("health") + "status", self._token)
         return {}
 
-    def _child(self, name: str) -> Child | None:
+    def _find_child(self, name: str) -> Child | None:
         return next((child for child in self._children if child.part.name == name), None)
 
     def _write_config(self, text: str) -> None:

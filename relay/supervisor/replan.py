@@ -17,9 +17,9 @@ from relay.config import load_settings
 from relay.errors import RelayError, SettingsError
 from relay.supervisor.folder.data_folder import RESTART_LEVEL
 from relay.supervisor.folder.event_log import choose_event_log
-from relay.supervisor.folder.folder_exchanges import with_folders_exchanges
+from relay.supervisor.folder.folder_exchanges import with_remembered_exchanges
 from relay.supervisor.planning.keys import open_keys
-from relay.supervisor.planning.layout import lay_out
+from relay.supervisor.planning.layout import prepare_platform_layout
 from relay.supervisor.planning.optional_ports import OPTIONAL_PORTS
 from relay.supervisor.settings import UpSettings
 
@@ -65,7 +65,7 @@ def replan(request: dict[str, Any], *, parent_pid: int) -> dict[str, Any]:
         raise SettingsError(f"the installed release cannot run beside the one that is running; {NEEDS_A_STOP}")
     config = Path(request["config"]) if request["config"] else None
     settings = load_settings(UpSettings, overrides=request["overrides"], config_file=config)
-    settings = with_folders_exchanges(settings, request["overrides"], config)
+    settings = with_remembered_exchanges(settings, request["overrides"], config)
     if settings.event_log is None:
         settings = settings.model_copy(update={"event_log": choose_event_log(settings)})
     if request["replay_speed"] and not settings.replay_speed:
@@ -80,7 +80,7 @@ def replan(request: dict[str, Any], *, parent_pid: int) -> dict[str, Any]:
         raise SettingsError(f"a change of {', '.join(changes)} needs a stop; {NEEDS_A_STOP}")
     kept = {name: request["ports"][name] for name in OPTIONAL_PORTS}
     settings = settings.model_copy(update={"ports": settings.ports.model_copy(update=kept)})
-    layout = lay_out(settings, lambda _: None, parent_pid=parent_pid, running=request["running"])
+    layout = prepare_platform_layout(settings, lambda _: None, parent_pid=parent_pid, running=request["running"])
     own = settings.model_dump(include={"ready_seconds", "stop_seconds", "disk_budget_gigabytes"})
     own |= settings.model_dump(include={"exchanges"}, exclude_unset=True)
     return {"layout": asdict(layout), "settings": own}

@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from relay.access.files import write_private
-from relay.disk.room import FREE_BY_HAND, SpaceNeed, give_up_reserve, lack_of_room
+from relay.disk.room import FREE_BY_HAND, SpaceNeed, low_space_message, release_reserve_if_full
 from relay.errors import RelayError, RetryableError
 from relay.supervisor.folder.data_folder import read_state
 
@@ -65,8 +65,8 @@ def ask_for_restart(folder: Path, pid: int, environment: Mapping[str, str]) -> G
     """
     request = folder / "run" / f"restart-{time.time_ns()}.request"
     progress = request.with_suffix(".progress")
-    give_up_reserve(folder)
-    if lack := lack_of_room(folder, SpaceNeed.LOG_START):
+    release_reserve_if_full(folder)
+    if lack := low_space_message(folder, SpaceNeed.LOG_START):
         raise RetryableError(f"nothing was changed, because the disk is full: {lack}; {FREE_BY_HAND}")
     try:
         progress.touch()

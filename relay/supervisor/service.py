@@ -18,12 +18,12 @@ from relay.supervisor.folder.environment_file import ENVIRONMENT_FILE, read_envi
 from relay.supervisor.settings import UpSettings
 from relay.tables.folder_source import FolderSource
 
-__all__ = ["source_options", "unit_text", "variables_notice"]
+__all__ = ["missing_variables_warning", "price_source_options", "unit_text"]
 
 _STOP_MARGIN_S = 20
 
 
-def source_options(
+def price_source_options(
     settings: UpSettings, config: Path | None, given: Mapping[str, Any], *, is_simulated: bool
 ) -> tuple[str, ...]:
     """Return the extra ``relay up`` options that select the intended prices: ``--live``, or none.
@@ -90,8 +90,8 @@ def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str],
         f"WorkingDirectory={_escape_for_unit(str(Path.cwd()))}",
         "# Settings as RELAY_… variables, and JAVA_HOME if Java is not on the system's PATH.",
         f"EnvironmentFile=-{_escape_for_unit(str(folder / ENVIRONMENT_FILE))}",
-        f"ExecStart={_command(relay, 'up', '--no-first-request', *place, *options)}",
-        f"ExecReload={_command(relay, 'restart', *place)}",
+        f"ExecStart={_quote_unit_command(relay, 'up', '--no-first-request', *place, *options)}",
+        f"ExecReload={_quote_unit_command(relay, 'restart', *place)}",
         "# This also limits a reload, which takes as long as the handover of all books.",
         "TimeoutStartSec=infinity",
         "# Only the supervisor gets SIGTERM, so that it stops the parts in their order.",
@@ -111,7 +111,7 @@ def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str],
     return "\n".join(lines) + "\n"
 
 
-def variables_notice(settings: UpSettings, environment: Mapping[str, str]) -> str:
+def missing_variables_warning(settings: UpSettings, environment: Mapping[str, str]) -> str:
     """Return a warning if this shell has settings that the service will not get."""
     folder = settings.data_folder.resolve()
     in_file = read_environment_file(folder) or {}
@@ -135,11 +135,11 @@ def _escape_for_unit(text: str) -> str:
     return text.replace("%", "%%")
 
 
-def _command(*words: str) -> str:
+def _quote_unit_command(*words: str) -> str:
     """Quote as systemd.service(5) asks: C escapes in double quotes, with ``%`` and ``$`` doubled."""
-    quoted = (word if _is_plain(word) else json.dumps(word, ensure_ascii=False) for word in words)
+    quoted = (word if _needs_no_quoting(word) else json.dumps(word, ensure_ascii=False) for word in words)
     return _escape_for_unit(" ".join(quoted)).replace("$", "$$")
 
 
-def _is_plain(word: str) -> bool:
+def _needs_no_quoting(word: str) -> bool:
     return bool(word) and all(character.isalnum() or character in "-_./=:" for character in word)

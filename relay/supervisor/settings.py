@@ -12,14 +12,14 @@ from pydantic_settings import SettingsConfigDict
 
 from relay.config import ApplicationSettings
 from relay.config.exchanges import ExchangeName, registered_exchanges
-from relay.config.known import nearest
+from relay.config.known import did_you_mean_hint
 from relay.config.recordings import RecordingSetting
 from relay.config.retention import RetentionDays
 from relay.files.options import ReadOptions
 from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.observability.memory import usable_memory_bytes
 from relay.supervisor.sizing import Sizing
-from relay.tables.settings import TableSettings, folder_tables
+from relay.tables.settings import TableSettings, folder_table_settings
 
 __all__ = ["Ports", "UpSettings", "unread_tables_notice"]
 
@@ -141,7 +141,7 @@ class UpSettings(ApplicationSettings):
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""
-        return folder_tables(self.data_folder.resolve() / "lake")
+        return folder_table_settings(self.data_folder.resolve() / "lake")
 
     @model_validator(mode="after")
     def _check_exchanges(self) -> Self:
@@ -150,7 +150,7 @@ class UpSettings(ApplicationSettings):
         if unknown:
             raise ValueError(
                 f"expected exchanges out of {', '.join(served)}, which the simulated exchange serves, got "
-                f"{', '.join(unknown)}{nearest(unknown[0], served)}; others need --live"
+                f"{', '.join(unknown)}{did_you_mean_hint(unknown[0], served)}; others need --live"
             )
         return self
 

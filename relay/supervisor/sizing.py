@@ -79,21 +79,21 @@ class Sizing:
         needed = {name: mebibytes * _MIB for name, mebibytes in _NEEDED_MEBIBYTES.items()}
         if self.memory_bytes >= needed[event_log]:
             return ""
-        expected = f"expected {_gibibytes(needed[event_log])} of memory"
-        found = f"found {_gibibytes(self.memory_bytes)}"
+        expected = f"expected {_format_gib(needed[event_log])} of memory"
+        found = f"found {_format_gib(self.memory_bytes)}"
         if event_log != "kafka":
             return f"{expected}, {found}"
-        other = f"the embedded log, which comes with the accelerator, needs {_gibibytes(needed['embedded'])}"
+        other = f"the embedded log, which comes with the accelerator, needs {_format_gib(needed['embedded'])}"
         return f"{expected} with Kafka, {found}; {other}"
 
     def __str__(self) -> str:
         if not self.is_small:
-            return f"{_gibibytes(self.memory_bytes)}, enough for the default sizes"
+            return f"{_format_gib(self.memory_bytes)}, enough for the default sizes"
         return (
-            f"{_gibibytes(self.memory_bytes)}, so unless you have set them: a Java heap of {_DRIVER_HEAP_MEBIBYTES} "
+            f"{_format_gib(self.memory_bytes)}, so unless you have set them: a Java heap of {_DRIVER_HEAP_MEBIBYTES} "
             f"MiB, one Spark task and one scan at a time, batches of {_BATCH_RECORDS:,} records, and small buffers"
         )
 
 
-def _gibibytes(size_bytes: int) -> str:
+def _format_gib(size_bytes: int) -> str:
     return f"{size_bytes / 2**30:.2f} GiB"

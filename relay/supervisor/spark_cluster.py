@@ -17,8 +17,8 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 from relay.supervisor.java import find_java
-from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, property_text
-from relay.supervisor.part import Part, guarded
+from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, escape_property_value
+from relay.supervisor.part import ProcessSpec, guarded
 
 __all__ = ["LocalSparkCluster"]
 
@@ -78,23 +78,23 @@ class LocalSparkCluster:
             "spark.executor.memory": f"{self.executor_mebibytes}m",
             "spark.executor.extraJavaOptions": _SMALL_JVM,
         }
-        lines = [f"{name}={property_text(value)}\n" for name, value in properties.items()]
+        lines = [f"{name}={escape_property_value(value)}\n" for name, value in properties.items()]
         (self.folder / "conf" / "spark-defaults.conf").write_text("".join(lines))
 
-    def parts(self) -> list[Part]:
+    def parts(self) -> list[ProcessSpec]:
         """Return the master and the workers."""
-        parts = [self._part("spark-master", "master", self.port)]
+        parts = [self._daemon_part("spark-master", "master", self.port)]
         for name in (f"spark-worker-{number}" for number in range(1, self.workers + 1)):
             size = ("--cores", "1", "--memory", f"{self.executor_mebibytes}m")
             parts.append(
-                self._part(name, "worker", _free_port(), *size, "--work-dir", str(self.folder / name), self.url)
+                self._daemon_part(name, "worker", _free_port(), *size, "--work-dir", str(self.folder / name), self.url)
             )
         return parts
 
-    def _part(self, name: str, role: str, port: int, *options: str) -> Part:
+    def _daemon_part(self, name: str, role: str, port: int, *options: str) -> ProcessSpec:
         address = ("--host", _HOST, "--port", str(port), "--webui-port", "0")
         command = guarded(sys.executable, "-m", __name__, role, *address, *options)
-        return Part(name, command, ready_port=port, environment=self.environment, stop_rank=1, is_kept=True)
+        return ProcessSpec(name, command, ready_port=port, environment=self.environment, stop_rank=1, is_kept=True)
 
 
 def _free_port() -> int:

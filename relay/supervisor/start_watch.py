@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-__all__ = ["ProcessActivity", "StartWatch"]
+__all__ = ["AdaptiveStartTimeout", "ProcessActivity"]
 
 _SAMPLES_PER_TIMEOUT = 3
 _BUSY_TIMEOUT_FACTOR = 10
@@ -26,7 +26,7 @@ class ProcessActivity(NamedTuple):
     failures: int = 0
 
 
-class StartWatch:
+class AdaptiveStartTimeout:
     """A start timeout of ``seconds``, extended up to tenfold while the process is busy and reports no failure."""
 
     def __init__(self, seconds: float, now_s: float) -> None:

@@ -14,23 +14,23 @@ from rich.filesize import decimal
 from rich.markup import escape
 from rich.table import Table
 
-from relay.access.redaction import printable
+from relay.access.redaction import escape_control_codes
 from relay.disk.usage import LOG_FOLDERS, DiskState
 from relay.model.periods import DAY_NS
 from relay.model.times import format_ns
 from relay.observability.memory import tree_memory_bytes
 from relay.supervisor.children import get_json
-from relay.supervisor.feed_tables import failing_feeds, recordings_table, tickers_table
+from relay.supervisor.feed_tables import count_failing_feeds, recordings_table, tickers_table
 from relay.supervisor.part import part_title
 
 __all__ = [
-    "death_lines",
     "describe_part",
     "describe_parts",
     "disk_lines",
     "is_working",
     "query_errors",
-    "tables_of",
+    "recent_crash_lines",
+    "status_tables",
     "verdict",
 ]
 
@@ -68,11 +68,11 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
     described = {name: part[name] for name in ("name", "pid", "deaths", "log")}
     if death := part.get("last_death"):
         described["last_death"] = death
-    described["health"] = _health(part)
+    described["health"] = _probe_health(part)
     described["memory_bytes"] = tree_memory_bytes(part["pid"])
     if described["health"] not in ("ready", "not ready"):
         return described
-    status = _status(part["ready_url"], token, _ANSWER_WAIT_S)
+    status = _fetch_status(part["ready_url"], token, _ANSWER_WAIT_S)
     if isinstance(status, str):
         # An unreadable status page is unhealthy, because it may hide failing feeds and recordings.
         return described | {"health": status}
@@ -82,7 +82,7 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
     return described
 
 
-def tables_of(parts: Sequence[Mapping[str, Any]], *, shows_all: bool) -> list[Table]:
+def status_tables(parts: Sequence[Mapping[str, Any]], *, shows_all: bool) -> list[Table]:
     """Return the non-empty status tables. They list only problems, unless ``shows_all`` is set."""
     tables = (
         _parts_table(parts, shows_all=shows_all),
@@ -145,15 +145,15 @@ def _queries_table(parts: Iterable[Mapping[str, Any]], *, shows_all: bool) -> Ta
                 "{in_driver:,} in driver, {in_executors:,} on executors".format(**query["batches"])
                 if "batches" in query
                 else "",
-                _lag(query),
+                _format_lag(query),
             )
     return table if table.row_count else None
 
 
-def _lag(query: Mapping[str, Any]) -> str:
+def _format_lag(query: Mapping[str, Any]) -> str:
     """Describe a job's lag: its newest stored row's age, and its backlog, since age alone may mean a quiet topic."""
     age_s = query.get("newest_age_seconds")
-    age = "unknown" if age_s is None else _duration(age_s)
+    age = "unknown" if age_s is None else _format_duration(age_s)
     waiting = query.get("waiting")
     if waiting is None:
         return age
@@ -163,17 +163,17 @@ def _lag(query: Mapping[str, Any]) -> str:
     return f"[red]{text}[/red]" if query.get("is_behind") else text
 
 
-def _duration(seconds: int) -> str:
+def _format_duration(seconds: int) -> str:
     if seconds < _SECONDS_SHOWN_MAX:
         return f"{seconds} s"
     hours, minutes = divmod(seconds // 60, 60)
     return f"{hours} h {minutes} min" if hours else f"{minutes} min"
 
 
-def death_lines(parts: Iterable[Mapping[str, Any]], now_ns: int) -> list[str]:
+def recent_crash_lines(parts: Iterable[Mapping[str, Any]], now_ns: int) -> list[str]:
     """Return a line with the time and cause for each process that has died within the last day."""
     return [
-        f"at {format_ns(death['at_ns'])}, {part_title(part['name'])} {printable(death['how'])}"
+        f"at {format_ns(death['at_ns'])}, {part_title(part['name'])} {escape_control_codes(death['how'])}"
         for part in parts
         if (death := part.get("last_death")) and now_ns - death["at_ns"] < _DEATH_SHOWN_NS
     ]
@@ -198,7 +198,7 @@ def disk_lines(folder: Path, disk: DiskState, sizes: Mapping[str, int], growth: 
 
 def is_working(part: Mapping[str, Any]) -> bool:
     """Return whether a process is ready, and none of its feeds or recordings has failed."""
-    return not _faults(part)
+    return not _fault_descriptions(part)
 
 
 def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = (), *, is_disk_full: bool = False) -> str:
@@ -206,7 +206,7 @@ def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = (), *,
     if not parts:
         return "not ok: no part has started yet"
     faults = ["the disk is full"] if is_disk_full else []
-    faults += [f"{part_title(part['name'])} ({fault})" for part in parts for fault in _faults(part)]
+    faults += [f"{part_title(part['name'])} ({fault})" for part in parts for fault in _fault_descriptions(part)]
     if faults:
         return f"not ok: {', '.join(faults)}"
     counts = {
@@ -219,18 +219,18 @@ def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = (), *,
     return f"{text}; but see below ({concerns})" if concerns else text
 
 
-def _faults(part: Mapping[str, Any]) -> list[str]:
+def _fault_descriptions(part: Mapping[str, Any]) -> list[str]:
     faults = [] if part["health"] == "ready" else [part["health"]]
     if failure := part.get("log_failure"):
-        faults.append(printable(failure))
+        faults.append(escape_control_codes(failure))
     if recordings := {one["name"] for one in part.get("failing_recordings", ())}:
         faults.append(f"failing recordings: {len(recordings)}")
-    if feeds := failing_feeds(part):
+    if feeds := count_failing_feeds(part):
         faults.append(f"failing feeds: {feeds}")
     return faults
 
 
-def _health(part: Mapping[str, Any]) -> str:
+def _probe_health(part: Mapping[str, Any]) -> str:
     if part["pid"] is None or not psutil.pid_exists(part["pid"]):
         return "dead"
     if not part["ready_url"]:
@@ -246,12 +246,12 @@ def _health(part: Mapping[str, Any]) -> str:
 
 def query_errors(ready_url: str, token: str = "") -> list[str]:
     """Return one line for each streaming query of a process that is stopped by an error."""
-    status = _status(ready_url, token)
+    status = _fetch_status(ready_url, token)
     queries = {} if isinstance(status, str) else status.get("queries", {})
     return [f"job {name} is stopped: {one['error']}" for name, one in queries.items() if one.get("error")]
 
 
-def _status(ready_url: str, token: str, timeout_s: float = 2) -> dict[str, Any] | str:
+def _fetch_status(ready_url: str, token: str, timeout_s: float = 2) -> dict[str, Any] | str:
     """Return a process's status page (empty if it has none), or a text with the reason why it cannot be read."""
     if not ready_url:
         return {}

@@ -13,15 +13,15 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from relay.disk.room import FREE_BY_HAND, SpaceNeed, give_up_reserve, keep_reserve, lack_of_room
+from relay.disk.room import FREE_BY_HAND, SpaceNeed, ensure_reserve_file, low_space_message, release_reserve_if_full
 from relay.disk.usage import MAKE_ROOM
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.children import Child, check_can_start, is_ready, stop_all
-from relay.supervisor.folder.backup import remove_pins
-from relay.supervisor.folder.budget_keeper import BudgetKeeper
+from relay.supervisor.folder.backup import remove_leftover_hard_links
+from relay.supervisor.folder.budget_keeper import DiskBudgetMonitor
 from relay.supervisor.folder.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
-from relay.supervisor.folder.data_source import claim_source
+from relay.supervisor.folder.data_source import record_price_source
 from relay.supervisor.folder.environment_file import (
     ENVIRONMENT_FILE,
     create_environment_file,
@@ -33,17 +33,17 @@ from relay.supervisor.folder.folder_exchanges import remember_exchanges
 from relay.supervisor.folder.moved_tables import adopt_moved_tables
 from relay.supervisor.kafka_server import is_prepared
 from relay.supervisor.planning.class_archive import remove_old_archives
-from relay.supervisor.planning.ingestors import adopt_spills
+from relay.supervisor.planning.ingestors import adopt_orphaned_spills
 from relay.supervisor.planning.keys import open_keys, status_token
-from relay.supervisor.planning.layout import config_file_of, lay_out, prepared_kafka
+from relay.supervisor.planning.layout import config_file_of, prepare_platform_layout, prepared_kafka
 from relay.supervisor.planning.managers import check_manager_count, cluster_ports
 from relay.supervisor.planning.optional_ports import OPTIONAL_PORTS, with_free_ports
 from relay.supervisor.planning.plan import archive_part
-from relay.supervisor.replacement import Replacement, new_layout
+from relay.supervisor.replacement import RollingRestart, new_layout
 from relay.supervisor.replan import fixed_settings
 from relay.supervisor.restart_requests import RestartRequest, forget_requests, next_request
 from relay.supervisor.settings import UpSettings
-from relay.supervisor.start_watch import StartWatch
+from relay.supervisor.start_watch import AdaptiveStartTimeout
 from relay.supervisor.status_page import query_errors
 from relay.transport.ports import port_holder
 
@@ -88,8 +88,8 @@ class Supervisor:
         self._reporter = report
         self._stopping = threading.Event()
         self._folder = check_data_folder(settings.data_folder)
-        give_up_reserve(self._folder)
-        if lack := lack_of_room(self._folder, SpaceNeed.LOG_START):
+        release_reserve_if_full(self._folder)
+        if lack := low_space_message(self._folder, SpaceNeed.LOG_START):
             raise RetryableError(f"nothing was started, because the disk is full: {lack}; {FREE_BY_HAND}")
         self._data = DataFolder(self._folder)
         create_environment_file(self._folder)
@@ -101,7 +101,7 @@ class Supervisor:
         self._children: list[Child] = []
         self._archiving: Child | None = None
         self._archive = ""
-        self._budget = BudgetKeeper(self._folder, lambda: (self._settings, self._environment))
+        self._budget = DiskBudgetMonitor(self._folder, lambda: (self._settings, self._environment))
         self.config_file = config_file_of(settings)
         self.web_url = ""
 
@@ -131,12 +131,12 @@ class Supervisor:
                 )
         settings = with_free_ports(settings, self._report)
         adopt_moved_tables(settings.tables(), report=self._report)
-        claim_source(settings, self._report)
+        record_price_source(settings, self._report)
         self._remember_exchanges(settings)
-        remove_pins(self._folder)
-        adopt_spills(settings)
+        remove_leftover_hard_links(self._folder)
+        adopt_orphaned_spills(settings)
         forget_requests(self._folder)
-        layout = lay_out(settings, self._report, parent_pid=os.getpid(), running={})
+        layout = prepare_platform_layout(settings, self._report, parent_pid=os.getpid(), running={})
         self.config_file.write_text(layout.config)
         self._settings = settings
         self._fixed = fixed_settings(settings)
@@ -180,7 +180,9 @@ class Supervisor:
         self._watch_disk()
         self._budget.start()
         self.poll()
-        watches = {child: StartWatch(self._settings.ready_seconds, time.monotonic()) for child in self._children}
+        watches = {
+            child: AdaptiveStartTimeout(self._settings.ready_seconds, time.monotonic()) for child in self._children
+        }
         jobs_due_s = time.monotonic() + self._settings.ready_seconds
         while not self._stopping.is_set():
             self.poll()
@@ -243,7 +245,7 @@ class Supervisor:
             child.start_at_s = child.policy.died(now_s)
             child.ready = False
             pause_s = child.start_at_s - now_s
-            self._report(f"{child.part.title} {child.note_death(code)}; restarting in {pause_s:.1f} s")
+            self._report(f"{child.part.title} {child.record_exit(code)}; restarting in {pause_s:.1f} s")
             self._is_state_due = True
         elif not child.ready and is_ready(child.part, child.pid):
             child.ready = True
@@ -254,7 +256,7 @@ class Supervisor:
 
     def _postpone_log_start(self, child: Child, now_s: float) -> None:
         """Postpone a log server's start while the disk has no room for its recovery."""
-        lack = lack_of_room(self._folder / child.part.name, SpaceNeed.LOG_START)
+        lack = low_space_message(self._folder / child.part.name, SpaceNeed.LOG_START)
         if lack:
             child.start_at_s = now_s + _STEADY_ROOM_S
         if lack and not self._is_log_waiting:
@@ -272,12 +274,12 @@ class Supervisor:
             self._report(str(error))
 
     def _watch_disk(self) -> None:
-        is_full = bool(lack_of_room(self._folder, SpaceNeed.SPILL if self._is_full else SpaceNeed.FEEDS))
+        is_full = bool(low_space_message(self._folder, SpaceNeed.SPILL if self._is_full else SpaceNeed.FEEDS))
         if is_full != self._is_full:
             full = f"warning: the disk of {self._folder} is full, so nothing new is stored; {MAKE_ROOM}"
             self._report(full if is_full else "the disk has room again")
         self._is_full = is_full
-        keep_reserve(self._folder)
+        ensure_reserve_file(self._folder)
 
     def archive_classes(self) -> None:
         """Once for each installation: let a low-priority process write the archive that speeds up later starts."""
@@ -344,7 +346,7 @@ class Supervisor:
             raise _RefusedError(str(error)) from error
         self._report_variables(environment, variables, is_file_read=in_file is not None)
         settings = settings.model_copy(update=own)
-        replacement = Replacement(
+        replacement = RollingRestart(
             self._children,
             settings,
             config_file=self.config_file,
@@ -385,7 +387,7 @@ class Supervisor:
         request = self._request
         self._request = self._restart = None
         try:
-            adopt_spills(self._settings, [child.part.name for child in self._children])
+            adopt_orphaned_spills(self._settings, [child.part.name for child in self._children])
         except OSError as error:
             self._report_disk_error(error, "records of an ingestor that has ended wait for the next restart")
         self._is_state_due = True

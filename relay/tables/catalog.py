@@ -32,7 +32,7 @@ from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedTableError, unreadable_file
 from relay.tables.iceberg.checked_scans import CheckedTable
-from relay.tables.iceberg.data_files import shared_spec
+from relay.tables.iceberg.data_files import day_partition_spec
 from relay.tables.iceberg.definitions import TICKER_BUCKETS, define_table
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.internals import LeanTransaction
@@ -44,13 +44,13 @@ from relay.tables.schema import (
     SERIES_TABLES,
     TABLE_COLUMNS,
 )
-from relay.tables.settings import TableSettings, check_address
+from relay.tables.settings import TableSettings, catalog_type_from_uri
 
 __all__ = [
     "TICKER_BUCKETS",
     "DamagedTableError",
     "TableSettings",
-    "add_shared_spec",
+    "add_day_partition_spec",
     "check_catalog_name",
     "ensure_tables",
     "existing_table",
@@ -87,21 +87,21 @@ def open_catalog(settings: TableSettings) -> Catalog:
         SettingsError: the address is of no known kind.
         RetryableError: the catalog does not answer.
     """
-    kind = check_address(settings.catalog_uri)
+    kind = catalog_type_from_uri(settings.catalog_uri)
     properties = {
         "py-catalog-impl": _CATALOGS[kind],
         "uri": settings.catalog_uri,
         "warehouse": settings.warehouse,
         # Replaces connections that a database restart or a firewall has cut.
         "pool_pre_ping": "false" if settings.catalog_uri.startswith("sqlite") else "true",
-        **_file_access(settings.warehouse),
+        **_file_io_properties(settings.warehouse),
         **{name: value for name, value in settings.properties.items() if name != "type"},
     }
     with storage_errors("opening the catalog"):
         return load_catalog(settings.catalog_name, **properties)
 
 
-def _file_access(warehouse: str) -> dict[str, str]:
+def _file_io_properties(warehouse: str) -> dict[str, str]:
     if warehouse.startswith(("s3:", "s3a:", "s3n:")):
         return {"py-io-impl": "relay.tables.iceberg.object_store.ObjectStoreIO"}
     # Keep PyIceberg's default for these schemes, which is fsspec instead of pyarrow.
@@ -118,7 +118,7 @@ def open_sql_catalog(settings: TableSettings, *, what: str) -> Iterator[SqlCatal
         SettingsError: it is a REST catalog.
         RetryableError: the catalog does not answer.
     """
-    if check_address(settings.catalog_uri) != "sql":
+    if catalog_type_from_uri(settings.catalog_uri) != "sql":
         raise SettingsError(
             f"expected an SQLite or PostgreSQL catalog to {what}, got a REST catalog; use its own tools"
         )
@@ -145,13 +145,13 @@ def ensure_tables(catalog: Catalog) -> None:
             table = open_table(catalog, name)
             if table is None:
                 _check_not_lost(catalog, name)
-                table = _create(catalog, name, columns)
+                table = _create_table(catalog, name, columns)
             else:
                 _add_missing_columns(table, columns)
                 if table.properties.get(_VERSIONS_KEPT) == "20":  # the value in formats 1 to 3
                     table.transaction().set_properties({_VERSIONS_KEPT: "5"}).commit_transaction()
             if name in SERIES_TABLES and not is_local(table.location()):
-                add_shared_spec(table)
+                add_day_partition_spec(table)
 
 
 def check_catalog_name(catalog: Catalog) -> None:
@@ -200,9 +200,9 @@ def _columns_to_upgrade(columns: pa.Schema, table: Table) -> list[pa.Field]:
     return [one for one in columns if one.name not in is_required or (one.nullable and is_required[one.name])]
 
 
-def add_shared_spec(table: Table) -> None:
+def add_day_partition_spec(table: Table) -> None:
     """Add a second partition spec, by day only, so that one file can hold all ticker buckets."""
-    if shared_spec(table.metadata) is not None:
+    if day_partition_spec(table.metadata) is not None:
         return
     days = [field for field in table.spec().fields if isinstance(field.transform, DayTransform)]
     spec = PartitionSpec(*days, spec_id=max(table.specs()) + 1)
@@ -211,7 +211,7 @@ def add_shared_spec(table: Table) -> None:
         change.stage((AddPartitionSpecUpdate(spec=spec),))
 
 
-def _create(catalog: Catalog, name: str, columns: pa.Schema) -> Table:
+def _create_table(catalog: Catalog, name: str, columns: pa.Schema) -> Table:
     """Create a table in one step. A transaction would copy its metadata for each field that it adds."""
     schema, spec, order = define_table(name, columns)
     properties = dict(_TABLE_PROPERTIES)

@@ -11,9 +11,9 @@ __all__ = [
     "SET_ASIDE_ADVICE",
     "DamagedFileError",
     "DamagedTableError",
-    "file_named_by",
     "reply_code",
     "unreadable_file",
+    "unreadable_file_in_error",
 ]
 
 SET_ASIDE_ADVICE = "copy it back from a backup, or run `relay data set-aside` on it, which makes its time missing"
@@ -49,7 +49,7 @@ def unreadable_file(error: BaseException) -> str | None:
     return None
 
 
-def file_named_by(error: RelayError) -> str | None:
+def unreadable_file_in_error(error: RelayError) -> str | None:
     """Like :func:`unreadable_file`, but also finds the location in the error text from a reader process."""
     named = _NAMED_FILE.search(str(error))
     return unreadable_file(error) or (named[1] if named else None)

@@ -27,20 +27,20 @@ from relay.model.ranges import Range
 __all__ = [
     "bars_coverage_filter",
     "bars_filter",
-    "bars_of_filter",
     "before_filter",
     "coverage_filter",
-    "coverage_of_filter",
     "equal_filter",
     "exchanges_filter",
     "jobs_filter",
     "markets_filter",
+    "multi_ticker_bars_filter",
+    "multi_ticker_coverage_filter",
+    "multi_ticker_spans_filter",
     "numbers_filter",
     "overlap_filter",
     "since_filter",
     "spans_filter",
     "spans_of_days_filter",
-    "spans_of_filter",
     "stated_spans_filter",
     "stored_time",
     "ticker_bars_filter",
@@ -60,29 +60,32 @@ def stored_time(time_ns: int) -> datetime:
 
 def bars_filter(ticker: str, period_seconds: int, within: Range) -> BooleanExpression:
     """Bars of a ticker and period that start in a range."""
-    return And(_series(ticker, period_seconds), _starts_in(within))
+    return And(_series_filter(ticker, period_seconds), _start_range_filter(within))
 
 
-def bars_of_filter(tickers: Iterable[str], period_seconds: int, within: Range) -> BooleanExpression:
+def multi_ticker_bars_filter(tickers: Iterable[str], period_seconds: int, within: Range) -> BooleanExpression:
     """Bars of some tickers and one period that start in a range."""
-    return And(And(tickers_filter(tickers), EqualTo("period_seconds", period_seconds)), _starts_in(within))
+    return And(And(tickers_filter(tickers), EqualTo("period_seconds", period_seconds)), _start_range_filter(within))
 
 
 def ticker_bars_filter(ticker: str, within: Range) -> BooleanExpression:
     """Bars of a ticker, of any period, that start in a range."""
-    return And(EqualTo("ticker", ticker), _starts_in(within))
+    return And(EqualTo("ticker", ticker), _start_range_filter(within))
 
 
 def coverage_filter(ticker: str, period_seconds: int, within: Range) -> BooleanExpression:
     """Coverage rows of a ticker and period that touch a range."""
-    return coverage_of_filter([ticker], period_seconds, within)
+    return multi_ticker_coverage_filter([ticker], period_seconds, within)
 
 
-def coverage_of_filter(tickers: Iterable[str], period_seconds: int, within: Range) -> BooleanExpression:
+def multi_ticker_coverage_filter(tickers: Iterable[str], period_seconds: int, within: Range) -> BooleanExpression:
     """Coverage rows of some tickers and one period that touch a range."""
     return And(
         And(tickers_filter(tickers), EqualTo("period_seconds", period_seconds)),
-        And(LessThan("covered_from", _text(within.end_ns + 999)), GreaterThan("covered_to", _text(within.start_ns))),
+        And(
+            LessThan("covered_from", _format_stored_time(within.end_ns + 999)),
+            GreaterThan("covered_to", _format_stored_time(within.start_ns)),
+        ),
     )
 
 
@@ -90,7 +93,10 @@ def bars_coverage_filter(ticker: str, within: Range) -> BooleanExpression:
     """Coverage rows of a ticker's bars, of any period, that touch a range."""
     return And(
         And(EqualTo("ticker", ticker), GreaterThan("period_seconds", 0)),
-        And(LessThan("covered_from", _text(within.end_ns + 999)), GreaterThan("covered_to", _text(within.start_ns))),
+        And(
+            LessThan("covered_from", _format_stored_time(within.end_ns + 999)),
+            GreaterThan("covered_to", _format_stored_time(within.start_ns)),
+        ),
     )
 
 
@@ -120,18 +126,21 @@ def exchanges_filter(exchanges: Iterable[str]) -> BooleanExpression:
 def ticks_filter(tickers: Iterable[str], within: Range) -> BooleanExpression:
     """Ticks of some tickers with an exchange time in a range; the microsecond column prunes, the exact one decides."""
     exact = And(GreaterThanOrEqual("time_ns", within.start_ns), LessThan("time_ns", within.end_ns))
-    coarse = And(GreaterThanOrEqual("time", _text(within.start_ns)), LessThan("time", _text(within.end_ns + 999)))
+    coarse = And(
+        GreaterThanOrEqual("time", _format_stored_time(within.start_ns)),
+        LessThan("time", _format_stored_time(within.end_ns + 999)),
+    )
     return And(tickers_filter(tickers), And(coarse, exact))
 
 
 def since_filter(column: str, since_ns: int) -> BooleanExpression:
     """Rows whose timestamp is not before a time; all rows for a time that is not positive."""
-    return GreaterThanOrEqual(column, _text(since_ns)) if since_ns > 0 else AlwaysTrue()
+    return GreaterThanOrEqual(column, _format_stored_time(since_ns)) if since_ns > 0 else AlwaysTrue()
 
 
 def before_filter(column: str, before_ns: int) -> BooleanExpression:
     """Rows whose timestamp column lies before a time, in whole microseconds."""
-    return LessThan(column, _text(before_ns))
+    return LessThan(column, _format_stored_time(before_ns))
 
 
 def equal_filter(column: str, value: str | int) -> BooleanExpression:
@@ -151,12 +160,12 @@ def overlap_filter(within: Range) -> BooleanExpression:
 
 def spans_filter(ticker: str, kind: str, within: Range) -> BooleanExpression:
     """Spans of a ticker and kind that touch a range."""
-    return spans_of_filter([ticker], kind, within)
+    return multi_ticker_spans_filter([ticker], kind, within)
 
 
-def spans_of_filter(tickers: Iterable[str], kind: str, within: Range) -> BooleanExpression:
+def multi_ticker_spans_filter(tickers: Iterable[str], kind: str, within: Range) -> BooleanExpression:
     """Spans of some tickers and a kind that touch a range."""
-    touching = And(LessThan("start_ns", within.end_ns), GreaterThanOrEqual("end", _text(within.start_ns)))
+    touching = And(LessThan("start_ns", within.end_ns), GreaterThanOrEqual("end", _format_stored_time(within.start_ns)))
     return And(And(tickers_filter(tickers), EqualTo("kind", kind)), touching)
 
 
@@ -168,7 +177,11 @@ def stated_spans_filter(ticker: str, within: Range) -> BooleanExpression:
 def spans_of_days_filter(source: str, days: Iterable[int]) -> BooleanExpression:
     """Whole partitions of ``market.spans``, by days since the epoch."""
     ends = (
-        And(GreaterThanOrEqual("end", _text(day * DAY_NS)), LessThan("end", _text((day + 1) * DAY_NS))) for day in days
+        And(
+            GreaterThanOrEqual("end", _format_stored_time(day * DAY_NS)),
+            LessThan("end", _format_stored_time((day + 1) * DAY_NS)),
+        )
+        for day in days
     )
     return And(EqualTo("source", source), union(ends))
 
@@ -189,13 +202,16 @@ def union(filters: Iterable[BooleanExpression]) -> BooleanExpression:
     return level[0] if level else AlwaysFalse()
 
 
-def _series(ticker: str, period_seconds: int) -> BooleanExpression:
+def _series_filter(ticker: str, period_seconds: int) -> BooleanExpression:
     return And(EqualTo("ticker", ticker), EqualTo("period_seconds", period_seconds))
 
 
-def _starts_in(within: Range) -> BooleanExpression:
-    return And(GreaterThanOrEqual("start", _text(within.start_ns)), LessThan("start", _text(within.end_ns + 999)))
+def _start_range_filter(within: Range) -> BooleanExpression:
+    return And(
+        GreaterThanOrEqual("start", _format_stored_time(within.start_ns)),
+        LessThan("start", _format_stored_time(within.end_ns + 999)),
+    )
 
 
-def _text(time_ns: int) -> str:
+def _format_stored_time(time_ns: int) -> str:
     return stored_time(time_ns).isoformat()

@@ -19,9 +19,9 @@ from pyiceberg.table.snapshots import Snapshot
 __all__ = [
     "HISTORY_JOB",
     "SourceOffsets",
-    "carried_offsets",
     "covered_offsets",
     "has_offsets",
+    "latest_offset_properties",
     "snapshots_with_offsets",
     "stored_offsets",
 ]
@@ -62,7 +62,7 @@ class SourceOffsets:
     @property
     def digest(self) -> str:
         """A hash of the offsets, short because every snapshot repeats it and every commit rewrites all snapshots."""
-        return hashlib.sha256(_text_of(self.end_offsets).encode()).hexdigest()[:16]
+        return hashlib.sha256(_offsets_to_json(self.end_offsets).encode()).hexdigest()[:16]
 
     def summary(self, *, batch_id: int, covered: SourceOffsets | None = None) -> dict[str, str]:
         """Return the snapshot properties that keep these offsets.
@@ -74,13 +74,13 @@ class SourceOffsets:
         kept = {
             _JOB: self.job,
             _SOURCE: f"{self.cluster_id}/{self.topic_id}",
-            _OFFSETS: _text_of(self.end_offsets),
+            _OFFSETS: _offsets_to_json(self.end_offsets),
             _BATCH: str(batch_id),
             _APPENDED_BEFORE_KEY: str(self.before_ms),
         }
         if self.idle:
             kept[_IDLE_TABLES_KEY] = json.dumps(dict(self.idle))
-        return kept if covered is None else kept | {_COVERED_OFFSETS_KEY: _text_of(covered.end_offsets)}
+        return kept if covered is None else kept | {_COVERED_OFFSETS_KEY: _offsets_to_json(covered.end_offsets)}
 
     def advanced(self, end_offsets: Mapping[int, int], before_ms: int = 0) -> SourceOffsets:
         """Return these offsets moved forward; never back."""
@@ -146,7 +146,7 @@ def snapshots_with_offsets(table: Table) -> set[int]:
     return set(found.values())
 
 
-def carried_offsets(table: Table) -> dict[str, str]:
+def latest_offset_properties(table: Table) -> dict[str, str]:
     """Return the snapshot properties that hold the newest offsets, for a commit that changes no row to copy.
 
     Older snapshots and their files can then expire. The offsets of other jobs and logs are not copied.
@@ -190,5 +190,5 @@ def _properties(snapshot: Snapshot) -> Mapping[str, str]:
     return snapshot.summary.additional_properties if snapshot.summary is not None else {}
 
 
-def _text_of(end_offsets: Mapping[int, int]) -> str:
+def _offsets_to_json(end_offsets: Mapping[int, int]) -> str:
     return json.dumps({str(p): o for p, o in sorted(end_offsets.items())})

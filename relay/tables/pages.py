@@ -26,12 +26,12 @@ class PagedTables(LocalTableReader):
         page_ns = rows * period_seconds * SECOND_NS
         if within.end_ns - within.start_ns <= _PAGES_WITHOUT_SCAN_MAX * page_ns:
             return Range(within.start_ns, min(within.end_ns, within.start_ns + page_ns))
-        return self._page(bars_filter(ticker, period_seconds, within), within, rows)
+        return self._first_page_range(bars_filter(ticker, period_seconds, within), within, rows)
 
     def all_periods_page(self, ticker: str, within: Range, rows: int) -> Range:
-        return self._page(ticker_bars_filter(ticker, within), within, rows)
+        return self._first_page_range(ticker_bars_filter(ticker, within), within, rows)
 
-    def _page(self, matching: BooleanExpression, within: Range, rows: int) -> Range:
+    def _first_page_range(self, matching: BooleanExpression, within: Range, rows: int) -> Range:
         earliest = pa.array([], pa.int64())
         with storage_errors("reading market.ohlc"):
             table = open_table(self._catalog.current(), OHLC_TABLE)

@@ -26,7 +26,7 @@ from relay.tables.values import (
     holes_of,
 )
 from relay.tables.wire import results
-from relay.tables.wire.arguments import ArgumentCodec, request_field
+from relay.tables.wire.arguments import ArgumentCodec, request_field_codec
 from relay.tables.wire.declaration import PageBy, ReadSender, TickerScope, served
 
 if TYPE_CHECKING:
@@ -228,7 +228,7 @@ class TableReader(ReadSender):
         ReadRequest.INVENTORY,
         results.AsInventory(),
         scope=TickerScope.ALLOWED,
-        codecs={"kind": request_field("data_kind")},
+        codecs={"kind": request_field_codec("data_kind")},
     )
     def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]:
         """Return what is stored of the tickers that match a pattern."""
@@ -271,14 +271,14 @@ class TableReader(ReadSender):
     def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
         """Return the rows with an exchange time in a range, ascending by ticker, time and number."""
         parts = [self._all_pages(kind, ticker, within=within) for ticker in sorted(tickers)]
-        return _fitted(_concatenated(parts), kind.storage.columns)
+        return _conform_to_schema(_concat_tables(parts), kind.storage.columns)
 
     def read_page(
         self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None
     ) -> tuple[pa.Table, int]:
         """Return about ``rows`` rows from the start of a range, and the time at which the next page begins."""
         page, end_ns = self._first_page(kind, ticker, within=within, rows=rows, names=columns.names if columns else ())
-        return _fitted(page, columns or kind.storage.columns), end_ns
+        return _conform_to_schema(page, columns or kind.storage.columns), end_ns
 
     def read_uncertain_ranges(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
         """Return the ranges in which a book must be rebuilt to find its holes."""
@@ -286,11 +286,11 @@ class TableReader(ReadSender):
 
     def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
         """Return the spans of several tickers that touch a range."""
-        return _concatenated([self.read_spans(kind, ticker, within=within) for ticker in tickers])
+        return _concat_tables([self.read_spans(kind, ticker, within=within) for ticker in tickers])
 
     def read_gaps_of(self, tickers: Sequence[str]) -> pa.Table:
         """Return the gap messages of some tickers, each ticker's in log order."""
-        return _concatenated([self.read_gaps(ticker) for ticker in tickers])
+        return _concat_tables([self.read_gaps(ticker) for ticker in tickers])
 
     # Only the local reader can answer these. The defaults mean "not known".
 
@@ -313,7 +313,7 @@ class TableReader(ReadSender):
         """Return the parts of each range that are proved to be complete."""
         return [() for _ in wanted]
 
-    def follow_proved(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
+    def cached_complete_parts(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
         """Return :meth:`proved_of` for a caller that keeps asking about ranges that grow."""
         return self.proved_of(wanted)
 
@@ -330,13 +330,13 @@ class TableReader(ReadSender):
         return frozenset()
 
 
-def _concatenated(parts: Sequence[pa.Table]) -> pa.Table:
+def _concat_tables(parts: Sequence[pa.Table]) -> pa.Table:
     import pyarrow as pa
 
     return pa.concat_tables(parts)
 
 
-def _fitted(rows: pa.Table, columns: pa.Schema) -> pa.Table:
-    from relay.tables.schema import fitted
+def _conform_to_schema(rows: pa.Table, columns: pa.Schema) -> pa.Table:
+    from relay.tables.schema import conform_to_schema
 
-    return fitted(rows, columns)
+    return conform_to_schema(rows, columns)

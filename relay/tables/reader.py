@@ -22,10 +22,10 @@ from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import (
     bars_coverage_filter,
     bars_filter,
-    bars_of_filter,
     coverage_filter,
     jobs_filter,
     markets_filter,
+    multi_ticker_bars_filter,
     ticker_bars_filter,
     tickers_filter,
     union,
@@ -63,7 +63,7 @@ from relay.tables.schema import (
     SYMBOL_TABLE,
     TICK_BARS_COLUMNS,
     TICK_BARS_TABLE,
-    fitted,
+    conform_to_schema,
 )
 from relay.tables.store.imported_markets import ImportedMarkets
 from relay.tables.values import CoverageRow, FeedRange, PrematureRange, SeriesRange
@@ -104,7 +104,7 @@ class LocalTableReader(FeedReads, TableReader):
     def unproven_ranges(self) -> Sequence[PrematureRange]:
 
         def starts_ns(ticker: str, period_seconds: int, within: Range) -> Sequence[int]:
-            starts = self._starts(ticker, period_seconds, within).cast(pa.int64()).sort()
+            starts = self._read_bar_starts(ticker, period_seconds, within).cast(pa.int64()).sort()
             return [start_us * 1000 for start_us in starts.to_pylist()]
 
         return unproven_ranges(self._coverage_rows(AlwaysTrue(), UNPROVEN_FIELDS), starts_ns)
@@ -152,7 +152,7 @@ class LocalTableReader(FeedReads, TableReader):
         return self.has_rows(OHLC_TABLE, ticker)
 
     def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:
-        return len(self._starts(ticker, period_seconds, within))
+        return len(self._read_bar_starts(ticker, period_seconds, within))
 
     def nth_bar_start_ns(self, ticker: str, period_seconds: int, *, within: Range, n: int) -> int | None:
         if n == 1:
@@ -161,7 +161,7 @@ class LocalTableReader(FeedReads, TableReader):
                     return None
                 batches = table.scan(bars_filter(ticker, period_seconds, within), ("start",)).to_arrow_batch_reader()
                 return min((pc.min(batch["start"]).value * 1000 for batch in batches if len(batch)), default=None)
-        starts = self._starts(ticker, period_seconds, within)
+        starts = self._read_bar_starts(ticker, period_seconds, within)
         if len(starts) < n:
             return None
         ordered = starts.take(pc.array_sort_indices(starts))
@@ -180,7 +180,7 @@ class LocalTableReader(FeedReads, TableReader):
             table = open_table(self._catalog.current(), OHLC_TABLE)
             if table is None or not within:
                 return OHLC_COLUMNS.empty_table()
-            bars = _bars(table, bars_filter(ticker, period_seconds, within), _at_snapshot(table, snapshot_id))
+            bars = _bars(table, bars_filter(ticker, period_seconds, within), _snapshot_id_to_read(table, snapshot_id))
         return bars if limit is None else bars.slice(0, limit)
 
     def bar_fetches(self, tickers: Sequence[str], period_seconds: int, *, within: Range) -> pa.Table:
@@ -189,7 +189,7 @@ class LocalTableReader(FeedReads, TableReader):
         with storage_errors("reading market.ohlc"):
             if (table := open_table(self._catalog.current(), OHLC_TABLE)) is None:
                 return columns.empty_table()
-            scan = table.scan(row_filter=bars_of_filter(tickers, period_seconds, within))
+            scan = table.scan(row_filter=multi_ticker_bars_filter(tickers, period_seconds, within))
             return read_scan(scan, columns, order_by="start").sort_by("start")
 
     def read_bars_since(
@@ -237,17 +237,17 @@ class LocalTableReader(FeedReads, TableReader):
         Args:
             keys: columns ticker, period_seconds (int32) and start (as stored).
         """
-        keys = fitted(keys, pa.schema([TICK_BARS_COLUMNS.field(name) for name in OHLC_KEY])).sort_by(
+        keys = conform_to_schema(keys, pa.schema([TICK_BARS_COLUMNS.field(name) for name in OHLC_KEY])).sort_by(
             [(name, "ascending") for name in OHLC_KEY]
         )
         with storage_errors("reading market.tick_bars"):
             table = open_table(self._catalog.current(), TICK_BARS_TABLE)
             if table is None or len(keys) == 0:
                 return TICK_BARS_COLUMNS.empty_table()
-            matching = union(bars_of_filter(*span) for span in series_spans(keys))
-            found = fitted(table.scan(row_filter=matching).to_arrow(), TICK_BARS_COLUMNS)
+            matching = union(multi_ticker_bars_filter(*span) for span in series_spans(keys))
+            found = conform_to_schema(table.scan(row_filter=matching).to_arrow(), TICK_BARS_COLUMNS)
         wanted = found.join(keys, keys=list(OHLC_KEY), join_type="left semi")
-        return latest_tick_bars(fitted(wanted, TICK_BARS_COLUMNS))
+        return latest_tick_bars(conform_to_schema(wanted, TICK_BARS_COLUMNS))
 
     def tick_bars_within(self, ticker: str, period_seconds: int, *, within: Range) -> pa.Table:
         """Return the last revision of each bar made from ticks, of a ticker and period, that starts in a range."""
@@ -255,8 +255,8 @@ class LocalTableReader(FeedReads, TableReader):
             table = open_table(self._catalog.current(), TICK_BARS_TABLE)
             if table is None:
                 return TICK_BARS_COLUMNS.empty_table()
-            found = table.scan(row_filter=bars_of_filter([ticker], period_seconds, within)).to_arrow()
-        return latest_tick_bars(fitted(found, TICK_BARS_COLUMNS))
+            found = table.scan(row_filter=multi_ticker_bars_filter([ticker], period_seconds, within)).to_arrow()
+        return latest_tick_bars(conform_to_schema(found, TICK_BARS_COLUMNS))
 
     def disagreements(self, ticker: str, *, within: Range) -> pa.Table:
         matching = ticker_bars_filter(ticker, within)
@@ -265,7 +265,7 @@ class LocalTableReader(FeedReads, TableReader):
             with storage_errors(f"reading market.{name}"):
                 table = open_table(self._catalog.current(), name)
                 rows = columns.empty_table() if table is None else table.scan(row_filter=matching).to_arrow()
-            sides.append(fitted(rows, columns))
+            sides.append(conform_to_schema(rows, columns))
         made = latest_tick_bars(sides[0])
         stored = sides[1]
         names = [*OHLC_KEY, *BAR_NUMBERS]
@@ -314,7 +314,7 @@ class LocalTableReader(FeedReads, TableReader):
             if table is None or snapshot is None:
                 return [], 0
             found = table.scan(row_filter=markets_filter(ticker, exchange)).to_arrow()
-        found = fitted(found, SYMBOL_COLUMNS).sort_by("ticker")
+        found = conform_to_schema(found, SYMBOL_COLUMNS).sort_by("ticker")
         if text:
             names = zip(found["ticker"].to_pylist(), found["native_symbol"].to_pylist(), strict=True)
             found = found.filter(pa.array([matches_search(text, *pair) for pair in names], pa.bool_()))
@@ -323,7 +323,7 @@ class LocalTableReader(FeedReads, TableReader):
     def deleted_of(self, wanted: Sequence[SeriesRange | FeedRange]) -> Sequence[Sequence[Range]]:
         with storage_errors("reading market.coverage"):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
-        found = [one for one in deletions(table.properties if table else {}).values() if not one.of_source]
+        found = [one for one in deletions(table.properties if table else {}).values() if not one.deleted_source]
 
         def blocked_ranges(asked: SeriesRange | FeedRange) -> list[Range]:
             kind, period = (asked.kind, 0) if isinstance(asked, FeedRange) else (BARS, asked.period_seconds)
@@ -340,12 +340,12 @@ class LocalTableReader(FeedReads, TableReader):
         return ImportedMarkets()
 
     def market_changes(self, ticker: str) -> Sequence[market_pb2.Market]:
-        return [market_of_row(row) for row in self._changes(tickers_filter([ticker])).to_pylist()]
+        return [market_of_row(row) for row in self._read_symbol_changes(tickers_filter([ticker])).to_pylist()]
 
     def markets_at(
         self, at_ns: int, *, exchange: str = "", allowed: Sequence[str] = ("*",)
     ) -> Sequence[market_pb2.Market]:
-        changes = self._changes(markets_filter("", exchange))
+        changes = self._read_symbol_changes(markets_filter("", exchange))
         firsts: dict[str, int] = {}
         lasts: dict[str, int] = {}
         pairs = zip(changes["ticker"].to_pylist(), changes["valid_from_ns"].to_pylist(), strict=True)
@@ -357,14 +357,14 @@ class LocalTableReader(FeedReads, TableReader):
         kept = {index for ticker in wanted for index in (firsts[ticker], lasts.get(ticker, firsts[ticker]))}
         return [market_of_row(row) for row in changes.take(pa.array(sorted(kept), pa.int64())).to_pylist()]
 
-    def _changes(self, matching: BooleanExpression) -> pa.Table:
+    def _read_symbol_changes(self, matching: BooleanExpression) -> pa.Table:
         with storage_errors("reading market.symbol_changes"):
             table = open_table(self._catalog.current(), SYMBOL_CHANGES_TABLE)
             if table is None:
                 return SYMBOL_COLUMNS.empty_table()
             found = table.scan(row_filter=matching).to_arrow()
         order = ("valid_from_ns", "updated_at_ns", "log_partition", "log_offset")
-        return fitted(found, SYMBOL_COLUMNS).sort_by([(name, "ascending") for name in order])
+        return conform_to_schema(found, SYMBOL_COLUMNS).sort_by([(name, "ascending") for name in order])
 
     def _coverage_rows(self, matching: BooleanExpression, fields: tuple[str, ...]) -> pa.Table:
         columns = pa.schema([COVERAGE_COLUMNS.field(name) for name in fields])
@@ -372,7 +372,7 @@ class LocalTableReader(FeedReads, TableReader):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
             return columns.empty_table() if table is None else read_cached(table, matching, columns)
 
-    def _starts(self, ticker: str, period_seconds: int, within: Range) -> pa.Array:
+    def _read_bar_starts(self, ticker: str, period_seconds: int, within: Range) -> pa.Array:
         with storage_errors("reading market.ohlc"):
             table = open_table(self._catalog.current(), OHLC_TABLE)
             if table is None or not within:
@@ -383,7 +383,7 @@ class LocalTableReader(FeedReads, TableReader):
         return found["start"].combine_chunks()
 
 
-def _at_snapshot(table: Table, wanted: int | None) -> int | None:
+def _snapshot_id_to_read(table: Table, wanted: int | None) -> int | None:
     """Return None, meaning the head, if it descends from the wanted snapshot or that is gone; else the wanted id."""
     head = table.current_snapshot()
     if not wanted or head is None or head.snapshot_id == wanted:

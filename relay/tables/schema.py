@@ -37,7 +37,7 @@ __all__ = [
     "TICK_BARS_TABLE",
     "VERDICTS_COLUMNS",
     "VERDICTS_TABLE",
-    "fitted",
+    "conform_to_schema",
 ]
 
 NAMESPACE = "market"
@@ -240,7 +240,7 @@ SERIES_TABLES = {kind.storage.table: kind.storage for kind in STORED_KINDS.value
 """The tables that are partitioned by day and ticker, and hold each of a ticker's numbers once."""
 
 
-def fitted(rows: pa.Table, columns: pa.Schema) -> pa.Table:
+def conform_to_schema(rows: pa.Table, columns: pa.Schema) -> pa.Table:
     """Return rows in exactly these columns, whatever the age of the table they were read from.
 
     Args:

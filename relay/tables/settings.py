@@ -8,7 +8,7 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 
-__all__ = ["TableSettings", "catalog_timeout_s", "check_address", "folder_tables"]
+__all__ = ["TableSettings", "catalog_timeout_s", "catalog_type_from_uri", "folder_table_settings"]
 
 _TIMEOUT = "timeout-seconds"
 
@@ -30,12 +30,12 @@ class TableSettings:
     properties: Mapping[str, str] = field(default_factory=dict)
 
 
-def folder_tables(lake: Path) -> TableSettings:
+def folder_table_settings(lake: Path) -> TableSettings:
     """Return the tables in the ``lake`` of a data folder or a backup."""
     return TableSettings(f"sqlite:///{lake}/catalog.db", f"file://{lake}/warehouse")
 
 
-def check_address(catalog_uri: str) -> str:
+def catalog_type_from_uri(catalog_uri: str) -> str:
     """Return PyIceberg's name for the kind of a catalog.
 
     Raises:

@@ -16,7 +16,14 @@ from typing import ParamSpec, TypeVar
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["allowed_s", "check_time", "pause_time_limit", "time_left_s", "time_limit", "under_this_limit"]
+__all__ = [
+    "bind_current_time_limit",
+    "check_time_limit",
+    "pause_time_limit",
+    "time_left_s",
+    "time_limit",
+    "time_limit_s",
+]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -57,7 +64,7 @@ def pause_time_limit() -> Iterator[None]:
         limit.until_s += time.monotonic() - began_s
 
 
-def allowed_s() -> float:
+def time_limit_s() -> float:
     """Return the whole length of the limit; infinite without one."""
     limit = _LIMIT.get()
     return inf if limit is None else limit.seconds
@@ -69,23 +76,24 @@ def time_left_s() -> float:
     return inf if limit is None else max(0.0, limit.until_s - time.monotonic())
 
 
-def check_time() -> None:
+def check_time_limit() -> None:
     """Raise ``RetryableError`` with the code TIMEOUT if the time limit has expired."""
     if not time_left_s():
         raise RetryableError(
-            f"reading the tables has not ended, and the {allowed_s():g} s of this call are over; allow more time, or "
+            f"reading the tables has not ended, and the {time_limit_s():g} s of this call are over; "
+            "allow more time, or "
             "read less",
             code=ErrorCode.TIMEOUT,
         )
 
 
-def under_this_limit(function: Callable[P, T]) -> Callable[P, T]:
+def bind_current_time_limit(function: Callable[P, T]) -> Callable[P, T]:
     """Wrap a function so that the caller's time limit applies in whichever thread it runs."""
     if _LIMIT.get() is None:
         return function
     context = copy_context()
 
-    def limited(*arguments: P.args, **keywords: P.kwargs) -> T:
+    def run_with_limit(*arguments: P.args, **keywords: P.kwargs) -> T:
         return context.copy().run(function, *arguments, **keywords)
 
-    return limited
+    return run_with_limit

@@ -21,7 +21,7 @@ from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
 from relay.tables.catalog import (
     TableSettings,
-    add_shared_spec,
+    add_day_partition_spec,
     ensure_tables,
     existing_table,
     open_catalog,
@@ -31,7 +31,7 @@ from relay.tables.commits import transaction
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.priority_lock import one_thread_at_a_time
-from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days_filter, union
+from relay.tables.filters import exchanges_filter, multi_ticker_bars_filter, spans_of_days_filter, union
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.recovery import sync_newest_commit
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
@@ -41,7 +41,7 @@ from relay.tables.read.scans import read_scan
 from relay.tables.rows.deleted import DELETED_PREFIX, without_blocked_rows
 from relay.tables.rows.imported import MARK_PREFIX, without_simulated
 from relay.tables.rows.listings import merge_listings
-from relay.tables.rows.merge import contradictions, latest_bars, series_spans
+from relay.tables.rows.merge import contradicted_tick_bars, latest_bars, series_spans
 from relay.tables.rows.spans import SPAN_KEY, days_of, latest_spans
 from relay.tables.schema import (
     OHLC_KEY,
@@ -50,7 +50,7 @@ from relay.tables.schema import (
     SYMBOL_TABLE,
     TABLE_COLUMNS,
     TICKS_TABLE,
-    fitted,
+    conform_to_schema,
 )
 from relay.tables.store.batches import FeedBatch, StaleBatch
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY, warehouse_properties
@@ -102,8 +102,8 @@ class TableWriter:
             reached: offsets to keep in the commit.
             batch_id: information only.
             known: offsets that the table must still have; None to commit whatever it has.
-            on_contradicted: is given what :func:`~relay.tables.rows.merge.contradictions` finds, after the commit,
-                if that is anything.
+            on_contradicted: is given what :func:`~relay.tables.rows.merge.contradicted_tick_bars` finds, after the
+                commit, if that is anything.
 
         Returns:
             The snapshot id of the commit; None when nothing changed.
@@ -111,21 +111,21 @@ class TableWriter:
         Raises:
             RetryableError: the table is unavailable, or another writer has moved its offsets.
         """
-        rows = fitted(rows, TABLE_COLUMNS[OHLC_TABLE])
+        rows = conform_to_schema(rows, TABLE_COLUMNS[OHLC_TABLE])
         latest = latest_bars(rows)
         contradicted: list[pa.Table] = []
 
         def merge(existing: pa.Table, properties: Mapping[str, str]) -> pa.Table:
-            contradicted[:] = [contradictions(existing, rows)] if on_contradicted is not None else []
+            contradicted[:] = [contradicted_tick_bars(existing, rows)] if on_contradicted is not None else []
             return latest_bars(pa.concat_tables([existing, without_blocked_rows(OHLC_TABLE, latest, properties)]))
 
         snapshot_id = self._replace(
             OHLC_TABLE,
             merge,
-            matching=union(bars_of_filter(*span) for span in series_spans(latest)),
+            matching=union(multi_ticker_bars_filter(*span) for span in series_spans(latest)),
             key=OHLC_KEY,
             kept=reached.summary(batch_id=batch_id),
-            fence=_Fence(known, reached),
+            fence=_CommitFence(known, reached),
         )
         if on_contradicted is not None and contradicted and len(contradicted[0]):
             on_contradicted(contradicted[0])
@@ -145,20 +145,20 @@ class TableWriter:
         """Return the present rows of ``market.symbol_metadata`` of some exchanges."""
         with storage_errors(f"reading market.{SYMBOL_TABLE}"):
             found = self._table(SYMBOL_TABLE).scan(row_filter=exchanges_filter(exchanges)).to_arrow()
-        return fitted(found, TABLE_COLUMNS[SYMBOL_TABLE])
+        return conform_to_schema(found, TABLE_COLUMNS[SYMBOL_TABLE])
 
     def merge_markets(
         self, rows: pa.Table, *, reached: SourceOffsets, batch_id: int, known: SourceOffsets | None = None
     ) -> int | None:
         """Merge markets into ``market.symbol_metadata`` by the rules of :mod:`relay.tables.rows.listings`."""
-        rows = fitted(rows, TABLE_COLUMNS[SYMBOL_TABLE])
+        rows = conform_to_schema(rows, TABLE_COLUMNS[SYMBOL_TABLE])
         return self._replace(
             SYMBOL_TABLE,
             lambda existing, _: merge_listings(existing, rows).present,
             matching=exchanges_filter(rows["exchange"].to_pylist()),
             key=("ticker",),
             kept=reached.summary(batch_id=batch_id),
-            fence=_Fence(known, reached),
+            fence=_CommitFence(known, reached),
         )
 
     def merge_spans(self, rows: pa.Table) -> None:
@@ -187,7 +187,7 @@ class TableWriter:
         """Append rows and return the snapshot id. See :meth:`merge_bars` and :meth:`covered` for the arguments."""
         columns = TABLE_COLUMNS[name]
         kept = reached.summary(batch_id=batch_id, covered=covered)
-        fence = _Fence(known, reached)
+        fence = _CommitFence(known, reached)
 
         def commit(table: Table) -> None:
             if fence.is_already_committed(table):
@@ -213,9 +213,9 @@ class TableWriter:
         """Return the current version of a data kind's table, with which new rows are matched."""
         return self._version(name, self._table(name))
 
-    def share_files(self, name: str) -> None:
+    def enable_shared_bucket_files(self, name: str) -> None:
         """Allow a table's small commits to write one file for all ticker buckets. Compaction splits such files."""
-        transaction.commit(self._catalog, name, add_shared_spec)
+        transaction.commit(self._catalog, name, add_day_partition_spec)
 
     def _version(self, name: str, table: Table) -> TableVersion:
         if (bulk_write := table.properties.get(BULK_WRITE_PROPERTY)) != self._bulk_write.get(name, ""):
@@ -256,7 +256,7 @@ class TableWriter:
 
         def commit(table: Table) -> None:
             nonlocal is_stale
-            if reached is not None and _Fence(known, reached).is_already_committed(table):
+            if reached is not None and _CommitFence(known, reached).is_already_committed(table):
                 return
             if table.properties.get(BULK_WRITE_PROPERTY) != self._bulk_write.get(name):
                 is_stale = True
@@ -294,7 +294,7 @@ class TableWriter:
         matching: BooleanExpression,
         key: tuple[str, ...],
         kept: Mapping[str, str],
-        fence: _Fence | None,
+        fence: _CommitFence | None,
     ) -> int | None:
         """Replace the rows that match a filter by what ``merge`` makes of them, sorted by key."""
         columns = TABLE_COLUMNS[name]
@@ -329,7 +329,7 @@ class TableWriter:
 
 
 @dataclass(frozen=True, slots=True)
-class _Fence:
+class _CommitFence:
     """Distinguishes our own commit, which succeeded although it was reported lost, from another writer's."""
 
     known: SourceOffsets | None

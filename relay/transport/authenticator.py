@@ -34,7 +34,7 @@ from relay.transport.sockets import (
     send,
 )
 
-__all__ = ["Authenticator", "PortRules", "Received"]
+__all__ = ["Authenticator", "PortRules", "ReceivedMessage"]
 
 _LOG = structlog.get_logger(__name__)
 _WATCH_MS = 50
@@ -47,7 +47,7 @@ _OVER_LIMIT = b"500"
 """The ZAP status for a key over its limit. libzmq sends the peer no reason text, and for 300 not even the status."""
 
 
-class Received(NamedTuple):
+class ReceivedMessage(NamedTuple):
     """A message and its sender. ``caller`` is None if the key is no longer valid, or if no peer sent the message."""
 
     frames: list[bytes]
@@ -126,7 +126,7 @@ class Authenticator:
             raise
         return socket
 
-    def receive(self, socket: Socket) -> Received | None:
+    def receive(self, socket: Socket) -> ReceivedMessage | None:
         """Receive from a socket of :meth:`bind` without blocking; None when there is no message."""
         try:
             frame = socket.recv(zmq.DONTWAIT, copy=False)
@@ -136,11 +136,11 @@ class Authenticator:
         try:
             address = str(frame["Peer-Address"])
             if not self.has_keys:
-                return Received(frames, LOCAL, address)
+                return ReceivedMessage(frames, LOCAL, address)
             public, serial = str(frame["User-Id"]).split()
             descriptor = int(frame[zmq.SRCFD])
         except zmq.ZMQError:
-            return Received(frames, None if self.has_keys else LOCAL)
+            return ReceivedMessage(frames, None if self.has_keys else LOCAL)
         port = self._ports[socket]
         caller = self.table.by_key(public, time.time_ns())
         connection = port.open.get(descriptor)
@@ -149,21 +149,21 @@ class Authenticator:
         if connection is not None:
             connection.unfinished = None
         if caller is None or public in self._suspended_until or not caller.has_any(port.rules.roles):
-            return Received(frames, None, address, public, connection)
+            return ReceivedMessage(frames, None, address, public, connection)
         if connection is not None and not connection.public:
             with self._lock:
                 if port.count(public) >= caller.user.limits.connections:
                     connection.disconnect()
                     caller = None
                 connection.public = public
-        return Received(frames, caller, address, public, connection)
+        return ReceivedMessage(frames, caller, address, public, connection)
 
-    def refused(self, socket: Socket, message: Received, reason: object) -> None:
+    def refused(self, socket: Socket, message: ReceivedMessage, reason: object) -> None:
         """Write a refusal to the audit log, and suspend a key that causes refusals at too high a rate."""
         if not self.has_keys:
             return
         who = message.caller or self.table.key_names.get(message.public, message.public)
-        self._report("refused", who, message.address, self._ports[socket], reason)
+        self._write_audit_entry("refused", who, message.address, self._ports[socket], reason)
         if message.caller is not None and Role.PROXY not in message.caller.user.roles:
             budget = self._refusals.setdefault(message.public, TokenBucket(_REFUSALS_PER_SECOND, _REFUSALS_BURST))
             if budget.take(time.monotonic_ns()):
@@ -171,9 +171,9 @@ class Authenticator:
 
     def refused_later(self, socket: Socket, user: str, reason: object) -> None:
         """Put the refusal of a queued request into the audit log."""
-        self._report("refused", user, "", self._ports.get(socket), reason)
+        self._write_audit_entry("refused", user, "", self._ports.get(socket), reason)
 
-    def suspend(self, socket: Socket, message: Received, reason: str) -> None:
+    def suspend(self, socket: Socket, message: ReceivedMessage, reason: str) -> None:
         """Disconnect the sender's key from all ports of this process, and refuse it for a minute."""
         with self._lock:
             self._suspend(message.public, message.address, self._ports[socket], reason)
@@ -191,11 +191,13 @@ class Authenticator:
 
     def _suspend(self, public: str, address: str, port: Connections, reason: str) -> None:
         self._suspended_until[public] = time.monotonic() + _SUSPENSION_S
-        self._report("suspended", self._admitted.get(public, public), address, port, reason)
+        self._write_audit_entry("suspended", self._admitted.get(public, public), address, port, reason)
         for one in self._ports.values():
             one.disconnect_key(public)
 
-    def _report(self, action: str, who: object, address: str, port: Connections | None, detail: object = "") -> None:
+    def _write_audit_entry(
+        self, action: str, who: object, address: str, port: Connections | None, detail: object = ""
+    ) -> None:
         if self._folder is not None:
             name = port.rules.name if port else ""
             self._folder.audit.report(action, who=str(who), address=address, port=name, detail=str(detail))
@@ -211,10 +213,10 @@ class Authenticator:
                     # admitted.
                     self._read_monitors()
                     if request is not None:
-                        send(handler, [*request[:4], *self._answer(request), b""])
+                        send(handler, [*request[:4], *self._answer_handshake(request), b""])
                 if time.monotonic() >= watch_at:
                     watch_at = time.monotonic() + _WATCH_MS / 1000
-                    self._watch()
+                    self._enforce_access_and_limits()
             except zmq.ContextTerminated:
                 self._close(handler)
             except Exception:  # noqa: BLE001 - a handshake without an answer fails, and the next one must be served
@@ -238,9 +240,9 @@ class Authenticator:
                     port.remove(descriptor)
                 elif address := port.accept(descriptor, int(event["endpoint"].rpartition(b":")[2] or 0), self._serial):
                     limit = f"over the setting connections_per_address={port.rules.connections_per_address}"
-                    self._report("disconnected", "", address, port, limit)
+                    self._write_audit_entry("disconnected", "", address, port, limit)
 
-    def _answer(self, request: list[bytes]) -> tuple[bytes, bytes, bytes]:
+    def _answer_handshake(self, request: list[bytes]) -> tuple[bytes, bytes, bytes]:
         """Return status, text and user id for a handshake."""
         domain = request[4].decode()
         address = request[5].decode()
@@ -258,26 +260,28 @@ class Authenticator:
             reason = "the key is suspended"
         elif port.count(public) >= caller.user.limits.connections:
             status = _OVER_LIMIT
-            reason = str(caller.over_limit("connections", "close a client"))
+            reason = str(caller.over_limit_error("connections", "close a client"))
         else:
             self._serial += 1
             self._admitted.setdefault(public, caller)
             port.keys_at.setdefault(address, set()).add(public)
-            self._report("connected", caller, address, port)
+            self._write_audit_entry("connected", caller, address, port)
             return _ADMITTED, b"", f"{public} {self._serial}".encode()
-        self._report("connection_refused", self.table.key_names.get(public, ""), address, port, reason)
+        self._write_audit_entry("connection_refused", self.table.key_names.get(public, ""), address, port, reason)
         return status, b"", b""
 
-    def _watch(self) -> None:
+    def _enforce_access_and_limits(self) -> None:
         if self._folder is not None:
             self.table = self._folder.table()
             self._folder.audit.flush()
         with self._lock:
             self._suspended_until = {key: end for key, end in self._suspended_until.items() if end > time.monotonic()}
             for public, known in list(self._admitted.items()):
-                if _rights(self.table.by_key(public, time.time_ns())) != _rights(known):
+                if _subscription_rights(self.table.by_key(public, time.time_ns())) != _subscription_rights(known):
                     del self._admitted[public]
-                    self._report("disconnected", known, "", None, "the key was revoked, expired or changed its rights")
+                    self._write_audit_entry(
+                        "disconnected", known, "", None, "the key was revoked, expired or changed its rights"
+                    )
                     for port in self._ports.values():
                         port.disconnect_key(public)
             metered = [port for port in self._ports.values() if port.rules.bytes_per_second]
@@ -296,9 +300,9 @@ class Authenticator:
             if caller is not None and Role.PROXY not in caller.user.roles:
                 self._suspend(connection.public, connection.address, port, reason)
             else:
-                self._report("disconnected", caller or "", connection.address, port, reason)
+                self._write_audit_entry("disconnected", caller or "", connection.address, port, reason)
 
 
-def _rights(caller: Caller | None) -> object:
+def _subscription_rights(caller: Caller | None) -> object:
     """Return the rights on which a caller's subscriptions depend."""
     return caller and (caller.user.mark, caller.user.roles, caller.user.tickers, caller.user.recipients)

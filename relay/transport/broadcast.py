@@ -12,7 +12,13 @@ from typing import TYPE_CHECKING
 
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.topics import TOPIC_BYTES_MAX
-from relay.transport.segments import BROADCAST_PREFIX, RING_RECORD_BYTES_MAX, Places, memory_token, remove_stale
+from relay.transport.segments import (
+    BROADCAST_PREFIX,
+    RING_RECORD_BYTES_MAX,
+    Places,
+    remove_stale_segments,
+    shared_memory_identity,
+)
 from relay.transport.source import SourceState
 
 if TYPE_CHECKING:
@@ -51,7 +57,7 @@ class ClientBroadcast:
         is_shared: False keeps it inside this process, for UDP alone; it then has no name.
 
     Attributes:
-        host_id: see :func:`~relay.transport.segments.memory_token`.
+        host_id: see :func:`~relay.transport.segments.shared_memory_identity`.
         transmitter: the buffer's writer, which the native forwarders use directly.
         refused: how many records the buffer has rejected; readers detect the loss by the stamps and repair it.
 
@@ -73,7 +79,7 @@ class ClientBroadcast:
         self.length = 1 << (max(length, needed) - 1).bit_length()
         try:
             if is_shared:
-                remove_stale(place)
+                remove_stale_segments(place)
                 self._segment = relay_accel.Broadcast.create(self.name, self.length, replace_stale=True, **place)
                 self.transmitter = self._segment.transmitter()
                 self._receiver = self._segment.receiver()
@@ -81,7 +87,7 @@ class ClientBroadcast:
                 self.transmitter, self._receiver = relay_accel.Broadcast.heap(self.length)
         except relay_accel.AccelError as error:
             raise LookupError(f"{error} ({error.code})") from error
-        self.host_id = memory_token(folder) if is_shared else ""
+        self.host_id = shared_memory_identity(folder) if is_shared else ""
         self.refused = 0
         self._topics: set[bytes] = set()
         self._sbe = SbeRecords(relay_epoch)
@@ -113,7 +119,7 @@ class ClientBroadcast:
         """Return whether a topic is broadcast, in either encoding."""
         return topic in self._topics or topic in self._sbe
 
-    def is_converted(self, topic: bytes) -> bool:
+    def is_converted_to_sbe(self, topic: bytes) -> bool:
         """Return whether a topic is converted to SBE. The native forwarder cannot do that, so Python handles each
         message.
         """
@@ -172,7 +178,7 @@ class BroadcastReader:
             raise LookupError("the accelerator is not installed") from error
         if name != f"{BROADCAST_PREFIX}{relay_epoch:x}":
             raise LookupError(f"expected a segment named by the relay's epoch {relay_epoch:x}, got {name[:100]!r}")
-        own = memory_token(folder)
+        own = shared_memory_identity(folder)
         if host_id and own and host_id != own:
             raise LookupError("the relay's shared memory is not here: another host, container, user or folder")
         try:

@@ -26,7 +26,7 @@ class SubscriptionCanary:
     def __init__(self, context: Context, xpub: Socket) -> None:
         self._xpub = xpub
         self._is_marker_pending = False
-        self.is_supported = _counts_topics(xpub)
+        self.is_supported = _supports_topics_count(xpub)
         xpub.bind(_ENDPOINT)
         self._peer = open_socket(context, SocketKind.XSUB, connect=[_ENDPOINT])
 
@@ -62,7 +62,7 @@ class SubscriptionCanary:
         self._peer.close(0)
 
 
-def _counts_topics(xpub: Socket) -> bool:
+def _supports_topics_count(xpub: Socket) -> bool:
     """Return whether libzmq supports ``TOPICS_COUNT``."""
     try:
         xpub.getsockopt(zmq.TOPICS_COUNT)

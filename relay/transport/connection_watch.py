@@ -60,7 +60,7 @@ class ConnectionWatch:
             # If libzmq will reconnect, a retry event follows the disconnect.
             self._has_ended = recv_monitor_message(self._monitor)["event"] in _ENDED
         if not self._has_ended:
-            self._reconnect.worked()
+            self._reconnect.record_success()
             return False
         if not self._reconnect.failed(now_ns):
             return False

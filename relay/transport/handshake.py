@@ -30,7 +30,7 @@ _FAILED = zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL | zmq.EVENT_HANDSHAKE_FAILED_PROT
 
 def refusal_of(endpoint: str, key: KeyFile | None, server: str, *, is_part: bool = False) -> AccessError | None:
     """Try a handshake with a ROUTER; return None if it succeeds or the server is unreachable. Blocks."""
-    mechanism = _mechanism(endpoint)
+    mechanism = _probe_security_mechanism(endpoint)
     if key is None:
         advice = "get a key file (`relay keys add`) and name it in RELAY_CLIENT_KEY or Client(key=...)"
         if is_part:
@@ -44,9 +44,9 @@ def refusal_of(endpoint: str, key: KeyFile | None, server: str, *, is_part: bool
         return None
     event, status = _handshake(endpoint, key, server)
     if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
-        return _refused(endpoint, key, status)
+        return _refusal_error(endpoint, key, status)
     # A server that is shutting down also breaks handshakes, but it does not greet afterwards.
-    if event & _FAILED and _mechanism(endpoint) == b"CURVE":
+    if event & _FAILED and _probe_security_mechanism(endpoint) == b"CURVE":
         return AccessError(
             f"expected the {server} of the key {key.name} at {endpoint}, found another server: the port belongs to "
             "another part, or the key was made for another relay; check host, port and key file"
@@ -54,7 +54,7 @@ def refusal_of(endpoint: str, key: KeyFile | None, server: str, *, is_part: bool
     return None
 
 
-def _refused(endpoint: str, key: KeyFile, status: int) -> AccessError:
+def _refusal_error(endpoint: str, key: KeyFile, status: int) -> AccessError:
     if status == _OVER_LIMIT:
         return AccessError(
             f"{key.name} has reached the limit connections at {endpoint}, or is suspended for 60 s after flooding it; "
@@ -67,7 +67,7 @@ def _refused(endpoint: str, key: KeyFile, status: int) -> AccessError:
     )
 
 
-def _mechanism(endpoint: str) -> bytes:
+def _probe_security_mechanism(endpoint: str) -> bytes:
     try:
         parts = urlsplit(endpoint)
         if parts.scheme != "tcp" or not parts.port:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from hashlib import blake2b
 
-__all__ = ["Readers"]
+__all__ = ["SubscriptionSet"]
 
 
-class Readers:
+class SubscriptionSet:
     """A set of subscriptions, each of which is a prefix.
 
     Attributes:

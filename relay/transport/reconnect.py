@@ -16,7 +16,7 @@ class ReconnectTimer:
         self._after_ns = after_ns
         self._failing_ns: int | None = None
 
-    def worked(self) -> None:
+    def record_success(self) -> None:
         """Record that the connection has worked, which resets the timer."""
         self._failing_ns = None
 

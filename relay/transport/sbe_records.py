@@ -37,7 +37,7 @@ class SbeRecords:
 
     def begin(self, topic: bytes) -> list[bytes]:
         """Start encoding a topic; return the records that announce the ticker's number to a new reader."""
-        known = self._definition(topic)
+        known = self._symbol_definition_records(topic)
         # A ticker gets its number with its first message, so merely requesting tickers uses up no numbers.
         self._records_until_definition[topic] = DEFINITION_EVERY if known else 1
         return known
@@ -57,8 +57,8 @@ class SbeRecords:
         if self._records_until_definition[topic] > 0:
             return records
         self._records_until_definition[topic] = DEFINITION_EVERY
-        return [*(known for known in self._definition(topic) if known not in records), *records]
+        return [*(known for known in self._symbol_definition_records(topic) if known not in records), *records]
 
-    def _definition(self, topic: bytes) -> list[bytes]:
+    def _symbol_definition_records(self, topic: bytes) -> list[bytes]:
         known = self._encoder.known(topic.partition(b"|")[0].decode(errors="replace"))
         return [] if known is None else [known]

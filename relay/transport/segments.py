@@ -18,8 +18,8 @@ __all__ = [
     "RING_RECORD_BYTES_MAX",
     "RING_TERM_BYTES",
     "Places",
-    "memory_token",
-    "remove_stale",
+    "remove_stale_segments",
+    "shared_memory_identity",
 ]
 
 BEACON_PREFIX = "relay."
@@ -37,7 +37,7 @@ LOCK_WAIT_S = 1.0
 Places = dict[str, Any]
 
 
-def memory_token(folder: str) -> str:
+def shared_memory_identity(folder: str) -> str:
     """Return a text that is the same for two processes when they use one folder of one running kernel.
 
     Equal tokens guarantee nothing. Different tokens prove that memory is not shared: the host, container, user or
@@ -62,7 +62,7 @@ def memory_token(folder: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:_TOKEN_DIGITS]
 
 
-def remove_stale(place: Places) -> None:
+def remove_stale_segments(place: Places) -> None:
     """Remove the segments that dead gateways and ingestors have left.
 
     A segment that cannot be removed is left for the next start. The folder's lock is waited for only once.

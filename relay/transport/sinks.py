@@ -26,7 +26,7 @@ from relay.transport import (
 )
 from relay.transport.broadcast import record_of
 from relay.transport.forwarder import open_forwarder
-from relay.transport.readers import Readers
+from relay.transport.readers import SubscriptionSet
 
 if TYPE_CHECKING:
     from relay_accel import Batch
@@ -194,7 +194,7 @@ class _GatewayLink:
         self._waiting: deque[Batch | list[bytes]] = deque()
         self._waiting_count = 0
         self._waiting_max = limits.send_queue_max
-        self.subscribed = Readers()
+        self.subscribed = SubscriptionSet()
         self.changed: set[bytes] = set()
         self._socket = open_socket(context, SocketKind.XPUB, limits=limits, server="gateway")
         try:
@@ -297,7 +297,7 @@ class _GatewayLink:
     def close(self) -> None:
         """Close the ring and the socket."""
         self._write_waiting(self._waiting_count)
-        self._end_ring()
+        self._close_ring()
         self._write_waiting(self._waiting_count)
         self._watch.close()
         self._socket.close(200)
@@ -318,7 +318,7 @@ class _GatewayLink:
         if topic in self._offered_rings:
             self._offered_rings.remove(topic)
         if topic == self._ring_topic:
-            self._end_ring()
+            self._close_ring()
             self._open_ring()
 
     def _open_ring(self) -> None:
@@ -336,7 +336,7 @@ class _GatewayLink:
                 _LOG.info("ring_opened", relay=topic.decode(errors="replace"))
                 return
 
-    def _end_ring(self) -> None:
+    def _close_ring(self) -> None:
         self._ring_topic = b""
         ring = self._ring
         self._ring = None

@@ -178,7 +178,7 @@ def open_socket(
     socket = context.socket(kind)
     try:
         _configure(socket, limits, [*_credentials(context, server), *options])
-        _attach(socket, bind, connect)
+        _bind_and_connect(socket, bind, connect)
     except BaseException:
         socket.close(0)
         raise
@@ -198,7 +198,7 @@ def open_async_socket(
     socket = zmq.asyncio.Context(shadow=context.underlying).socket(kind)
     try:
         _configure(socket, limits or SocketLimits(), _credentials(context, server))
-        _attach(socket, bind, connect)
+        _bind_and_connect(socket, bind, connect)
     except BaseException:
         socket.close(0)
         raise
@@ -304,12 +304,12 @@ def reconnect(socket: Socket | AsyncSocket, endpoint: str) -> None:
 
 def subscribe(socket: Socket, topic: bytes) -> None:
     """Subscribe a SUB socket, or send the subscription upstream from an XSUB socket."""
-    _subscription(socket, topic, on=True)
+    _set_subscription(socket, topic, on=True)
 
 
 def unsubscribe(socket: Socket, topic: bytes) -> None:
     """Cancel one subscription."""
-    _subscription(socket, topic, on=False)
+    _set_subscription(socket, topic, on=False)
 
 
 def accept_subscription(socket: Socket, topic: bytes, *, on: bool) -> None:
@@ -352,14 +352,14 @@ def _configure(
         socket.setsockopt(option, value)
 
 
-def _attach(socket: zmq.Socket[bytes] | AsyncSocket, bind: Sequence[str], connect: Sequence[str]) -> None:
+def _bind_and_connect(socket: zmq.Socket[bytes] | AsyncSocket, bind: Sequence[str], connect: Sequence[str]) -> None:
     for endpoint in bind:
         bind_socket(socket, endpoint)
     for endpoint in connect:
         connect_socket(socket, endpoint)
 
 
-def _subscription(socket: Socket, topic: bytes, *, on: bool) -> None:
+def _set_subscription(socket: Socket, topic: bytes, *, on: bool) -> None:
     kind = socket.getsockopt(zmq.TYPE)
     if kind == zmq.SUB:
         socket.setsockopt(zmq.SUBSCRIBE if on else zmq.UNSUBSCRIBE, topic)

@@ -21,8 +21,8 @@ from relay.errors import RetryableError
 from relay.protocol.topics import RING_TOPIC
 from relay.transport.broadcast import ClientBroadcast, record_of, split_record
 from relay.transport.forwarder import open_forwarder
-from relay.transport.readers import Readers
-from relay.transport.segments import BEACON_PREFIX, CHANNEL_PREFIX, RING_TERM_BYTES, Places, remove_stale
+from relay.transport.readers import SubscriptionSet
+from relay.transport.segments import BEACON_PREFIX, CHANNEL_PREFIX, RING_TERM_BYTES, Places, remove_stale_segments
 from relay.transport.sockets import Socket
 from relay.transport.topic_gate import TopicGate
 
@@ -75,7 +75,7 @@ class RingWriter:
         """Whether the gateway has begun to read the ring."""
         return self._is_read
 
-    def has_subscribed(self, readers: Readers) -> bool:
+    def has_subscribed(self, readers: SubscriptionSet) -> bool:
         """Return whether the gateway reads this ring and has exactly these subscriptions; False for an old one."""
         return self._is_read and self._digest is not None and self._digest.get() == readers.digest
 
@@ -180,12 +180,12 @@ class RingReceiver:
         self._readers: dict[str, RingReader] = {}
         self.last_error = ""
         try:
-            remove_stale(self._place)
+            remove_stale_segments(self._place)
             self._beacon = relay_accel.Counters.create(BEACON_PREFIX + self._epoch, 1, pre_fault=False, **self._place)
         except relay_accel.AccelError as error:
             raise LookupError(f"{error} ({error.code})") from error
         self._digest = self._beacon.allocate(*_DIGEST)
-        self._subscribed = Readers()
+        self._subscribed = SubscriptionSet()
         self.on_subscribed(self.topic, is_on=True)
 
     def on_subscribed(self, topic: bytes, *, is_on: bool) -> None:
@@ -217,7 +217,7 @@ class RingReceiver:
         for name, reader in list(self._readers.items()):
             if reader.is_over(now_ns):
                 ended.append(self._readers.pop(name))
-        for name in self._names():
+        for name in self._segment_names():
             if name.startswith(f"{CHANNEL_PREFIX}{self._epoch}.") and name not in self._readers:
                 # The segment may still be under construction, or already removed; the next poll tries again.
                 with suppress(relay_accel.AccelError):
@@ -230,7 +230,7 @@ class RingReceiver:
                     started.append(reader)
         return started, ended
 
-    def _names(self) -> list[str]:
+    def _segment_names(self) -> list[str]:
         """Return the segment names in the folder; none if it cannot be read, which does not affect open rings."""
         import relay_accel
 
@@ -252,7 +252,7 @@ class RingReceiver:
             sleep_ms = min(sleep_ms, _SLEEP_MS.get(reader.consumer.arm(), sleep_ms))
         return sleep_ms
 
-    def turn_all(self, messages_max: int) -> int:
+    def forward_from_all_rings(self, messages_max: int) -> int:
         """Forward up to ``messages_max`` messages from each ring; return how many were sent."""
         return sum(self.turn(reader, messages_max)[1] for reader in self._readers.values())
 

@@ -40,6 +40,6 @@ class TopicGate:
             broadcast.offer(topic, body)
         if send(self.target, (topic, version, body)) is not SendOutcome.SENT:
             return False
-        if (type_ids := self.types_of(topic)) and not (broadcast is not None and broadcast.is_converted(topic)):
+        if (type_ids := self.types_of(topic)) and not (broadcast is not None and broadcast.is_converted_to_sbe(topic)):
             self.native.pass_topic(topic, type_ids, broadcast=broadcast is not None and broadcast.has(topic))
         return True

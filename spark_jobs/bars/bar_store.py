@@ -21,13 +21,13 @@ from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets
 from relay.tables.schema import GAPS_TABLE, STORED_TIME, TICK_BARS_TABLE, TICKS_TABLE
 from spark_jobs.bars.engine.gaps import GapTimeline
-from spark_jobs.bars.engine.values import IdGap, MadeBar, PendingBucket, Recompute
+from spark_jobs.bars.engine.values import IdGap, PendingBucket, RecomputeRequest, TradeBuiltBar
 from spark_jobs.bars.messages import BarKey, FinalBar, key_of, message_of_bar, message_of_row
 from spark_jobs.bars.publisher import BarPublisher
-from spark_jobs.bars.roll_up import CHILD_SECONDS, pieces, summable_bars
-from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of, joined_bar
+from spark_jobs.bars.roll_up import CHILD_SECONDS, split_into_bars_and_ranges, summable_bars
+from spark_jobs.bars.stored_bar import bar_of_ticks, build_gap_timeline, merge_partial_bars
 
-__all__ = ["BarLake", "BarStore", "stored_bar_offsets", "stored_bars"]
+__all__ = ["BarStore", "BarTableReader", "stored_bar_offsets", "stored_bars"]
 
 _LOG = structlog.get_logger(__name__)
 _SINK_JOB = "ticks"
@@ -39,7 +39,7 @@ _PART_NS = 6 * HOUR_NS
 """A bucket's ticks are read in parts of this length, because a week of ticks may not fit in memory."""
 
 
-class BarLake(Protocol):
+class BarTableReader(Protocol):
     """The table reads that the bar store needs. Used by one thread at a time."""
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
@@ -64,13 +64,13 @@ class BarLake(Protocol):
         """Close the catalog."""
 
 
-def stored_bar_offsets(lake: BarLake, history: LogIdentity) -> Mapping[int, int]:
+def stored_bar_offsets(lake: BarTableReader, history: LogIdentity) -> Mapping[int, int]:
     """Return the offsets of the history topic before which every bar made from ticks is in the tables."""
     source = {"cluster_id": history.cluster_id, "topic_id": history.topic_id}
     return lake.offsets(TICK_BARS_TABLE, job=HISTORY_JOB, **source).advanced(lake.log_reached(**source)).end_offsets
 
 
-def stored_bars(lake: BarLake, keys: Sequence[BarKey]) -> Mapping[BarKey, market_pb2.OHLC]:
+def stored_bars(lake: BarTableReader, keys: Sequence[BarKey]) -> Mapping[BarKey, market_pb2.OHLC]:
     """Return the last stored revisions of bars, by key."""
     tickers, periods, starts = zip(*keys, strict=True)
     wanted = pa.table(
@@ -99,7 +99,7 @@ class BarStore:
     def __init__(
         self,
         *,
-        open_lake: Callable[[], BarLake],
+        open_lake: Callable[[], BarTableReader],
         publisher: BarPublisher,
         cluster_id: str,
         topic_id: str,
@@ -112,7 +112,7 @@ class BarStore:
         self._publisher = publisher
         self._counters = counters
         self._log_id = (cluster_id, topic_id)
-        self._waiting: dict[BarKey, PendingBucket] = {_key(one): one for one in waiting}
+        self._waiting: dict[BarKey, PendingBucket] = {_bar_key(one): one for one in waiting}
         self._required_offsets: dict[int, tuple[int, int]] = {}
         self._lock = threading.Lock()
         self._has_work = threading.Event()
@@ -124,7 +124,7 @@ class BarStore:
         """Queue buckets. If a bucket is already queued, the new log offsets replace its old ones."""
         with self._lock:
             for one in buckets:
-                self._waiting[_key(one)] = one
+                self._waiting[_bar_key(one)] = one
         self._has_work.set()
 
     def pause_until_stored(self, partition: int, *, trade_offset: int, gap_offset: int) -> None:
@@ -149,7 +149,7 @@ class BarStore:
         self._thread.join(timeout=10.0)
 
     def _run(self) -> None:
-        lake: BarLake | None = None
+        lake: BarTableReader | None = None
         while not self._closing.is_set():
             if not self._waiting:
                 self._has_work.wait()
@@ -172,7 +172,7 @@ class BarStore:
         if lake is not None:
             lake.close()
 
-    def _publish_ready(self, lake: BarLake) -> int:
+    def _publish_ready(self, lake: BarTableReader) -> int:
         """Build and publish the buckets whose ticks and gaps are stored; return their number."""
         ticks, gaps = (
             lake.offsets(name, job=_SINK_JOB, cluster_id=self._log_id[0], topic_id=self._log_id[1]).end_offsets
@@ -192,10 +192,10 @@ class BarStore:
             if one.bucket.trade_offset < ticks.get(one.partition, 0)
             and one.bucket.gap_offset < gaps.get(one.partition, 0)
         ][:_BUCKETS_PER_PASS_MAX]
-        places = {_key(one): one.partition for one in ready}
+        places = {_bar_key(one): one.partition for one in ready}
         decided = [
             one._replace(partition=places[key_of(one.bar)])
-            for group in _groups(ready)
+            for group in _group_buckets_by_scan(ready)
             for one in self._build_bars(lake, group)
         ]
         if self._closing.is_set():
@@ -203,33 +203,33 @@ class BarStore:
         self._publisher.publish(decided, stored=lambda keys: stored_bars(lake, keys))
         with self._lock:
             for one in ready:
-                if self._waiting.get(_key(one)) is one:
-                    del self._waiting[_key(one)]
+                if self._waiting.get(_bar_key(one)) is one:
+                    del self._waiting[_bar_key(one)]
         self._counters.add("bars.store.made", len(decided))
         return len(ready)
 
-    def _build_bars(self, lake: BarLake, group: Sequence[Recompute]) -> list[FinalBar]:
+    def _build_bars(self, lake: BarTableReader, group: Sequence[RecomputeRequest]) -> list[FinalBar]:
         """Build the bars of one bucket for a group of tickers. Long buckets are read in parts, to bound memory."""
         tickers = [bucket.ticker for bucket in group]
         start_ns = group[0].start_ns
         period_seconds = group[0].period_seconds
         end_ns = start_ns + period_seconds * SECOND_NS
         gap_rows = lake.read_gaps_of(tickers)
-        gaps = {ticker: gap_timeline_of(_rows_of_ticker(gap_rows, ticker)) for ticker in tickers}
+        gaps = {ticker: build_gap_timeline(_rows_of_ticker(gap_rows, ticker)) for ticker in tickers}
         for ticker, hole in self.holes:
             if ticker in gaps:
                 gaps[ticker].overdue.append(hole)
-        bars: dict[str, MadeBar] = {}
+        bars: dict[str, TradeBuiltBar] = {}
         unencodable: dict[str, Exception] = {}
         for part_ns in range(start_ns, end_ns, _PART_NS):
             if self._closing.is_set():
                 return []
             part = Range(part_ns, min(part_ns + _PART_NS, end_ns))
-            for piece in self._pieces(lake, group, part):
-                ticks = piece if isinstance(piece, MadeBar) else lake.read_ticks_of(tickers, within=piece)
+            for piece in self._split_into_bars_and_ranges(lake, group, part):
+                ticks = piece if isinstance(piece, TradeBuiltBar) else lake.read_ticks_of(tickers, within=piece)
                 for ticker in tickers:
                     try:
-                        bar = joined_bar(bars.get(ticker), _partial_bar(group[0], ticker, ticks, gaps[ticker]))
+                        bar = merge_partial_bars(bars.get(ticker), _partial_bar(group[0], ticker, ticks, gaps[ticker]))
                     except (ValueError, ArithmeticError) as error:
                         unencodable[ticker] = error
                         continue
@@ -237,18 +237,20 @@ class BarStore:
                         bars[ticker] = bar
         return self._to_final_bars(group, bars, unencodable)
 
-    def _pieces(self, lake: BarLake, group: Sequence[Recompute], part: Range) -> Iterable[MadeBar | Range]:
+    def _split_into_bars_and_ranges(
+        self, lake: BarTableReader, group: Sequence[RecomputeRequest], part: Range
+    ) -> Iterable[TradeBuiltBar | Range]:
         """Split a time range into one-minute bars that are provably complete, and ranges whose ticks must be read."""
         bucket = group[0]
         if bucket.period_seconds <= _SHARED_SCAN_SECONDS_MAX or bucket.period_seconds % CHILD_SECONDS:
             return [part]
         children = summable_bars(lake.tick_bars_within(bucket.ticker, CHILD_SECONDS, within=part))
-        found = list(pieces(children, part))
-        self._counters.add("bars.store.rolled_up", sum(isinstance(piece, MadeBar) for piece in found))
+        found = list(split_into_bars_and_ranges(children, part))
+        self._counters.add("bars.store.rolled_up", sum(isinstance(piece, TradeBuiltBar) for piece in found))
         return found
 
     def _to_final_bars(
-        self, group: Sequence[Recompute], bars: Mapping[str, MadeBar], unencodable: dict[str, Exception]
+        self, group: Sequence[RecomputeRequest], bars: Mapping[str, TradeBuiltBar], unencodable: dict[str, Exception]
     ) -> list[FinalBar]:
         decided = []
         for bucket in group:
@@ -266,14 +268,14 @@ class BarStore:
         return decided
 
 
-def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
+def _group_buckets_by_scan(ready: Iterable[PendingBucket]) -> list[list[RecomputeRequest]]:
     """Group buckets for one scan each: short buckets by period and start, long buckets also by ticker."""
-    groups: dict[tuple[object, ...], list[Recompute]] = {}
+    groups: dict[tuple[object, ...], list[RecomputeRequest]] = {}
     for bucket, _ in ready:
         alone = bucket.ticker if bucket.period_seconds > _SHARED_SCAN_SECONDS_MAX else ""
         groups.setdefault((bucket.period_seconds, bucket.start_ns, alone), []).append(bucket)
     # Split large groups by the table's ticker partitions, which bounds memory and still reads each file once.
-    split: dict[tuple[object, ...], list[Recompute]] = {}
+    split: dict[tuple[object, ...], list[RecomputeRequest]] = {}
     for key, group in groups.items():
         for bucket in group:
             part = ticker_bucket(bucket.ticker) if len(group) > _SHARED_SCAN_TICKERS_MAX else 0
@@ -281,11 +283,13 @@ def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
     return list(split.values())
 
 
-def _partial_bar(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTimeline) -> MadeBar | None:
+def _partial_bar(
+    bucket: RecomputeRequest, ticker: str, of: pa.Table | TradeBuiltBar, gaps: GapTimeline
+) -> TradeBuiltBar | None:
     """Return a bucket's partial bar from one piece: a table of ticks, or a shorter bar."""
     period_seconds = bucket.period_seconds
     start_ns = bucket.start_ns
-    if isinstance(of, MadeBar):
+    if isinstance(of, TradeBuiltBar):
         is_incomplete = gaps.is_incomplete(start_ns, start_ns + period_seconds * SECOND_NS)
         return of._replace(
             period_seconds=period_seconds, start_ns=start_ns, incomplete=is_incomplete, is_final=True, revision=0
@@ -298,5 +302,5 @@ def _rows_of_ticker(rows: pa.Table, ticker: str) -> pa.Table:
     return rows.filter(pc.equal(rows["ticker"], ticker))
 
 
-def _key(one: PendingBucket) -> BarKey:
+def _bar_key(one: PendingBucket) -> BarKey:
     return (one.bucket.ticker, one.bucket.period_seconds, one.bucket.start_ns)

@@ -14,8 +14,15 @@ from relay.model.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2, work_pb2
 from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, GapStatus
-from spark_jobs.runtime.records import RawRecord, in_log_order, records_of
-from spark_jobs.ticks.checks import AHEAD_NS_MAX, check_tick, check_ticker, messages_of, quote_of, trade_number
+from spark_jobs.runtime.records import RawRecord, iter_raw_records, sort_in_log_order
+from spark_jobs.ticks.checks import (
+    AHEAD_NS_MAX,
+    check_tick,
+    check_ticker,
+    messages_of,
+    quote_amount_and_decimals,
+    trade_number,
+)
 
 __all__ = ["FeedRecord", "PeriodsWanted", "bar_events", "record_events"]
 
@@ -42,7 +49,7 @@ def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
     Args:
         records: columns :data:`~spark_jobs.runtime.records.RECORD_COLUMNS`, and ``time_ms`` where it is known.
     """
-    for record in records_of(in_log_order(records)):
+    for record in iter_raw_records(sort_in_log_order(records)):
         yield from record_events(record)
 
 
@@ -52,7 +59,7 @@ def record_events(record: RawRecord) -> list[FeedRecord]:
     try:
         for message in messages_of(record):
             try:
-                if (event := _event(message, record)) is not None:
+                if (event := _to_feed_record(message, record)) is not None:
                     events.append(event)
             except (ValueError, PeerError):
                 continue
@@ -61,10 +68,12 @@ def record_events(record: RawRecord) -> list[FeedRecord]:
     return events
 
 
-def _event(message: Message, record: RawRecord) -> FeedRecord | None:
+def _to_feed_record(message: Message, record: RawRecord) -> FeedRecord | None:
     if isinstance(message, market_pb2.Tick):
         number = check_tick(message, record.key or b"")
-        return FeedRecord(message.ticker, record.partition, record.offset, _trade(message, number, record.offset))
+        return FeedRecord(
+            message.ticker, record.partition, record.offset, _tick_to_bar_trade(message, number, record.offset)
+        )
     if isinstance(message, market_pb2.Heartbeat):
         if message.source != market_pb2.Heartbeat.INGESTOR:
             return None
@@ -82,7 +91,7 @@ def _event(message: Message, record: RawRecord) -> FeedRecord | None:
         return FeedRecord(message.ticker, record.partition, record.offset, payload)
     if isinstance(message, market_pb2.Gap):
         check_ticker(message.ticker, record.key or b"")
-        return FeedRecord(message.ticker, record.partition, record.offset, _gap(message))
+        return FeedRecord(message.ticker, record.partition, record.offset, _to_gap_notice(message))
     if isinstance(message, work_pb2.DataRequest):
         check_ticker(message.ticker, record.key or b"")
         periods = tuple(sorted({check_period(period) for period in message.realtime.ohlc_period_seconds}))
@@ -90,9 +99,9 @@ def _event(message: Message, record: RawRecord) -> FeedRecord | None:
     return None
 
 
-def _trade(tick: market_pb2.Tick, number: int, offset: int) -> BarTrade:
+def _tick_to_bar_trade(tick: market_pb2.Tick, number: int, offset: int) -> BarTrade:
     # Compute the quote amount as the sink does, so that live bars equal bars built from stored ticks.
-    quote, quote_decimals = quote_of(tick)
+    quote, quote_decimals = quote_amount_and_decimals(tick)
     return BarTrade(
         number,
         tick.timestamp,
@@ -107,7 +116,7 @@ def _trade(tick: market_pb2.Tick, number: int, offset: int) -> BarTrade:
     )
 
 
-def _gap(gap: market_pb2.Gap) -> GapNotice:
+def _to_gap_notice(gap: market_pb2.Gap) -> GapNotice:
     _check_time(gap.from_time, gap.stamp.published_at)
     _check_time(gap.to_time, gap.stamp.published_at)
     first = trade_number(gap.from_trade_id)

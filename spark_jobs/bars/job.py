@@ -23,17 +23,17 @@ from relay.eventlog import CONTROL_TOPIC, HISTORY_TOPIC, TICK_TOPIC, LogIdentity
 from relay.eventlog.access import offsets_since, read_range
 from relay.eventlog.cursor import LogCursor
 from relay.model.periods import MINUTE_NS, SECOND_NS, WANTED_PERIODS_MAX
-from spark_jobs.bars.bar_store import BarLake, BarStore, stored_bar_offsets
+from spark_jobs.bars.bar_store import BarStore, BarTableReader, stored_bar_offsets
 from spark_jobs.bars.decode import PeriodsWanted, bar_events
-from spark_jobs.bars.engine.values import BarRules, PendingBucket, Recompute
+from spark_jobs.bars.engine.values import BarRules, PendingBucket, RecomputeRequest
 from spark_jobs.bars.messages import BarKey, FinalBar, key_of
 from spark_jobs.bars.period_leases import WantedPeriods
 from spark_jobs.bars.publisher import BarPublisher
-from spark_jobs.bars.step import BarGauges, BarParameters, BarResult, BarShard, bars_step, resharded
+from spark_jobs.bars.step import BarGauges, BarParameters, BarResult, BarShard, bars_step, redistribute_shards
 from spark_jobs.runtime.records import NO_RECORDS, record_tables
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.state.job_snapshots import JobSnapshots
-from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec, encoded
+from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec, encode_shard_state
 
 __all__ = ["BarsJob"]
 
@@ -47,7 +47,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         open_lake: opens the tables for reading.
     """
 
-    def __init__(self, context: JobContext, open_lake: Callable[[], BarLake]) -> None:
+    def __init__(self, context: JobContext, open_lake: Callable[[], BarTableReader]) -> None:
         settings = context.settings
         records_max, ticks_max = context.driver_limits("bars")
         spec = StreamSpec(
@@ -93,7 +93,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self._gauges = [shard.gauges()._replace(due_ns=0) for shard in saved.shards]
         for shard in saved.shards:
             self._counters.add("bars.tickers.invalidated", shard.invalidate(saved.broken, identity.partitions))
-        pending = [PendingBucket(Recompute(*one[:5]), one[5]).within(saved.broken) for one in saved.pending]
+        pending = [PendingBucket(RecomputeRequest(*one[:5]), one[5]).within(saved.broken) for one in saved.pending]
         self._open_outputs(identity, saved.offsets[HISTORY_TOPIC], pending, is_resumed=True)
         return {ticks: saved.offsets[TICK_TOPIC], control: control_ends}
 
@@ -101,7 +101,9 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self._renew_leases(control)
         parameters = self._parameters()
         if executor_cores not in (0, len(self.states)):
-            self.states = list(resharded(list(map(encoded, self.states)), executor_cores, parameters))
+            self.states = list(
+                redistribute_shards(list(map(encode_shard_state, self.states)), executor_cores, parameters)
+            )
         return [parameters] * len(self.states)
 
     def publish(self, results: Sequence[BarResult], end: BatchEnd) -> None:  # noqa: ARG002

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 from relay.model.scaled import INT64_MAX, decimals_needed, from_scaled, is_storable, plain_text, to_scaled
 from relay.protocol.v1 import market_pb2
-from spark_jobs.bars.engine.values import MadeBar
+from spark_jobs.bars.engine.values import TradeBuiltBar
 
-__all__ = ["BarKey", "FinalBar", "is_same_bar", "key_of", "message_of_bar", "message_of_row", "revised"]
+__all__ = ["BarKey", "FinalBar", "assign_revision", "is_same_bar", "key_of", "message_of_bar", "message_of_row"]
 
 BarKey = tuple[str, int, int]
 """Ticker, period in seconds, start in ns."""
@@ -29,7 +29,7 @@ def key_of(message: market_pb2.OHLC) -> BarKey:
     return (message.ticker, message.period_seconds, message.timestamp)
 
 
-def message_of_bar(bar: MadeBar) -> market_pb2.OHLC:
+def message_of_bar(bar: TradeBuiltBar) -> market_pb2.OHLC:
     """Return a bar as a message, with the fewest decimals at which its prices are exact.
 
     A quote volume of more than 18 decimals, or of more than 20 digits before the point, is left out: no table could
@@ -59,8 +59,8 @@ def message_of_bar(bar: MadeBar) -> market_pb2.OHLC:
         close=prices[3],
         price_decimals=decimals,
         volume=plain_text(volume),
-        buy_volume=_text(bar.buy, bar.amount_decimals),
-        sell_volume=_text(bar.sell, bar.amount_decimals),
+        buy_volume=_format_scaled(bar.buy, bar.amount_decimals),
+        sell_volume=_format_scaled(bar.sell, bar.amount_decimals),
         quote_volume=plain_text(quote) if is_storable(quote) else None,
         trades=bar.trades,
         first_trade_id=str(bar.first_number),
@@ -87,9 +87,9 @@ def message_of_row(row: dict[str, Any]) -> market_pb2.OHLC:
         close=units[3],
         price_decimals=decimals,
         volume=plain_text(row["volume"]),
-        buy_volume=_optional(row["buy_volume"]),
-        sell_volume=_optional(row["sell_volume"]),
-        quote_volume=_optional(row["quote_volume"]),
+        buy_volume=_format_optional_decimal(row["buy_volume"]),
+        sell_volume=_format_optional_decimal(row["sell_volume"]),
+        quote_volume=_format_optional_decimal(row["quote_volume"]),
         trades=row["trades"],
         first_trade_id=row["first_trade_id"],
         last_trade_id=row["last_trade_id"],
@@ -102,16 +102,16 @@ def message_of_row(row: dict[str, Any]) -> market_pb2.OHLC:
 
 def is_same_bar(one: market_pb2.OHLC, other: market_pb2.OHLC) -> bool:
     """Return whether two bars are equal apart from their revisions and stamps."""
-    return _content(one) == _content(other)
+    return _comparable_bytes(one) == _comparable_bytes(other)
 
 
-def revised(bar: market_pb2.OHLC, last: market_pb2.OHLC | None) -> market_pb2.OHLC:
+def assign_revision(bar: market_pb2.OHLC, last: market_pb2.OHLC | None) -> market_pb2.OHLC:
     """Set a bar's revision to the one after ``last``, or to the same if the bars are equal; return the bar."""
     bar.revision = 0 if last is None else last.revision + (not is_same_bar(bar, last))
     return bar
 
 
-def _content(bar: market_pb2.OHLC) -> bytes:
+def _comparable_bytes(bar: market_pb2.OHLC) -> bytes:
     content = market_pb2.OHLC()
     content.CopyFrom(bar)
     content.revision = 0
@@ -119,9 +119,9 @@ def _content(bar: market_pb2.OHLC) -> bytes:
     return content.SerializeToString(deterministic=True)
 
 
-def _text(units: int, decimals: int) -> str:
+def _format_scaled(units: int, decimals: int) -> str:
     return plain_text(from_scaled(units, decimals))
 
 
-def _optional(number: Decimal | None) -> str | None:
+def _format_optional_decimal(number: Decimal | None) -> str | None:
     return None if number is None else plain_text(number)

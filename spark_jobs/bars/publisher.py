@@ -12,7 +12,7 @@ from relay.eventlog import EventLog
 from relay.observability import Counters
 from relay.protocol.topics import market_topic
 from relay.protocol.v1 import market_pb2
-from spark_jobs.bars.messages import BarKey, FinalBar, is_same_bar, key_of, revised
+from spark_jobs.bars.messages import BarKey, FinalBar, assign_revision, is_same_bar, key_of
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.output_topic import OutputTopic
 
@@ -64,7 +64,7 @@ class BarPublisher:
         """Announce the last logged bars again, in case the previous process died before announcing them."""
         with self._lock:
             for bar in self._unannounced.values():
-                self._announce(bar)
+                self._send_to_manager(bar)
         self._counters.add("bars.republished", len(self._unannounced))
         self._unannounced.clear()
 
@@ -87,12 +87,12 @@ class BarPublisher:
         """
         with self._lock:
             fresh = self._assign_revisions(list(made), stored)
-            self._append(fresh)
+            self._append_to_log(fresh)
             while len(self._last_revisions) > _CACHED_BARS_MAX:
                 # Evict the oldest cached bar, which is in the table by now.
                 self._last_revisions.popitem(last=False)
             for bar in fresh:
-                self._announce(bar)
+                self._send_to_manager(bar)
         self._counters.add("bars.final", len(fresh))
         self._counters.add("bars.revisions", sum(1 for bar in fresh if bar.revision))
         return len(fresh)
@@ -101,10 +101,10 @@ class BarPublisher:
         """Announce running bars."""
         with self._lock:
             for bar in bars:
-                self._announce(bar)
+                self._send_to_manager(bar)
                 self._counters.add("bars.running")
 
-    def _announce(self, bar: market_pb2.OHLC) -> None:
+    def _send_to_manager(self, bar: market_pb2.OHLC) -> None:
         """Send a bar to the manager. The caller holds the lock, because the socket is not thread-safe."""
         topic = market_topic(bar.ticker, "ohlc", period_seconds=bar.period_seconds)
         unstamped = market_pb2.OHLC()
@@ -116,7 +116,7 @@ class BarPublisher:
         unknown = [key_of(one.bar) for one in made if key_of(one.bar) not in self._last_revisions]
         if stored is not None and unknown:
             for known in stored(unknown).values():
-                self._remember(known)
+                self._cache_last_revision(known)
         fresh = []
         for bar, offset, partition in made:
             epoch = partition << 32 | self._source
@@ -127,15 +127,15 @@ class BarPublisher:
                 continue
             bar.stamp.publisher_epoch = epoch
             bar.stamp.topic_sequence = offset + 1
-            self._remember(revised(bar, last))
+            self._cache_last_revision(assign_revision(bar, last))
             fresh.append(bar)
         return fresh
 
-    def _remember(self, bar: market_pb2.OHLC) -> None:
+    def _cache_last_revision(self, bar: market_pb2.OHLC) -> None:
         """Cache a bar as its last revision, serialized, because a message object takes several times the memory."""
         self._last_revisions[sys.intern(bar.ticker), bar.period_seconds, bar.timestamp] = bar.SerializeToString()
 
-    def _append(self, bars: Sequence[market_pb2.OHLC]) -> None:
+    def _append_to_log(self, bars: Sequence[market_pb2.OHLC]) -> None:
         made_ns = time.time_ns()
         for bar in bars:
             bar.stamp.published_at = made_ns
@@ -147,7 +147,7 @@ class BarPublisher:
                 continue
             key = key_of(bar)
             at = record.position
-            self._remember(bar)
+            self._cache_last_revision(bar)
             if at.offset >= announced.get(at.partition, at.offset + 1):
                 self._unannounced.pop(key, None)
                 self._unannounced[key] = bar

@@ -14,16 +14,16 @@ import pyarrow as pa
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import STORED_DECIMALS
-from spark_jobs.bars.engine.values import MadeBar
+from spark_jobs.bars.engine.values import TradeBuiltBar
 from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, quote_units, stored_units
 
-__all__ = ["CHILD_SECONDS", "pieces", "summable_bars"]
+__all__ = ["CHILD_SECONDS", "split_into_bars_and_ranges", "summable_bars"]
 
 CHILD_SECONDS = 60
 """The period of the bars from which long bars are built. By default, every live ticker has it."""
 
 
-def summable_bars(rows: pa.Table) -> list[MadeBar]:
+def summable_bars(rows: pa.Table) -> list[TradeBuiltBar]:
     """Convert stored final bars to engine bars, by start. Bars without a quote volume or trade ids are left out.
 
     Args:
@@ -32,10 +32,10 @@ def summable_bars(rows: pa.Table) -> list[MadeBar]:
     at = rows.schema.get_field_index("start")
     found = rows.set_column(at, "start", rows["start"].cast(pa.int64())).sort_by("start").to_pylist()
     exact = (row for row in found if row["quote_volume"] is not None)
-    return [_bar_of(row) for row in exact if row["first_trade_id"] and row["last_trade_id"]]
+    return [_row_to_bar(row) for row in exact if row["first_trade_id"] and row["last_trade_id"]]
 
 
-def pieces(children: Sequence[MadeBar], within: Range) -> Iterator[MadeBar | Range]:
+def split_into_bars_and_ranges(children: Sequence[TradeBuiltBar], within: Range) -> Iterator[TradeBuiltBar | Range]:
     """Yield the pieces of a time range in order: provably complete bars, and ranges to read ticks for.
 
     Args:
@@ -44,7 +44,7 @@ def pieces(children: Sequence[MadeBar], within: Range) -> Iterator[MadeBar | Ran
     """
     reached_ns = within.start_ns
     for before, bar, after in zip(children, children[1:], children[2:], strict=False):
-        if not (_has_every_trade(bar) and _follows(before, bar) and _follows(bar, after)):
+        if not (_has_every_trade(bar) and _is_contiguous(before, bar) and _is_contiguous(bar, after)):
             continue
         if reached_ns < bar.start_ns:
             yield Range(reached_ns, bar.start_ns)
@@ -56,8 +56,8 @@ def pieces(children: Sequence[MadeBar], within: Range) -> Iterator[MadeBar | Ran
         yield Range(reached_ns, within.end_ns)
 
 
-def _bar_of(row: Mapping[str, Any]) -> MadeBar:
-    return MadeBar(
+def _row_to_bar(row: Mapping[str, Any]) -> TradeBuiltBar:
+    return TradeBuiltBar(
         ticker=row["ticker"],
         period_seconds=row["period_seconds"],
         start_ns=row["start"] * 1000,
@@ -80,10 +80,10 @@ def _bar_of(row: Mapping[str, Any]) -> MadeBar:
     )
 
 
-def _has_every_trade(bar: MadeBar) -> bool:
+def _has_every_trade(bar: TradeBuiltBar) -> bool:
     return not bar.incomplete and bar.trades == bar.last_number - bar.first_number + 1
 
 
-def _follows(before: MadeBar, bar: MadeBar) -> bool:
+def _is_contiguous(before: TradeBuiltBar, bar: TradeBuiltBar) -> bool:
     is_later = before.start_ns + before.period_seconds * SECOND_NS <= bar.start_ns
     return is_later and before.last_number + 1 == bar.first_number

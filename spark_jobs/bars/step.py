@@ -21,15 +21,15 @@ from spark_jobs.bars.engine.values import (
     BarTrade,
     GapNotice,
     IdGap,
-    MadeBar,
     PendingBucket,
-    Recompute,
+    RecomputeRequest,
+    TradeBuiltBar,
 )
 from spark_jobs.bars.messages import FinalBar, message_of_bar
 from spark_jobs.bars.period_leases import TickerPeriods
 from spark_jobs.bars.runs import summed_events
 
-__all__ = ["BarGauges", "BarParameters", "BarResult", "BarShard", "bars_step", "resharded"]
+__all__ = ["BarGauges", "BarParameters", "BarResult", "BarShard", "bars_step", "redistribute_shards"]
 
 _DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
 _UNTHROTTLED_TICKERS_MAX = 200
@@ -115,7 +115,7 @@ class BarShard:
                 count += 1
                 self.builder.invalidate(ticker)
                 state = self.builder.tickers[ticker]
-                waits_for = self._bucket(ticker, 0, 0).within(broken).bucket
+                waits_for = self._pending_bucket(ticker, 0, 0).within(broken).bucket
                 state.trade_offset = waits_for.trade_offset
                 state.gap_offset = waits_for.gap_offset
         return count
@@ -131,16 +131,16 @@ class BarShard:
         closed = self._apply_records(records, result)
         closed += [(one, offset, self.partitions[one.ticker]) for offset, one in builder.on_clock(parameters.now_ns)]
         for one, offset, partition in closed:
-            if isinstance(one, Recompute):
+            if isinstance(one, RecomputeRequest):
                 result.pending.append(PendingBucket(one, partition))
-            elif (message := _message(one, result)) is not None:
-                bucket = self._bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
+            elif (message := _try_encode_bar(one, result)) is not None:
+                bucket = self._pending_bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
                 result.final.append((FinalBar(message, offset, partition), bucket))
         interval = parameters.now_ns // _THROTTLE_NS
         is_throttled = len(builder.tickers) > _UNTHROTTLED_TICKERS_MAX and interval == self._interval
         self._interval = interval
         running = builder.running(parameters.periods.leased if is_throttled else None)
-        result.running = [message for bar in running if (message := _message(bar, result)) is not None]
+        result.running = [message for bar in running if (message := _try_encode_bar(bar, result)) is not None]
         # The driver acts only on the holes and the deadline. The other gauges scan every ticker, so they may be stale.
         if is_throttled:
             result.gauges = self._gauges._replace(due_ns=builder.due_ns(), holes=self._holes(self._may_have_holes))
@@ -149,12 +149,14 @@ class BarShard:
         self._may_have_holes = {ticker for ticker, _ in result.gauges.holes}
         return result
 
-    def _apply_records(self, records: pa.Table, result: BarResult) -> list[tuple[MadeBar | Recompute, int, int]]:
+    def _apply_records(
+        self, records: pa.Table, result: BarResult
+    ) -> list[tuple[TradeBuiltBar | RecomputeRequest, int, int]]:
         builder = self.builder
         closed = []
         for ticker, partition, offset, payload in summed_events(records):
             if self.partitions.get(ticker) != partition and not isinstance(payload, PeriodsWanted):
-                self._move(ticker, partition, result)
+                self._move_ticker_to_partition(ticker, partition, result)
             self._may_have_holes.add(ticker)
             if isinstance(payload, SummedTrades):
                 builder.on_run(ticker, payload)
@@ -166,15 +168,15 @@ class BarShard:
                 closed += [(one, offset, partition) for one in builder.on_heartbeat(ticker, payload)]
         return closed
 
-    def _move(self, ticker: str, partition: int, result: BarResult) -> None:
+    def _move_ticker_to_partition(self, ticker: str, partition: int, result: BarResult) -> None:
         if (state := self.builder.tickers.get(ticker)) is not None:
             result.moved.append((self.partitions[ticker], state.trade_offset, state.gap_offset))
             self.builder.move(ticker)
         self.partitions[ticker] = partition
 
-    def _bucket(self, ticker: str, period_seconds: int, start_ns: int) -> PendingBucket:
+    def _pending_bucket(self, ticker: str, period_seconds: int, start_ns: int) -> PendingBucket:
         state = self.builder.tickers[ticker]
-        bucket = Recompute(ticker, period_seconds, start_ns, state.trade_offset, state.gap_offset)
+        bucket = RecomputeRequest(ticker, period_seconds, start_ns, state.trade_offset, state.gap_offset)
         return PendingBucket(bucket, self.partitions[ticker])
 
     def gauges(self) -> BarGauges:
@@ -204,7 +206,7 @@ def bars_step(state: BarShard | bytes, parameters: BarParameters, records: pa.Ta
     return shard, shard.step(parameters, records)
 
 
-def resharded(states: Sequence[bytes], count: int, parameters: BarParameters) -> list[BarShard]:
+def redistribute_shards(states: Sequence[bytes], count: int, parameters: BarParameters) -> list[BarShard]:
     """Distribute the tickers of all shards over another number of shards."""
     shards = [BarShard(b"", parameters) for _ in range(count)]
     for old in (BarShard(state, parameters) for state in states):
@@ -215,7 +217,7 @@ def resharded(states: Sequence[bytes], count: int, parameters: BarParameters) ->
     return shards
 
 
-def _message(bar: MadeBar, result: BarResult) -> market_pb2.OHLC | None:
+def _try_encode_bar(bar: TradeBuiltBar, result: BarResult) -> market_pb2.OHLC | None:
     try:
         return message_of_bar(bar)
     except ValueError as error:

@@ -12,16 +12,16 @@ from relay.model.periods import SECOND_NS
 from relay.model.scaled import STORED_DECIMALS
 from relay.tables.rows.trade_sums import QUOTE_DECIMALS, trade_sums
 from spark_jobs.bars.engine.gaps import GapTimeline
-from spark_jobs.bars.engine.values import GapNotice, GapStatus, MadeBar
+from spark_jobs.bars.engine.values import GapNotice, GapStatus, TradeBuiltBar
 
-__all__ = ["QUOTE_DECIMALS", "bar_of_ticks", "gap_timeline_of", "joined_bar", "quote_units", "stored_units"]
+__all__ = ["QUOTE_DECIMALS", "bar_of_ticks", "build_gap_timeline", "merge_partial_bars", "quote_units", "stored_units"]
 
 _EXACT = Context(prec=80, traps=[Inexact])
 
 
 def bar_of_ticks(
     ticks: pa.Table, gaps: GapTimeline, *, ticker: str, period_seconds: int, start_ns: int
-) -> MadeBar | None:
+) -> TradeBuiltBar | None:
     """Return the final bar of a bucket with revision 0; None when nothing was traded in it.
 
     Args:
@@ -36,7 +36,7 @@ def bar_of_ticks(
     lacks_ids = ids["min"] >= 0 and ids["max"] - ids["min"] >= len(ticks)
     # A live bar's volume is buy plus sell, so it lacks imported trades that have no side.
     lacks_sides = bool(ticks["taker_buy"].null_count)
-    return MadeBar(
+    return TradeBuiltBar(
         ticker,
         period_seconds,
         start_ns,
@@ -59,7 +59,7 @@ def bar_of_ticks(
     )
 
 
-def joined_bar(first: MadeBar | None, second: MadeBar | None) -> MadeBar | None:
+def merge_partial_bars(first: TradeBuiltBar | None, second: TradeBuiltBar | None) -> TradeBuiltBar | None:
     """Merge two partial bars of one bucket, the earlier first. None stands for a part without trades."""
     if first is None or second is None:
         return second if first is None else first
@@ -76,7 +76,7 @@ def joined_bar(first: MadeBar | None, second: MadeBar | None) -> MadeBar | None:
     )
 
 
-def gap_timeline_of(gaps: pa.Table) -> GapTimeline:
+def build_gap_timeline(gaps: pa.Table) -> GapTimeline:
     """Build a ticker's gap timeline from its rows of ``market.gaps``, given in log order."""
     timeline = GapTimeline()
     for row in gaps.select(["state", "first_number", "last_number", "from_ns", "to_ns"]).to_pylist():

@@ -75,7 +75,7 @@ def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> Audit
     """
     session = selection.session
     (buckets, timelines) = bars_from_ticks(selection)
-    gaps = list(_unfilled(timelines, selection.within))
+    gaps = list(_unfilled_gap_rows(timelines, selection.within))
     pairs = session.sql(
         _VERDICTS,
         {"period_ns": selection.period_seconds * SECOND_NS},
@@ -88,7 +88,7 @@ def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> Audit
     period_seconds = selection.period_seconds
 
     def compare(rows: pa.Table) -> pa.Table:
-        return _compared(rows, tables, period_seconds)
+        return _mark_agreeing_bars(rows, tables, period_seconds)
 
     verdicts = pairs.groupBy("ticker", "day").applyInArrow(compare, pairs.schema).persist()
     try:
@@ -101,23 +101,28 @@ def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> Audit
     return AuditReport(
         [day.asDict() for day in days],
         [
-            {"ticker": g["ticker"], "state": g["state"], "from": _time(g["from_ns"]), "to": _time(g["to_ns"])}
+            {
+                "ticker": g["ticker"],
+                "state": g["state"],
+                "from": _format_time(g["from_ns"]),
+                "to": _format_time(g["to_ns"]),
+            }
             for g in gaps
         ],
         [
             {
                 "ticker": row.ticker,
-                "start": _time(row.start_ns),
+                "start": _format_time(row.start_ns),
                 "verdict": row.verdict,
-                "ticks": _values(row.ticks),
-                "candle": _values(row.candle),
+                "ticks": _format_bar_values(row.ticks),
+                "candle": _format_bar_values(row.candle),
             }
             for row in listed
         ],
     )
 
 
-def _compared(rows: pa.Table, tables: PinnedTables, period_seconds: int) -> pa.Table:
+def _mark_agreeing_bars(rows: pa.Table, tables: PinnedTables, period_seconds: int) -> pa.Table:
     """Give the verdict ``equal`` to those of one market's bars that agree with their candles."""
     rows = rows.sort_by("start_ns")
     bars = rows.to_pylist()
@@ -134,7 +139,7 @@ def _compared(rows: pa.Table, tables: PinnedTables, period_seconds: int) -> pa.T
     return rows.set_column(place, rows.field(place), pa.array(verdicts, rows.field(place).type))
 
 
-def _unfilled(timelines: Mapping[str, GapTimeline], within: Range) -> Iterator[dict[str, Any]]:
+def _unfilled_gap_rows(timelines: Mapping[str, GapTimeline], within: Range) -> Iterator[dict[str, Any]]:
     for ticker, timeline in sorted(timelines.items()):
         spans = [(*span, "UNFILLABLE") for span in timeline.lost] + [
             (g.from_ns, g.to_ns, "OPEN") for g in timeline.open
@@ -144,11 +149,11 @@ def _unfilled(timelines: Mapping[str, GapTimeline], within: Range) -> Iterator[d
                 yield {"ticker": ticker, "state": state, "from_ns": from_ns, "to_ns": to_ns}
 
 
-def _time(time_ns: int) -> str | None:
+def _format_time(time_ns: int) -> str | None:
     return None if time_ns == ENDLESS_NS else stored_time(time_ns).isoformat().replace("+00:00", "Z")
 
 
-def _values(bar: Any) -> dict[str, str | None] | None:
+def _format_bar_values(bar: Any) -> dict[str, str | None] | None:
     if bar is None:
         return None
     return {name: None if bar[name] is None else plain_text(bar[name]) for name in _SHOWN}

@@ -28,7 +28,7 @@ from relay.model.periods import align_up_ns, format_period, parse_period
 from relay.model.ranges import Range
 from relay.model.research_arguments import checked_markouts, checked_size
 from relay.model.tickers import check_ticker_pattern, parse_ticker
-from relay.model.time_arguments import checked_every
+from relay.model.time_arguments import parse_interval_ns
 from relay.model.times import TIME_NS_MAX, format_ns
 from relay.observability.console import table_console
 from relay.tables.catalog import open_table, storage_errors
@@ -40,21 +40,21 @@ from relay.tables.reader import open_tables
 from relay.tables.rows.sized_bars import BarMeasure
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.store.bulk import SeriesView, warehouse_properties
-from relay.tables.verify.headlines import headline
+from relay.tables.verify.headlines import format_verdict_summary
 from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.batch.audit import audit
 from spark_jobs.batch.books import BookJob
-from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher
-from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards, traded_times
-from spark_jobs.batch.selection import BarSelection, check_selected
-from spark_jobs.batch.shards import Counts, OutputFolder, totals_of
-from spark_jobs.runtime.session import java_deaths, open_session
+from spark_jobs.batch.rebuild import ExclusiveBarPublisher, acquire_exclusive_publisher, rebuild_bars
+from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, plan_join_shards, traded_times
+from spark_jobs.batch.selection import BarSelection, check_selected_files_intact
+from spark_jobs.batch.shards import Counts, OutputFolder, sum_counts_by_ticker
+from spark_jobs.runtime.session import explain_jvm_crashes, open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.verify.daily_files import open_archives
 from spark_jobs.verify.raw_messages import with_raw_messages
 from spark_jobs.verify.row_witnesses import RowWitnesses
-from spark_jobs.verify.shards import VerifyJob, verify_shards
+from spark_jobs.verify.shards import VerifyJob, plan_verify_shards
 
 __all__ = ["BatchOptions", "run_batch_job"]
 
@@ -102,19 +102,19 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         return _run_book_job(name, settings, options)
     if name in ("join-quotes", "trade-bars"):
         return _run_trade_job(name, settings, options)
-    selected = _selected_bars(options)
-    output = _new_folder(options.output)
+    selected = _parse_bar_selection(options)
+    output = _new_output_folder_uri(options.output)
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening the tables"):
         if open_table(catalog.current(), TICKS_TABLE) is None:
             raise SettingsError("the catalog has no table market.ticks; name the platform's folder with --data")
-        check_selected(catalog, selected[0], selected[2])
+        check_selected_files_intact(catalog, selected[0], selected[2])
     with _spark_errors(name), ExitStack() as opened:
         store = None
         if options.store:
             log = opened.enter_context(
                 closing(KafkaEventLog(settings.log_bootstrap_servers, options=settings.log_options(), client_id=name))
             )
-            store = opened.enter_context(sole_publisher(settings, log))
+            store = opened.enter_context(acquire_exclusive_publisher(settings, log))
         session = open_session(settings, name=f"market-relay-{name}", is_batch=True)
         try:
             selection = BarSelection(session, settings.catalog_name, *selected)
@@ -128,19 +128,19 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         if options.as_json:
             click.echo(json.dumps(report))
         else:
-            _print(report)
-        for note in _notes(report, options, selection.tickers):
+            _print_report(report)
+        for note in _report_notes(report, options, selection.tickers):
             click.echo(note, err=options.as_json)
         if store is not None:
-            _await_stored(store, _count(report, "new", "changed"), settings, is_json=options.as_json)
+            _await_stored(store, _count_bars_with_status(report, "new", "changed"), settings, is_json=options.as_json)
     return int(bool(report.get("disagreements")))
 
 
 def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
     is_bars = name == "book-bars"
-    tickers, period, within = _selected_bars(options) if is_bars else _selected_times(options)
-    folder = _new_folder(options.output)
-    sampling = (0, 0) if is_bars else (checked_every(options.every), options.depth)
+    tickers, period, within = _parse_bar_selection(options) if is_bars else _parse_time_selection(options)
+    folder = _new_output_folder_uri(options.output)
+    sampling = (0, 0) if is_bars else (parse_interval_ns(options.every), options.depth)
     view = _pinned_view(settings, BOOK)
     quotes = None
     # The quotes table is optional for book jobs.
@@ -149,21 +149,21 @@ def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     job = BookJob(view, OutputFolder(folder, view.properties), period, *sampling, quotes=quotes)
     with storage_errors("reading market.books"):
         shards = job.shards(tickers, within)
-    rows = _on_executors(name, settings, job.run, shards, job.output)
+    rows = _run_shards_on_executors(name, settings, job.run, shards, job.output)
     missing = sorted(set(tickers) - {row["ticker"] for row in rows})
     _report_files({"bars" if is_bars else "samples": rows}, options, "book", missing)
     return 0
 
 
 def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> int:
-    _, _, within = _selected_times(replace(options, tickers=()))
-    patterns = [_pattern(text) for text in options.tickers]
-    folder = _new_folder(options.output)
+    _, _, within = _parse_time_selection(replace(options, tickers=()))
+    patterns = [_parse_ticker_pattern(text) for text in options.tickers]
+    folder = _new_output_folder_uri(options.output)
     join = QuoteJoin(with_quote=True, markouts=checked_markouts(options.markouts), mid_of=_mid_ticker(options))
-    sizing = _sizing(options) if name == "trade-bars" else None
+    sizing = _parse_bar_size_options(options) if name == "trade-bars" else None
     with closing(open_tables(settings.tables())) as tables:
         traded = traded_times(tables, patterns or ["*"], within)
-        shards = join_shards(tables, traded, join) if sizing is None else bar_shards(tables, traded, within)
+        shards = plan_join_shards(tables, traded, join) if sizing is None else bar_shards(tables, traded, within)
     trades = _pinned_view(settings, TICK)
     output = OutputFolder(folder, trades.properties)
     job = (
@@ -171,15 +171,17 @@ def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> i
         if sizing is None
         else TradeBarsJob(trades, output, *sizing)
     )
-    rows = _on_executors(name, settings, job.run, shards, output)
+    rows = _run_shards_on_executors(name, settings, job.run, shards, output)
     missing = [one for one in patterns if not any(fnmatchcase(str(row["ticker"]), one) for row in rows)]
     _report_files({"trades" if sizing is None else "bars": rows}, options, "trade", missing)
     return 0
 
 
 def _run_verify_job(settings: JobSettings, options: BatchOptions) -> int:
-    _, _, within = _selected_times(replace(options, tickers=()))
-    shards = verify_shards(settings.tables(), [_pattern(text) for text in options.tickers] or ["*"], within)
+    _, _, within = _parse_time_selection(replace(options, tickers=()))
+    shards = plan_verify_shards(
+        settings.tables(), [_parse_ticker_pattern(text) for text in options.tickers] or ["*"], within
+    )
     job = VerifyJob(pin_tables(settings.tables()))
     verdicts = sorted(
         chain.from_iterable(_map_in_spark("verify", settings, job.run, shards)), key=lambda one: one.ticker
@@ -193,8 +195,8 @@ def _run_verify_job(settings: JobSettings, options: BatchOptions) -> int:
     if options.as_json:
         click.echo(json.dumps([one.as_json() for one in verdicts]))
     else:
-        click.echo(headline(verdicts))
-        _print({"verdicts": list(map(_verdict_row, verdicts))})
+        click.echo(format_verdict_summary(verdicts))
+        _print_report({"verdicts": list(map(_verdict_row, verdicts))})
     if not verdicts:
         click.echo("Nothing is stored in this range; see `relay data list`.", err=options.as_json)
     if options.store:
@@ -217,7 +219,7 @@ def _verdict_row(day: VerifiedDay) -> dict[str, object]:
     }
 
 
-def _pattern(text: str) -> str:
+def _parse_ticker_pattern(text: str) -> str:
     """Return a checked ticker pattern. As in the SDK, ``*/USDT`` without an exchange matches every exchange."""
     try:
         pattern = check_ticker_pattern(text)
@@ -237,7 +239,7 @@ def _mid_ticker(options: BatchOptions) -> str | None:
         raise SettingsError(f"--mid-of: {error}") from error
 
 
-def _sizing(options: BatchOptions) -> tuple[BarMeasure, Decimal]:
+def _parse_bar_size_options(options: BatchOptions) -> tuple[BarMeasure, Decimal]:
     if options.by is None or options.size is None:
         raise SettingsError("expected --by and --size for trade-bars, such as --by value --size 1000000")
     return options.by, checked_size("--size", options.size, is_whole=options.by == "count")
@@ -251,14 +253,14 @@ def _pinned_view(settings: JobSettings, kind: Kind) -> SeriesView:
         return SeriesView(name, table.metadata, warehouse_properties(table), "", 0)
 
 
-def _on_executors(
+def _run_shards_on_executors(
     name: str, settings: JobSettings, task: Callable[[T], Counts], shards: Sequence[T], output: OutputFolder
 ) -> list[dict[str, object]]:
     if not shards:
         return []
     results = _map_in_spark(name, settings, task, shards)
     output.finish()
-    return totals_of(results)
+    return sum_counts_by_ticker(results)
 
 
 def _map_in_spark(name: str, settings: JobSettings, task: Callable[[T], R], shards: Sequence[T]) -> list[R]:
@@ -275,7 +277,7 @@ def _report_files(report: _Report, options: BatchOptions, what: str, missing: Se
     if options.as_json:
         click.echo(json.dumps(report))
     else:
-        _print(report)
+        _print_report(report)
     has_rows = any(report.values())
     if missing or not has_rows:
         text = f"No {what} of {', '.join(missing) or 'any ticker'} is stored in this range; see `relay data list`."
@@ -285,7 +287,7 @@ def _report_files(report: _Report, options: BatchOptions, what: str, missing: Se
         click.echo(text, err=options.as_json)
 
 
-def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is_json: bool) -> None:
+def _await_stored(store: ExclusiveBarPublisher, count: int, settings: JobSettings, *, is_json: bool) -> None:
     """Wait until the history job has stored the published bars."""
     if not count:
         click.echo("Nothing was stored: no bar is new or changed.", err=is_json)
@@ -297,14 +299,14 @@ def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is
             f"the bars are in the log, but the history job has stored none for {timeout_s} s; "
             "check with `relay status` that it runs. It will store them without this command being repeated"
         )
-    click.echo(f"Stored {_bars(count)}.", err=is_json)
+    click.echo(f"Stored {_format_bar_count(count)}.", err=is_json)
 
 
 @contextmanager
 def _spark_errors(name: str) -> Iterator[None]:
     """Report a failure in Spark by its reason, without the JVM's stack."""
     try:
-        with java_deaths():
+        with explain_jvm_crashes():
             yield
     except (Py4JJavaError, PySparkException) as error:
         text = error.java_exception.toString() if isinstance(error, Py4JJavaError) else str(error)
@@ -312,14 +314,14 @@ def _spark_errors(name: str) -> Iterator[None]:
         raise StorageError(f"{name} failed in Spark: {reason}") from error
 
 
-def _selected_times(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
+def _parse_time_selection(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
     """Return the tickers, a period of 0, and the time range from the options."""
     try:
         tickers = tuple(str(parse_ticker(ticker)) for ticker in options.tickers)
     except PeerError as error:
         raise SettingsError(str(error)) from error
-    start_ns = _time_ns("--start", options.start, 0)
-    end_ns = _time_ns("--end", options.end, TIME_NS_MAX)
+    start_ns = _parse_time_option("--start", options.start, 0)
+    end_ns = _parse_time_option("--end", options.end, TIME_NS_MAX)
     if start_ns >= end_ns:
         raise SettingsError(
             "expected --start before --end, within 1970 to 2099, "
@@ -328,9 +330,9 @@ def _selected_times(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]
     return tickers, 0, Range(start_ns, end_ns)
 
 
-def _selected_bars(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
+def _parse_bar_selection(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
     """Return tickers, period and the buckets that start in the given range."""
-    tickers, _, given = _selected_times(options)
+    tickers, _, given = _parse_time_selection(options)
     start_ns = given.start_ns
     end_ns = given.end_ns
     try:
@@ -346,7 +348,7 @@ def _selected_bars(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
     return tickers, period, within
 
 
-def _time_ns(option: str, text: str | None, default: int) -> int:
+def _parse_time_option(option: str, text: str | None, default: int) -> int:
     if text is None:
         return default
     try:
@@ -357,7 +359,7 @@ def _time_ns(option: str, text: str | None, default: int) -> int:
     return min(max(micros * 1000, 0), TIME_NS_MAX)
 
 
-def _new_folder(output: str | None) -> str | None:
+def _new_output_folder_uri(output: str | None) -> str | None:
     if output is None or "://" in output:
         return output
     folder = Path(output).resolve()
@@ -371,16 +373,16 @@ def _new_folder(output: str | None) -> str | None:
     return f"file://{folder}"
 
 
-def _print(report: _Report) -> None:
+def _print_report(report: _Report) -> None:
     for title, rows in report.items():
         if rows:
             table = Table(*(name.replace("_", " ") for name in rows[0]), title=title)
             for row in rows:
-                table.add_row(*map(_cell, row.values()))
+                table.add_row(*map(_format_cell, row.values()))
             table_console().print(table)
 
 
-def _notes(report: _Report, options: BatchOptions, tickers: Sequence[str]) -> Iterator[str]:
+def _report_notes(report: _Report, options: BatchOptions, tickers: Sequence[str]) -> Iterator[str]:
     rows = report["bars"] if "bars" in report else report["days"]
     missing = sorted(set(tickers) - {row["ticker"] for row in rows})
     if missing or not rows:
@@ -394,20 +396,21 @@ def _notes(report: _Report, options: BatchOptions, tickers: Sequence[str]) -> It
             "once they are ten minutes old."
         )
     if options.output:
-        yield f"Wrote {_bars(_count(report, 'new', 'changed', 'equal'))} to {options.output}."
+        written_count = _count_bars_with_status(report, "new", "changed", "equal")
+        yield f"Wrote {_format_bar_count(written_count)} to {options.output}."
     elif report.get("bars") and not options.store:
         yield "Nothing was written. Export the bars with --output FOLDER, or add them to the tables with --store."
 
 
-def _count(report: _Report, *statuses: str) -> int:
+def _count_bars_with_status(report: _Report, *statuses: str) -> int:
     return sum(row[status] for row in report["bars"] for status in statuses)
 
 
-def _bars(count: int) -> str:
+def _format_bar_count(count: int) -> str:
     return "1 bar" if count == 1 else f"{count:,} bars"
 
 
-def _cell(value: object) -> Text:
+def _format_cell(value: object) -> Text:
     if isinstance(value, dict):
         return Text("\n".join(f"{name} {number}" for name, number in value.items()))
     return Text("" if value is None else str(value))

@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
-from relay.model.evidence import REACH_NS, Run, Span, joined, runs_of, spans_of
+from relay.model.evidence import REACH_NS, Run, Span, find_consecutive_runs, joined, unrefuted_spans
 from relay.model.intervals import IntervalSet
 from relay.model.kinds.registry import TICK
 from relay.model.periods import HOUR_NS
@@ -36,25 +36,25 @@ def proved_times(
     """
     within = selection.within
     spans = selection.rows(SPANS_TABLE).where("kind = 'tick'").toArrow()
-    runs = _runs(selection, ticks, _NEAR_NS)
+    runs = _runs_by_ticker(selection, ticks, _NEAR_NS)
     # Scan further only for tickers without a trade in the hour before or the hour after the range.
     without_neighbor = [
         t for t, of in runs.items() if of[0].first_ns >= within.start_ns or of[-1].last_ns < within.end_ns
     ]
     if without_neighbor and (within.start_ns > 0 or within.end_ns < TIME_NS_MAX):
-        runs |= _runs(selection, ticks.where(f.col("ticker").isin(*without_neighbor)), REACH_NS)
+        runs |= _runs_by_ticker(selection, ticks.where(f.col("ticker").isin(*without_neighbor)), REACH_NS)
     found = {}
     for ticker, last in finished.items():
         own = pc.field("ticker") == ticker
-        evidence = Evidence(runs.get(ticker, []), [*spans_of(spans.filter(own), gaps.filter(own)), last])
+        evidence = Evidence(runs.get(ticker, []), [*unrefuted_spans(spans.filter(own), gaps.filter(own)), last])
         ranges = proved_time(TICK, evidence, within)
         found[ticker] = IntervalSet((part.start_ns, part.end_ns - 1) for part in ranges)
     return found
 
 
-def _runs(selection: BarSelection, ticks: DataFrame, reach_ns: int) -> dict[str, list[Run]]:
+def _runs_by_ticker(selection: BarSelection, ticks: DataFrame, reach_ns: int) -> dict[str, list[Run]]:
     wider = Range(max(0, selection.within.start_ns - reach_ns), min(TIME_NS_MAX, selection.within.end_ns + reach_ns))
-    rows = replace(selection, within=wider).in_range(ticks, "time").select("ticker", "trade_number", "time_ns")
+    rows = replace(selection, within=wider).filter_to_range(ticks, "time").select("ticker", "trade_number", "time_ns")
     found = defaultdict(list)
     columns = ", ".join(["ticker string", *(f"{name} long" for name in Run._fields)])
     for ticker, *run in rows.mapInArrow(_runs_of_batches, columns).collect():
@@ -66,6 +66,6 @@ def _runs_of_batches(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBat
     found = defaultdict[str, list[Run]](list)
     for batch in batches:
         for ticker in pc.unique(batch["ticker"]).to_pylist():
-            found[ticker] += runs_of(batch.filter(pc.equal(batch["ticker"], ticker)))
+            found[ticker] += find_consecutive_runs(batch.filter(pc.equal(batch["ticker"], ticker)))
     if rows := [{"ticker": ticker, **run._asdict()} for ticker, runs in found.items() for run in joined(runs)]:
         yield pa.RecordBatch.from_pylist(rows)

@@ -23,7 +23,7 @@ from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.output_topic import OutputTopic
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["SolePublisher", "rebuild_bars", "sole_publisher"]
+__all__ = ["ExclusiveBarPublisher", "acquire_exclusive_publisher", "rebuild_bars"]
 
 _APPEND_BARS = 5_000
 _POLL_S = 1.0
@@ -41,7 +41,7 @@ FROM {{rebuilt}} r LEFT JOIN stored s USING (ticker, start)
 """  # noqa: S608 - column names of the schema
 
 
-class SolePublisher(NamedTuple):
+class ExclusiveBarPublisher(NamedTuple):
     """The topic through which bars reach the tables, and the offsets that the history job has stored."""
 
     topic: OutputTopic[market_pb2.OHLC]
@@ -70,7 +70,7 @@ def rebuild_bars(
 
     Args:
         output: a new folder for the bars, as Parquet files with a column ``status``.
-        store: the topic of :func:`sole_publisher`; receives the new and changed bars.
+        store: the topic of :func:`acquire_exclusive_publisher`; receives the new and changed bars.
     """
     rebuilt = bars_from_ticks(selection).buckets
     stored = selection.bars(TICK_BARS_TABLE)
@@ -94,7 +94,7 @@ def rebuild_bars(
 
 
 @contextmanager
-def sole_publisher(settings: JobSettings, log: EventLog) -> Iterator[SolePublisher]:
+def acquire_exclusive_publisher(settings: JobSettings, log: EventLog) -> Iterator[ExclusiveBarPublisher]:
     """Take the bars job's lock, so that no revision number is given to two different bars.
 
     Raises:
@@ -111,7 +111,7 @@ def sole_publisher(settings: JobSettings, log: EventLog) -> Iterator[SolePublish
     with closing(lock), closing(open_tables(settings.tables())) as lake:
         topic = settings.topic_prefix + HISTORY_TOPIC
         output = OutputTopic(log, topic, market_pb2.OHLC, what="bars")
-        publisher = SolePublisher(output, lambda: stored_bar_offsets(lake, log.identity(topic)))
+        publisher = ExclusiveBarPublisher(output, lambda: stored_bar_offsets(lake, log.identity(topic)))
         if not publisher.wait_stored(0):
             raise RetryableError("the history job has not stored all published bars yet; let it catch up and try again")
         yield publisher

@@ -18,7 +18,7 @@ from relay.model.periods import DAY_NS
 from relay.model.ranges import Range, intersect, subtract
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.feed_reads import FeedReads
-from relay.tables.read.missing import evidence_in, missing
+from relay.tables.read.missing import missing, read_evidence
 from relay.tables.read.quote_joins import QuoteJoin, QuoteLookup, QuoteSources
 from relay.tables.read.rows_before import Times
 from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -27,7 +27,7 @@ from relay.tables.rows.trade_sums import TRADE_COLUMNS
 from relay.tables.store.bulk import SeriesView
 from spark_jobs.batch.shards import Counts, OutputFolder
 
-__all__ = ["JoinJob", "TradeBarsJob", "TradeShard", "bar_shards", "join_shards", "traded_times"]
+__all__ = ["JoinJob", "TradeBarsJob", "TradeShard", "bar_shards", "plan_join_shards", "traded_times"]
 
 _PAGE_ROWS = 250_000
 
@@ -60,15 +60,15 @@ class JoinJob:
     def run(self, shard: TradeShard) -> Counts:
         """Write a shard's file, and return its ticker and counts."""
         counts = Counter[str]()
-        self.output.write(shard.ticker, shard.span.start_ns, self._joined(shard, counts))
+        self.output.write(shard.ticker, shard.span.start_ns, self._trades_with_quotes(shard, counts))
         return shard.ticker, counts
 
-    def _joined(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
+    def _trades_with_quotes(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
         sources: list[QuoteSources] = []
         markets = [shard]
         if self.join.mid_of:
             markets.append(TradeShard(self.join.mid_of, shard.span, shard.mid_spans))
-        for trades in _pages(self.trades.snapshot(), shard, TICK.storage.columns):
+        for trades in _read_nonempty_pages(self.trades.snapshot(), shard, TICK.storage.columns):
             sources = sources or list(map(self._sources, markets))
             rows = self.join.apply(trades, *sources)
             known = rows["quote_clock"]
@@ -82,11 +82,11 @@ class JoinJob:
     def _sources(self, shard: TradeShard) -> QuoteSources:
         quotes = self.quotes.snapshot()
 
-        def before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
-            return quotes.before(shard.ticker, within, times, _PAGE_ROWS, _columns(QUOTE, names))
+        def quotes_before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
+            return quotes.before(shard.ticker, within, times, _PAGE_ROWS, _schema_for_columns(QUOTE, names))
 
         near = self.join.quote_span(shard.span)
-        lookup = QuoteLookup(before, subtract(near, _missing(quotes, QUOTE, shard, near)))
+        lookup = QuoteLookup(quotes_before, subtract(near, _missing_ranges(quotes, QUOTE, shard, near)))
         books = (self.books.snapshot() if self.books else SeriesSnapshot(None, BOOK.storage)).pages_of(shard.ticker)
         clock = ExchangeClock(self.trades.snapshot().pages_of(shard.ticker), books, quotes.pages_of(shard.ticker))
         return QuoteSources(lookup, clock, books)
@@ -109,8 +109,8 @@ class TradeBarsJob:
 
     def _bars(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
         snapshot = self.trades.snapshot()
-        holes = _missing(snapshot, TICK, shard, shard.span)
-        trades = _pages(snapshot, shard, _columns(TICK, TRADE_COLUMNS))
+        holes = _missing_ranges(snapshot, TICK, shard, shard.span)
+        trades = _read_nonempty_pages(snapshot, shard, _schema_for_columns(TICK, TRADE_COLUMNS))
         for bars in sized_bars(shard.ticker, trades, by=self.by, size=self.size, missing=holes):
             at_holes = pc.sum(pc.equal(bars["closed_by"], "hole")).as_py()
             counts.update(bars=len(bars), ended_by_hole=at_holes, incomplete=pc.sum(bars["incomplete"]).as_py())
@@ -123,33 +123,35 @@ def traded_times(tables: FeedReads, patterns: Iterable[str], within: Range) -> d
     return {one.ticker: part for one in stored for part in intersect(within, [one.span])}
 
 
-def join_shards(tables: FeedReads, traded: dict[str, Range], join: QuoteJoin) -> list[TradeShard]:
+def plan_join_shards(tables: FeedReads, traded: dict[str, Range], join: QuoteJoin) -> list[TradeShard]:
     """Return a task for each ticker and day."""
     shards = []
     for ticker, span in sorted(traded.items()):
-        spans = tables.claims(QUOTE, ticker, within=join.quote_span(span))
-        mid_spans = tables.claims(QUOTE, join.mid_of, within=join.quote_span(span)) if join.mid_of else []
+        spans = tables.unrefuted_spans(QUOTE, ticker, within=join.quote_span(span))
+        mid_spans = tables.unrefuted_spans(QUOTE, join.mid_of, within=join.quote_span(span)) if join.mid_of else []
         for day_ns in range(span.start_ns // DAY_NS * DAY_NS, span.end_ns, DAY_NS):
             [day] = intersect(span, [Range(day_ns, day_ns + DAY_NS)])
             near = join.quote_span(day)
-            shards.append(TradeShard(ticker, day, _touching(spans, near), _touching(mid_spans, near)))
+            shards.append(TradeShard(ticker, day, _spans_touching(spans, near), _spans_touching(mid_spans, near)))
     return shards
 
 
 def bar_shards(tables: FeedReads, tickers: Iterable[str], within: Range) -> list[TradeShard]:
     """Return one task for each ticker, because a bar begins where the one before has ended."""
-    return [TradeShard(ticker, within, tables.claims(TICK, ticker, within=within)) for ticker in sorted(tickers)]
+    return [
+        TradeShard(ticker, within, tables.unrefuted_spans(TICK, ticker, within=within)) for ticker in sorted(tickers)
+    ]
 
 
-def _touching(spans: Iterable[Span], near: Range) -> list[Span]:
+def _spans_touching(spans: Iterable[Span], near: Range) -> list[Span]:
     return [one for one in spans if one.start_ns <= near.end_ns and one.end_ns >= near.start_ns]
 
 
-def _missing(snapshot: SeriesSnapshot, kind: Kind, shard: TradeShard, within: Range) -> list[Range]:
-    return missing(kind, evidence_in(snapshot, kind, shard.ticker, within, shard.spans), within)
+def _missing_ranges(snapshot: SeriesSnapshot, kind: Kind, shard: TradeShard, within: Range) -> list[Range]:
+    return missing(kind, read_evidence(snapshot, kind, shard.ticker, within, shard.spans), within)
 
 
-def _pages(snapshot: SeriesSnapshot, shard: TradeShard, columns: pa.Schema) -> Iterator[pa.Table]:
+def _read_nonempty_pages(snapshot: SeriesSnapshot, shard: TradeShard, columns: pa.Schema) -> Iterator[pa.Table]:
     left = shard.span
     while left:
         rows, end_ns = snapshot.page(shard.ticker, left, _PAGE_ROWS, columns)
@@ -158,5 +160,5 @@ def _pages(snapshot: SeriesSnapshot, shard: TradeShard, columns: pa.Schema) -> I
             yield rows
 
 
-def _columns(kind: Kind, names: Sequence[str]) -> pa.Schema:
+def _schema_for_columns(kind: Kind, names: Sequence[str]) -> pa.Schema:
     return pa.schema(map(kind.storage.columns.field, names))

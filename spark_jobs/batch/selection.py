@@ -23,10 +23,10 @@ from relay.tables.schema import (
     TICKS_TABLE,
 )
 
-__all__ = ["BarSelection", "check_selected"]
+__all__ = ["BarSelection", "check_selected_files_intact"]
 
 
-def check_selected(catalog: FollowedCatalog, tickers: Sequence[str], within: Range) -> None:
+def check_selected_files_intact(catalog: FollowedCatalog, tickers: Sequence[str], within: Range) -> None:
     """Raise if a file that Spark will read for a selection is damaged or lost."""
     # Also check the files around the range, whose trades are read to prove that its edges are complete.
     wider = Range(max(0, within.start_ns - REACH_NS), within.end_ns + REACH_NS)
@@ -62,9 +62,9 @@ class BarSelection:
 
     def bars(self, table: str) -> DataFrame:
         """Return the selected rows of ``market.ohlc`` or ``market.tick_bars``."""
-        return self.in_range(self.rows(table), "start").where(f.col("period_seconds") == self.period_seconds)
+        return self.filter_to_range(self.rows(table), "start").where(f.col("period_seconds") == self.period_seconds)
 
-    def in_range(self, rows: DataFrame, column: str) -> DataFrame:
+    def filter_to_range(self, rows: DataFrame, column: str) -> DataFrame:
         """Filter by a timestamp column, which lets Iceberg skip partitions."""
         start, end = (f.timestamp_micros(f.lit(ns // 1000)) for ns in (self.within.start_ns, self.within.end_ns))
         return rows.where((f.col(column) >= start) & (f.col(column) < end))

@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 
 from relay.tables.iceberg.files import file_system
 
-__all__ = ["Counts", "OutputFolder", "totals_of"]
+__all__ = ["Counts", "OutputFolder", "sum_counts_by_ticker"]
 
 Counts = tuple[str, dict[str, int]]
 """A task's ticker, and what it has counted."""
@@ -49,7 +49,7 @@ class OutputFolder:
             files.open_output_stream(f"{folder}/_SUCCESS").close()
 
 
-def totals_of(results: Iterable[Counts]) -> list[dict[str, object]]:
+def sum_counts_by_ticker(results: Iterable[Counts]) -> list[dict[str, object]]:
     """Return the summed counts of each ticker that has any."""
     totals: dict[str, Counter[str]] = {}
     for ticker, counts in results:

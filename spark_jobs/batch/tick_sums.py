@@ -22,7 +22,7 @@ from relay.model.periods import SECOND_NS, origin_seconds
 from relay.model.scaled import from_scaled, is_storable, plain_text
 from relay.tables.schema import GAPS_TABLE, TICK_BARS_COLUMNS, TICK_BARS_TABLE, TICKS_TABLE
 from spark_jobs.bars.engine.gaps import GapTimeline
-from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, gap_timeline_of, quote_units, stored_units
+from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, build_gap_timeline, quote_units, stored_units
 from spark_jobs.batch.proved_times import proved_times
 from spark_jobs.batch.selection import BarSelection
 
@@ -84,10 +84,10 @@ def bars_from_ticks(selection: BarSelection) -> RebuiltBars:
     all_ticks = selection.rows(TICKS_TABLE)
     ticks = all_ticks.where(f.col("time_ns") >= selection.within.start_ns)
     gap_rows = selection.rows(GAPS_TABLE).toArrow()
-    gaps = _timelines(gap_rows)
+    gaps = _gap_timelines_by_ticker(gap_rows)
     watermarks = session.sql(_WATERMARKS, ticks=ticks, bars=selection.rows(TICK_BARS_TABLE)).collect()
     finished = {ticker: Span(0, finished_ns, last=number) for ticker, number, finished_ns in watermarks}
-    sums = bucket_sums(selection.in_range(ticks, "time"), selection.period_seconds)
+    sums = bucket_sums(selection.filter_to_range(ticks, "time"), selection.period_seconds)
     covered = proved_times(selection, all_ticks, gap_rows, finished)
 
     def finish(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -102,12 +102,12 @@ def bucket_sums(ticks: DataFrame, period_seconds: int) -> DataFrame:
     return ticks.sparkSession.sql(_SUMS, grid, ticks=ticks)
 
 
-def _timelines(gaps: pa.Table) -> dict[str, GapTimeline]:
+def _gap_timelines_by_ticker(gaps: pa.Table) -> dict[str, GapTimeline]:
     gaps = gaps.sort_by([("log_partition", "ascending"), ("log_offset", "ascending")])
     rows = defaultdict(list)
     for index, ticker in enumerate(gaps["ticker"].to_pylist()):
         rows[ticker].append(index)
-    return {ticker: gap_timeline_of(gaps.take(indices)) for ticker, indices in rows.items()}
+    return {ticker: build_gap_timeline(gaps.take(indices)) for ticker, indices in rows.items()}
 
 
 def _finish_bars(

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from relay.access.redaction import printable
+from relay.access.redaction import escape_control_codes
 from relay.errors import PeerError, SettingsError
 from relay.files.captures import CaptureOptions, is_capture
-from relay.files.options import ReadOptions, read_options
+from relay.files.options import ReadOptions, add_read_options
 from relay.model.kinds.registry import TICK
 from relay.model.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.recordings import BARS
@@ -56,7 +56,7 @@ _SPARK_FROM_ROWS = 1_000_000
     envvar="RELAY_INGESTOR_RAW_PATH",
     help="With --raw: where the messages are.  [default: RELAY_INGESTOR_RAW_PATH, or ingestor/raw in the data folder]",
 )
-@read_options
+@add_read_options
 @click.option("--depth", type=click.IntRange(1, 500_000), help="Captures: the depth at which books were subscribed.")
 @click.option("--price-decimals", type=click.IntRange(0, 18), help="Captures: the precision of prices in checksums.")
 @click.option("--amount-decimals", type=click.IntRange(0, 18), help="Captures: the precision of amounts in checksums.")
@@ -102,18 +102,18 @@ def command(
         run_raw(raw, request, data, config, is_fill=fill, is_dry_run=dry_run, as_json=as_json)
         return
     if undo:
-        _undo(request, ticker, data, config, dry_run=dry_run, yes=yes)
+        _undo_import(request, ticker, data, config, dry_run=dry_run, yes=yes)
         return
     if fill and (request.replace or spark):
         raise click.UsageError("--fill changes no stored row and runs in this process; leave --replace and --spark out")
-    if not _is_of_backups(request, is_fill=fill):
+    if not _is_fill_from_backups(request, is_fill=fill):
         _check_captures(files, ticker, capture)
     if yes:
         _warn("ignored --yes, which has an effect only with --undo")
     outcome = _import(request, ticker, data, config, dry_run=dry_run, spark=spark, fill=fill)
     for warning in outcome.warnings:
         _warn(warning)
-    click.echo(json.dumps(outcome.as_json()) if as_json else printable("\n".join(outcome.lines())))
+    click.echo(json.dumps(outcome.as_json()) if as_json else escape_control_codes("\n".join(outcome.lines())))
 
 
 def _import(
@@ -128,27 +128,27 @@ def _import(
 ) -> ImportOutcome | FillOutcome:
     from relay.config import load_settings
     from spark_jobs.imports.job import import_files
-    from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors, spark_output_hidden
-    from spark_jobs.runtime.data_folder import written_config
+    from spark_jobs.imports.runners import ChunkRunner, run_in_process, run_on_executors, spark_output_hidden
+    from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
     from spark_jobs.upkeep.deletion.cli import finish_deletions
 
     settings = None
     if fill or not dry_run:
-        settings = load_settings(JobSettings, config_file=config or written_config(data, is_batch=True))
+        settings = load_settings(JobSettings, config_file=config or platform_config_path(data, is_batch=True))
     with ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
 
         def runner_for(rows: int) -> ChunkRunner:
             if settings is None or not (rows >= _SPARK_FROM_ROWS if spark is None else spark):
-                return run_here
-            from spark_jobs.runtime.session import java_deaths, open_session
+                return run_in_process
+            from spark_jobs.runtime.session import explain_jvm_crashes, open_session
 
             # Turn SQL extensions off: the import needs no Iceberg jar, and a missing extension prints a stack trace.
             plain = {"spark_properties": {"spark.sql.extensions": "", **settings.spark_properties}}
             with spark_output_hidden():
                 session = open_session(settings.model_copy(update=plain), name="market-relay-import")
-            stack.enter_context(java_deaths())
+            stack.enter_context(explain_jvm_crashes())
             stack.callback(session.stop)
             return partial(run_on_executors, session)
 
@@ -157,7 +157,7 @@ def _import(
             if tables is not None and not dry_run:
                 finish_deletions(tables)
             if tables is not None and fill:
-                return _fill(request, ticker, tables, dry_run=dry_run)
+                return _run_fill(request, ticker, tables, dry_run=dry_run)
             known = tables or _tables_if_any(data, config)
             return import_files(_with_ticker(request, ticker), tables, runner_for, known=known)
         except PeerError as error:
@@ -167,13 +167,13 @@ def _import(
 def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:
     """Return the settings of the tables that a dry run compares with, or None if this machine has no tables."""
     from relay.config import load_settings
-    from spark_jobs.runtime.data_folder import written_config
+    from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
 
     try:
         # Hide the message that names the data folder, because a dry run changes nothing there.
         with redirect_stderr(io.StringIO()):
-            config = config or written_config(data, is_batch=True)
+            config = config or platform_config_path(data, is_batch=True)
         return load_settings(JobSettings, config_file=config).tables()
     except SettingsError:
         return None
@@ -183,7 +183,7 @@ def _with_ticker(request: ImportRequest, ticker: str | None) -> ImportRequest:
     return replace(request, ticker=None if ticker is None else parse_ticker(ticker))
 
 
-def _is_of_backups(request: ImportRequest, *, is_fill: bool) -> bool:
+def _is_fill_from_backups(request: ImportRequest, *, is_fill: bool) -> bool:
     are_folders = {path.is_dir() for path in request.paths}
     if is_fill and len(are_folders) > 1:
         raise click.UsageError("fill from backups and from files separately")
@@ -192,33 +192,33 @@ def _is_of_backups(request: ImportRequest, *, is_fill: bool) -> bool:
     return is_fill and are_folders == {True}
 
 
-def _fill(request: ImportRequest, ticker: str | None, tables: TableSettings, *, dry_run: bool) -> FillOutcome:
+def _run_fill(request: ImportRequest, ticker: str | None, tables: TableSettings, *, dry_run: bool) -> FillOutcome:
     from relay.files.detection import stated_kind
     from spark_jobs.imports.fill.job import fill_from_backups, fill_from_files
-    from spark_jobs.imports.request import flags_of
+    from spark_jobs.imports.request import format_cli_flags
 
-    if not _is_of_backups(request, is_fill=True):
+    if not _is_fill_from_backups(request, is_fill=True):
         return fill_from_files(_with_ticker(request, ticker), tables, is_dry_run=dry_run)
     unused = [name for name in request.given() if name != "kind"]
     unused += [name for name, value in request.capture._asdict().items() if value is not None]
     if unused:
-        raise SettingsError(f"expected options that apply to a backup, got {flags_of(unused)}; leave that out")
+        raise SettingsError(f"expected options that apply to a backup, got {format_cli_flags(unused)}; leave that out")
     kind = stated_kind(request.options)
     kind = {"bars": BARS, "trades": TICK.name}.get(kind, kind)
     return fill_from_backups(request.paths, check_ticker_pattern(ticker or "*"), kind, tables, is_dry_run=dry_run)
 
 
-def _undo(
+def _undo_import(
     request: ImportRequest, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool
 ) -> None:
     from relay.files.detection import stated_kind
-    from spark_jobs.imports.request import flags_of
+    from spark_jobs.imports.request import format_cli_flags
     from spark_jobs.upkeep.deletion.cli import undo_import
 
     unused = [name for name in request.given() if name != "kind"] + (["replace"] if request.replace else [])
     unused += [name for name, value in request.capture._asdict().items() if value is not None]
     if unused:
-        _warn(f"ignored {flags_of(unused)}, which has no effect on --undo")
+        _warn(f"ignored {format_cli_flags(unused)}, which has no effect on --undo")
     kind = stated_kind(request.options) if request.options.kind else ""
     for file in request.paths:
         undo_import(file, ticker, data, config, dry_run=dry_run, yes=yes, kind=kind)

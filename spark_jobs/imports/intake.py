@@ -38,9 +38,9 @@ from relay.tables.iceberg.files import file_system
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.store.bulk import BulkWriter
 from spark_jobs.imports.report import CAPTURE, FileReport
-from spark_jobs.imports.request import ImportRequest, check_options, file_name, options_of
+from spark_jobs.imports.request import ImportRequest, applicable_options, check_options, file_name
 
-__all__ = ["Intake", "StagedSeries"]
+__all__ = ["ImportStager", "StagedSeries"]
 
 _TICKS_AT_ONCE = 10_000
 
@@ -66,7 +66,7 @@ class StagedSeries:
         self.staging.append(rows)
 
 
-class Intake:
+class ImportStager:
     """Reads the files of an import and keeps their rows staged until it is closed.
 
     Attributes:
@@ -198,13 +198,13 @@ class Intake:
     def _stage_captured(self, ticker: str, kind: str, rows: pa.Table) -> None:
         if (ticker, kind) not in self._reading:
             self._reading[ticker, kind] = FileReport(str(self._path), kind, CAPTURE, CAPTURE, {})
-        self._series_of(ticker, kind).add(self._reading[ticker, kind], rows)
+        self._get_or_create_series(ticker, kind).add(self._reading[ticker, kind], rows)
         # Bound the total memory by flushing the largest buffer, because a capture may hold hundreds of markets.
         stagings = [one.staging for one in self._series.values()]
         if sum(one.pending_bytes for one in stagings) > self._chunk_bytes:
             max(stagings, key=lambda one: one.pending_bytes).flush()
 
-    def _series_of(self, ticker: str, kind: str) -> StagedSeries:
+    def _get_or_create_series(self, ticker: str, kind: str) -> StagedSeries:
         if (ticker, kind) not in self._series:
             key = "time" if kind in ROW_COLUMNS else "time_ns"
             staging = Staging(self._files, f"{self._folder}/{len(self._series)}", key, chunk_bytes=self._chunk_bytes)
@@ -225,7 +225,7 @@ class Intake:
                 continue
             try:
                 file = MarketFile(path, ticker, request.options, skip_bad_rows=request.skip_bad_rows)
-                effective |= options_of(file.plan, file.source.container)
+                effective |= applicable_options(file.plan, file.source.container)
                 was_read_before &= file.plan.form is None or file.plan.layout.startswith("tardis")
                 self._stage_table(file, request, ticker)
             except BadRowsError as error:
@@ -247,11 +247,11 @@ class Intake:
         report = FileReport(str(path), BOOK.name, "JSON lines", file.book.layout, {})
         with progress_bar(f"reading {file_name(path)}") as show:
             for rows in file.tables():
-                self._series_of(str(ticker), BOOK.name).add(report, rows)
+                self._get_or_create_series(str(ticker), BOOK.name).add(report, rows)
                 report.sample.add(rows)
                 show(file.content.fraction_read)
         if report.rows:
-            self._series_of(str(ticker), BOOK.name).staging.end_file()
+            self._get_or_create_series(str(ticker), BOOK.name).staging.end_file()
         report.lost_until_ns = file.book.lost_until_ns
         self.counts[str(ticker)] += file.book.counts
 
@@ -266,14 +266,16 @@ class Intake:
             reader = SeriesReader(file, ticker, options)
         with progress_bar(f"reading {file_name(file.path)}") as show:
             for rows in (
-                _batches(file, ticker) if reader is None else reader.tables(lambda _: show(file.source.fraction_read()))
+                _adjusted_batches(file, ticker)
+                if reader is None
+                else reader.tables(lambda _: show(file.source.fraction_read()))
             ):
-                self._series_of(str(ticker), plan.data_kind).add(report, rows)
+                self._get_or_create_series(str(ticker), plan.data_kind).add(report, rows)
                 if not plan.is_export:
                     report.sample.add(rows)
                 show(file.source.fraction_read())
         if report.rows:
-            self._series_of(str(ticker), plan.data_kind).staging.end_file()
+            self._get_or_create_series(str(ticker), plan.data_kind).staging.end_file()
         else:
             self.counts[str(ticker)] += file.skipped
         if reader is not None:
@@ -290,7 +292,7 @@ class Intake:
         report.notes[:0] = file.notes
 
 
-def _batches(file: MarketFile, ticker: Ticker) -> Iterator[pa.Table]:
+def _adjusted_batches(file: MarketFile, ticker: Ticker) -> Iterator[pa.Table]:
     """Yield a file's batches, with trades adjusted to match the live feed. Bars and our own exports are unchanged."""
     if file.plan.kind == "bars" or file.plan.is_export:
         return file.batches()

@@ -24,14 +24,14 @@ from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_TABLE
 from relay.tables.store.bulk import BulkWriter, SeriesView
 from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
-from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
+from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, check_continuation, merge_overlapping_extents
 from relay.tables.store.pending import PendingWrite
 from relay.tables.store.write import Policy
-from spark_jobs.imports.intake import Intake, StagedSeries
+from spark_jobs.imports.intake import ImportStager, StagedSeries
 from spark_jobs.imports.plausibility import check_plausible
 from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport
 from spark_jobs.imports.request import ImportRequest, file_name
-from spark_jobs.imports.runners import ChunkRunner, run_here
+from spark_jobs.imports.runners import ChunkRunner, run_in_process
 from spark_jobs.imports.simulation import SimulatedTicker
 from spark_jobs.imports.spans import has_ids, import_spans
 from spark_jobs.imports.step import EDGE_IDS, ChunkResult, ImportParameters, InputFile
@@ -44,7 +44,7 @@ RunnerFor = Callable[[int], ChunkRunner]
 def import_files(
     request: ImportRequest,
     tables: TableSettings | None,
-    runner_for: RunnerFor = lambda _: run_here,
+    runner_for: RunnerFor = lambda _: run_in_process,
     *,
     known: TableSettings | None = None,
 ) -> ImportOutcome:
@@ -56,7 +56,7 @@ def import_files(
     Raises:
         SettingsError: a file cannot be read, or contradicts another file or the table. Nothing is stored then.
     """
-    with closing(Intake(None if tables is None else BulkWriter(tables))) as intake:
+    with closing(ImportStager(None if tables is None else BulkWriter(tables))) as intake:
         intake.read(request)
         files = [file for one in intake.series for file in one.files]
         intake.warnings += check_plausible(files, request, known or tables)
@@ -67,7 +67,7 @@ def import_files(
 
 
 def run_import(
-    request: ImportRequest, tables: TableSettings | None, runner_for: RunnerFor = lambda _: run_here
+    request: ImportRequest, tables: TableSettings | None, runner_for: RunnerFor = lambda _: run_in_process
 ) -> ImportReport:
     """Return the first report of :func:`import_files`, which is the only one for files of one kind."""
     return import_files(request, tables, runner_for).reports[0]
@@ -77,7 +77,7 @@ def store_staged(
     staged: Sequence[StagedSeries],
     request: ImportRequest,
     tables: TableSettings | None,
-    run: ChunkRunner = run_here,
+    run: ChunkRunner = run_in_process,
     *,
     is_dry_run: bool = False,
 ) -> list[ImportReport]:
@@ -110,7 +110,7 @@ def _stop_simulations(jobs: Sequence[_SeriesImport], tables: TableSettings) -> N
     simulated = [job for job in jobs if source.simulates(job.report.ticker)]
     for job in simulated:
         # Check the files first, so that a refused import does not delete the ticker's simulated rows.
-        if not SimulatedTicker(tables, job.report.ticker, source).is_claimed:
+        if not SimulatedTicker(tables, job.report.ticker, source).is_simulation_stopped:
             job.write(None)
     reported = set()
     for job in simulated:
@@ -143,7 +143,7 @@ class _SeriesImport:
                 for at, file in enumerate(series.files)
                 if file.extent
             )
-            extents = joined_extents(own, series.ticker, self._kind)
+            extents = merge_overlapping_extents(own, series.ticker, self._kind)
         self._parameters = ImportParameters(
             series.ticker,
             series.kind,
@@ -296,7 +296,7 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
         report.gap_count = len(subtract_all(wholes, report.covered))
     elif report.files[0].kind == "trades":
         report.is_unproved = not (is_complete or has_ids(results) or all(file.proved for file in report.files))
-        report.gap_count = _id_gaps(results) if has_ids(results) else 0
+        report.gap_count = _count_id_gaps(results) if has_ids(results) else 0
     elif KINDS[report.files[0].kind].no_feed:
         gaps = [subtract_all([Range(file.first_ns, file.last_ns)], file.proved) for file in report.files]
         report.is_unproved = not is_complete and any(
@@ -307,6 +307,6 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
         report.gap_count = sum(file.gap_count for file in report.files)
 
 
-def _id_gaps(results: Sequence[ChunkResult]) -> int:
+def _count_id_gaps(results: Sequence[ChunkResult]) -> int:
     edges = pairwise(result.edge_ids for result in results if result.edge_ids)
     return sum(result.id_gaps for result in results) + sum(late[0] - early[-1] > 1 for early, late in edges)

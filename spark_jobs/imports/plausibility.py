@@ -19,7 +19,7 @@ import pyarrow as pa
 from relay.errors import RelayError, SettingsError
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, QUOTE, TICK
-from relay.model.lives import absences_of
+from relay.model.lives import unlisted_periods
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, intersect
 from relay.model.scaled import plain_text
@@ -29,7 +29,7 @@ from relay.tables.folder_source import FolderSource
 from relay.tables.reader import LocalTableReader, open_tables
 from spark_jobs.imports.report import FileReport
 from spark_jobs.imports.request import ImportRequest
-from spark_jobs.imports.samples import SampledRow, price_of, whole_books
+from spark_jobs.imports.samples import SampledRow, price_of, snapshot_rows_only
 
 __all__ = ["check_plausible"]
 
@@ -85,7 +85,7 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
     if tables is not None and sampled:
         try:
             with closing(open_tables(tables)) as lake:
-                market = _KnownMarket(lake, request, FolderSource.of(tables))
+                market = _MarketPlausibilityCheck(lake, request, FolderSource.of(tables))
                 anomalies += [(file.path, anomaly) for file in sampled for anomaly in market.anomalies(file)]
         except RelayError as error:
             # Only warn if the tables are unreadable, because the import may be meant to repair them.
@@ -146,7 +146,7 @@ def _rate_anomalies(file: FileReport) -> Iterator[_Anomaly]:
         yield _Anomaly(text, len(rates) >= _ROWS_MIN and file.kind == FUNDING.name)
 
 
-class _KnownMarket:
+class _MarketPlausibilityCheck:
     """Checks files against the market's stored prices and listings. Simulated prices and listings are ignored."""
 
     def __init__(self, lake: LocalTableReader, request: ImportRequest, source: FolderSource) -> None:
@@ -174,7 +174,7 @@ class _KnownMarket:
         lists omit earlier listings.
         """
         first_ns = file.first_ns + (file.period_seconds or 0) * SECOND_NS
-        for absence in absences_of(self._states):
+        for absence in unlisted_periods(self._states):
             if intersect(Range(min(first_ns, file.last_ns), file.last_ns + 1), [absence.span]):
                 is_inside = absence.span.start_ns < file.first_ns and file.last_ns < absence.span.end_ns
                 has_moved = len({row.price for row in file.sample.rows}) > 1
@@ -188,7 +188,7 @@ class _KnownMarket:
         """Report a file if most of its sampled prices are far from the stored ones. A single row may be an outlier."""
         text = ""
         misfit_lead = 0
-        for time_ns, price in _probes(_sampled_prices(file)):
+        for time_ns, price in _evenly_spaced_samples(_sampled_prices(file)):
             stored = list(self._prices_near(time_ns))
             nearest = min(stored, default=None)
             if nearest is None:
@@ -223,7 +223,7 @@ class _KnownMarket:
     def _price_at(self, kind: Kind, time_ns: int) -> Decimal | None:
         if kind is BOOK:
             before = Range(time_ns - _WHOLE_BOOK_NS, time_ns + 1)
-            rows = whole_books(self._lake.snapshot(BOOK).read(self._ticker, before, _BOOK_COLUMNS))
+            rows = snapshot_rows_only(self._lake.snapshot(BOOK).read(self._ticker, before, _BOOK_COLUMNS))
         else:
             rows = self._lake.read_records(kind, [self._ticker], within=Range(time_ns, time_ns + 1))
         return price_of(rows[-1:].to_pylist()[0]) if len(rows) else None
@@ -241,12 +241,12 @@ class _KnownMarket:
             remedies["amount"] = "--ticker and --volume-unit" if file.kind == "trades" else "--ticker"
         for name, remedy in remedies.items():
             steps = [getattr(state, f"{name}_increment") for state in self._states]
-            if all(steps) and (found := _off_step(file.sample.rows, name, set(steps))):
+            if all(steps) and (found := _off_step_example(file.sample.rows, name, set(steps))):
                 text = f"expected {name}s in steps of {steps[-1]}, as {self._ticker} has, found mostly others"
                 yield _Anomaly(f"{text}, such as {plain_text(found)}; check {remedy}{caveat}", is_error)
 
 
-def _probes(priced: Sequence[tuple[int, Decimal]]) -> list[tuple[int, Decimal]]:
+def _evenly_spaced_samples(priced: Sequence[tuple[int, Decimal]]) -> list[tuple[int, Decimal]]:
     """Return evenly spaced rows: three, and one more for each day, because only one day may be stored."""
     if not priced:
         return []
@@ -254,7 +254,7 @@ def _probes(priced: Sequence[tuple[int, Decimal]]) -> list[tuple[int, Decimal]]:
     return list(dict.fromkeys(priced[index * (len(priced) - 1) // (count - 1)] for index in range(count)))
 
 
-def _off_step(rows: Sequence[SampledRow], name: str, steps: set[str]) -> Decimal | None:
+def _off_step_example(rows: Sequence[SampledRow], name: str, steps: set[str]) -> Decimal | None:
     """If most values of a field are not a multiple of any of the steps, return one of them; else None."""
     values: list[Decimal] = [getattr(row, name) for row in rows if getattr(row, name)]
     off = [value for value in values if all(Fraction(value) % Fraction(step) for step in steps)]

@@ -11,10 +11,10 @@ from pathlib import Path
 import pyarrow as pa
 
 from relay.errors import SettingsError
-from relay.files.raw.extract import Extract, RawSelection, StoredBook, write_capture
+from relay.files.raw.extract import CaptureSummary, RawSelection, StoredBook, write_capture
 from relay.files.reader import DUPLICATES
 from relay.model.books.journal import CHECKPOINT_NS
-from relay.model.books.stored import HEAD_COLUMNS, sampled, stretches_of
+from relay.model.books.stored import HEAD_COLUMNS, read_stretches, sampled
 from relay.model.books.withdrawals import is_update
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK, KINDS, TICK
@@ -31,7 +31,7 @@ from relay.tables.store.hole_fills import book_holes
 from relay.tables.store.pending import REPLACED
 from spark_jobs.imports.fill.job import fill_from_files
 from spark_jobs.imports.fill.report import FillOutcome
-from spark_jobs.imports.intake import Intake, StagedSeries
+from spark_jobs.imports.intake import ImportStager, StagedSeries
 from spark_jobs.imports.job import store_staged
 from spark_jobs.imports.report import ImportOutcome
 from spark_jobs.imports.request import ImportRequest
@@ -58,7 +58,7 @@ class RawRequest:
         return self.kind in ("", BOOK.name)
 
 
-def save_capture(request: RawRequest, tables: TableSettings | None, path: Path) -> Extract:
+def save_capture(request: RawRequest, tables: TableSettings | None, path: Path) -> CaptureSummary:
     """Write the capture to a new file. With ``tables``, it includes the stored books that its updates build on.
 
     Raises:
@@ -92,12 +92,12 @@ def import_raw(
             return _replace(request, path, tables, is_dry_run=is_dry_run)
         files = _extract_capture(request.folder, _selection(request, tables, is_trusted=True), path, tables)
         outcome = fill_from_files(files, tables, is_dry_run=is_dry_run)
-    _note_missing(outcome, request.within, tables)
+    _report_missing_time(outcome, request.within, tables)
     return outcome
 
 
 @contextmanager
-def parsed_again(request: RawRequest, tables: TableSettings) -> Iterator[Intake]:
+def parsed_again(request: RawRequest, tables: TableSettings) -> Iterator[ImportStager]:
     """Yield the rows that the current parser makes of the raw messages. Nothing is written to the tables.
 
     Raises:
@@ -105,7 +105,7 @@ def parsed_again(request: RawRequest, tables: TableSettings) -> Iterator[Intake]
     """
     with (
         tempfile.TemporaryDirectory(prefix="relay-raw-") as folder,
-        closing(Intake(None, chunk_bytes=_COMPARED_BYTES)) as intake,
+        closing(ImportStager(None, chunk_bytes=_COMPARED_BYTES)) as intake,
     ):
         selection = _selection(request, tables, is_trusted=True)
         intake.read(_extract_capture(request.folder, selection, Path(folder, "raw"), tables))
@@ -126,7 +126,7 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
     if request.has_books:
         selection = replace(selection, book_end_ns=_next_whole_book_ns(request, tables))
     files = replace(_extract_capture(request.folder, selection, path, tables), replace=True)
-    with closing(Intake(BulkWriter(tables))) as intake, closing(open_tables(tables)) as lake:
+    with closing(ImportStager(BulkWriter(tables))) as intake, closing(open_tables(tables)) as lake:
         intake.read(files)
         known: dict[str, list[Range]] = {}
         for series in intake.series:
@@ -139,14 +139,14 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
                 series.staging.spans = [Range(series.files[0].first_ns, series.files[0].last_ns + 1)]
             if not is_dry_run:
                 known[kind] = _complete_ranges(
-                    lake, ticker, kind, _with_neighbors(lake, ticker, kind, selection.of(kind).within)
+                    lake, ticker, kind, _widen_to_neighbor_rows(lake, ticker, kind, selection.of(kind).within)
                 )
         reports = store_staged(intake.series, files, tables, is_dry_run=is_dry_run)
         for series, report in zip(intake.series, reports, strict=True):
             # Overlapping connections deliver the same trades, so duplicates are not reported.
             report.files[0].rows -= report.skipped.pop(DUPLICATES, 0)
             if is_dry_run and series.kind in KINDS and report.counts[REPLACED]:
-                report.differences = _differences(lake, series)
+                report.differences = _count_differing_rows(lake, series)
         warnings = _fill_edges(request, path, tables, lake, known)
     return ImportOutcome(reports, {name: counts for name, counts in intake.counts.items() if counts}, warnings)
 
@@ -160,7 +160,7 @@ def _fill_edges(
     """
     ticker = request.ticker
     holes = _newly_missing(lake, ticker, known)
-    edges = [_with_neighbors(lake, ticker, kind, hole) for kind, lost in holes.items() for hole in lost]
+    edges = [_widen_to_neighbor_rows(lake, ticker, kind, hole) for kind, lost in holes.items() for hole in lost]
     kind = next(iter(holes)) if len(holes) == 1 else request.kind
     warnings = []
     for within in union(Range(edge.start_ns - RECEIPT_LAG_NS, edge.end_ns + RECEIPT_LAG_NS) for edge in edges):
@@ -188,7 +188,7 @@ def _complete_ranges(lake: LocalTableReader, ticker: str, kind: str, within: Ran
     return subtract_all([within], lake.missing(KINDS[kind], ticker, within=within))
 
 
-def _with_neighbors(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> Range:
+def _widen_to_neighbor_rows(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> Range:
     """Widen a range to the last stored row before it and the first after it."""
     times = lake.snapshot(KINDS[kind]).neighbors(ticker, within)["time_ns"].to_pylist()
     start_ns = max((one for one in times if one < within.start_ns), default=within.start_ns)
@@ -196,7 +196,7 @@ def _with_neighbors(lake: LocalTableReader, ticker: str, kind: str, within: Rang
     return Range(start_ns, last_ns + 1)
 
 
-def _differences(lake: LocalTableReader, series: StagedSeries) -> tuple[int, int]:
+def _count_differing_rows(lake: LocalTableReader, series: StagedSeries) -> tuple[int, int]:
     """Return how many new rows have no equal stored row, and how many stored rows have no equal new row."""
     kind = KINDS[series.kind]
     snapshot = lake.snapshot(kind)
@@ -212,7 +212,7 @@ def _differences(lake: LocalTableReader, series: StagedSeries) -> tuple[int, int
     return new_count, stored_count
 
 
-def _note_missing(outcome: FillOutcome, within: Range, tables: TableSettings) -> None:
+def _report_missing_time(outcome: FillOutcome, within: Range, tables: TableSettings) -> None:
     """Report what is still missing in the whole range. A fill itself looks only between its first and last row."""
     asked = [FeedRange(report.ticker, report.kind, within) for report in outcome.reports]
     with closing(open_tables(tables)) as lake:
@@ -243,7 +243,7 @@ def _book_before(stored: SeriesSnapshot, ticker: str, end_ns: int) -> StoredBook
 
     times = stored.neighbors(ticker, Range(end_ns, end_ns))["time_ns"].to_pylist()
     time_ns = max((one for one in times if one < end_ns), default=0)
-    cursor = next(sampled(stretches_of(read, Range(time_ns, time_ns + 1)), [time_ns])) if time_ns else None
+    cursor = next(sampled(read_stretches(read, Range(time_ns, time_ns + 1)), [time_ns])) if time_ns else None
     if cursor is None:
         return None
     return StoredBook(time_ns, cursor.value("received_ns"), cursor.value("sequence"), cursor.levels, *cursor.limits)
@@ -277,7 +277,7 @@ def _check_no_loss(lake: LocalTableReader, ticker: str, kind: str, proved: Seque
             )
 
 
-def _check_origin(extract: Extract, ticker: str, tables: TableSettings) -> None:
+def _check_origin(extract: CaptureSummary, ticker: str, tables: TableSettings) -> None:
     source = FolderSource.of(tables)
     if source.kind and extract.origins != {source.simulates(ticker)}:
         raise SettingsError(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from relay.access.redaction import printable
+from relay.access.redaction import escape_control_codes
 from relay.errors import PeerError, SettingsError
 from relay.model.kinds.registry import KINDS, TICK, kind_word
 from relay.model.ranges import Range
@@ -55,34 +55,36 @@ def run_raw(
 ) -> None:
     """Import the raw messages, or write them as a capture."""
     from spark_jobs.imports.raw import RawRequest, import_raw, save_capture
-    from spark_jobs.runtime.data_folder import data_folder_of
+    from spark_jobs.runtime.data_folder import resolve_data_option
     from spark_jobs.upkeep.deletion.cli import finish_deletions
 
     if is_fill + request.replace + (options.output is not None) != 1:
         raise click.UsageError("--raw needs one of --fill, --replace and --output")
     if options.output is not None and is_dry_run:
         raise click.UsageError("--output stores nothing in the tables; leave --dry-run out")
-    folder = options.raw_folder or data_folder_of(data) / "ingestor" / "raw"
+    folder = options.raw_folder or resolve_data_option(data) / "ingestor" / "raw"
     try:
-        raw = RawRequest(folder, typed_ticker(options.raw or ""), _range_of(options), _kind_of(request))
+        raw = RawRequest(
+            folder, typed_ticker(options.raw or ""), _parse_time_range(options), _validated_raw_kind(request)
+        )
         if options.output is not None:
             messages = save_capture(raw, _tables_if_any(data, config), options.output).messages
             counts = ", ".join(f"{count:,} {kind} messages" for kind, count in messages.items())
             summary = {"path": str(options.output), "messages": messages}
             click.echo(json.dumps(summary) if as_json else f"wrote {options.output} (gzip): {counts}")
             return
-        tables = _tables(data, config)
+        tables = _load_table_settings(data, config)
         if not is_dry_run:
             finish_deletions(tables)
         outcome = import_raw(raw, tables, is_fill=is_fill, is_dry_run=is_dry_run)
     except PeerError as error:
         raise SettingsError(str(error), code=error.code) from error
     for warning in outcome.warnings:
-        click.echo(printable(f"warning: {warning}"), err=True)
-    click.echo(json.dumps(outcome.as_json()) if as_json else printable("\n".join(outcome.lines())))
+        click.echo(escape_control_codes(f"warning: {warning}"), err=True)
+    click.echo(json.dumps(outcome.as_json()) if as_json else escape_control_codes("\n".join(outcome.lines())))
 
 
-def _range_of(options: RawOptions) -> Range:
+def _parse_time_range(options: RawOptions) -> Range:
     if not options.start or not options.end:
         raise click.UsageError("--raw needs --start and --end")
     start_ns = parse_time_ns(options.start, what="--start")
@@ -92,14 +94,16 @@ def _range_of(options: RawOptions) -> Range:
     return Range(start_ns, end_ns)
 
 
-def _kind_of(request: ImportRequest) -> str:
+def _validated_raw_kind(request: ImportRequest) -> str:
     from relay.files.detection import stated_kind
-    from spark_jobs.imports.request import flags_of
+    from spark_jobs.imports.request import format_cli_flags
 
     unused = [name for name in request.given() if name != "kind"]
     unused += [name for name, value in request.capture._asdict().items() if value is not None]
     if unused:
-        raise SettingsError(f"expected options that apply to raw messages, got {flags_of(unused)}; leave that out")
+        raise SettingsError(
+            f"expected options that apply to raw messages, got {format_cli_flags(unused)}; leave that out"
+        )
     kind = stated_kind(request.options)
     kind = TICK.name if kind == "trades" else kind
     live = [name for name, one in KINDS.items() if not one.no_feed]
@@ -108,18 +112,18 @@ def _kind_of(request: ImportRequest) -> str:
     return kind
 
 
-def _tables(data: Path | None, config: Path | None) -> TableSettings:
+def _load_table_settings(data: Path | None, config: Path | None) -> TableSettings:
     from relay.config import load_settings
-    from spark_jobs.runtime.data_folder import written_config
+    from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
 
-    return load_settings(JobSettings, config_file=config or written_config(data, is_batch=True)).tables()
+    return load_settings(JobSettings, config_file=config or platform_config_path(data, is_batch=True)).tables()
 
 
 def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:
     """Return the tables' settings, or None: an ingestor's host may have no tables, and a capture needs none."""
     try:
-        return _tables(data, config)
+        return _load_table_settings(data, config)
     except SettingsError:
         if data is not None or config is not None:
             raise

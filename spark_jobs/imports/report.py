@@ -194,7 +194,7 @@ class ImportReport:
         groups = [([self.files[at] for at in extent.sources], outcome) for extent, outcome in self.outcomes.items()]
         kind = self.files[0].kind
         if self.is_compared:
-            groups = [(self.files, f"would be: {counts}{self._difference()}")]
+            groups = [(self.files, f"would be: {counts}{self._differences_text()}")]
         is_checked = self.is_dry_run and self.outcomes and not self.is_compared
         return [
             {
@@ -287,7 +287,7 @@ class ImportReport:
             return "1 gap between the rows is not covered"
         return f"{self.gap_count:,} gaps between the rows are not covered"
 
-    def _difference(self) -> str:
+    def _differences_text(self) -> str:
         if self.differences is None:
             return ""
         new, stored = self.differences
@@ -322,25 +322,25 @@ class ImportOutcome:
         lines = [line for one in self.reports for line in one.lines()]
         for ticker, counts in self.counts.items():
             lines.append(f"{ticker or 'not read'}: " + "; ".join(f"{name}: {n:,}" for name, n in counts.items()))
-        if self._is_of_captures and self.reports[0].is_dry_run:
+        if self._is_capture_import and self.reports[0].is_dry_run:
             lines.append("Dry run: nothing was stored.")
         return lines
 
     @property
-    def _is_of_captures(self) -> bool:
+    def _is_capture_import(self) -> bool:
         return self.reports[0].files[0].layout == CAPTURE
 
 
 def _preview_row(row: dict[str, Any]) -> dict[str, Any]:
     values = {
-        name: _cell(value)
+        name: _format_cell(value)
         for name, value in row.items()
         if name not in _NOT_SHOWN and (value or name not in _SHOWN_IF_SET)
     }
     return values | {"time": format_ns(row.get("time_ns", row["time"]))}
 
 
-def _cell(value: object) -> object:
+def _format_cell(value: object) -> object:
     if isinstance(value, list):
         return f"({len(value)})"
     return plain_text(value) if isinstance(value, Decimal) else value

@@ -12,7 +12,7 @@ from relay.files.columns import ColumnPlan
 from relay.files.options import ReadOptions
 from relay.model.tickers import Ticker
 
-__all__ = ["ImportRequest", "check_options", "file_name", "flags_of", "options_of"]
+__all__ = ["ImportRequest", "applicable_options", "check_options", "file_name", "format_cli_flags"]
 
 _TABLE_OPTIONS = {"timezone", "layout", "columns", "symbol", "date_order", "decimal", "kind", "skip_bad_rows"}
 _CANDLE_OPTIONS = {"period", "bar_time", "skip_off_grid"}
@@ -50,12 +50,12 @@ def file_name(path: Path) -> str:
     return path.name.encode(errors="replace").decode()
 
 
-def flags_of(names: Sequence[str]) -> str:
+def format_cli_flags(names: Sequence[str]) -> str:
     """Return option names as comma-separated command-line flags, such as ``--bar-time``."""
     return ", ".join("--" + name.replace("_", "-") for name in names)
 
 
-def options_of(plan: ColumnPlan, container: str) -> set[str]:
+def applicable_options(plan: ColumnPlan, container: str) -> set[str]:
     """Return the options that have an effect on a file."""
     names = {*_TABLE_OPTIONS, "accept_doubts"}
     if "workbook" in container.lower():
@@ -83,5 +83,5 @@ def check_options(request: ImportRequest, effective: set[str], what: str, *, was
     if not unused:
         return []
     if was_ignored and "kind" not in request.given():
-        return [f"ignored {flags_of(unused)}, which has no effect on {what}"]
-    raise SettingsError(f"expected options that apply to {what}, got {flags_of(unused)}; leave that out")
+        return [f"ignored {format_cli_flags(unused)}, which has no effect on {what}"]
+    raise SettingsError(f"expected options that apply to {what}, got {format_cli_flags(unused)}; leave that out")

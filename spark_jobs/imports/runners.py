@@ -18,12 +18,12 @@ from spark_jobs.imports.step import ChunkResult, ImportParameters, import_step
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-__all__ = ["ChunkRunner", "run_here", "run_on_executors", "spark_output_hidden"]
+__all__ = ["ChunkRunner", "run_in_process", "run_on_executors", "spark_output_hidden"]
 
 ChunkRunner = Callable[[ImportParameters, Sequence[Chunk]], list[ChunkResult]]
 
 
-def run_here(parameters: ImportParameters, chunks: Sequence[Chunk]) -> list[ChunkResult]:
+def run_in_process(parameters: ImportParameters, chunks: Sequence[Chunk]) -> list[ChunkResult]:
     """Run the chunks one after another, up to the first that fails."""
     results: list[ChunkResult] = []
     with progress_bar("writing" if parameters.view else "checking") as show:

@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 
 from relay.model.scaled import from_scaled
 
-__all__ = ["FileSample", "SampledRow", "price_of", "whole_books"]
+__all__ = ["FileSample", "SampledRow", "price_of", "snapshot_rows_only"]
 
 _ROWS = 100
 """The sample size. For a long file, between this many rows and twice as many are kept."""
@@ -41,7 +41,7 @@ class FileSample:
         """Update the sample with the file's next rows."""
         names = set(rows.column_names)
         if "bid_prices" in names:
-            rows = whole_books(rows)
+            rows = snapshot_rows_only(rows)
         if "is_special" in names:
             rows = rows.filter(pc.invert(rows["is_special"].fill_null(False)))
         for name in names.intersection(_RATES):
@@ -52,11 +52,11 @@ class FileSample:
             self._step *= 2
             del self.rows[1::2]
         places = pa.array(range(-self._seen % self._step, len(rows), self._step), pa.int64())
-        self.rows += map(_sampled, rows.take(places).to_pylist())
+        self.rows += map(_to_sampled_row, rows.take(places).to_pylist())
         self._seen += len(rows)
 
 
-def whole_books(updates: pa.Table) -> pa.Table:
+def snapshot_rows_only(updates: pa.Table) -> pa.Table:
     """Return a book's rows without the deltas, whose levels may be far from the market."""
     return updates.filter(pc.is_in(updates["kind"], pa.array(["SNAPSHOT", "CHECKPOINT"])))
 
@@ -65,13 +65,13 @@ def price_of(row: dict[str, Any]) -> Decimal | None:
     """Return a price of a row of any kind."""
     if row.get("bid_prices"):
         return from_scaled(max(row["bid_prices"]), row["price_decimals"])
-    return _first_of(row, _PRICES)
+    return _first_decimal_value(row, _PRICES)
 
 
-def _sampled(row: dict[str, Any]) -> SampledRow:
-    amount = _first_of(row, ("amount", "bid_amount"))
-    return SampledRow(row.get("time_ns", row["time"]), price_of(row), amount, _first_of(row, _RATES))
+def _to_sampled_row(row: dict[str, Any]) -> SampledRow:
+    amount = _first_decimal_value(row, ("amount", "bid_amount"))
+    return SampledRow(row.get("time_ns", row["time"]), price_of(row), amount, _first_decimal_value(row, _RATES))
 
 
-def _first_of(row: dict[str, Any], names: tuple[str, ...]) -> Decimal | None:
+def _first_decimal_value(row: dict[str, Any], names: tuple[str, ...]) -> Decimal | None:
     return next((row[name] for name in names if isinstance(row.get(name), Decimal)), None)

@@ -22,7 +22,7 @@ class SimulatedTicker:
         self._mark = self._rows.marks().get(ticker)
 
     @property
-    def is_claimed(self) -> bool:
+    def is_simulation_stopped(self) -> bool:
         """Whether an earlier import has stopped the ticker's simulation and left no rows to remove."""
         return self._mark is not None and (self._mark.is_clean or self._source.is_mixed)
 

@@ -102,14 +102,16 @@ def import_step(parameters: ImportParameters, chunk: Chunk) -> ChunkResult:
     result = ChunkResult(chunk.span)
     try:
         parts = {source: _with_file_name(parameters, source, rows, chunk.key) for source, rows in chunk.read().items()}
-        batch = _batch(parameters, parts, result)
+        batch = _build_file_batch(parameters, parts, result)
         result.pending.add(store(batch, parameters.policy))
     except RelayError as error:
         result.error = error
     return result
 
 
-def _batch(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> FileBatch | FileRunBatch:
+def _build_file_batch(
+    parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult
+) -> FileBatch | FileRunBatch:
     """Return the chunk's rows in the table's columns, without duplicates. Skipped rows are counted in ``result``."""
     if parameters.extents:
         kind = KINDS[parameters.kind]
@@ -119,7 +121,7 @@ def _batch(parameters: ImportParameters, parts: dict[int, pa.Table], result: Chu
     if parameters.kind == "bars":
         return _bars(parameters, rows, result)
     if parameters.kind != "trades":
-        return _timed_rows(parameters, rows, result)
+        return _build_time_keyed_batch(parameters, rows, result)
     has_ids = {pc.min(one["id"]).as_py() >= 0 for one in parts.values() if len(one)}
     if len(has_ids) > 1:
         raise SettingsError("expected ids in all files of one time or in none; import them one by one")
@@ -182,7 +184,7 @@ def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) ->
     return FileBatch(parameters.view, new, TICK, result.span, parameters.proved, starts_ns=starts_ns)
 
 
-def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> FileBatch:
+def _build_time_keyed_batch(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> FileBatch:
     """Deduplicate the rows of a kind without a feed. Such rows are identified by their time."""
     kind = KINDS[parameters.kind]
     matching = matching_of(kind)

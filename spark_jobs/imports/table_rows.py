@@ -9,7 +9,7 @@ import pyarrow.compute as pc
 
 from relay.files.rows import grid_offsets, off_grid_error
 from relay.tables.rows.merge import BAR_NUMBERS
-from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
+from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, conform_to_schema
 
 __all__ = ["as_bars", "as_ticks"]
 
@@ -24,7 +24,7 @@ def as_bars(rows: pa.Table, *, ticker: str, period_seconds: int, now_ns: int) ->
     columns["sell_volume"] = pc.coalesce(rows["sell_volume"], sold)
     constants = {"ticker": ticker, "period_seconds": period_seconds, "source": "IMPORT", "fetched_at_ns": now_ns}
     flags = {"is_final": True, "incomplete": False, "is_fetched": True, "is_provisional": False, "revision": 0}
-    return _table(columns, constants | flags, OHLC_COLUMNS)
+    return _build_storage_table(columns, constants | flags, OHLC_COLUMNS)
 
 
 def as_ticks(rows: pa.Table, *, ticker: str) -> pa.Table:
@@ -42,15 +42,17 @@ def as_ticks(rows: pa.Table, *, ticker: str) -> pa.Table:
     columns = {name: rows[name] for name in names}
     columns |= {"backfill": rows["backfill"].fill_null(False), "received_ns": rows["received_ns"].fill_null(0)}
     columns |= {"trade_number": rows["id"], "time": _stored_time(rows), "time_ns": rows["time"]}
-    return _table(columns, {"ticker": ticker}, TICKS_COLUMNS)
+    return _build_storage_table(columns, {"ticker": ticker}, TICKS_COLUMNS)
 
 
 def _stored_time(rows: pa.Table) -> pa.ChunkedArray:
     return pc.divide(rows["time"], 1_000).cast(STORED_TIME)
 
 
-def _table(columns: dict[str, Any], constants: dict[str, Any], schema: pa.Schema) -> pa.Table:
+def _build_storage_table(columns: dict[str, Any], constants: dict[str, Any], schema: pa.Schema) -> pa.Table:
     count = len(columns["imported_from"])
     # These rows were never in the event log.
     constants = constants | {"log_partition": -1, "log_offset": -1}
-    return fitted(pa.table(columns | {name: pa.repeat(value, count) for name, value in constants.items()}), schema)
+    return conform_to_schema(
+        pa.table(columns | {name: pa.repeat(value, count) for name, value in constants.items()}), schema
+    )

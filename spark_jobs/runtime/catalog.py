@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from sqlalchemy.engine import make_url
 
-from relay.tables.settings import catalog_timeout_s, check_address
+from relay.tables.settings import catalog_timeout_s, catalog_type_from_uri
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["spark_catalog_properties"]
@@ -31,7 +31,7 @@ def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
     Raises:
         SettingsError: the catalog address is of no known kind.
     """
-    is_rest = check_address(settings.catalog_uri) == "rest"
+    is_rest = catalog_type_from_uri(settings.catalog_uri) == "rest"
     is_s3 = settings.warehouse.startswith(("s3://", "s3a://", "s3n://"))
     catalog = {
         "warehouse": settings.warehouse,
@@ -40,8 +40,8 @@ def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
         "hadoop.fs.file.impl": "org.apache.hadoop.fs.LocalFileSystem",
         "hadoop.fs.file.impl.disable.cache": "true",
         **({"io-impl": "org.apache.iceberg.aws.s3.S3FileIO"} if is_s3 else {}),
-        **(_rest(settings) if is_rest else _jdbc(settings)),
-        **_translated(settings.catalog_properties),
+        **(_rest_catalog_properties(settings) if is_rest else _jdbc_catalog_properties(settings)),
+        **_to_java_properties(settings.catalog_properties),
     }
     prefix = f"spark.sql.catalog.{settings.catalog_name}"
     return {
@@ -51,7 +51,7 @@ def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
     }
 
 
-def _translated(given: Mapping[str, str]) -> dict[str, str]:
+def _to_java_properties(given: Mapping[str, str]) -> dict[str, str]:
     """Return PyIceberg's properties under their Java names. Most, such as ``token`` and ``header.*``, are the same."""
     is_virtual = given.get("s3.force-virtual-addressing", "").lower() == "true"
     found = {"s3.path-style-access": str(not is_virtual).lower(), **given}
@@ -64,7 +64,7 @@ def _translated(given: Mapping[str, str]) -> dict[str, str]:
     return found
 
 
-def _rest(settings: JobSettings) -> dict[str, str]:
+def _rest_catalog_properties(settings: JobSettings) -> dict[str, str]:
     timeout_ms = str(catalog_timeout_s(settings.catalog_properties) * 1000)
     return {
         "type": "rest",
@@ -74,7 +74,7 @@ def _rest(settings: JobSettings) -> dict[str, str]:
     }
 
 
-def _jdbc(settings: JobSettings) -> dict[str, str]:
+def _jdbc_catalog_properties(settings: JobSettings) -> dict[str, str]:
     found = {"catalog-impl": "org.apache.iceberg.jdbc.JdbcCatalog", "jdbc.schema-version": "V1"}
     if settings.catalog_jdbc_uri:
         return found | {"uri": settings.catalog_jdbc_uri}

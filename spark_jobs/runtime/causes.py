@@ -6,7 +6,7 @@ import re
 
 from relay.observability import Counters
 
-__all__ = ["is_damage", "loss_warnings", "root_cause"]
+__all__ = ["is_corrupt_batch_error", "loss_warnings", "root_cause"]
 
 _CHARACTERS_MAX = 400
 _CAUSE = re.compile(r"^(?:Caused by)?: (?:\w+\.)*(\w+(?:Exception|Error)\b.*)$", re.MULTILINE)
@@ -31,7 +31,7 @@ def root_cause(error: BaseException) -> str:
     return str(named[0] if named else text.partition("\n")[0] or type(error).__name__)[:_CHARACTERS_MAX]
 
 
-def is_damage(error: BaseException | None) -> bool:
+def is_corrupt_batch_error(error: BaseException | None) -> bool:
     """Return whether Spark has failed on a batch of the log that fails its checksum."""
     return error is not None and _DAMAGE.search(str(error)) is not None
 

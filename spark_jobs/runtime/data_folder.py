@@ -5,24 +5,24 @@ from __future__ import annotations
 from pathlib import Path
 
 from relay.config import load_settings
-from relay.config.default_folder import chosen_folder
+from relay.config.default_folder import resolve_data_folder
 from relay.errors import SettingsError
 from relay.supervisor.settings import UpSettings
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["data_folder_of", "written_config"]
+__all__ = ["platform_config_path", "resolve_data_option"]
 
 
-def data_folder_of(data: Path | None) -> Path:
-    """Return the folder that a command with this value of ``--data`` acts on; see :func:`chosen_folder`."""
-    return chosen_folder(load_settings(UpSettings, overrides={"data_folder": data}), data)
+def resolve_data_option(data: Path | None) -> Path:
+    """Return the folder that a command with this value of ``--data`` acts on; see :func:`resolve_data_folder`."""
+    return resolve_data_folder(load_settings(UpSettings, overrides={"data_folder": data}), data)
 
 
-def written_config(data: Path | None, *, is_batch: bool) -> Path | None:
+def platform_config_path(data: Path | None, *, is_batch: bool) -> Path | None:
     """Return the settings file of ``relay up``; batch jobs find the default one if nothing else names the tables."""
     if data is None and (not is_batch or "catalog_uri" in load_settings(JobSettings).model_fields_set):
         return None
-    folder = data_folder_of(data)
+    folder = resolve_data_option(data)
     config = folder / "run" / "relay.toml"
     # The file of a folder that was copied still names the original's tables.
     if not config.is_file() or f"{folder}/" not in config.read_text():

@@ -19,9 +19,9 @@ from pyspark.sql import DataFrame, SparkSession
 
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
-from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, newest_ms, offset_ranges, ticks_in
-from spark_jobs.runtime.session import projections
-from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encoded
+from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, count_ticks, newest_ms, offset_ranges
+from spark_jobs.runtime.session import projection_codegen_mode
+from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encode_shard_state
 
 __all__ = ["LocalExecutor", "ShardOutput", "SparkBatch", "run_shard"]
 
@@ -75,7 +75,7 @@ class SparkBatch:
         session = self.frame.sparkSession
         step = job.step
         shards = len(parameters)
-        inputs = session.sparkContext.broadcast(list(zip(map(encoded, job.states), parameters, strict=True)))
+        inputs = session.sparkContext.broadcast(list(zip(map(encode_shard_state, job.states), parameters, strict=True)))
 
         def task(shard: int, records: pa.Table) -> pa.Table:
             _tune_worker()
@@ -84,14 +84,16 @@ class SparkBatch:
             return pa.table({"shard": [shard], "output": [pickle.dumps(output)]})
 
         try:
-            with projections(session, are_compiled=shards > 1):
+            with projection_codegen_mode(session, are_compiled=shards > 1):
                 routed = job.route(self.frame)
-                outputs = (self._whole(routed, task) if shards == 1 else self._by_shard(routed, shards, task)).toArrow()
+                outputs = (
+                    self._run_single_shard(routed, task) if shards == 1 else self._run_per_shard(routed, shards, task)
+                ).toArrow()
         finally:
             inputs.destroy()
         return [pickle.loads(one.as_buffer()) for one in outputs.sort_by("shard")["output"]]  # noqa: S301 - our tasks
 
-    def _whole(self, routed: DataFrame, task: _Task) -> DataFrame:
+    def _run_single_shard(self, routed: DataFrame, task: _Task) -> DataFrame:
         """Run a job's only shard without a shuffle, which would compress, write and sort every record."""
 
         def run(batches):  # type: ignore[no-untyped-def]
@@ -99,7 +101,7 @@ class SparkBatch:
 
         return _with_placeholders(routed, 1).drop("shard").coalesce(1).mapInArrow(run, _OUTPUT)
 
-    def _by_shard(self, routed: DataFrame, shards: int, task: _Task) -> DataFrame:
+    def _run_per_shard(self, routed: DataFrame, shards: int, task: _Task) -> DataFrame:
         def run(rows):  # type: ignore[no-untyped-def]  # Spark would choose a calling convention by the hints
             return task(rows["shard"][0].as_py(), _without_placeholders(rows))
 
@@ -138,13 +140,13 @@ class LocalExecutor:
             RetryableError: the records cannot be written.
         """
         with ExitStack() as files:
-            paths = [self._write(part, files) for part in job.split(records)]
-            shards = list(zip(map(encoded, job.states), parameters, paths, strict=True))
+            paths = [self._write_temp_arrow_file(part, files) for part in job.split(records)]
+            shards = list(zip(map(encode_shard_state, job.states), parameters, paths, strict=True))
             tasks = self._session.sparkContext.parallelize(shards, len(shards))
             outputs: list[ShardOutput] = tasks.map(partial(_run_on_file, job.step)).collect()
         return outputs
 
-    def _write(self, records: pa.Table, files: ExitStack) -> str:
+    def _write_temp_arrow_file(self, records: pa.Table, files: ExitStack) -> str:
         try:
             file = files.enter_context(tempfile.NamedTemporaryFile(dir=self._folder, suffix=".arrow"))  # noqa: SIM115
             # Not reopened by name: ext4 flushes a file that was truncated, and this one need not reach the disk.
@@ -195,7 +197,12 @@ def run_shard(step: StepFunction[Any, Any], state: bytes, parameters: object, re
     """Do a task's work for one shard."""
     after, result = step(state, parameters, records)
     return ShardOutput(
-        encoded(after), result, offset_ranges(records), len(records), ticks_in(records), newest_ms(records)
+        encode_shard_state(after),
+        result,
+        offset_ranges(records),
+        len(records),
+        count_ticks(records),
+        newest_ms(records),
     )
 
 
@@ -204,9 +211,9 @@ def _tune_worker() -> None:
     for path, importer in list(sys.path_importer_cache.items()):
         if isinstance(importer, zipimport.zipimporter):
             del sys.path_importer_cache[path]
-    _freeze_once()
+    _freeze_gc_once()
 
 
 @cache
-def _freeze_once() -> None:
+def _freeze_gc_once() -> None:
     gc.freeze()

@@ -13,12 +13,12 @@ from relay.errors import RelayError
 from spark_jobs.runtime.runner import StreamRunner
 from spark_jobs.runtime.stream_job import StreamJob
 
-__all__ = ["HeadStart"]
+__all__ = ["StartupJobRunner"]
 
 _LOG = structlog.get_logger(__name__)
 
 
-class HeadStart:
+class StartupJobRunner:
     """Restores jobs, and runs them until their queries take over. A backlog or a failure is left to the query.
 
     Args:
@@ -49,15 +49,15 @@ class HeadStart:
     def close(self) -> None:
         """Close the jobs that nobody has taken."""
         for name in list(self._runners):
-            self._drop(name)
+            self._close_runner(name)
 
     def _run(self) -> None:
         names = list(self._jobs)
         while names:
-            names = [name for name in names if not self._ending.is_set() and self._advance(name)]
+            names = [name for name in names if not self._ending.is_set() and self._process_pending(name)]
             self._ending.wait(self._interval_s)
 
-    def _advance(self, name: str) -> bool:
+    def _process_pending(self, name: str) -> bool:
         """Process what is pending; return whether the job can go on without Spark."""
         try:
             if name not in self._runners:
@@ -66,10 +66,10 @@ class HeadStart:
             return self._runners[name].process(0, None)
         except Exception as error:  # noqa: BLE001 - the query restores the job again, and reports a failure that lasts
             _LOG.info("head_start_ended", job=name, reason=type(error).__name__)
-            self._drop(name)
+            self._close_runner(name)
             return False
 
-    def _drop(self, name: str) -> None:
+    def _close_runner(self, name: str) -> None:
         if (runner := self.take(name)) is not None:
             with suppress(RelayError):
                 runner.close()

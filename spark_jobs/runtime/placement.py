@@ -8,10 +8,10 @@ from enum import Enum, auto
 
 from spark_jobs.runtime.stream_job import StreamSpec
 
-__all__ = ["BatchInDriver", "BatchInLog", "Place", "PlacementRules"]
+__all__ = ["BatchInDriver", "BatchInLog", "ExecutionPlace", "PlacementRules"]
 
 
-class Place(Enum):
+class ExecutionPlace(Enum):
     """Where the step of a micro-batch runs."""
 
     DRIVER = auto()
@@ -21,9 +21,9 @@ class Place(Enum):
     """Spark tasks read the records from the log, and process them by shard."""
 
     @property
-    def metric(self) -> str:
+    def metric_suffix(self) -> str:
         """The suffix of the metrics that count this place's batches and ticks."""
-        return "in_driver" if self is Place.DRIVER else "in_executors"
+        return "in_driver" if self is ExecutionPlace.DRIVER else "in_executors"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,19 +64,19 @@ class PlacementRules:
             records_max = max(records_max, min(fitting, self.spec.batch_records_max // 2))
         return records_max > 0 and records <= min(records_max, self.spec.batch_records_max)
 
-    def place(self, batch: BatchInDriver | BatchInLog) -> Place:
+    def place(self, batch: BatchInDriver | BatchInLog) -> ExecutionPlace:
         """Return where a micro-batch runs."""
         spec = self.spec
         if isinstance(batch, BatchInDriver):
             is_small = batch.records <= spec.driver_records_max and batch.ticks <= spec.driver_ticks_max
-            return Place.DRIVER if is_small or not self.has_local_task else Place.LOCAL_TASK
+            return ExecutionPlace.DRIVER if is_small or not self.has_local_task else ExecutionPlace.LOCAL_TASK
         if not spec.driver_records_max:
-            return Place.SPARK_TASKS
+            return ExecutionPlace.SPARK_TASKS
         if min(batch.records, spec.batch_records_max) <= self._driver_records_max():
-            return Place.DRIVER
+            return ExecutionPlace.DRIVER
         if spec.driver_bytes_max and batch.measure_bytes() <= spec.driver_bytes_max:
-            return Place.DRIVER
-        return Place.SPARK_TASKS
+            return ExecutionPlace.DRIVER
+        return ExecutionPlace.SPARK_TASKS
 
     def _driver_records_max(self) -> int:
         spec = self.spec

@@ -90,12 +90,12 @@ def _may_return_to(nice: int) -> bool:
     It is tried on a temporary thread.
     """
 
-    def go_and_return() -> None:
+    def probe_nice_change() -> None:
         for value in (_NICE, nice):
             os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), value)
 
     with ThreadPoolExecutor(1) as pool:
-        return pool.submit(go_and_return).exception() is None
+        return pool.submit(probe_nice_change).exception() is None
 
 
 def _renice(before: int, after: int) -> None:

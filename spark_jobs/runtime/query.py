@@ -21,7 +21,7 @@ from spark_jobs.runtime.checkpoints import new_checkpoint
 from spark_jobs.runtime.executors import LocalExecutor, SparkBatch
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.runner import OpenBatch, StreamRunner
-from spark_jobs.runtime.session import projections
+from spark_jobs.runtime.session import projection_codegen_mode
 from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.topic_reader import LogChangedError
 
@@ -79,7 +79,7 @@ class JobQuery:
             if restored is None:
                 self._runner.restore()
             if is_after_damage:
-                self._runner.pass_damage()
+                self._runner.process_past_damaged_batch()
             checkpoint = opened.enter_context(new_checkpoint(job.context.settings.checkpoint_folder, job=self._name))
             # If checkpoint_folder is a URL, the checkpoint is a temporary folder, in which a crash would leave the
             # executor's files behind.
@@ -116,7 +116,7 @@ class JobQuery:
     def _process(self, frame: DataFrame, _: int) -> None:
         try:
             self._run_batch(partial(SparkBatch, frame))
-            self._follow_log()
+            self._run_batches_in_driver()
         except Exception as error:  # noqa: BLE001 - whatever it is, the query ends
             self.error = self.error or error
             if not (isinstance(error, RelayError) or self._closing.is_set()):
@@ -130,7 +130,7 @@ class JobQuery:
         self._is_behind.clear()
         return self._runner.process(next(self._batch_ids), open_batch)
 
-    def _follow_log(self) -> None:
+    def _run_batches_in_driver(self) -> None:
         """Run small micro-batches until Spark is needed: its planning costs more than they do (decision 0002)."""
         runner = self._runner
         limit = self._spec.batch_records_max
@@ -163,9 +163,9 @@ class JobQuery:
                     return
                 self._runner.on_timer()
                 if turn % _VERIFY_EVERY == 0:
-                    self._verify()
+                    self._check_topic_and_consumer()
                 if turn == _VERIFY_EVERY:
-                    self._find_newest()
+                    self._load_newest_record_time()
         except LogChangedError as error:
             self.error = self.error or error
         except Exception as error:  # noqa: BLE001 - no record may come for long that would run into the same failure
@@ -173,16 +173,16 @@ class JobQuery:
                 self.error = error
                 _LOG.exception(_TIMER_FAILED.get(self._name, "timer_failed"))
 
-    def _find_newest(self) -> None:
+    def _load_newest_record_time(self) -> None:
         """Look up the age of the last processed record, for the status of a job whose first micro-batch takes long."""
         if self._runner.newest_ms or not any(self._runner.lag.values()):
             return
         try:
-            self._runner.find_newest()
+            self._runner.load_newest_record_time()
         except RelayError as error:
             _LOG.debug("newest_record_not_read", job=self._name, error=str(error))
 
-    def _verify(self) -> None:
+    def _check_topic_and_consumer(self) -> None:
         """Check for a replaced topic or a stuck consumer, neither of which wakes the loop that waits for records."""
         try:
             self._runner.verify()
@@ -226,5 +226,5 @@ def start_query(
         .option("checkpointLocation", f"file://{checkpoint}")
     )
     # A query runs in a copy of the session as it is at this moment.
-    with projections(session, are_compiled=False):
+    with projection_codegen_mode(session, are_compiled=False):
         return writer.start()

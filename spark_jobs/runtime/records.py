@@ -23,15 +23,15 @@ __all__ = [
     "RECORD_SCHEMA",
     "OffsetRange",
     "RawRecord",
-    "in_log_order",
+    "count_ticks",
+    "filter_by_keys",
+    "iter_raw_records",
     "newest_ms",
     "offset_ranges",
     "quarantine_row",
     "record_table",
     "record_tables",
-    "records_of",
-    "ticks_in",
-    "with_keys",
+    "sort_in_log_order",
 ]
 
 RECORD_COLUMNS = ("topic", "partition", "offset", "key", "value")
@@ -64,18 +64,18 @@ class RawRecord(NamedTuple):
     value: bytes | None
 
 
-def records_of(table: pa.Table) -> Iterator[RawRecord]:
+def iter_raw_records(table: pa.Table) -> Iterator[RawRecord]:
     """Return the records of a table with the columns :data:`RECORD_COLUMNS`."""
     columns = [table[name].to_pylist() for name in RECORD_COLUMNS]
     return map(RawRecord._make, zip(*columns, strict=True))
 
 
-def with_keys(records: pa.Table, keys: Sequence[bytes | None]) -> pa.Table:
+def filter_by_keys(records: pa.Table, keys: Sequence[bytes | None]) -> pa.Table:
     """Return the records that have one of the keys."""
     return records.filter(pc.is_in(records["key"], value_set=pa.array(keys, records["key"].type)))
 
 
-def in_log_order(table: pa.Table) -> pa.Table:
+def sort_in_log_order(table: pa.Table) -> pa.Table:
     """Return records by partition and offset; where ``time_ms`` is known, partitions are merged by it.
 
     The records of a ticker are in two partitions when the topic has grown between them (0003).
@@ -152,7 +152,7 @@ def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_
     }
 
 
-def ticks_in(records: pa.Table) -> int:
+def count_ticks(records: pa.Table) -> int:
     """Return the rows of the tick batches among records, plus one for every other record.
 
     A record batch counts as the tick batch of its size, which takes about as much memory and time. So does a

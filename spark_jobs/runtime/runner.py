@@ -29,9 +29,9 @@ from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.executors import LocalExecutor, ShardOutput, SparkBatch
 from spark_jobs.runtime.pace import BatchSizer
-from spark_jobs.runtime.placement import BatchInDriver, BatchInLog, Place, PlacementRules
+from spark_jobs.runtime.placement import BatchInDriver, BatchInLog, ExecutionPlace, PlacementRules
 from spark_jobs.runtime.progress import QueryProgress
-from spark_jobs.runtime.records import NO_RECORDS, newest_ms, offset_ranges, record_tables, ticks_in
+from spark_jobs.runtime.records import NO_RECORDS, count_ticks, newest_ms, offset_ranges, record_tables
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
 from spark_jobs.runtime.topic_reader import BROKER_RESTART_S, TopicReader
 
@@ -76,7 +76,7 @@ class StreamRunner:
         self._pace = BatchSizer()
         self._is_limited = False
         self._stepped_ms = 0
-        self._place = Place.DRIVER
+        self._place = ExecutionPlace.DRIVER
         self._ticks_a_record: deque[float] = deque(maxlen=2)
         """The ticks per record of the last two micro-batches. Only every other one has the heartbeats of idle feeds."""
 
@@ -101,9 +101,9 @@ class StreamRunner:
         self._inputs = [self._readers[topic] for topic in spec.topics]
         for reader in self._inputs:
             reader.is_patient = spec.trigger_ms >= _PATIENT_MS
-            if spec.save_seconds and self._has_grown(reader, starts[reader.topic]):
+            if spec.save_seconds and self._has_new_partitions(reader, starts[reader.topic]):
                 _LOG.warning("log_has_grown", topic=reader.topic, partitions=len(reader.cursor.offsets))
-                self._catch_up(reader)
+                self._catch_up_grown_topic(reader)
         self._is_consistent = True
 
     @property
@@ -120,7 +120,7 @@ class StreamRunner:
         """Unprocessed records by topic, as of the last look at the log; also after a failure."""
         return {topic: reader.lag for topic, reader in self._readers.items()}
 
-    def pass_damage(self) -> None:
+    def process_past_damaged_batch(self) -> None:
         """Process one Spark micro-batch's records in the driver, whose consumer can skip a damaged log batch."""
         step = min(self._spec.driver_records_max or _PASS_RECORDS_MIN, _PASS_RECORDS_MAX)
         for _ in range(self._spec.batch_records_max // step + 1):
@@ -162,7 +162,7 @@ class StreamRunner:
             is_paced = any(reader.is_at_limit for reader in self._inputs)
         return False
 
-    def _limit(self, each_max: int, *, is_paced: bool) -> None:
+    def _limit_batch_size(self, each_max: int, *, is_paced: bool) -> None:
         pending = sum(reader.pending for reader in self._inputs)
         records_max = self._pace.records_max
         self._is_limited = is_paced and records_max < min(pending, self._spec.batch_records_max)
@@ -170,7 +170,7 @@ class StreamRunner:
             if each_max:
                 reader.limit(each_max)
             elif self._is_limited:
-                reader.limit_share(records_max / pending)
+                reader.limit_pending_fraction(records_max / pending)
 
     def _process_part(self, batch_id: int, open_batch: OpenBatch | None, *, each_max: int, is_paced: bool) -> bool:
         started = time.monotonic()
@@ -179,15 +179,15 @@ class StreamRunner:
         # The control topic comes last, so that it includes every command issued before these records.
         for reader in self._readers.values():
             reader.refresh(is_following=open_batch is None)
-        self._limit(each_max, is_paced=is_paced)
+        self._limit_batch_size(each_max, is_paced=is_paced)
         if not any(reader.pending for reader in self._readers.values()):
             # Spark has triggered although nothing is pending. Either the driver has read ahead, or the topic has
             # changed.
             self.verify()
             if self.progress is None:
-                self._report(batch_id, 0, started, started)
+                self._report_progress(batch_id, 0, started, started)
             return True
-        with self.job.batch_lock, self._changing(), ExitStack() as running:
+        with self.job.batch_lock, self._state_change_guard(), ExitStack() as running:
             refreshed = time.monotonic()
             pending = sum(reader.pending for reader in self._readers.values())
             self._counters.set(f"{name}.batch.running", 1)
@@ -204,12 +204,12 @@ class StreamRunner:
                 self._counters.add(f"{name}.records", before - reader.pending)
             self.newest_ms = max(self.newest_ms, self._stepped_ms)
             self._is_saved = False
-        self._counters.add(f"{name}.batches.{self._place.metric}")
+        self._counters.add(f"{name}.batches.{self._place.metric_suffix}")
         self._counters.set(f"{name}.batch.last_ms", round((time.monotonic() - started) * 1000))
-        self._report(batch_id, pending - sum(reader.pending for reader in self._inputs), started, refreshed)
+        self._report_progress(batch_id, pending - sum(reader.pending for reader in self._inputs), started, refreshed)
         return True
 
-    def find_newest(self) -> None:
+    def load_newest_record_time(self) -> None:
         """Set :attr:`newest_ms` from the log, for a job that has restarted and has finished no micro-batch yet."""
         found_ms = max(reader.newest_processed_ms() for reader in self._inputs)
         self.newest_ms = self.newest_ms or found_ms
@@ -221,7 +221,7 @@ class StreamRunner:
 
     def on_timer(self) -> None:
         """Let the job do what is due by the clock."""
-        with self._changing():
+        with self._state_change_guard():
             self.job.on_timer()
 
     def close(self) -> None:
@@ -239,7 +239,7 @@ class StreamRunner:
                 self._lock.release()
 
     @contextmanager
-    def _changing(self) -> Iterator[None]:
+    def _state_change_guard(self) -> Iterator[None]:
         """Guard a change of the job's state. After a failure in the block, the state is neither used nor saved."""
         with self._lock:
             if self._is_closed or not self._is_consistent:
@@ -253,7 +253,7 @@ class StreamRunner:
                 self._saved_at = time.monotonic()
                 self._is_saved = True
 
-    def _report(self, batch_id: int, rows: int, started: float, refreshed: float) -> None:
+    def _report_progress(self, batch_id: int, rows: int, started: float, refreshed: float) -> None:
         now = time.monotonic()
         self.records += rows
         self._pace.measure(rows, now - refreshed)
@@ -271,8 +271,8 @@ class StreamRunner:
     def _step(
         self, batch_id: int, open_batch: OpenBatch | None, *, is_in_driver: bool
     ) -> tuple[Sequence[Any], BatchEnd] | None:
-        self._place = Place.DRIVER
-        if self.job.is_idle and (skipped := self._skip(batch_id)):
+        self._place = ExecutionPlace.DRIVER
+        if self.job.is_idle and (skipped := self._skip_records_if_idle(batch_id)):
             return skipped
         local = self.local_executor
         has_local_task = local is not None and self._spec.followed_ticks_max > 0 and local.has_room
@@ -289,10 +289,10 @@ class StreamRunner:
         self, batch_id: int, records: pa.Table, rules: PlacementRules
     ) -> tuple[Sequence[Any], BatchEnd]:
         parameters = self.job.parameters(self._read_control(), 0)
-        ticks = ticks_in(records)
+        ticks = count_ticks(records)
         self._place = rules.place(BatchInDriver(len(records), ticks))
-        if self._place is Place.LOCAL_TASK and self.local_executor is not None:
-            results = self._accept(self.local_executor.run(self.job, parameters, records))
+        if self._place is ExecutionPlace.LOCAL_TASK and self.local_executor is not None:
+            results = self._apply_shard_outputs(self.local_executor.run(self.job, parameters, records))
         else:
             results = self._run_in_driver(parameters, records, ticks)
         return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
@@ -307,14 +307,14 @@ class StreamRunner:
             batch.limit({reader.topic: reader.end.offsets for reader in self._inputs})
         pending = sum(reader.pending for reader in self._inputs)
         self._place = rules.place(BatchInLog(pending, batch.size_bytes))
-        if self._place is Place.DRIVER:
+        if self._place is ExecutionPlace.DRIVER:
             records = batch.collect()
-            results = self._run_in_driver(job.parameters(control, 0), records, ticks_in(records))
+            results = self._run_in_driver(job.parameters(control, 0), records, count_ticks(records))
             ranges = offset_ranges(records)
             frame = None
         else:
             outputs = batch.run(job, job.parameters(control, batch.cores))
-            results = self._accept(outputs)
+            results = self._apply_shard_outputs(outputs)
             frame = batch.frame
             ranges = [one for output in outputs for one in output.ranges]
         return results, BatchEnd(
@@ -326,14 +326,14 @@ class StreamRunner:
         self._stepped_ms = newest_ms(records)
         return self.job.step_in_driver(parameters, records)
 
-    def _accept(self, outputs: Sequence[ShardOutput]) -> Sequence[Any]:
+    def _apply_shard_outputs(self, outputs: Sequence[ShardOutput]) -> Sequence[Any]:
         """Take the states that executors have returned, and return their results."""
         self._count_ticks(sum(one.records for one in outputs), sum(one.ticks for one in outputs))
         self._stepped_ms = max(one.newest_ms for one in outputs)
         self.job.states = [one.state for one in outputs]
         return [one.result for one in outputs]
 
-    def _skip(self, batch_id: int) -> tuple[Sequence[Any], BatchEnd] | None:
+    def _skip_records_if_idle(self, batch_id: int) -> tuple[Sequence[Any], BatchEnd] | None:
         """Give an idle job its parameters. If it stays idle, pass the pending records without reading them."""
         job = self.job
         results = job.step_in_driver(job.parameters(self._read_control(), 0), NO_RECORDS)
@@ -346,7 +346,7 @@ class StreamRunner:
         return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
 
     def _count_ticks(self, records: int, ticks: int) -> None:
-        self._counters.add(f"{self._spec.name}.ticks.{self._place.metric}", ticks)
+        self._counters.add(f"{self._spec.name}.ticks.{self._place.metric_suffix}", ticks)
         if records:
             self._ticks_a_record.append(ticks / records)
 
@@ -373,13 +373,13 @@ class StreamRunner:
         reader.cursor = reader.end
         return records
 
-    def _has_grown(self, reader: TopicReader, starts: Mapping[int, int]) -> bool:
+    def _has_new_partitions(self, reader: TopicReader, starts: Mapping[int, int]) -> bool:
         """Return whether partitions were added after the offsets at which the job continues."""
         if self.job.is_rebuilding:
             return reader.has_moved_keys()
         return len(starts) < len(reader.cursor.offsets)
 
-    def _catch_up(self, reader: TopicReader) -> None:
+    def _catch_up_grown_topic(self, reader: TopicReader) -> None:
         """Read a grown topic in append order: a ticker's records continue in another partition (decision 0001)."""
         found = read_range(self.job.context.log, reader.topic, starts=reader.cursor.offsets, ends=reader.end.offsets)
         for records in record_tables(found):

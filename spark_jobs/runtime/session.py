@@ -12,13 +12,13 @@ import pyspark
 from pyspark.sql import SparkSession
 
 from relay.errors import RetryableError, SettingsError
-from relay.observability.exit_codes import how_ended
+from relay.observability.exit_codes import describe_exit_code
 from relay.supervisor.java import find_java
 from relay.supervisor.planning.class_archive import archive_options
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["check_spark", "java_deaths", "open_session", "projections"]
+__all__ = ["check_spark_version", "explain_jvm_crashes", "open_session", "projection_codegen_mode"]
 
 _SPARK = "4.1"
 _JAVA_EXIT_S = 1
@@ -69,7 +69,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     Raises:
         SettingsError: no usable Java, or another Spark than the connectors are made for.
     """
-    check_spark(pyspark.__version__)
+    check_spark_version(pyspark.__version__)
     if not settings.master and "PYSPARK_GATEWAY_PORT" not in os.environ and "PYSPARK_SUBMIT_ARGS" not in os.environ:
         # Outside spark-submit the master is local, and Spark would listen on the host's network address.
         os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
@@ -120,7 +120,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
 
 
 @contextmanager
-def java_deaths() -> Iterator[None]:
+def explain_jvm_crashes() -> Iterator[None]:
     """Name the death of Java as the cause of an error in a block. PySpark reports only a refused connection.
 
     Raises:
@@ -131,7 +131,7 @@ def java_deaths() -> Iterator[None]:
     except Exception as error:
         if (code := _java_exit_code()) is None:
             raise
-        raise RetryableError(f"Spark's Java process {how_ended(code)}") from error
+        raise RetryableError(f"Spark's Java process {describe_exit_code(code)}") from error
 
 
 def _java_exit_code() -> int | None:
@@ -144,7 +144,7 @@ def _java_exit_code() -> int | None:
 
 
 @contextmanager
-def projections(session: SparkSession, *, are_compiled: bool) -> Iterator[None]:
+def projection_codegen_mode(session: SparkSession, *, are_compiled: bool) -> Iterator[None]:
     """Make Spark compile or interpret its projections for the duration of a block.
 
     The Kafka source generates this code for every partition of every micro-batch, which pays only for large ones.
@@ -161,7 +161,7 @@ def projections(session: SparkSession, *, are_compiled: bool) -> Iterator[None]:
         session.conf.set(_PROJECTIONS, before or "FALLBACK")
 
 
-def check_spark(version: str) -> None:
+def check_spark_version(version: str) -> None:
     """Refuse a Spark that the Iceberg runtime is not made for, before it fails somewhere inside the JVM.
 
     Args:

@@ -21,10 +21,10 @@ from relay.eventlog import EventLog, LogIdentity, partition_of
 from relay.eventlog.cursor import LogCursor
 from relay.observability import Counters
 from spark_jobs.runtime.notifier import ManagerNotifier
-from spark_jobs.runtime.records import with_keys
+from spark_jobs.runtime.records import filter_by_keys
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["BatchEnd", "JobContext", "ShardState", "StepFunction", "StreamJob", "StreamSpec", "encoded"]
+__all__ = ["BatchEnd", "JobContext", "ShardState", "StepFunction", "StreamJob", "StreamSpec", "encode_shard_state"]
 
 Parameters = TypeVar("Parameters")
 Result = TypeVar("Result")
@@ -46,7 +46,7 @@ StepFunction = Callable[[Any, Parameters, pa.Table], tuple[ShardState | bytes, R
 """(state, parameters, records) → (state, result). The state comes live or encoded; the records come in any order."""
 
 
-def encoded(state: ShardState | bytes) -> bytes:
+def encode_shard_state(state: ShardState | bytes) -> bytes:
     """Return a shard's state as bytes."""
     return state if isinstance(state, bytes) else state.encode()
 
@@ -173,7 +173,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
         keys: list[list[bytes | None]] = [[] for _ in self.states]
         for key in pc.unique(records["key"]).to_pylist():
             keys[partition_of(key or b"", len(keys))].append(key)
-        return [with_keys(records, of_shard) for of_shard in keys]
+        return [filter_by_keys(records, of_shard) for of_shard in keys]
 
     def step_in_driver(self, parameters: Sequence[Parameters], records: pa.Table) -> list[Result]:
         """Run the step for every shard in this process."""

@@ -102,7 +102,7 @@ class SupervisedQuery:
         Raises:
             SettingsError: the job cannot run with its settings.
         """
-        self._measure()
+        self._update_lag_gauges()
         if (running := self._running) is not None:
             # While the job is failing, report the current lag instead of that of the last successful micro-batch.
             self._lag = running.lag if self._cause or running.error else {}
@@ -116,13 +116,13 @@ class SupervisedQuery:
             if running.progress is not None:
                 self._failures = 0
             self.stop()
-            self._failed(error)
+            self._record_failure(error)
         if time.monotonic() < self._retry_at or self.has_given_up:
             return
         try:
             self._running = self._start()
         except (RetryableError, StorageError, PySparkException) as refusal:
-            self._failed(refusal)
+            self._record_failure(refusal)
         else:
             self.has_run = True
             self.error = None
@@ -138,7 +138,7 @@ class SupervisedQuery:
             except RelayError as error:
                 _LOG.error("job_not_closed", job=self.name, error=str(error))
 
-    def _measure(self) -> None:
+    def _update_lag_gauges(self) -> None:
         """Update the lag and stuck-time gauges, which must move even when no micro-batch completes."""
         now_s = time.monotonic()
         if (running := self._running) is not None:
@@ -172,7 +172,7 @@ class SupervisedQuery:
         self._polled_at = time.monotonic()
         return bool(running.query.isActive)
 
-    def _failed(self, error: Exception) -> None:
+    def _record_failure(self, error: Exception) -> None:
         self._cause = root_cause(error)
         self.error = error
         self._failures += 1

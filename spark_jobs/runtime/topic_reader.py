@@ -72,7 +72,7 @@ class TopicReader:
         self.end = end_cursor(log, topic)
         self.cursor = LogCursor(offsets, self.end.before_ms)
         self._deferred: dict[int, int] = {}
-        """By partition, the records that :meth:`limit_share` has left out."""
+        """By partition, the records that :meth:`limit_pending_fraction` has left out."""
 
     @property
     def pending(self) -> int:
@@ -86,24 +86,27 @@ class TopicReader:
 
     @property
     def is_at_limit(self) -> bool:
-        """Whether a partition was processed up to where :meth:`limit_share` has cut it."""
+        """Whether a partition was processed up to where :meth:`limit_pending_fraction` has cut it."""
         return any(count and self.cursor.offsets[p] >= self.end.offsets[p] for p, count in self._deferred.items())
 
     def has_prefetched(self, timeout_s: float = 0.0) -> bool:
         """Return whether the consumer has prefetched records, waiting at most this long."""
-        return self._following().has_prefetched(timeout_s)
+        return self._get_or_create_follower().has_prefetched(timeout_s)
 
     def newest_processed_ms(self) -> int:
         """Ask the log when the newest record before the cursor was appended; 0 if it holds none."""
         starts = self._log.start_offsets(self.topic)
         lasts = [(p, offset - 1) for p, offset in self.cursor.offsets.items() if offset > starts[p]]
-        times_ns = [one.timestamp_ns for p, last in lasts for one in self._sample(p, last, last + 1)]
+        times_ns = [one.timestamp_ns for p, last in lasts for one in self._sample_partition(p, last, last + 1)]
         return max(times_ns, default=0) // 1_000_000
 
     def has_moved_keys(self) -> bool:
         """Return whether samples of the pending records have a key that belongs to another partition by now."""
         partitions = self._identity.partitions
-        return any(one.key and partition_of(one.key, partitions) != one.position.partition for one in self._samples())
+        return any(
+            one.key and partition_of(one.key, partitions) != one.position.partition
+            for one in self._sample_pending_records()
+        )
 
     def refresh(self, *, is_following: bool = False) -> None:
         """Find the end of the topic, and :meth:`verify` the cursor if there is something to read.
@@ -121,7 +124,7 @@ class TopicReader:
             return
         self._check_emptied(ends)
         self.end = end_cursor(self._log, self.topic, ends)
-        self._check_tail(self.cursor, ends)
+        self._check_not_truncated(self.cursor, ends)
         if not is_trusted or ends.keys() != self.cursor.offsets.keys():
             self.verify()
         self._trusted_at = asked_at
@@ -131,7 +134,7 @@ class TopicReader:
         ends = {p: min(self.end.offsets[p], offset + records_max) for p, offset in self.cursor.offsets.items()}
         self.end = LogCursor(ends, self.end.before_ms)
 
-    def limit_share(self, share: float) -> None:
+    def limit_pending_fraction(self, share: float) -> None:
         """Limit each partition to a share of its pending records, until the next :meth:`refresh`."""
         ends = self.end.offsets
         self._deferred = {p: int((ends[p] - offset) * (1 - share)) for p, offset in self.cursor.offsets.items()}
@@ -149,7 +152,7 @@ class TopicReader:
         if identity != self._identity:
             what = "has more partitions" if identity.topic_id == self._identity.topic_id else "was recreated"
             raise LogChangedError(f"topic {self.topic} {what}; the job restarts")
-        self._check_tail(cursor, self._log.offsets_at(self.topic, cursor.before_ms * 1_000_000))
+        self._check_not_truncated(cursor, self._log.offsets_at(self.topic, cursor.before_ms * 1_000_000))
 
     def read(self) -> pa.Table:
         """Return the pending records; the caller moves the cursor to the end once they are processed.
@@ -159,7 +162,7 @@ class TopicReader:
         """
         if not self.pending:
             return NO_RECORDS
-        found = self._following().take({self.topic: self.end.offsets})
+        found = self._get_or_create_follower().take({self.topic: self.end.offsets})
         self._counters.add(f"{self._job}.records.followed", len(found))
         if len(found) < self.pending:
             # The platform writes no transactions, so an offset without a record is a loss.
@@ -194,11 +197,11 @@ class TopicReader:
         if follower is not None:
             follower.close()
 
-    def _samples(self) -> Iterator[LogRecord]:
+    def _sample_pending_records(self) -> Iterator[LogRecord]:
         """Yield each partition's first pending records, and those just before the highest partition's first one."""
         begun_ns = None
         for partition, start in sorted(self.cursor.offsets.items()):
-            if records := self._sample(partition, start, self.end.offsets[partition]):
+            if records := self._sample_partition(partition, start, self.end.offsets[partition]):
                 begun_ns = records[0].timestamp_ns
                 yield from records
         if begun_ns is None:
@@ -207,19 +210,19 @@ class TopicReader:
         moved_at = offsets_since(self._log, self.topic, begun_ns)
         for partition, start in self.cursor.offsets.items():
             end = moved_at[partition]
-            yield from self._sample(partition, max(start + _SAMPLE_RECORDS, end - _SAMPLE_RECORDS), end)
+            yield from self._sample_partition(partition, max(start + _SAMPLE_RECORDS, end - _SAMPLE_RECORDS), end)
 
-    def _sample(self, partition: int, start: int, end: int) -> Sequence[LogRecord]:
+    def _sample_partition(self, partition: int, start: int, end: int) -> Sequence[LogRecord]:
         count = min(end - start, _SAMPLE_RECORDS)
         return self._log.read(self.topic, partition=partition, from_offset=start, limit=count) if count > 0 else ()
 
-    def _following(self) -> LogFollower:
+    def _get_or_create_follower(self) -> LogFollower:
         self._follower = self._follower or self._log.follow(
             {self.topic: self.cursor.offsets}, is_patient=self.is_patient
         )
         return self._follower
 
-    def _check_tail(self, cursor: LogCursor, limits: Mapping[int, int]) -> None:
+    def _check_not_truncated(self, cursor: LogCursor, limits: Mapping[int, int]) -> None:
         if any(limits.get(p, offset) < offset for p, offset in cursor.offsets.items()):
             raise LogChangedError(f"topic {self.topic} has lost records that were already read; the job restarts")
 

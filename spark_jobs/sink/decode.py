@@ -18,9 +18,9 @@ from relay.protocol.envelope import EnvelopeError
 from relay.protocol.v1 import market_pb2
 from relay.tables.rows.spans import latest_spans, span_row, spans_table
 from relay.tables.schema import QUARANTINE_COLUMNS
-from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord, quarantine_row, records_of
+from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord, iter_raw_records, quarantine_row
 from spark_jobs.sink.record_batches import take_record_batches
-from spark_jobs.ticks.batch_columns import slices
+from spark_jobs.ticks.batch_columns import slice_records
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker, messages_of, trade_number
 from spark_jobs.ticks.decode import TickRows, ticks_of_columns
 
@@ -41,15 +41,15 @@ class SinkRows(NamedTuple):
 
 def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int) -> SinkRows:
     """Decode the records of a log topic that carries ``kinds``. Invalid ones go to quarantine, with the reason."""
-    batch = _Batch(kinds)
+    batch = _BatchDecoder(kinds)
     tables = batch.decode(records)
     if batch.late:
-        late = _Batch([kind.late for kind in kinds if kind.late is not None])
+        late = _BatchDecoder([kind.late for kind in kinds if kind.late is not None])
         columns = records.select(RECORD_COLUMNS).schema
         tables |= late.decode(pa.Table.from_pylist([record._asdict() for record in batch.late], columns))
         batch.invalid.update(late.invalid)
     quarantine = [
-        quarantine_row(record, str(_reason(error)), error, seen_at_us=seen_at_us)
+        quarantine_row(record, str(_reject_reason(error)), error, seen_at_us=seen_at_us)
         for _, (record, error) in sorted(batch.invalid.items())
     ]
     return SinkRows(
@@ -59,7 +59,7 @@ def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int)
     )
 
 
-def _reason(error: Exception) -> RejectReason:
+def _reject_reason(error: Exception) -> RejectReason:
     return error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
 
 
@@ -126,7 +126,7 @@ class _SeriesRows:
                 self._convert(rows[len(rows) // 2 :])
 
 
-class _Batch:
+class _BatchDecoder:
     def __init__(self, kinds: Sequence[Kind]) -> None:
         self._by_columns = {
             kind: ticks_of_columns if kind is TICK else kind.storage.columns_table
@@ -147,8 +147,8 @@ class _Batch:
 
     def decode(self, records: pa.Table) -> dict[str, pa.Table]:
         """Return the rows of each kind's table."""
-        for part in slices(records):
-            for record in records_of(self.take_batches(part)):
+        for part in slice_records(records):
+            for record in iter_raw_records(self.take_batches(part)):
                 if (error := self.add(record)) is not None:
                     self.invalid[record.partition, record.offset] = record, error
         return {kind.storage.table: self.table(kind) for kind in self._tables}
@@ -188,11 +188,11 @@ class _Batch:
         elif message.late_batch:
             self.late.append(record._replace(value=message.late_batch))
         elif message.quiet_until and (number := trade_number(message.last_trade_id)) >= 0:
-            row = _span(message, record, number)
+            row = _heartbeat_to_span_row(message, record, number)
             self.spans[row["ticker"], row["kind"], row["origin"], number] = row
 
 
-def _span(heartbeat: market_pb2.Heartbeat, record: RawRecord, number: int) -> dict[str, Any]:
+def _heartbeat_to_span_row(heartbeat: market_pb2.Heartbeat, record: RawRecord, number: int) -> dict[str, Any]:
     check_ticker(heartbeat.ticker, record.key or b"")
     if max(heartbeat.quiet_until, heartbeat.last_trade_time) > min(TIME_NS_MAX, heartbeat.sent_at + AHEAD_NS_MAX):
         raise ValueError(f"expected times before the heartbeat was sent at {heartbeat.sent_at} ns")

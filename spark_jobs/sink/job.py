@@ -13,13 +13,13 @@ from relay.model.kinds.registry import KINDS, LOG_TOPICS
 from relay.tables.catalog import TICKER_BUCKETS
 from relay.tables.iceberg.data_files import SHARED_PARTS_MIN
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
-from relay.tables.store.commit import recording_spans
+from relay.tables.store.commit import commit_spans_around
 from relay.tables.store.pending import PendingWrite
 from relay.tables.writer import TableWriter
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
-from spark_jobs.sink.lost_trades import SinkHoles
+from spark_jobs.sink.lost_trades import LostTradeTracker
 from spark_jobs.sink.step import SinkParameters, SinkResult, sink_step
 from spark_jobs.sink.tick_writers import TICK_WRITERS
 
@@ -63,7 +63,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         super().__init__(context, spec, sink_step)
         self._tables = tables
         self._refetch = RefetchRequests(context, name)
-        self._holes = SinkHoles({})
+        self._holes = LostTradeTracker({})
         self._tables_sharing_files: set[str] = set()
         if TICKS_TABLE in self._series_tables:
             self.batch_lock = TICK_WRITERS.batch_lock
@@ -79,7 +79,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             if not stored_ms:
                 # The log is new, as after a restore. Trades lost with the old log follow the table's newest ones.
                 stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
-            self._holes = SinkHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
+            self._holes = LostTradeTracker(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
         # Include the small tables' offsets, although they are committed first, because one may have been rolled back.
         return {topic: self._sink.min_offsets(*map(self._sink.complete, (*self._series_tables, *self._small_tables)))}
 
@@ -90,7 +90,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         names = (*self._series_tables, *self._late_tables)
         series = {name: (self._tables.version(name), self._sink.stored(name)) for name in names}
         if TICKS_TABLE in series:
-            series[TICKS_TABLE] = TICK_WRITERS.with_fetched(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
+            series[TICKS_TABLE] = TICK_WRITERS.with_highest_fetched_ids(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
         return [SinkParameters(self._kinds, series, self.context.clock() // 1000)] * len(self.states)
 
     def route(self, records: DataFrame) -> DataFrame:
@@ -110,7 +110,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             sink.append(name, pa.concat_tables([result.rows[name] for result in results]), end)
         quarantined = sink.append(QUARANTINE_TABLE, pa.concat_tables([result.quarantine for result in results]), end)
         counters.add(f"{self.spec.name}.records.quarantined", quarantined)
-        with recording_spans(pa.concat_tables([result.spans for result in results]), self._tables.merge_spans):
+        with commit_spans_around(pa.concat_tables([result.spans for result in results]), self._tables.merge_spans):
             self._commit_all_series(results, end)
         sink.advance_idle_offsets((*self._series_tables, *self._small_tables), end, behind_max=_REREAD_MAX)
         if TICKS_TABLE in self._series_tables:
@@ -139,16 +139,16 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             reached = sink.reached(name, end)
             added = self._tables.commit_series(name, written, reached=reached, batch_id=end.batch_id, known=known)
             sink.committed(name, end)
-            self._share_files(name, written)
+            self._share_bucket_files_if_many(name, written)
         if added > _BUSY_ROWS and not self.context.is_cluster:
             self.context.on_busy()
         counters.add(f"{name}.rows", added)
         counters.add(f"{name}.repeats_dropped", sum(result.written[name][1] for result in results) - added)
 
-    def _share_files(self, name: str, written: Sequence[PendingWrite]) -> None:
+    def _share_bucket_files_if_many(self, name: str, written: Sequence[PendingWrite]) -> None:
         """Let ticker buckets share files once a commit has written many. A small recording never needs that."""
         if name not in self._tables_sharing_files and any(len(part.files) >= SHARED_PARTS_MIN for part in written):
-            self._tables.share_files(name)
+            self._tables.enable_shared_bucket_files(name)
             self._tables_sharing_files.add(name)
 
     def save(self, cursors: Mapping[str, LogCursor]) -> None:

@@ -13,7 +13,7 @@ from relay.model.intervals import IntervalSet
 from spark_jobs.lost_trades import GapNotice, GapStatus, HoleFinder, IdGap
 from spark_jobs.runtime.refetch import LostTrades
 
-__all__ = ["IdRun", "SinkHoles", "id_runs"]
+__all__ = ["IdRun", "LostTradeTracker", "id_runs"]
 
 _SPANS_MAX = 10_000
 _HOLES_MAX = 64
@@ -46,7 +46,7 @@ class _TickerIds:
     holes: list[IdGap] = field(default_factory=list)
 
 
-class SinkHoles:
+class LostTradeTracker:
     """Tracks every ticker's trade ids across micro-batches, to find the trades that the log has lost.
 
     Args:

@@ -17,7 +17,7 @@ from relay.tables.store.batches import FeedBatch, LateStateBatch
 from relay.tables.store.pending import PendingWrite
 from relay.tables.store.table_version import TableVersion
 from relay.tables.store.write import Policy, store
-from spark_jobs.runtime.records import with_keys
+from spark_jobs.runtime.records import filter_by_keys
 from spark_jobs.sink.decode import decode_records
 from spark_jobs.sink.lost_trades import IdRun, id_runs
 
@@ -59,20 +59,20 @@ class SinkResult(NamedTuple):
 def sink_step(state: bytes, parameters: SinkParameters, records: pa.Table) -> tuple[bytes, SinkResult]:
     """Write a shard's new rows. The files of a task that fails are orphans, which maintenance removes."""
     if records.nbytes <= _WHOLE_BYTES_MAX:
-        return state, _write(parameters, records)
-    return state, _joined([_write(parameters, part) for part in _by_bucket(records)])
+        return state, _decode_and_write(parameters, records)
+    return state, _merge_results([_decode_and_write(parameters, part) for part in _split_by_ticker_bucket(records)])
 
 
-def _by_bucket(records: pa.Table) -> Iterator[pa.Table]:
+def _split_by_ticker_bucket(records: pa.Table) -> Iterator[pa.Table]:
     """Yield the records of each ticker bucket, sorted by key, so that their rows need not be moved again."""
     keys: dict[int, list[bytes | None]] = {}
     for key in pc.unique(records["key"]).to_pylist():
         keys.setdefault(ticker_bucket((key or b"").decode(errors="replace")), []).append(key)
     for own in keys.values():
-        yield with_keys(records, own).sort_by("key")
+        yield filter_by_keys(records, own).sort_by("key")
 
 
-def _joined(parts: Sequence[SinkResult]) -> SinkResult:
+def _merge_results(parts: Sequence[SinkResult]) -> SinkResult:
     """Join the results for different tickers."""
     written = {}
     for name in parts[0].written:
@@ -87,7 +87,7 @@ def _joined(parts: Sequence[SinkResult]) -> SinkResult:
     )
 
 
-def _write(parameters: SinkParameters, records: pa.Table) -> SinkResult:
+def _decode_and_write(parameters: SinkParameters, records: pa.Table) -> SinkResult:
     decoded = decode_records(records, parameters.kinds, seen_at_us=parameters.seen_at_us)
     late_before_ns = parameters.seen_at_us * 1_000 - _LATE_NS
     written = {}
@@ -98,13 +98,15 @@ def _write(parameters: SinkParameters, records: pa.Table) -> SinkResult:
             rows = decoded.rows[name]
             written[name] = store(FeedBatch(table, stored.fresh(rows), late_before_ns), Policy.APPEND), len(rows)
         if kind.late is not None and kind.late.storage.table in parameters.series:
-            written[kind.late.storage.table] = _write_late(parameters, kind, kind.late.storage.table, decoded.rows)
+            written[kind.late.storage.table] = _write_late_states(
+                parameters, kind, kind.late.storage.table, decoded.rows
+            )
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []
     small = {name: rows for name, rows in decoded.rows.items() if name not in written}
     return SinkResult(written, small, decoded.quarantine, decoded.spans, runs)
 
 
-def _write_late(
+def _write_late_states(
     parameters: SinkParameters, kind: Kind, name: str, rows: Mapping[str, pa.Table]
 ) -> tuple[PendingWrite, int]:
     """Write a kind's late states into their table."""

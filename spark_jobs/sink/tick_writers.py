@@ -19,12 +19,12 @@ class _TickWriters:
         self.batch_lock = threading.Lock()
         self._fetched: dict[str, int] = {}
 
-    def note_fetched(self, fetched: Iterable[PendingWrite]) -> None:
+    def record_fetched_ids(self, fetched: Iterable[PendingWrite]) -> None:
         """Remember the highest ids that were fetched."""
         for ticker, number in (item for part in fetched for item in part.highest.items()):
             self._fetched[ticker] = max(number, self._fetched.get(ticker, number))
 
-    def with_fetched(self, table: TableVersion) -> TableVersion:
+    def with_highest_fetched_ids(self, table: TableVersion) -> TableVersion:
         """Raise the sink's cached highest ids to the highest fetched ones, so that it checks them for duplicates."""
         ahead = {t: number for t, number in self._fetched.items() if number > table.highest.get(t, number)}
         return replace(table, highest={**table.highest, **ahead}) if ahead else table

@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 
 from relay.model.scaled import INT64_MAX
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, ROWS_MAX, TickRow
-from spark_jobs.ticks.checks import ticker_of, valid_times, valid_values
+from spark_jobs.ticks.checks import ticker_from_key, valid_time_mask, valid_value_mask
 
-__all__ = ["BatchColumns", "batch_columns", "slices"]
+__all__ = ["BatchColumns", "batch_columns", "slice_records"]
 
 _ROW = np.dtype([(name, "<" + code) for name, code in zip(TickRow._fields, ROW.format[1:], strict=True)])
 _SLICE_RECORDS = 2_000
@@ -41,7 +41,7 @@ class BatchColumns(NamedTuple):
         return price * amount, price <= INT64_MAX // amount
 
 
-def slices(records: pa.Table) -> Iterator[pa.Table]:
+def slice_records(records: pa.Table) -> Iterator[pa.Table]:
     """Cut records so that the temporary columns of each part stay small. Yields at least one part."""
     return (records.slice(start, _SLICE_RECORDS) for start in range(0, max(len(records), 1), _SLICE_RECORDS))
 
@@ -52,7 +52,7 @@ def batch_columns(records: pa.Table) -> BatchColumns:
     keys = records["key"]
     counts, rests = np.divmod(pc.binary_length(values).to_numpy() - HEADER.size, ROW.size)
     is_decoded = pc.starts_with(values, BATCH_PREFIX).to_numpy() & (rests == 0) & (counts > 0) & (counts <= ROWS_MAX)
-    if invalid := [key for key in pc.unique(keys).to_pylist() if ticker_of(key or b"") is None]:
+    if invalid := [key for key in pc.unique(keys).to_pylist() if ticker_from_key(key or b"") is None]:
         is_decoded &= ~pc.is_in(keys, value_set=pa.array(invalid, keys.type)).to_numpy()
     record = np.repeat(np.flatnonzero(is_decoded), counts[is_decoded])
     if not len(record):
@@ -60,8 +60,8 @@ def batch_columns(records: pa.Table) -> BatchColumns:
     bodies = pc.binary_replace_slice(values.filter(is_decoded).combine_chunks(), 0, HEADER.size, b"")
     rows = np.frombuffer(bodies.buffers()[2], _ROW, len(record))
     is_valid = (
-        valid_values(rows)
-        & valid_times(np.ascontiguousarray(rows["time_ns"]), rows["published_ns"])
+        valid_value_mask(rows)
+        & valid_time_mask(np.ascontiguousarray(rows["time_ns"]), rows["published_ns"])
         # This format's fields are signed, so it can hold values that a Tick message cannot.
         & (rows["number"].view(np.uint64) < 10**18)
         & (rows["published_ns"] > 0)

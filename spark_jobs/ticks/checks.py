@@ -30,11 +30,11 @@ __all__ = [
     "check_tick",
     "check_ticker",
     "messages_of",
-    "quote_of",
-    "ticker_of",
+    "quote_amount_and_decimals",
+    "ticker_from_key",
     "trade_number",
-    "valid_times",
-    "valid_values",
+    "valid_time_mask",
+    "valid_value_mask",
 ]
 
 TICK_TIME_NS_MIN = 473_385_600_000_000_000
@@ -72,13 +72,13 @@ def check_tick(tick: market_pb2.Tick, key: bytes) -> int:
     return number
 
 
-def valid_times(time_ns: Any, published_ns: Any) -> Any:
+def valid_time_mask(time_ns: Any, published_ns: Any) -> Any:
     """Return a mask of the rows whose times pass :func:`check_tick`. Rows of every kind must pass this check."""
     is_published_in_time = (published_ns <= 0) | (time_ns - AHEAD_NS_MAX <= published_ns)
     return (time_ns >= TICK_TIME_NS_MIN) & (time_ns <= TIME_NS_MAX) & is_published_in_time
 
 
-def valid_values(ticks: Any) -> Any:
+def valid_value_mask(ticks: Any) -> Any:
     """Return a mask of the ticks whose prices and amounts pass :func:`check_tick`, given NumPy columns by name."""
     is_positive = np.minimum(ticks["price"], ticks["amount"]) > 0
     return is_positive & (np.maximum(ticks["price_decimals"], ticks["amount_decimals"]) <= STORED_DECIMALS)
@@ -91,12 +91,12 @@ def check_ticker(ticker: str, key: bytes) -> None:
         ValueError, PeerError: the ticker is not in canonical form, or differs from the key.
     """
     # Cached by key: protobuf creates the ticker string at each access, so its hash is never reused.
-    if ticker_of(key) != ticker:
+    if ticker_from_key(key) != ticker:
         parse_ticker(ticker)
         raise ValueError(f"expected the ticker as the record's key, got {ticker!r} under {key[:80]!r}")
 
 
-def quote_of(tick: market_pb2.Tick) -> tuple[int | None, int]:
+def quote_amount_and_decimals(tick: market_pb2.Tick) -> tuple[int | None, int]:
     """Return a tick's quote amount and its decimals, or None if price x amount must be used instead.
 
     The amount is None if it was not sent, was sent without decimals, or has too many decimals to be stored.
@@ -108,7 +108,7 @@ def quote_of(tick: market_pb2.Tick) -> tuple[int | None, int]:
 
 
 @lru_cache(_TICKERS_MAX)
-def ticker_of(key: bytes) -> str | None:
+def ticker_from_key(key: bytes) -> str | None:
     """Return a key's ticker, or None if the key is not a ticker in canonical form."""
     try:
         text = key.decode()

@@ -17,7 +17,7 @@ from relay.tables.schema import TICKS_COLUMNS
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.runtime.stored_numbers import stored_numbers_of_units
 from spark_jobs.ticks.batch_columns import BatchColumns, batch_columns
-from spark_jobs.ticks.checks import check_tick, quote_of, valid_values
+from spark_jobs.ticks.checks import check_tick, quote_amount_and_decimals, valid_value_mask
 
 __all__ = ["TickRows", "ticks_of_columns", "ticks_table"]
 
@@ -58,7 +58,7 @@ class TickRows:
 
     def add(self, tick: market_pb2.Tick, record: RawRecord) -> None:
         """Add one tick. Raises ``ValueError`` or ``PeerError`` if it is invalid."""
-        self._rows.append(_tick(tick, record, check_tick(tick, record.key or b"")))
+        self._rows.append(_tick_row_values(tick, record, check_tick(tick, record.key or b"")))
 
     def table(self) -> pa.Table:
         """Return the collected ticks as rows of ``market.ticks``."""
@@ -77,7 +77,7 @@ def ticks_of_columns(ticks: MessageColumns, given: dict[str, Any]) -> pa.Table:
     is_numbered = not ids.null_count and pc.all(pc.ascii_is_decimal(ids)).as_py()
     if not is_numbered or pc.max(pc.binary_length(ids)).as_py() > 18:
         raise ValueError("expected numeric trade ids")
-    if not valid_values(values).all():
+    if not valid_value_mask(values).all():
         raise ValueError(f"expected prices and amounts above zero, with at most {STORED_DECIMALS} decimals")
     has_quote = ticks.has("quote_amount") & ticks.has("quote_decimals") & (values["quote_decimals"] <= STORED_DECIMALS)
     values |= {
@@ -112,7 +112,7 @@ def _batch_values(records: pa.Table, columns: BatchColumns) -> dict[str, Any]:
     }
 
 
-def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, ...]:
+def _tick_row_values(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, ...]:
     """Return the values of :data:`_TICK_NAMES`."""
     return (
         tick.ticker,
@@ -122,7 +122,7 @@ def _tick(tick: market_pb2.Tick, record: RawRecord, number: int) -> tuple[Any, .
         tick.price_decimals,
         tick.amount,
         tick.amount_decimals,
-        *quote_of(tick),
+        *quote_amount_and_decimals(tick),
         tick.taker_buy,
         tick.backfill,
         tick.received_at,

@@ -8,7 +8,7 @@ from relay.protocol.envelope import decode_record
 from relay.protocol.topics import is_uuid_text
 from relay.protocol.v1 import trigger_pb2
 
-__all__ = ["TermFence", "definition_of"]
+__all__ = ["TermFence", "decode_trigger_request"]
 
 _ACTIONS = (trigger_pb2.CEPTriggerRequest.REGISTER, trigger_pb2.CEPTriggerRequest.CANCEL)
 _CANCELLATIONS_MAX = 100_000
@@ -33,7 +33,7 @@ class TermFence:
         return True
 
 
-def definition_of(key: bytes, value: bytes) -> trigger_pb2.CEPTriggerRequest | None:
+def decode_trigger_request(key: bytes, value: bytes) -> trigger_pb2.CEPTriggerRequest | None:
     """Return a record's trigger request without checking its pattern; None for other messages.
 
     Raises:

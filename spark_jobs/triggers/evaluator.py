@@ -27,7 +27,7 @@ from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.decode import FeedRecord
 from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.builder import BarBuilder
-from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, TradeBuiltBar
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, messages_of
 from spark_jobs.triggers.engine.gap_wait import GapWait
@@ -203,7 +203,7 @@ class TriggerEvaluator:
         for trade in trades:
             if fills_gap:
                 wait.on_trade(trade)
-            if outcomes := self.matcher.on_tick(_tick(ticker, trade), fills_gap=fills_gap):
+            if outcomes := self.matcher.on_tick(_to_tick_event(ticker, trade), fills_gap=fills_gap):
                 self._collect_matches(ticker, outcomes, fired)
 
     def _on_gap(self, ticker: str, gap: GapNotice, *, offset: int) -> None:
@@ -228,8 +228,8 @@ class TriggerEvaluator:
         # unfillable.
         for made in self._bars.on_heartbeat(ticker, heartbeat._replace(is_down=False)):
             # Skip incomplete bars, because their true values are unknown.
-            if isinstance(made, MadeBar) and not made.incomplete and not made.revision:
-                self._collect_matches(ticker, self.matcher.on_bar(_bar(made)), fired)
+            if isinstance(made, TradeBuiltBar) and not made.incomplete and not made.revision:
+                self._collect_matches(ticker, self.matcher.on_bar(_to_bar_event(made)), fired)
         state = self._bars.tickers[ticker]
         if heartbeat.attempt != state.attempt:
             return
@@ -268,7 +268,9 @@ class TriggerEvaluator:
         for period_seconds, series in state.series.items():
             buffered = [start for start in series.open if start >= series.active_ns]
             buffered += [
-                start for gap in state.gaps.pending_fills if (start := series.first_open(gap.from_ns)) <= gap.to_ns
+                start
+                for gap in state.gaps.pending_fills
+                if (start := series.first_open_bucket_ns(gap.from_ns)) <= gap.to_ns
             ]
             ends = [start + series.period_ns + self._lateness_ns for start in buffered]
             yield SourceWatermark(ticker, min([state.reached_ns, *ends]), period_seconds)
@@ -333,7 +335,7 @@ def _periods_by_ticker(sources: Iterable[Source]) -> dict[str, frozenset[int]]:
     return {ticker: frozenset(periods) for ticker, periods in found.items()}
 
 
-def _tick(ticker: str, trade: BarTrade) -> TickEvent:
+def _to_tick_event(ticker: str, trade: BarTrade) -> TickEvent:
     return TickEvent(
         ticker,
         trade.time_ns,
@@ -346,7 +348,7 @@ def _tick(ticker: str, trade: BarTrade) -> TickEvent:
     )
 
 
-def _bar(made: MadeBar) -> BarEvent:
+def _to_bar_event(made: TradeBuiltBar) -> BarEvent:
     return BarEvent(
         made.ticker,
         made.period_seconds,

@@ -22,10 +22,10 @@ from relay.patterns.compile import check_registration
 from relay.patterns.series import SERIES_TOPICS
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.runtime.records import NO_RECORDS, in_log_order, with_keys
+from spark_jobs.runtime.records import NO_RECORDS, filter_by_keys, sort_in_log_order
 from spark_jobs.runtime.state.job_snapshots import JobSnapshots
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
-from spark_jobs.triggers.definitions import TermFence, definition_of
+from spark_jobs.triggers.definitions import TermFence, decode_trigger_request
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from spark_jobs.triggers.publisher import TriggerEventPublisher
 from spark_jobs.triggers.routing import TriggerRoutes
@@ -108,7 +108,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         return {**starts, control: control_ends}
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[TriggerParameters]:  # noqa: ARG002
-        for row in in_log_order(control).to_pylist():
+        for row in sort_in_log_order(control).to_pylist():
             self._apply_definition(row["key"], row["value"], registered_ns=row["time_ms"] * 1_000_000)
         expired_ns = self.context.clock() - _EXPIRED_NS if self._is_expiry_due else 0
         self._is_expiry_due = False
@@ -128,7 +128,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         )
 
     def split(self, records: pa.Table) -> Sequence[pa.Table]:
-        return [with_keys(records, [ticker.encode() for ticker in tickers]) for tickers in self._routes.tickers]
+        return [filter_by_keys(records, [ticker.encode() for ticker in tickers]) for tickers in self._routes.tickers]
 
     def publish(self, results: Sequence[TriggerResult], end: BatchEnd) -> None:  # noqa: ARG002
         self._publisher.publish(match for result in results for match in result.matches)
@@ -190,7 +190,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         if key is None or value is None or self._definitions.get(key) == value:
             return
         try:
-            request = definition_of(key, value)
+            request = decode_trigger_request(key, value)
             if request is None or not self._fence.admit(request):
                 return
             if len(self._definitions) >= _DEFINITIONS_MAX:

@@ -75,7 +75,7 @@ class TriggerEventPublisher:
             client_of: finds the owner of a trigger.
         """
         for event in self._unannounced:
-            self._announce(event, client_of(event.trigger_id))
+            self._notify_subscribers(event, client_of(event.trigger_id))
         self._counters.add("triggers.republished", len(self._unannounced))
         self._unannounced.clear()
 
@@ -100,12 +100,12 @@ class TriggerEventPublisher:
                 known += 1
         self._output.append((event.trigger_id, event) for event, _ in fresh)
         for event, client_id in fresh:
-            self._announce(event, client_id)
+            self._notify_subscribers(event, client_id)
         self._counters.add("triggers.fired", len(fresh))
         self._counters.add("triggers.fired_again", known)
         return len(fresh)
 
-    def _announce(self, event: trigger_pb2.CEPTriggerEvent, client_id: str) -> None:
+    def _notify_subscribers(self, event: trigger_pb2.CEPTriggerEvent, client_id: str) -> None:
         # Keep the stamp: the manager uses its time to recognize events of an earlier trigger with the same id.
         self._notifier.send(trigger_topic(event.trigger_id).encode(), event)
         if client_id:

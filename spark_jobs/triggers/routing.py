@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from relay.patterns.series import split_series
 from relay.patterns.values import Source
 from spark_jobs.triggers.evaluator import TriggerEvaluator
-from spark_jobs.triggers.step import TriggerChange, TriggerResult, home_shard
+from spark_jobs.triggers.step import TriggerChange, TriggerResult, choose_trigger_shard
 
 __all__ = ["TriggerRoutes"]
 
@@ -32,7 +32,7 @@ class TriggerRoutes:
         """Queue a registration for its shard."""
         shard = self.shard_of(change.request.trigger_id)
         if shard is None:
-            shard = home_shard(sources, len(self.tickers))
+            shard = choose_trigger_shard(sources, len(self.tickers))
         self._trigger_ids[shard].add(change.request.trigger_id)
         self.tickers[shard].update(split_series(source.ticker)[0] for source in sources)
         self._changes[shard].append(change)

@@ -13,11 +13,18 @@ from relay.patterns.series import SERIES_TOPICS
 from relay.patterns.values import Source
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.runs import summed_events
-from spark_jobs.runtime.records import in_log_order, records_of, with_keys
+from spark_jobs.runtime.records import filter_by_keys, iter_raw_records, sort_in_log_order
 from spark_jobs.triggers.engine.state import compile_trigger
 from spark_jobs.triggers.evaluator import OwnedMatch, TriggerEvaluator
 
-__all__ = ["TriggerChange", "TriggerParameters", "TriggerResult", "home_shard", "split_shards", "triggers_step"]
+__all__ = [
+    "TriggerChange",
+    "TriggerParameters",
+    "TriggerResult",
+    "choose_trigger_shard",
+    "split_shards",
+    "triggers_step",
+]
 
 
 class TriggerChange(NamedTuple):
@@ -65,11 +72,11 @@ def triggers_step(
             shard.register(request, since_ns=since_ns)
     keys = [ticker.encode() for ticker in shard.tickers]
     matches: list[OwnedMatch] = []
-    records = with_keys(records, keys) if keys else records[:0]
+    records = filter_by_keys(records, keys) if keys else records[:0]
     if len(records):
         is_series = pc.match_substring_regex(records["topic"], f"({'|'.join(SERIES_TOPICS)})$")
         if pc.any(is_series).as_py():
-            matches = shard.process_series(records_of(in_log_order(records.filter(is_series))))
+            matches = shard.process_series(iter_raw_records(sort_in_log_order(records.filter(is_series))))
             records = records.filter(pc.invert(is_series))
         matches += shard.process(summed_events(records))
     expired = shard.expire(parameters.expired_ns) if parameters.expired_ns else 0
@@ -81,7 +88,7 @@ def triggers_step(
     return shard, TriggerResult(matches, shard.tickers, trigger_ids, expired, counts, gauges)
 
 
-def home_shard(sources: Iterable[Source], shards: int) -> int:
+def choose_trigger_shard(sources: Iterable[Source], shards: int) -> int:
     """Return the shard of a new trigger: that of its alphabetically first ticker."""
     return partition_of(min(source.ticker for source in sources).encode(), shards)
 
@@ -92,7 +99,10 @@ def split_shards(shards: Sequence[TriggerEvaluator], count: int, *, lateness_ns:
     parts = []
     for index in range(count):
         part = TriggerEvaluator(states[index % len(shards)], lateness_ns=lateness_ns)
-        homes = {name: home_shard(compile_trigger(one).sources, count) for name, one in part.matcher.triggers.items()}
+        homes = {
+            name: choose_trigger_shard(compile_trigger(one).sources, count)
+            for name, one in part.matcher.triggers.items()
+        }
         for trigger_id in part.trigger_ids:
             # Ended triggers have no pattern to choose a shard by, so they stay in the first copy.
             if homes.get(trigger_id, 0) // len(shards) != index // len(shards):

@@ -19,9 +19,9 @@ from relay.eventlog.kafka import KafkaEventLog
 from relay.eventlog.segments import closed_segments
 from relay.model.times import format_ns
 from relay.observability import Counters
-from relay.observability.replaced_log import note_topic, replacement_warning
+from relay.observability.replaced_log import record_topic_identity, replacement_warning
 
-__all__ = ["LogKeeper"]
+__all__ = ["LogRetentionThread"]
 
 _LOG = structlog.get_logger(__name__)
 _EVERY_S = 15.0
@@ -32,7 +32,7 @@ A commit that a power cut has damaged is rolled back, and needs its records agai
 """
 
 
-class LogKeeper:
+class LogRetentionThread:
     """A driver thread that deletes old log records once the jobs have stored them.
 
     Args:
@@ -153,7 +153,7 @@ class LogKeeper:
     def _record_identity(self, topic: str, identity: LogIdentity, now_ns: int) -> None:
         at = format_ns(now_ns - now_ns % 10**9)
         ids = f"{identity.cluster_id}/{identity.topic_id}"
-        if self._identity_folder is not None and note_topic(self._identity_folder, topic, ids, at=at):
+        if self._identity_folder is not None and record_topic_identity(self._identity_folder, topic, ids, at=at):
             _LOG.error("log_replaced", topic=topic)
 
     def _run(self) -> None:

@@ -29,13 +29,13 @@ from relay.tables.upkeep.maintenance import (
     MaintenancePlan,
     SettledWindows,
     TableMaintenance,
-    checked_names,
+    resolve_table_names,
 )
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.upkeep.deletion.cleanup import clean_up_deletions
-from spark_jobs.upkeep.deletion.refetches import ask_recordings
+from spark_jobs.upkeep.deletion.refetches import fetch_recordings
 from spark_jobs.upkeep.deletion.retention import expire_rows
-from spark_jobs.upkeep.deletion.room import data_root_of, scarce_room_bytes
+from spark_jobs.upkeep.deletion.room import data_root_of, low_disk_write_limit_bytes
 
 __all__ = ["MaintenanceRunner", "MaintenanceWork"]
 
@@ -77,13 +77,13 @@ class MaintenanceRunner:
         self._settings = settings
         self._counters = counters
         self._now = now
-        self._settled = SettledWindows(_journal(settings, "settled.json"))
+        self._settled = SettledWindows(_journal_path(settings, "settled.json"))
         self._lake: TableMaintenance | None = None
         self._retention_warnings: list[str] = []
         self._damaged: dict[str, list[str]] = {}
         counters.add("maintenance.failures", 0)
         counters.add("maintenance.retention.held", 0)
-        self._names = checked_names(settings.maintenance_tables)
+        self._names = resolve_table_names(settings.maintenance_tables)
         self._rules = CompactionRules(
             target_file_bytes=settings.maintenance_target_file_mebibytes * _MEBIBYTE,
             small_file_bytes=settings.maintenance_small_file_mebibytes * _MEBIBYTE,
@@ -103,19 +103,19 @@ class MaintenanceRunner:
         """
         started = time.monotonic_ns()
         self._counters.add("maintenance.compactions.begun", int(work.is_compacting))
-        has_succeeded = self._delete()
+        has_succeeded = self._apply_deletions()
         steps: dict[str, Callable[[str, MaintenanceWork], None]] = {
             "evidence": partial(self._merge_evidence, stopping=stopping),
             "compaction": partial(self._compact, stopping=stopping),
             "old days": partial(self._rewrite_old_days, stopping=stopping),
-            "damage": self._note_damage,
+            "damage": self._record_damaged_files,
             "manifests": partial(self._tidy_manifests, stopping=stopping),
-            "expiry": self._expire,
+            "expiry": self._expire_snapshots,
             "orphans": self._remove_orphans,
         }
         if self.is_disk_full():
             # On a full disk, only reclaim space, because the other steps have to write files.
-            steps = {"reclaiming": self._reclaim}
+            steps = {"reclaiming": self._reclaim_disk_space}
         for name in self._names:
             for label, step in steps.items():
                 if stopping.is_set():
@@ -166,12 +166,12 @@ class MaintenanceRunner:
         if lake is not None:
             lake.close()
 
-    def _delete(self) -> bool:
+    def _apply_deletions(self) -> bool:
         now_ns = int(self._now().timestamp()) * SECOND_NS
-        room_bytes = scarce_room_bytes(self._settings) if self.is_disk_full() else None
+        room_bytes = low_disk_write_limit_bytes(self._settings) if self.is_disk_full() else None
         try:
             with closing(TableDeleter(self._settings.tables(), room_bytes=room_bytes)) as tables:
-                clean_up_deletions(tables, partial(ask_recordings, self._settings), now_ns=now_ns)
+                clean_up_deletions(tables, partial(fetch_recordings, self._settings), now_ns=now_ns)
                 self._retention_warnings = expire_rows(tables, self._settings.keep_days, now_ns=now_ns)
                 self._counters.set("maintenance.retention.held", len(self._retention_warnings))
         except RelayError as error:
@@ -212,7 +212,7 @@ class MaintenanceRunner:
         )
         self._count_compaction(name, done)
 
-    def _note_damage(self, name: str, _work: MaintenanceWork) -> None:
+    def _record_damaged_files(self, name: str, _work: MaintenanceWork) -> None:
         found = self._open_lake().damaged_files(name)
         self._damaged[name] = [str(DamagedFileError(one.location, one.problem)) for one in found[:_DAMAGED_SHOWN]]
 
@@ -234,10 +234,10 @@ class MaintenanceRunner:
                 given_up=done.files_given_up,
             )
 
-    def _expire(self, name: str, work: MaintenanceWork) -> None:
-        self._counters.add("maintenance.files.removed", self._open_lake().remove_dead(name, now=self._now()))
+    def _expire_snapshots(self, name: str, work: MaintenanceWork) -> None:
+        self._counters.add("maintenance.files.removed", self._open_lake().remove_dead_files(name, now=self._now()))
         older_than = self._now() - self._settings.snapshot_age()
-        self._open_lake().release_pinned(name, older_than=older_than)
+        self._open_lake().release_pinned_snapshots(name, older_than=older_than)
         expired = self._open_lake().expire(
             name,
             older_than=older_than,
@@ -249,8 +249,8 @@ class MaintenanceRunner:
             self._counters.add("maintenance.snapshots.expired", expired)
             _LOG.info("snapshots_expired", table=name, count=expired)
 
-    def _reclaim(self, name: str, _work: MaintenanceWork) -> None:
-        if removed := self._open_lake().reclaim(name):
+    def _reclaim_disk_space(self, name: str, _work: MaintenanceWork) -> None:
+        if removed := self._open_lake().reclaim_disk_space(name):
             self._counters.add("maintenance.files.removed", removed)
             _LOG.info("space_reclaimed", table=name, files=removed)
 
@@ -270,11 +270,11 @@ class MaintenanceRunner:
 
     def _open_lake(self) -> TableMaintenance:
         if self._lake is None:
-            journals = _journal(self._settings, "dead-files")
+            journals = _journal_path(self._settings, "dead-files")
             self._lake = TableMaintenance(self._settings.tables(), journals=journals, settled=self._settled)
         return self._lake
 
 
-def _journal(settings: JobSettings, name: str) -> Path | None:
+def _journal_path(settings: JobSettings, name: str) -> Path | None:
     """Return the path for state that maintenance keeps between runs; None if checkpoints are on an object store."""
     return None if "://" in settings.checkpoint_folder else Path(settings.checkpoint_folder, name)

@@ -13,8 +13,8 @@ from relay.gateway.settings import GatewaySettings
 from relay.supervisor.folder.backup import Server, back_up
 from relay.supervisor.folder.data_folder import check_data_folder
 from relay.supervisor.folder.restore import restore_server
-from relay.tables.settings import TableSettings, folder_tables
-from spark_jobs.runtime.data_folder import data_folder_of
+from relay.tables.settings import TableSettings, folder_table_settings
+from spark_jobs.runtime.data_folder import resolve_data_option
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["backup", "rebuild", "restore"]
@@ -39,7 +39,7 @@ def backup(folder: Path, data: Path | None, config: Path | None) -> None:
     """
     source = _data_folder(data)
     target = check_data_folder(folder)
-    server = _server(config) if config is not None or data is None else None
+    server = _server_from_config(config) if config is not None or data is None else None
     before = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         copied = back_up(source, target, server=server)
@@ -67,7 +67,7 @@ def restore(folder: Path, data: Path | None, config: Path | None, *, replace: bo
 
     FOLDER may also be a stopped data folder of `relay up`, which moves its data to the server.
     """
-    server = _server(config)
+    server = _server_from_config(config)
     if server is None:
         raise SettingsError(
             "expected the server's tables in --config or RELAY_JOB_CATALOG_URI, found neither. Without a server, a "
@@ -84,7 +84,7 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
     """Rebuild a lost or outdated catalog from the files of the tables. The platform may be running."""
     from relay.tables.backup.rebuild import rebuild_catalog
 
-    server = _server(config) if config is not None or data is None else None
+    server = _server_from_config(config) if config is not None or data is None else None
     repairs = rebuild_catalog(server.tables if server else _folder_tables(data), dry_run=dry_run)
     for repair in repairs:
         state = "outdated" if repair.was else "missing"
@@ -100,17 +100,17 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
 
 
 def _data_folder(data: Path | None) -> Path:
-    return check_data_folder(data_folder_of(data))
+    return check_data_folder(resolve_data_option(data))
 
 
 def _folder_tables(data: Path | None) -> TableSettings:
     lake = _data_folder(data) / "lake"
     if not lake.is_dir():
         raise SettingsError(f"expected a data folder with tables at {lake.parent}, found none; check --data")
-    return folder_tables(lake)
+    return folder_table_settings(lake)
 
 
-def _server(config: Path | None) -> Server | None:
+def _server_from_config(config: Path | None) -> Server | None:
     """Return the server's tables and keys from the settings, or None if they do not set ``catalog_uri``."""
     settings = load_settings(JobSettings, config_file=config)
     if "catalog_uri" not in settings.model_fields_set:

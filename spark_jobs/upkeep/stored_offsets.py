@@ -52,10 +52,10 @@ class StoredOffsets:
         if not self._are_restored():
             return {}
         name = topic.removeprefix(self._settings.topic_prefix)
-        readers = [self._in_tables(name), *self._in_snapshots(name)]
+        readers = [self._offsets_in_tables(name), *self._offsets_in_snapshots(name)]
         return {partition: min(one.get(partition, 0) for one in readers) for partition in readers[0]}
 
-    def _in_tables(self, name: str) -> Mapping[int, int]:
+    def _offsets_in_tables(self, name: str) -> Mapping[int, int]:
         prefix = self._settings.topic_prefix
         topic = prefix + name
         tables = self._tables = self._tables or open_writable_tables(self._settings.tables())
@@ -74,7 +74,7 @@ class StoredOffsets:
             sink.stored(table)
         return sink.min_offsets(*map(sink.complete, names))
 
-    def _in_snapshots(self, name: str) -> list[Mapping[int, int]]:
+    def _offsets_in_snapshots(self, name: str) -> list[Mapping[int, int]]:
         settings = self._settings
         jobs = [job for job in _WITH_SNAPSHOTS if job in self._jobs]
         if name not in LOG_TOPICS or not jobs:

@@ -35,7 +35,7 @@ def main() -> int:
     watch_parent(order["parent_pid"], end_group)
     log = structlog.get_logger(__name__)
 
-    def tell(note: VerdictNote) -> None:
+    def publish_note(note: VerdictNote) -> None:
         if note.summary:
             log.info("days_verified", **asdict(note))
         if "://" not in order["checkpoints"]:
@@ -46,13 +46,13 @@ def main() -> int:
         with ExitStack() as opened:
             kills_path = None
             if "://" not in order["checkpoints"]:
-                _use_scratch(Path(order["checkpoints"], "verify-scratch"))
+                _reset_temp_folder(Path(order["checkpoints"], "verify-scratch"))
                 kills_path = Path(order["checkpoints"], "verify-kills.json")
             rows = None
             if (archives := open_archives(None)) is not None:
                 opened.callback(archives.close)
                 rows = RowWitnesses(tables, archives, archives.raw_folder)
-            verify_finished_days(tables, Range(*order["recent"]), tell=tell, rows=rows, kills_path=kills_path)
+            verify_finished_days(tables, Range(*order["recent"]), tell=publish_note, rows=rows, kills_path=kills_path)
     except (RelayError, OSError) as error:
         log.warning("days_not_verified", error=str(error)[:500])
         sys.stdout.write(str(error)[:500])
@@ -63,7 +63,7 @@ def main() -> int:
     return 0
 
 
-def _use_scratch(folder: Path) -> None:
+def _reset_temp_folder(folder: Path) -> None:
     """Empty a folder, and use it for temporary files.
 
     The system's temporary folder may lie in memory, and would keep the files of a killed run.

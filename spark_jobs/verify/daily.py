@@ -22,7 +22,7 @@ from relay.model.periods import DAY_NS, DAY_SECONDS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.observability import Counters
-from relay.observability.exit_codes import how_ended
+from relay.observability.exit_codes import describe_exit_code
 from relay.observability.next_verification import NextVerification, write_next_verification
 from relay.observability.verdict_note import read_note
 from relay.tables.verify.files import may_have_rows
@@ -78,9 +78,9 @@ class DailyVerification:
             if self._has_work(recent):
                 self._start(recent, now_s)
             else:
-                self._succeeded()
+                self._on_run_succeeded()
         except (OSError, RelayError) as error:
-            self._failed(f"could not be started: {error}", now_s)
+            self._on_run_failed(f"could not be started: {error}", now_s)
 
     def close(self) -> None:
         """End a run. The next one goes on after the verdicts that it has stored."""
@@ -118,24 +118,24 @@ class DailyVerification:
             Path(f"/proc/{self._process.pid}/oom_score_adj").write_text("1000")
         # A separate thread waits, because the polling thread may compact for an hour and would notice a failure late.
         arguments = (self._process, json.dumps(order).encode(), now_s)
-        self._waiter = threading.Thread(target=self._wait, args=arguments, name="verification", daemon=True)
+        self._waiter = threading.Thread(target=self._await_run, args=arguments, name="verification", daemon=True)
         self._waiter.start()
 
-    def _wait(self, process: subprocess.Popen[bytes], order: bytes, started_s: float) -> None:
+    def _await_run(self, process: subprocess.Popen[bytes], order: bytes, started_s: float) -> None:
         before_s = time.monotonic()
-        failure = _outcome(process, order)
+        failure = _wait_for_failure_reason(process, order)
         if not failure:
-            self._succeeded()
+            self._on_run_succeeded()
             self._counters.add("maintenance.verifications")
         elif not self._is_closing:
-            self._failed(failure, started_s + time.monotonic() - before_s)
+            self._on_run_failed(failure, started_s + time.monotonic() - before_s)
 
-    def _succeeded(self) -> None:
+    def _on_run_succeeded(self) -> None:
         self._failure = ""
         self._awaited_day += 1
         self._publish()
 
-    def _failed(self, failure: str, now_s: float) -> None:
+    def _on_run_failed(self, failure: str, now_s: float) -> None:
         self._failure = redact(failure)
         self._not_before_s = now_s + _RETRY_AFTER_S
         self._publish()
@@ -156,7 +156,7 @@ class DailyVerification:
             self._is_published = True
 
 
-def _outcome(process: subprocess.Popen[bytes], order: bytes) -> str:
+def _wait_for_failure_reason(process: subprocess.Popen[bytes], order: bytes) -> str:
     """Wait for a run; return how it has failed, or an empty text."""
     with process:
         try:
@@ -168,7 +168,7 @@ def _outcome(process: subprocess.Popen[bytes], order: bytes) -> str:
     if process.returncode == 0:
         return ""
     if process.returncode < 0:
-        return how_ended(process.returncode)
+        return describe_exit_code(process.returncode)
     error = output.decode(errors="replace").strip()
     return f"failed: {error or f'exit code {process.returncode}'}"
 

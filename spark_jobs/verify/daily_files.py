@@ -15,12 +15,12 @@ from relay.model.kinds.matching import DISORDER_NS, TIME_STEP_NS
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range, common, intersect, union
 from relay.plugins import entry_points_of
-from relay.protocol.past_rows import covered_by
+from relay.protocol.past_rows import covered_ranges
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.check_results import CheckResult, DifferenceCollector
 from relay.tables.read.matching import rows_without_equal
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.row_pairs import note_rows, rows_in, whole_steps
+from relay.tables.verify.row_pairs import record_unmatched_rows, rows_in_ranges, trim_edge_milliseconds
 from relay.tables.verify.verdicts import ARCHIVE
 from spark_jobs.fetch.rows.trades import trade_rows
 from spark_jobs.runtime.records import RawRecord
@@ -63,7 +63,7 @@ def open_archives(config: Path | None) -> Archives | None:
 
 def check_against_archive(reads: MarketReads, span: Range, archives: Archives) -> CheckResult:
     """Compare the time of which both sides have all trades."""
-    comparison = _Comparison(reads, span)
+    comparison = _ArchiveComparison(reads, span)
     try:
         archives.read(reads.ticker, span, comparison.take)
     except RelayError as error:
@@ -72,7 +72,7 @@ def check_against_archive(reads: MarketReads, span: Range, archives: Archives) -
     return comparison.result()
 
 
-class _Comparison:
+class _ArchiveComparison:
     def __init__(self, reads: MarketReads, span: Range) -> None:
         self._reads = reads
         self._proved = reads.proved(TICK, span)
@@ -85,7 +85,7 @@ class _Comparison:
 
     def take(self, record: PastRows) -> None:
         self._source = record.source
-        self._covered = union([*self._covered, *covered_by(record)])
+        self._covered = union([*self._covered, *covered_ranges(record)])
         if record.taker_buys:
             self._rows = pa.concat_tables([self._rows, trade_rows(_NO_RECORD, record).select(_COLUMNS)])
         if len(self._rows) >= _ROWS_AT_ONCE and self._covered:
@@ -97,7 +97,7 @@ class _Comparison:
         return self._findings.result(ARCHIVE, self._shared(), skip_reason, is_independent=self._is_independent)
 
     def _shared(self) -> list[Range]:
-        return whole_steps(common(self._proved, self._covered))
+        return trim_edge_milliseconds(common(self._proved, self._covered))
 
     def _compare_until(self, end_ns: int) -> None:
         if end_ns <= self._left.start_ns:
@@ -109,13 +109,13 @@ class _Comparison:
 
     def _compare(self, shared: Sequence[Range]) -> None:
         """Compare page by page to bound memory: if the file ends early, one call covers the rest of the day."""
-        absent = rows_in(self._rows, shared)
+        absent = rows_in_ranges(self._rows, shared)
         for page in self._reads.pages(TICK, Range(shared[0].start_ns, shared[-1].end_ns), (*_COLUMNS, "fetched_from")):
-            stored = rows_in(page, shared)
+            stored = rows_in_ranges(page, shared)
             # Rows that came from the file itself confirm nothing.
             self._is_independent |= bool(set(pc.unique(stored["fetched_from"]).to_pylist()) - {self._source})
             absent, extra = rows_without_equal(TICK, absent, stored)
             is_passed = pc.field("time_ns") < page["time_ns"][-1].as_py() // TIME_STEP_NS * TIME_STEP_NS
-            note_rows(self._findings, TICK, stored=extra, witnessed=absent.filter(is_passed))
+            record_unmatched_rows(self._findings, TICK, stored=extra, witnessed=absent.filter(is_passed))
             absent = absent.filter(~is_passed)
-        note_rows(self._findings, TICK, stored=absent[:0], witnessed=absent)
+        record_unmatched_rows(self._findings, TICK, stored=absent[:0], witnessed=absent)

@@ -21,7 +21,7 @@ from relay.model.ranges import Range
 from relay.observability.verdict_note import VerdictNote
 from relay.tables import TableSettings
 from relay.tables.check_results import CheckResult
-from relay.tables.errors import file_named_by
+from relay.tables.errors import unreadable_file_in_error
 from relay.tables.iceberg.file_cache import clear_file_caches
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.reader import LocalTableReader
@@ -34,7 +34,7 @@ from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.verify import reasons
 from spark_jobs.verify.kills import KillCounts
-from spark_jobs.verify.notices import VerdictNotices
+from spark_jobs.verify.notices import VerificationReport
 from spark_jobs.verify.row_witnesses import RowWitnesses
 
 __all__ = ["verify_finished_days"]
@@ -68,22 +68,22 @@ def verify_finished_days(
         RetryableError: the tables are unavailable. What was verified until then is stored.
     """
     with closing(VerdictWriter(settings)) as writer, closing(FollowedCatalog(settings)) as catalog:
-        night = _NightlyRun(settings, catalog, writer, VerdictNotices(tell), KillCounts(kills_path, recent.end_ns))
+        night = _NightlyRun(settings, catalog, writer, VerificationReport(tell), KillCounts(kills_path, recent.end_ns))
         days = days_of(recent, [recent])
         stored = writer.days()
         # New days come first, because the retry of an earlier one may end the process again.
         for day in sorted(days, key=lambda one: one in stored):
-            _Day(night, day).verify(is_recent=True, is_recheck_due=False)
+            _DayVerifier(night, day).verify(is_recent=True, is_recheck_due=False)
         for day, is_open in sorted(stored.items()):
             is_recheck_due = (recent.end_ns - day.start_ns) // DAY_NS % _RECHECK_DAYS == 0
             is_older = day.start_ns < recent.start_ns
             if day.end_ns <= recent.end_ns and (is_recheck_due or (is_open and is_older)):
-                _Day(night, day).verify(is_recent=False, is_recheck_due=is_recheck_due)
+                _DayVerifier(night, day).verify(is_recent=False, is_recheck_due=is_recheck_due)
         if rows is not None:
             until_s = time.monotonic() + _ROW_WITNESSES_S
             for day in reversed(days):
-                _Day(night, day).compare_rows(rows, until_s)
-        night.notices.finish(days[-1], list(_stored(night.tables, days[-1]).values()))
+                _DayVerifier(night, day).compare_rows(rows, until_s)
+        night.notices.finish(days[-1], list(_read_stored_verdicts(night.tables, days[-1]).values()))
 
 
 class _NightlyRun:
@@ -94,7 +94,7 @@ class _NightlyRun:
         settings: TableSettings,
         catalog: FollowedCatalog,
         writer: VerdictWriter,
-        notices: VerdictNotices,
+        notices: VerificationReport,
         kills: KillCounts,
     ) -> None:
         self.settings = settings
@@ -106,7 +106,7 @@ class _NightlyRun:
         self.misdated = misdated_series(catalog.current(), time.time_ns())
 
 
-class _Day:
+class _DayVerifier:
     """Brings one day's stored verdicts up to date."""
 
     def __init__(self, night: _NightlyRun, span: Range) -> None:
@@ -150,10 +150,10 @@ class _Day:
         stored_s = time.monotonic()
         while waiting:
             ticker, steps = waiting.popleft()
-            with kills.working_on(ticker):
+            with kills.count_if_killed(ticker):
                 verdict = next(steps, None)
             if verdict is not None:
-                unstored[_key(verdict)] = verdict
+                unstored[_verdict_key(verdict)] = verdict
                 waiting.append((ticker, steps))
             if unstored and (not waiting or time.monotonic() - stored_s > _STORE_EVERY_S):
                 self._store_unless_withdrawn(list(unstored.values()))
@@ -180,7 +180,7 @@ class _Day:
 
     def _verify_markets(self, markets: Sequence[MarketDay]) -> None:
         step = max(1, -(-len(markets) // _COMMITS_MAX))
-        pending = verdicts_by_market(self._tables, markets, guard=self._guarded)
+        pending = verdicts_by_market(self._tables, markets, guard=self._verify_catching_failures)
         for at in range(0, len(markets), step):
             self._verify_and_store(markets[at : at + step], pending)
 
@@ -196,24 +196,28 @@ class _Day:
             verdicts = [verdict for of_market in islice(pending, len(markets)) for verdict in of_market]
             # Differences that cancel raise no alarm until the other markets are known.
             self._store(list(map(conventions.as_convention, verdicts)))
-            changed = {one.ticker for one in verdicts if has_changed(catalog, one, before[_key(one)])}
+            changed = {one.ticker for one in verdicts if has_changed(catalog, one, before[_verdict_key(one)])}
             if not changed:
                 return
             markets = [one for one in markets if one.ticker in changed]
-            pending = verdicts_by_market(self._tables, markets, guard=self._guarded)
+            pending = verdicts_by_market(self._tables, markets, guard=self._verify_catching_failures)
         self._store([conventions.as_convention(one).withdrawn(()) for one in verdicts if one.ticker in changed])
 
-    def _guarded(self, market: MarketDay, verify: Callable[[], list[VerifiedDay]]) -> list[VerifiedDay]:
+    def _verify_catching_failures(
+        self, market: MarketDay, verify: Callable[[], list[VerifiedDay]]
+    ) -> list[VerifiedDay]:
         if self._night.kills.is_given_up(market.ticker):
-            return self._failed(market, _KILLED)
+            return self._failure_verdicts(market, _KILLED)
         try:
-            with self._night.kills.working_on(market.ticker):
+            with self._night.kills.count_if_killed(market.ticker):
                 return verify()
         except Exception as error:  # noqa: BLE001 - one market's failure must not end the run
             _LOG.exception("market_not_verified", ticker=market.ticker)
-            return self._failed(market, redact(str(error) if isinstance(error, RelayError) else repr(error))[:300])
+            return self._failure_verdicts(
+                market, redact(str(error) if isinstance(error, RelayError) else repr(error))[:300]
+            )
 
-    def _failed(self, market: MarketDay, reason: str) -> list[VerifiedDay]:
+    def _failure_verdicts(self, market: MarketDay, reason: str) -> list[VerifiedDay]:
         """Return a failed market's verdicts, with the reason and the differences that were found earlier."""
         failure = CheckResult.skipped(reasons.FAILURE, reason)
         found = []
@@ -224,13 +228,13 @@ class _Day:
         return found
 
     def _decide_conventions(self) -> None:
-        known = _stored(self._tables, self._span).values()
+        known = _read_stored_verdicts(self._tables, self._span).values()
         days = [one for one in known if one.has_probable_convention or conventions.moved_volume(one)]
         peers = conventions.stored_peers(self._tables, days)
         days = conventions.decided(days, peers)
         for convention in conventions.unreported(days, peers):
-            if convention.is_news:
-                self._night.notices.of_convention(convention)
+            if convention.needs_notice:
+                self._night.notices.report_convention(convention)
             days = [conventions.noted(one, convention) for one in days]
         self._store_unless_withdrawn(days)
 
@@ -243,39 +247,43 @@ class _Day:
         self._store([one for one in map(VerifiedDay.of_row, rows) if one.verdict != "agrees"])
 
     def _store_unless_withdrawn(self, verdicts: Sequence[VerifiedDay]) -> None:
-        stored = _stored(self._tables, self._span) if verdicts else {}
+        stored = _read_stored_verdicts(self._tables, self._span) if verdicts else {}
         changed = []
         for one in verdicts:
-            now = stored.get(_key(one))
+            now = stored.get(_verdict_key(one))
             if now and (now.rows, now.digest) == (one.rows, one.digest) and now.results != one.results:
                 changed.append(one)
         self._store(changed)
 
     def _store(self, verdicts: Sequence[VerifiedDay]) -> None:
-        self._night.notices.of_verdicts(verdicts, self._known)
+        self._night.notices.report_verdicts(verdicts, self._known)
         self._night.writer.store(verdicts)
         # Keep the earlier verdict under a probable convention, so that its difference is not notified a second time.
-        self._known |= {_key(one): one for one in verdicts if one.difference_count or not one.has_probable_convention}
+        self._known |= {
+            _verdict_key(one): one for one in verdicts if one.difference_count or not one.has_probable_convention
+        }
 
     def _read_or_set_aside(self) -> dict[tuple[str, str], VerifiedDay]:
         """Read the day's verdicts. Damaged files are set aside at once, because verdicts can be computed again."""
         try:
-            return _stored(self._tables, self._span)
+            return _read_stored_verdicts(self._tables, self._span)
         except RelayError as error:
-            if (location := file_named_by(error)) is None:
+            if (location := unreadable_file_in_error(error)) is None:
                 raise
             with closing(DamagedFiles(self._night.settings)) as files:
                 if not (damaged := files.find([location])):
                     raise
                 files.set_aside(damaged)
-        self._night.notices.of_damaged_verdicts(location)
+        self._night.notices.report_damaged_verdicts(location)
         self._has_lost_verdicts = True
         return self._read_or_set_aside()
 
 
-def _stored(tables: LocalTableReader, day: Range) -> dict[tuple[str, str], VerifiedDay]:
-    return {_key(one): one for one in map(VerifiedDay.of_row, tables.read_verdicts("*", within=day).to_pylist())}
+def _read_stored_verdicts(tables: LocalTableReader, day: Range) -> dict[tuple[str, str], VerifiedDay]:
+    return {
+        _verdict_key(one): one for one in map(VerifiedDay.of_row, tables.read_verdicts("*", within=day).to_pylist())
+    }
 
 
-def _key(verdict: VerifiedDay) -> tuple[str, str]:
+def _verdict_key(verdict: VerifiedDay) -> tuple[str, str]:
     return verdict.ticker, verdict.kind

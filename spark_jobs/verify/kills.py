@@ -34,7 +34,7 @@ class KillCounts:
         return self._counts[ticker] >= _KILLS_MAX
 
     @contextmanager
-    def working_on(self, ticker: str) -> Iterator[None]:
+    def count_if_killed(self, ticker: str) -> Iterator[None]:
         """Count a kill in advance, and take it back when the block ends."""
         self._write(self._counts + Counter([ticker]))
         try:

@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.raw.blocks import FILE_NS_MAX, raw_files
-from relay.model.evidence import Run, joined, runs_of
+from relay.model.evidence import Run, find_consecutive_runs, joined
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import RECEIPT_LAG_NS
 from relay.model.kinds.registry import BOOK, KINDS, TICK
@@ -26,12 +26,12 @@ from relay.tables.check_results import CheckResult, DifferenceCollector
 from relay.tables.read.matching import range_indices, rows_without_equal
 from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.row_pairs import note_rows, whole_steps
+from relay.tables.verify.row_pairs import record_unmatched_rows, trim_edge_milliseconds
 from relay.tables.verify.verdicts import RAW, VerifiedDay
 from spark_jobs.imports.intake import StagedSeries
 from spark_jobs.imports.raw import RawRequest, parsed_again
 
-__all__ = ["NOT_KEPT", "check_against_raw_messages", "kept_time", "with_raw_messages"]
+__all__ = ["NOT_KEPT", "check_against_raw_messages", "raw_message_ranges", "with_raw_messages"]
 
 NOT_KEPT = "no raw messages of the stored time are kept"
 _WINDOW_NS = 60 * MINUTE_NS
@@ -52,7 +52,7 @@ def with_raw_messages(verdicts: Sequence[VerifiedDay], folder: Path, settings: T
     ]
 
 
-def kept_time(folder: Path) -> list[Range]:
+def raw_message_ranges(folder: Path) -> list[Range]:
     """Return the time of which there may be raw messages."""
     return union(Range(one.start_ns - FILE_NS_MAX, one.start_ns + 2 * FILE_NS_MAX) for one in raw_files(folder))
 
@@ -61,13 +61,13 @@ def check_against_raw_messages(day: VerifiedDay, folder: Path, settings: TableSe
     """Compare a verdict's span hour by hour."""
     kind = KINDS[day.kind]
     skip_reason = NOT_KEPT
-    if not (kept := intersect(day.span, kept_time(folder))):
+    if not (kept := intersect(day.span, raw_message_ranges(folder))):
         return CheckResult.skipped(RAW, skip_reason, is_independent=False)
     findings = DifferenceCollector()
     checked: list[Range] = []
     with closing(open_tables(settings)) as tables:
         proved = common(kept, MarketReads(tables, day.ticker).proved(kind, day.span))
-        for window in _windows(day.span, proved):
+        for window in _comparison_windows(day.span, proved):
             try:
                 with parsed_again(RawRequest(folder, day.ticker, window, kind.name), settings) as intake:
                     for series in intake.series:
@@ -78,7 +78,7 @@ def check_against_raw_messages(day: VerifiedDay, folder: Path, settings: TableSe
     return findings.result(RAW, checked, skip_reason, is_independent=False)
 
 
-def _windows(span: Range, wanted: Sequence[Range]) -> Iterator[Range]:
+def _comparison_windows(span: Range, wanted: Sequence[Range]) -> Iterator[Range]:
     for start_ns in range(span.start_ns, span.end_ns, _WINDOW_NS):
         window = Range(start_ns, min(span.end_ns, start_ns + _WINDOW_NS))
         if intersect(window, wanted):
@@ -91,16 +91,16 @@ def _compare(
     """Return the compared time. ``whole`` is the time of which the raw messages have every row."""
     kind = TICK if series.kind == "trades" else KINDS[series.kind]
     parsed = Range(series.files[0].first_ns, series.files[0].last_ns + 1)
-    proved = intersect(parsed, whole_steps(reads.proved(kind, span)))
+    proved = intersect(parsed, trim_edge_milliseconds(reads.proved(kind, span)))
     runs: list[Run] = []
     for chunk in series.staging.chunks():
         for part in intersect(chunk.span, [parsed]):
             rows = pa.concat_tables(chunk.read().values())
             if kind is TICK:
-                rows = _trades(rows)
-                runs = joined([*runs, *runs_of(rows.filter(rows["id"].is_valid()), "id")])
+                rows = _deduplicate_trades(rows)
+                runs = joined([*runs, *find_consecutive_runs(rows.filter(rows["id"].is_valid()), "id")])
             # Only trades prove that no message is missing.
-            complete = whole_steps(intersect(part, common(proved, whole))) if kind is TICK else []
+            complete = trim_edge_milliseconds(intersect(part, common(proved, whole))) if kind is TICK else []
             wider = Range(max(0, part.start_ns - RECEIPT_LAG_NS), part.end_ns + RECEIPT_LAG_NS)
             absent, extra = _unequaled(kind, rows, reads.pages(kind, wider), complete)
             is_proved = range_indices(proved, absent["time_ns"]) >= 0
@@ -108,7 +108,7 @@ def _compare(
             # Another connection begins with a state of its own, and may bundle the changes differently.
             absent = absent.filter(is_proved & is_altered if kind.has_state else is_proved | is_altered)
             is_reported = _is_same_message(extra, absent) | (range_indices(complete, extra["time_ns"]) >= 0)
-            note_rows(findings, kind, stored=extra.filter(is_reported), witnessed=absent)
+            record_unmatched_rows(findings, kind, stored=extra.filter(is_reported), witnessed=absent)
     numbered = (Range(run.first_ns, run.last_ns + 1) for run in runs if run.first_ns <= run.last_ns)
     return common(proved, [*whole, *numbered])
 
@@ -123,13 +123,13 @@ def _unequaled(
     absent = rows
     extras = [kind.storage.columns.empty_table()]
     for page in pages:
-        sides = _equally_scaled([absent, page]) if kind is BOOK else [absent, page]
+        sides = _to_common_decimals([absent, page]) if kind is BOOK else [absent, page]
         absent, extra = rows_without_equal(kind, *sides)
         extras.append(extra.filter(_is_same_message(extra, absent) | (range_indices(complete, extra["time_ns"]) >= 0)))
     return absent, pa.concat_tables(extras)
 
 
-def _equally_scaled(sides: list[pa.Table]) -> list[pa.Table]:
+def _to_common_decimals(sides: list[pa.Table]) -> list[pa.Table]:
     """Bring both sides to the same decimals. Levels are scaled integers, and sources may scale them differently."""
     for scale in _SCALED:
         found = {one for books in sides for one in pc.unique(books[scale]).to_pylist()}
@@ -152,7 +152,7 @@ def _rescaled(books: pa.Table, scale: str, decimals: int) -> pa.Table:
     return pa.table(columns).cast(books.schema)
 
 
-def _trades(staged: pa.Table) -> pa.Table:
+def _deduplicate_trades(staged: pa.Table) -> pa.Table:
     """Return each trade once, although connections that overlap bring it twice."""
     if not staged["id"].null_count:
         staged = staged.take(np.unique(staged["id"].to_numpy(), return_index=True)[1])

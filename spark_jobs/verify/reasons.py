@@ -10,7 +10,7 @@ from relay.errors import RelayError
 from relay.model.kinds.registry import KINDS, TICK
 from relay.model.ranges import Range
 from relay.tables.check_results import CheckResult, Difference
-from relay.tables.errors import file_named_by
+from relay.tables.errors import unreadable_file_in_error
 from relay.tables.port import SeriesRange
 from relay.tables.reader import LocalTableReader
 from relay.tables.verify.candles import StoredCandles, read_candles
@@ -26,12 +26,16 @@ _MARKETS_AT_ONCE = 100
 
 def is_withdrawn(verdict: VerifiedDay) -> bool:
     """Return whether a verdict's rows were changed, or could not be read because of another day's file."""
-    return verdict.rows is None and not _damage(verdict.result_of("files")) and not verdict.result_of(FAILURE)
+    return (
+        verdict.rows is None
+        and not _file_damage_differences(verdict.result_of("files"))
+        and not verdict.result_of(FAILURE)
+    )
 
 
 def names_a_file(verdict: VerifiedDay) -> bool:
     """Return whether a verdict reports a damaged or lost file of its own series."""
-    return bool(_damage(verdict.result_of("files")))
+    return bool(_file_damage_differences(verdict.result_of("files")))
 
 
 def has_other_rows(verdict: VerifiedDay, contents: DayContents) -> bool:
@@ -47,7 +51,9 @@ def with_other_files(tables: LocalTableReader, verdicts: Sequence[VerifiedDay]) 
         results = tables.check_data_files(KINDS[kind], [one.ticker for one in own], within=own[0].span)
         for verdict, files in zip(own, results, strict=True):
             earlier = verdict.result_of("files") or CheckResult("files")
-            if files.difference_count != earlier.difference_count or not _damage(earlier) <= _damage(files):
+            if files.difference_count != earlier.difference_count or not _file_damage_differences(
+                earlier
+            ) <= _file_damage_differences(files):
                 yield verdict
 
 
@@ -57,20 +63,20 @@ def with_other_candles(tables: LocalTableReader, verdicts: Sequence[VerifiedDay]
     compared = [(one, result) for one in of_trades if (result := one.result_of(CANDLES)) is not None]
     for start in range(0, len(compared), _MARKETS_AT_ONCE):
         some = compared[start : start + _MARKETS_AT_ONCE]
-        fingerprints = _fingerprints(tables, [one.ticker for one, _ in some], some[0][0].span)
+        fingerprints = _candle_fingerprints(tables, [one.ticker for one, _ in some], some[0][0].span)
         for verdict, result in some:
-            may_differ = _damage(result) or fingerprints.get(verdict.ticker) != result.basis
-            if may_differ and _has_other_candles(tables, verdict, result):
+            may_differ = _file_damage_differences(result) or fingerprints.get(verdict.ticker) != result.basis
+            if may_differ and _have_candles_changed(tables, verdict, result):
                 yield verdict
 
 
-def _fingerprints(tables: LocalTableReader, tickers: Sequence[str], span: Range) -> dict[str, str]:
+def _candle_fingerprints(tables: LocalTableReader, tickers: Sequence[str], span: Range) -> dict[str, str]:
     """Return the fingerprints of several markets' candles from one scan, or none if a file is damaged."""
     try:
         covered = tables.coverage_of([SeriesRange(ticker, 60, span) for ticker in tickers])
         rows = tables.bar_fetches(tickers, 60, within=span)
     except RelayError as error:
-        if file_named_by(error) is None:
+        if unreadable_file_in_error(error) is None:
             raise
         return {}
     return {
@@ -79,15 +85,15 @@ def _fingerprints(tables: LocalTableReader, tickers: Sequence[str], span: Range)
     }
 
 
-def _has_other_candles(tables: LocalTableReader, verdict: VerifiedDay, result: CheckResult) -> bool:
+def _have_candles_changed(tables: LocalTableReader, verdict: VerifiedDay, result: CheckResult) -> bool:
     try:
         fingerprint = read_candles(tables, verdict.ticker, verdict.span).fingerprint()
     except RelayError as error:
-        if file_named_by(error) is None:
+        if unreadable_file_in_error(error) is None:
             raise
-        return not _damage(result)
-    return bool(_damage(result)) or fingerprint != result.basis
+        return not _file_damage_differences(result)
+    return bool(_file_damage_differences(result)) or fingerprint != result.basis
 
 
-def _damage(result: CheckResult | None) -> set[Difference]:
+def _file_damage_differences(result: CheckResult | None) -> set[Difference]:
     return {one for one in result.differences if one.what == "file"} if result else set()

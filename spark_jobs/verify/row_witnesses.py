@@ -27,7 +27,7 @@ from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
 from relay.tables.verify.verdicts import ARCHIVE, RAW, VerifiedDay
 from spark_jobs.verify.daily_files import Archives, check_against_archive
-from spark_jobs.verify.raw_messages import NOT_KEPT, check_against_raw_messages, kept_time
+from spark_jobs.verify.raw_messages import NOT_KEPT, check_against_raw_messages, raw_message_ranges
 
 __all__ = ["RowWitnesses"]
 
@@ -57,8 +57,8 @@ class RowWitnesses:
         if not day.rows:
             return
         if time.monotonic() < until_s:
-            day = self._with_archive(day)
-        if not self.raw_folder or not _has_own_messages(day):
+            day = self._with_archive_check(day)
+        if not self.raw_folder or not _is_parsable_by_hour(day):
             yield day
             return
         result = day.result_of(RAW) or CheckResult.skipped(RAW, NOT_KEPT, is_independent=False)
@@ -77,14 +77,16 @@ class RowWitnesses:
     def _unchecked_hours(self, span: Range, result: CheckResult) -> list[Range]:
         """Return the hours left to check, shuffled so that runs which lack time sample different ones."""
         hours = (Range(at, min(span.end_ns, at + HOUR_NS)) for at in range(span.start_ns, span.end_ns, HOUR_NS))
-        left = [hour for hour in hours if intersect(hour, self._kept) and not intersect(hour, result.checked)]
+        left = [
+            hour for hour in hours if intersect(hour, self._raw_message_ranges) and not intersect(hour, result.checked)
+        ]
         return random.sample(left, len(left))
 
     @cached_property
-    def _kept(self) -> list[Range]:
-        return kept_time(self.raw_folder) if self.raw_folder else []
+    def _raw_message_ranges(self) -> list[Range]:
+        return raw_message_ranges(self.raw_folder) if self.raw_folder else []
 
-    def _with_archive(self, day: VerifiedDay) -> VerifiedDay:
+    def _with_archive_check(self, day: VerifiedDay) -> VerifiedDay:
         result = day.result_of(ARCHIVE)
         # A check that found differences is repeated, because the exchange may have corrected its file.
         is_open = result is None or not result.checked or result.difference_count
@@ -117,7 +119,7 @@ def _run_check(day: VerifiedDay, witness: str, check: Callable[[], CheckResult])
     return CheckResult.skipped(witness, skip_reason, is_independent=False)
 
 
-def _has_own_messages(day: VerifiedDay) -> bool:
+def _is_parsable_by_hour(day: VerifiedDay) -> bool:
     """Return whether an hour of this kind can be parsed from that hour's raw messages alone.
 
     The other kinds would need all messages since their connection opened.

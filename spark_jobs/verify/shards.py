@@ -16,12 +16,12 @@ from relay.tables.port import StoredSeries
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.reader import open_tables
 from relay.tables.verify.day_contents import RowsVersion, has_changed, rows_version
-from relay.tables.verify.days import batches_of, verify_days
+from relay.tables.verify.days import batch_markets_by_day, verify_days
 from relay.tables.verify.plan import MarketDay, plan_days, unmatched_error
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 
-__all__ = ["VerifyJob", "verify_shards"]
+__all__ = ["VerifyJob", "plan_verify_shards"]
 
 _LISTED_MAX = 100
 """The differences that a result lists. They are limited because the driver collects all verdicts."""
@@ -52,7 +52,7 @@ class VerifyJob:
         return rows_version(self.tables.current(), day.ticker, day.kind, day.span)
 
 
-def verify_shards(settings: TableSettings, patterns: Sequence[str], within: Range) -> list[list[MarketDay]]:
+def plan_verify_shards(settings: TableSettings, patterns: Sequence[str], within: Range) -> list[list[MarketDay]]:
     """Return a task for each day and each bucket of tickers, since those share their files."""
     with closing(open_tables(settings)) as tables:
         stored: dict[tuple[str, str], StoredSeries] = {}
@@ -63,4 +63,4 @@ def verify_shards(settings: TableSettings, patterns: Sequence[str], within: Rang
         days = plan_days(tables, stored.values(), within, now_ns=time.time_ns())
     buckets = sorted({ticker_bucket(day.ticker) for day in days})
     own = ([day for day in days if ticker_bucket(day.ticker) == bucket] for bucket in buckets)
-    return [shard for of_bucket in own for shard in batches_of(of_bucket)]
+    return [shard for of_bucket in own for shard in batch_markets_by_day(of_bucket)]

@@ -34,7 +34,7 @@ from relay.model.kinds.registry import KINDS, QUOTE
 from relay.model.ranges import Range, union
 from relay.model.scaled import from_scaled
 from relay.observability import Counters
-from relay.protocol.past_rows import covered_by
+from relay.protocol.past_rows import covered_ranges
 from tests.conformance.test_adapters import NOON, next_frame, open_api, subscribed
 from tests.support.exchanges.simulated import GENEROUS
 from tests.support.exchanges.stand_in import in_loop
@@ -241,7 +241,7 @@ async def test_each_source_of_a_past_kind_gives_the_markets_rows_and_proves_thei
         found, true = PAST_CHECKS[kind](market, rows, (span.start_ns // 10**6, span.end_ns // 10**6 - 1))
         assert found == true != []
         assert len({row.number for row in rows}) == len(rows)
-        assert union(part for record in records for part in covered_by(record)) == [span]
+        assert union(part for record in records for part in covered_ranges(record)) == [span]
 
 
 async def _fetched(source, exchange, listing, span):

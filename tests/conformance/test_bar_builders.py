@@ -14,7 +14,7 @@ from ingestors.fetch.engine.trade_bars import TradeBarBuilder
 from ingestors.fetch.engine.values import ReadCounts
 from relay.model.ranges import Range
 from relay.model.scaled import decimals_needed, from_scaled, is_storable
-from relay.tables.rows.trade_sums import joined_sums, run_starts, stored_bars, trade_sums
+from relay.tables.rows.trade_sums import merge_trade_sums, run_starts, sums_to_bar_columns, trade_sums
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import BarTrade
@@ -119,7 +119,7 @@ def from_pages(trades, _request, page_rows=17):
     table = table_of(trades)
     pages = [table.slice(start, page_rows) for start in range(0, len(table), page_rows)]
     sums = pa.concat_tables(trade_sums(page, run_starts(page["time_ns"].to_numpy() // MINUTE_NS)) for page in pages)
-    bars = stored_bars(joined_sums(sums, run_starts(sums["first_ns"].to_numpy() // MINUTE_NS)))
+    bars = sums_to_bar_columns(merge_trade_sums(sums, run_starts(sums["first_ns"].to_numpy() // MINUTE_NS)))
     return [bar_of_row(row) for row in pa.table(bars).to_pylist()]
 
 
@@ -184,7 +184,7 @@ def test_negative_prices_unknown_sides_and_sums_beyond_the_column():
     huge = Decimal(9 * 10**19)
     trades = [Trade("1", 0, Decimal("-1.5"), huge, True), Trade("2", 1, Decimal(-2), Decimal(1), None)]
     trades += [Trade("3", 2, Decimal("0.5"), huge, False)]
-    [bar] = pa.table(stored_bars(trade_sums(table_of(trades), np.zeros(1, np.int64)))).to_pylist()
+    [bar] = pa.table(sums_to_bar_columns(trade_sums(table_of(trades), np.zeros(1, np.int64)))).to_pylist()
     assert (bar["high"], bar["low"]) == (Decimal("0.5"), Decimal(-2))
     assert (bar["volume"], bar["buy_volume"], bar["sell_volume"]) == (None, None, None)
     assert bar["quote_volume"] == -huge - 2

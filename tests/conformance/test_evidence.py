@@ -16,7 +16,7 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.rows.spans import latest_spans, span_row, spans_table
 from relay.tables.schema import GAPS_COLUMNS, GAPS_TABLE, SPANS_COLUMNS
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.recordings import TICKER, Life
 from tests.support.seeds import seeds
@@ -93,7 +93,7 @@ def check(seed, tables, *, seconds, every, ranges):
     life, seen = Life(seed, store=tables.store, store_file=tables.store_file), Counter()
     for second, _ in enumerate(life.run(seconds), 1):
         for span in life.ranges(0 if second % every else ranges):
-            report, rows = read_measured(tables.lake, TICK, TICKER, span, now_ns=2**62)
+            report, rows = read_completeness_and_rows(tables.lake, TICK, TICKER, span, now_ns=2**62)
             stored = set(rows["trade_number"].to_pylist())
             for part in subtract(span, report.missing_ranges):
                 assert stored.issuperset(life.ids_in(part)), (seed, span, part)

@@ -236,7 +236,7 @@ def test_a_calm_feed_needs_python_for_next_to_no_message(name):
 def test_a_topic_that_nobody_reads_is_logged_and_not_published(name):
     async def scenario(exchange, ingestor):
         ingestor.has_readers = False
-        ingestor.feed.on_readers()
+        ingestor.feed.on_subscribers_changed()
         counts = []
         # While the relay's subscriptions are on their way, any topic may have a reader.
         for ingestor.knows_readers in (True, False):
@@ -257,7 +257,7 @@ def test_a_topic_that_nobody_reads_is_logged_and_not_published(name):
 def test_a_lane_without_the_exchanges_numbers_ends_with_its_lease(name):
     async def scenario(exchange, ingestor):
         ingestor.lease_end_ns = ingestor.now_ns + 5 * MS
-        ingestor.feed.on_readers()
+        ingestor.feed.on_subscribers_changed()
         before = len(ingestor.published)
         ingestor.now_ns += 5 * MS
         ingestor.receive(exchange.message())

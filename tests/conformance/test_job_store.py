@@ -363,7 +363,7 @@ def test_a_table_of_version_4_gains_an_inbox_and_keeps_its_jobs(tmp_path: Path) 
         connection.executescript("DROP TABLE events; DROP TABLE recordings; PRAGMA user_version=4")
     with closing(SqliteJobStore(path)) as migrated:
         migrated.commit([AddEvent(1, "a", "x", b"")])
-        assert (migrated.load().jobs, migrated.inbox.head_ns()) == ((JOB,), 1)
+        assert (migrated.load().jobs, migrated.inbox.newest_event_ns()) == ((JOB,), 1)
 
 
 def test_the_evidence_of_an_ended_job_is_not_replicated():

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
-from relay.protocol.record_batch import record_batch
+from relay.protocol.record_batch import encode_record_batch
 from relay.protocol.v1 import book_pb2, market_pb2
 from spark_jobs.sink import record_batches
 from spark_jobs.sink.decode import decode_records
@@ -73,7 +73,7 @@ def decoded(kind, values):
 def test_any_batch_gives_the_same_rows_and_the_same_quarantine(name, data):
     kind = KINDS[name]
     batches = data.draw(st.lists(st.lists(bodies(name), min_size=1, max_size=3), min_size=1, max_size=4))
-    values = [record_batch(kind.type_id, batch) for batch in batches]
+    values = [encode_record_batch(kind.type_id, batch) for batch in batches]
     found = decoded(kind, values)
     with mock.patch.object(record_batches, "columns_of_records", side_effect=ImportError):
         assert found == decoded(kind, values)
@@ -82,6 +82,6 @@ def test_any_batch_gives_the_same_rows_and_the_same_quarantine(name, data):
 @pytest.mark.parametrize("name", KINDS)
 def test_what_ingestors_write_becomes_no_python_message(name):
     kind = KINDS[name]
-    value = record_batch(kind.type_id, [SOUND[name].SerializeToString()] * 3)
+    value = encode_record_batch(kind.type_id, [SOUND[name].SerializeToString()] * 3)
     with mock.patch("spark_jobs.sink.decode.messages_of", side_effect=AssertionError):
         assert len(decoded(kind, [value])[kind.storage.table]) == 3

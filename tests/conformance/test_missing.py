@@ -34,7 +34,7 @@ from relay.tables.upkeep.tidying import tidy_manifests
 from relay_client import Gap
 from relay_client.common.times import parse_time_ns
 from spark_jobs.batch.books import BookJob
-from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards
+from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, plan_join_shards
 from spark_jobs.batch.shards import OutputFolder
 from tests.integration.relay_client.test_commands import relay
 from tests.support.client_world import ready_world
@@ -343,7 +343,7 @@ def test_a_long_range_of_a_book_is_read_again_only_from_where_it_has_changed(tmp
         wanted = [FeedRange(ticker, "book", Range(START, at(until_day * day_s)))]
         [expected] = lake.proved_of(wanted)
         opened.clear()
-        assert list(lake.follow_proved(wanted)[0]) == expected
+        assert list(lake.cached_complete_parts(wanted)[0]) == expected
         return len(expected), len(opened)
 
     store(0, 100, 200)
@@ -379,7 +379,7 @@ def test_the_jobs_on_trades(world, tmp_path):
     assert [(bar["first_trade_id"] - 1, bar["last_trade_id"] - 1) for bar in bars] == [(1, 9), (15, 19), (30, 58)]
 
     join = QuoteJoin(with_quote=False, markouts={"later": S // 2})
-    [shard] = join_shards(world.lake, {ticker: WITHIN}, join)
+    [shard] = plan_join_shards(world.lake, {ticker: WITHIN}, join)
     JoinJob(trades, view_of(world, QUOTE), OutputFolder(f"file://{tmp_path}/joined", {}), join).run(shard)
     rows = pq.read_table(tmp_path / "joined").to_pylist()
     assert [row["time_ns"] for row in rows if row["later"] is None] == [hole.start_ns for hole in QUOTES.missing]

@@ -15,10 +15,10 @@ from relay.tables.commits.file_changes import FileChange
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.rows.spans import spans_table
-from relay.tables.settings import folder_tables
+from relay.tables.settings import folder_table_settings
 from relay.tables.store.batches import CopyBatch, FeedBatch, FetchBatch, FileBatch
 from relay.tables.store.bulk import BulkWriter
-from relay.tables.store.commit import commit_bulk, recording_spans
+from relay.tables.store.commit import commit_bulk, commit_spans_around
 from relay.tables.store.write import Policy, store
 from relay.tables.writer import open_writable_tables
 from tests.support.stored.feed_rows import feed_rows, feed_spans
@@ -43,7 +43,7 @@ class Lake:
     def __init__(self, folder):
         folder.mkdir(exist_ok=True)
         self.folder = folder
-        self.settings = folder_tables(folder)
+        self.settings = folder_table_settings(folder)
         self.writer = open_writable_tables(self.settings)
         self.bulk = BulkWriter(self.settings)
 
@@ -71,7 +71,7 @@ class Lake:
 
     def _streamed(self, pending):
         def commit():
-            with recording_spans(spans_table(pending.spans), self.writer.merge_spans):
+            with commit_spans_around(spans_table(pending.spans), self.writer.merge_spans):
                 self.writer.commit_series("ticks", [pending])
 
         return commit
@@ -175,7 +175,7 @@ def test_a_streaming_commit_after_an_import_adds_only_the_rest(lake, source):
 
 def test_a_feeds_spans_are_committed_before_its_rows():
     order = []
-    with recording_spans(feed_spans("tick", [TICKER], 1, START_NS), lambda _: order.append("spans")):
+    with commit_spans_around(feed_spans("tick", [TICKER], 1, START_NS), lambda _: order.append("spans")):
         order.append("rows")
     assert order == ["spans", "rows"]
 

@@ -11,12 +11,12 @@ import pytest
 
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.feeds.engine.repair import RepairQuery, read_replay
+from relay.manager.feeds.engine.repair import RepairQuery, parse_replay_request
 from relay.manager.feeds.recent_scans import RecentScans
 from relay.manager.feeds.repairs import replay
 from relay.model.kinds.registry import TICK
 from relay.protocol.envelope import encode_record
-from relay.protocol.record_batch import record_batch as record_batch_of
+from relay.protocol.record_batch import encode_record_batch as record_batch_of
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, TickRow, batch_rows, tick_of_row
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
@@ -25,7 +25,7 @@ from relay_client.connection.repair_requests import RepairRequests
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.engine.feeds.tick_feed import TickFeed
-from relay_client.live.batches import Batcher, record_batch
+from relay_client.live.batches import Batcher, ticks_to_record_batch
 from relay_client.values.tick_runs import RepairedRun
 from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.period_leases import WantedPeriods
@@ -174,7 +174,7 @@ def test_a_repair_by_batches_delivers_what_one_by_ticks_does(seed):
         def ask(request):
             answer = Future()
             request.limit, request.takes_batches = 250, takes_batches and request.takes_batches
-            answer.set_result(replay(log, TICK_TOPIC, read_replay(request)))
+            answer.set_result(replay(log, TICK_TOPIC, parse_replay_request(request)))
             return answer
 
         requests = RepairRequests(ask, lambda _: None, lambda _: None)
@@ -191,7 +191,7 @@ def test_a_repair_by_batches_delivers_what_one_by_ticks_does(seed):
     for is_scaled in (False, True):
         batcher = Batcher(TICK, is_scaled=is_scaled)
         batcher.add(items)
-        assert batcher.flush() == record_batch(expected[0], is_scaled=is_scaled)
+        assert batcher.flush() == ticks_to_record_batch(expected[0], is_scaled=is_scaled)
 
 
 def test_a_repair_from_record_batches_gives_each_tick_once_however_it_is_paged():
@@ -210,7 +210,7 @@ def test_a_repair_from_record_batches_gives_each_tick_once_however_it_is_paged()
     def ask(request):
         answer = Future()
         request.limit = 130
-        answer.set_result(replay(log, TICK_TOPIC, read_replay(request)))
+        answer.set_result(replay(log, TICK_TOPIC, parse_replay_request(request)))
         return answer
 
     requests = RepairRequests(ask, lambda _: None, lambda _: None)

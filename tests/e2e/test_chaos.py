@@ -9,9 +9,9 @@ from itertools import pairwise
 
 import pytest
 
-from ingestors.simulation.candle_conventions import float_volume
+from ingestors.simulation.candle_conventions import volume_with_float_noise
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.records import Visible
+from ingestors.simulation.records import VisibilityCutoff
 from ingestors.simulation.server import SimulatedExchange
 from relay.model.ranges import Range
 from relay.model.scaled import from_scaled
@@ -64,7 +64,7 @@ class Truth:
 
     def bars(self, period, span):
         found = self._source.candles(
-            FixedGrid(period), start_ns=span.start_ns, end_ns=span.end_ns, visible=Visible(span.end_ns)
+            FixedGrid(period), start_ns=span.start_ns, end_ns=span.end_ns, visible=VisibilityCutoff(span.end_ns)
         )
         return [
             (
@@ -80,7 +80,7 @@ class Truth:
         ]
 
     def _volume(self, candle, *, is_fetched):
-        noisy = float_volume(self._source.listing, candle) if is_fetched and self._has_float_volumes else ""
+        noisy = volume_with_float_noise(self._source.listing, candle) if is_fetched and self._has_float_volumes else ""
         return Decimal(noisy) if noisy else from_scaled(candle.volume_units, self._size)
 
 

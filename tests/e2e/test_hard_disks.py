@@ -139,7 +139,7 @@ def test_a_full_disk_loses_nothing_and_the_commands_make_room(disk, platform, mo
     monkeypatch.setenv("RELAY_JOB_TOPIC_RETENTION_HOURS", "1")
     restarted = platform.command("restart", deadline_s=900)
     assert restarted.returncode == 0, restarted.stdout + restarted.stderr
-    assert disk.free_bytes > SpaceNeed.LOG_START.bytes_on(DISK_MEBIBYTES << 20)
+    assert disk.free_bytes > SpaceNeed.LOG_START.required_free_bytes(DISK_MEBIBYTES << 20)
     _set_retention(platform, "market-tick", 1)
     with _log_of(platform) as log:
         wait_until(lambda: any(log.start_offsets("market-tick")), what="old records to go", deadline_s=300, every_s=1)

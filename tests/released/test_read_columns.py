@@ -9,7 +9,7 @@ import pytest
 
 from relay.model.kinds.registry import KINDS
 from relay.protocol.v1.read_pb2 import ReadRequest
-from relay.reader.released import as_released
+from relay.reader.released import to_legacy_columns
 from relay.tables.port import StoredSeries
 from relay.tables.schema import TABLE_COLUMNS
 
@@ -23,10 +23,10 @@ REQUESTS = {
 
 @pytest.mark.parametrize("table", COLUMNS)
 def test_a_table_is_read_in_its_released_columns(table):
-    assert as_released(REQUESTS[table], TABLE_COLUMNS[table].empty_table()).column_names == COLUMNS[table].split()
+    assert to_legacy_columns(REQUESTS[table], TABLE_COLUMNS[table].empty_table()).column_names == COLUMNS[table].split()
 
 
 def test_the_inventory_has_its_released_columns():
     rows = pa.table({field.name: [] for field in fields(StoredSeries)})
-    found = as_released(ReadRequest(kind="INVENTORY"), rows).column_names
+    found = to_legacy_columns(ReadRequest(kind="INVENTORY"), rows).column_names
     assert " ".join(found) == "ticker kind period_seconds span rows size_bytes covered provisional from_ticks"

@@ -9,7 +9,7 @@ import pytest
 
 from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.period_leases import TickerPeriods
-from spark_jobs.bars.step import BarParameters, resharded
+from spark_jobs.bars.step import BarParameters, redistribute_shards
 from spark_jobs.runtime.state.snapshot import decode_snapshot, encode_snapshot
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from spark_jobs.triggers.step import split_shards
@@ -30,7 +30,7 @@ def test_the_state_of_bars_is_upgraded(files):
     ]
     tickers = json.loads(released["book"][12:])
     periods = TickerPeriods(frozenset(), {name: frozenset(map(int, one["series"])) for name, one in tickers.items()})
-    shards = resharded(snapshot.shards, 3, BarParameters(BarRules(), periods, 0))
+    shards = redistribute_shards(snapshot.shards, 3, BarParameters(BarRules(), periods, 0))
     assert tickers
     for one in tickers.values():
         one |= {

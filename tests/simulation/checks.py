@@ -10,7 +10,7 @@ from operator import attrgetter
 
 import pyarrow.compute as pc
 
-from relay.model.books.stored import sampled, stretches_of
+from relay.model.books.stored import read_stretches, sampled
 from relay.model.books.validity import MUTE
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
@@ -274,7 +274,7 @@ def _stored_books(world, ticker, times):
         inside = table.filter((pc.field("time_ns") >= within.start_ns) & (pc.field("time_ns") < within.end_ns))
         return inside if columns is None else inside.select(columns.names), within.end_ns
 
-    stretches = stretches_of(read, Range(times[0], times[-1] + 1))
+    stretches = read_stretches(read, Range(times[0], times[-1] + 1))
     for time_ns, cursor in zip(times, sampled(stretches, times), strict=True):
         if cursor is not None:
             yield time_ns, cursor.levels.best()

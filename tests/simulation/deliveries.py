@@ -93,4 +93,4 @@ def _can_store(attempt, socket, ticker):
     """A delta means nothing without a book, and an ended subscription's last messages have no place in any run."""
     if socket.kind == "book" and attempt.feed.is_interrupted:
         return False
-    return socket.number in attempt.market.connections._plan.numbers_of(ticker)
+    return socket.number in attempt.market.connections._plan.connection_numbers(ticker)

@@ -10,7 +10,15 @@ import pyarrow as pa
 
 from relay.errors import AccessError, RetryableError
 from relay.eventlog import PAST_TOPIC
-from relay.model.evidence import LOCAL_NUMBERS, WITNESSED, Span, SpanSource, joined, runs_of, spans_of_rows
+from relay.model.evidence import (
+    LOCAL_NUMBERS,
+    WITNESSED,
+    Span,
+    SpanSource,
+    find_consecutive_runs,
+    joined,
+    unrefuted_spans_from_dicts,
+)
 from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range, intersect
 from relay.protocol.record_batch import batch_messages
@@ -19,10 +27,10 @@ from relay.protocol.v1 import market_pb2
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.rows.coverage import coverage_row
 from relay.tables.rows.spans import span_row
-from relay.tables.store.rules.id_restarts import fit_to_stored
+from relay.tables.store.rules.id_restarts import renumber_to_stored_series
 from relay.tables.store.rules.overlapping_runs import without_overlaps
 from relay.tables.store.spans import fetched_spans
-from spark_jobs.fetch.rows.decode import read_fetched, receipt_of
+from spark_jobs.fetch.rows.decode import progress_receipt_row, read_fetched
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
 from tests.simulation.scheduler import MS, SECOND, Pipe
@@ -140,7 +148,7 @@ class Tables(MemoryTables):
         """The manager asks every minute, so a month can only afford to look at the new rows."""
         if times := self._not_in_runs.pop(feed, None):
             new = pa.table({"number": list(times), "time_ns": list(times.values())})
-            self._runs[feed] = joined([*self._runs[feed], *runs_of(new, "number")])
+            self._runs[feed] = joined([*self._runs[feed], *find_consecutive_runs(new, "number")])
         return self._runs[feed]
 
     def complete_time(self, feed):
@@ -158,7 +166,7 @@ class Tables(MemoryTables):
             for last, heartbeat in at_ends.items()
         ]
         gaps = [{"first_number": first, "cause": cause} for first, cause in self._gaps[feed]]
-        claims = spans_of_rows([*spans, *self._fetched_spans[feed]], gaps)
+        claims = unrefuted_spans_from_dicts([*spans, *self._fetched_spans[feed]], gaps)
         return proved_time(KINDS[split_feed(feed)[1]], Evidence(runs, claims), Range(0, 2**63 - 1))
 
     def _archive(self):
@@ -212,7 +220,7 @@ class Tables(MemoryTables):
     def _store_fetched(self, fetched):
         """As the job for fetched rows does it, a record at a time."""
         message = fetched.message
-        base = fit_to_stored([message], _StoredTrades(self, message.ticker))
+        base = renumber_to_stored_series([message], _StoredTrades(self, message.ticker))
         refusal = ("REQUEST_CONFLICT", "of an earlier listing") if base is None else None
         if refusal is None:
             times = np.frombuffer(message.times, "<i8").tolist()
@@ -221,7 +229,7 @@ class Tables(MemoryTables):
                 trade = {"trade_id": str(number), "timestamp": time_ns, "amount": amount}
                 self._store_row(market_pb2.Tick(ticker=message.ticker, **trade))
             self._fetched_spans[feed_name(message.ticker, message.kind)] += fetched_spans([message])
-        self.commit(coverage_row(receipt_of([fetched], refusal=refusal)), with_bars=False)
+        self.commit(coverage_row(progress_receipt_row([fetched], refusal=refusal)), with_bars=False)
 
     def _store_evidence(self, message):
         if isinstance(message, market_pb2.Heartbeat):
@@ -248,7 +256,7 @@ class Tables(MemoryTables):
 
 
 class _StoredTrades:
-    """What ``fit_to_stored`` asks of a table."""
+    """What ``renumber_to_stored_series`` asks of a table."""
 
     def __init__(self, tables, ticker):
         self._tables = tables

@@ -6,7 +6,7 @@ import pytest
 
 from relay.manager.notifier import TriggerNotifier
 from relay.manager.reports import recording_failures
-from relay.supervisor.feed_tables import failing_feeds
+from relay.supervisor.feed_tables import count_failing_feeds
 from tests.simulation.scheduler import MINUTE, SECOND
 from tests.simulation.steps import run_until
 from tests.simulation.world import PATTERN, World
@@ -57,7 +57,7 @@ def test_a_delisting_is_no_failure(world, notices):
     world.exchanges["BINANCE"].delist(world.markets[BUSY])
     for _ in range(15):
         world.scheduler.run(30 * SECOND)
-        assert not any(failing_feeds({"tickers": one.live.tickers()}) for one in world.ingestors)
+        assert not any(count_failing_feeds({"tickers": one.live.tickers()}) for one in world.ingestors)
         assert not recording_failures(recorder, world.scheduler.now)
     assert not [one for one in notices if "stalled_recording" in one]
     assert all(BUSY in entry.ended for entry in recorder.recordings.entries.values())

@@ -3,7 +3,7 @@
 import gc
 from importlib import import_module
 
-from relay.observability.garbage import importing
+from relay.observability.garbage import gc_paused_for_imports
 
 _MODULES = (
     "ingestors.cli",
@@ -20,7 +20,7 @@ _MODULES = (
     "tests.support.forked",
 )
 
-with importing():
+with gc_paused_for_imports():
     for name in _MODULES:
         import_module(name)
     # A collection in a child would visit all of this, and copy the pages that it shares.

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 import pyarrow as pa
 
-from ingestors.feeds.engine.commands import Emit, EmitGap, Fill, GapFillRules
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.commands import EmitGap, EmitTrades, FetchMissingTrades, GapFillRules
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.trades import TradeEngine
 from ingestors.feeds.engine.values import LiveTrade, LostCause
 from relay.model.ranges import Range
@@ -120,7 +120,7 @@ class Life:
         resume = self._resume if self.random.random() < 0.7 else None
         number, time_ns = (resume.number, resume.time_ns) if resume else (None, 0)
         self._engine = TradeEngine(resume_after=number, resumed_ns=time_ns, rules=GapFillRules(), count=lambda *_: None)
-        self._records = FeedRecords(TICKER, "ingestor", 7, self._attempt)
+        self._records = FeedRecordEncoder(TICKER, "ingestor", 7, self._attempt)
         self._execute(self._engine.start())
 
     def _connect(self):
@@ -173,11 +173,11 @@ class Life:
 
     def _execute(self, commands):
         for command in commands:
-            if isinstance(command, Fill):
+            if isinstance(command, FetchMissingTrades):
                 self._fills.append(command)
             elif isinstance(command, EmitGap):
                 self._log.append(Logged(VERSION_FRAME + self._records.gap(command)))
-            elif isinstance(command, Emit):
+            elif isinstance(command, EmitTrades):
                 self._live_attempt = self._live_attempt if command.is_backfill else self._attempt
                 for trade in command.trades:
                     body = self._records.tick(trade, is_backfill=command.is_backfill)

@@ -54,7 +54,7 @@ class Decimal64:
             EncodeError: it is not a number, is inexact, or is out of range.
             TypeError: it is a float or another unsupported type.
         """
-        return self.NULL if number is None else decimal_mantissa(_text(number), self.exponent, rounding)
+        return self.NULL if number is None else decimal_mantissa(_number_to_text(number), self.exponent, rounding)
 
     def from_scaled(self, units: int, decimals: int, *, rounding: str | None = None) -> int:
         """Return the mantissa of ``units * 10**-decimals``.
@@ -62,7 +62,7 @@ class Decimal64:
         Raises:
             EncodeError: as in :meth:`mantissa`.
         """
-        return decimal_mantissa(f"{_text(units)}E{-_checked_integer(decimals)}", self.exponent, rounding)
+        return decimal_mantissa(f"{_number_to_text(units)}E{-_checked_integer(decimals)}", self.exponent, rounding)
 
     def decimal(self, mantissa: int) -> Decimal | None:
         """Return the number, with all decimals of the format; None for null."""
@@ -87,7 +87,7 @@ class Decimal64:
             EncodeError, TypeError: as in :meth:`mantissa`; the message begins with the item's index.
             ImportError: NumPy is not installed (extra ``numpy``).
         """
-        numpy = _numpy()
+        numpy = _import_numpy()
         texts = [_item_text(index, number) for index, number in enumerate(numbers)]
         column: npt.NDArray[np.int64] = numpy.frombuffer(decimal_mantissas(texts, self.exponent, rounding), numpy.int64)
         return column
@@ -98,7 +98,7 @@ class Decimal64:
         Raises:
             TypeError: the column is not an int64 array.
         """
-        return [self.decimal(units) for units in _column(mantissas).tolist()]
+        return [self.decimal(units) for units in _checked_mantissa_array(mantissas).tolist()]
 
     def texts(self, mantissas: npt.NDArray[np.int64]) -> list[str | None]:
         """Return a column's texts; see :meth:`text`.
@@ -106,10 +106,10 @@ class Decimal64:
         Raises:
             TypeError: the column is not an int64 array.
         """
-        return decimal_texts(_column(mantissas).data, self.exponent)
+        return decimal_texts(_checked_mantissa_array(mantissas).data, self.exponent)
 
 
-def _text(number: object) -> str:
+def _number_to_text(number: object) -> str:
     """Return a number's exact text, which the native code validates."""
     if isinstance(number, str):
         return number
@@ -135,7 +135,7 @@ def _checked_integer(number: object) -> int:
 
 def _item_text(index: int, number: object) -> str | None:
     try:
-        return None if number is None else _text(number)
+        return None if number is None else _number_to_text(number)
     except (TypeError, EncodeError) as error:
         raise type(error)(f"item {index}: {error}") from None
 
@@ -147,15 +147,15 @@ def _checked_mantissa(mantissa: int) -> int:
     return units
 
 
-def _column(mantissas: npt.NDArray[Any]) -> npt.NDArray[np.int64]:
-    numpy = _numpy()
+def _checked_mantissa_array(mantissas: npt.NDArray[Any]) -> npt.NDArray[np.int64]:
+    numpy = _import_numpy()
     if not isinstance(mantissas, numpy.ndarray) or mantissas.dtype.newbyteorder("=") != numpy.int64:
         raise TypeError(f"expected an array of int64 mantissas, got {getattr(mantissas, 'dtype', type(mantissas))}")
     column: npt.NDArray[np.int64] = numpy.ascontiguousarray(mantissas, numpy.int64)
     return column
 
 
-def _numpy() -> Any:
+def _import_numpy() -> Any:
     try:
         import numpy as np
     except ImportError as error:

@@ -27,8 +27,8 @@ class Meter:
         *,
         gauges: Container[str] = (),
     ) -> None:
-        started = _standard(counters, "sys.started_at_ns")
-        self._counters = [(_standard(counters, label), label in gauges) for label in labels]
+        started = _find_or_allocate_counter(counters, "sys.started_at_ns")
+        self._counters = [(_find_or_allocate_counter(counters, label), label in gauges) for label in labels]
         self._totals, self._lock = totals, threading.Lock()
         self._reported: Sequence[int] = [0] * len(labels)
         self.update()
@@ -51,7 +51,7 @@ class Meter:
             self._reported = totals
 
 
-def _standard(counters: Counters, label: str) -> Counter:
+def _find_or_allocate_counter(counters: Counters, label: str) -> Counter:
     counter = counters.find(_TYPE_IDS[label], label) or counters.allocate(_TYPE_IDS[label], label)
     if counter is None:
         raise ValueError(f"expected room for the standard counter {label}; create a larger set")

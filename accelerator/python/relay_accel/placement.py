@@ -47,12 +47,12 @@ def pin_thread(processors: Iterable[int]) -> Pinning:
     except (OSError, OverflowError) as error:
         allowed = frozenset(os.sched_getaffinity(0))
         reason = error.strerror if isinstance(error, OSError) else "no system has processors of such numbers"
-        return Pinning(asked, allowed, f"{reason}; this thread may run on {_cpu_list(allowed)}")
+        return Pinning(asked, allowed, f"{reason}; this thread may run on {_format_cpu_list(allowed)}")
     # Read the affinity back, because the kernel silently ignores CPUs that do not exist if at least one does.
     allowed = frozenset(os.sched_getaffinity(0))
     missing = asked - allowed
-    return Pinning(asked, allowed, f"there is no processor {_cpu_list(missing)} for it" if missing else "")
+    return Pinning(asked, allowed, f"there is no processor {_format_cpu_list(missing)} for it" if missing else "")
 
 
-def _cpu_list(processors: Iterable[int]) -> str:
+def _format_cpu_list(processors: Iterable[int]) -> str:
     return ", ".join(map(str, sorted(processors)))

@@ -49,7 +49,7 @@ def declared_by(dtype: npt.DTypeLike, name: str) -> tuple[type, int, Literal["li
     Raises:
         TypeError: a field does not have a fixed size, or byte orders differ.
     """
-    row = _numpy().dtype(dtype)
+    row = _import_numpy().dtype(dtype)
     if row.names is None:
         raise TypeError(f"expected a structured dtype, with names, got {row}")
     places = sorted((row.fields[field][1], field, row.fields[field][0]) for field in row.names)
@@ -58,11 +58,13 @@ def declared_by(dtype: npt.DTypeLike, name: str) -> tuple[type, int, Literal["li
             raise TypeError(f"expected names that can be attributes, got {field!r}")
     make: Any = namedtuple
     made = make(name, [field for _, field, _ in places])
-    made.__annotations__ = {field: _hint(f"{name}.{field}", item, offset) for offset, field, item in places}
+    made.__annotations__ = {
+        field: _dtype_to_annotation(f"{name}.{field}", item, offset) for offset, field, item in places
+    }
     return made, row.itemsize, _byte_order(name, [item for *_, item in places])
 
 
-def _hint(place: str, item: np.dtype[Any], offset: int) -> Any:
+def _dtype_to_annotation(place: str, item: np.dtype[Any], offset: int) -> Any:
     if item.kind == "S":
         return Annotated[bytes, Characters(item.itemsize), At(offset)]
     if item.kind == "V" and item.names is None and item.subdtype is None:
@@ -86,7 +88,7 @@ def _byte_order(name: str, items: list[np.dtype[Any]]) -> Literal["little", "big
 
 def dtype_of(fields: tuple[Field, ...], length: int, order: str) -> np.dtype[Any]:
     """Return the structured dtype of a layout; see :attr:`RecordCodec.dtype`."""
-    found: np.dtype[Any] = _numpy().dtype(
+    found: np.dtype[Any] = _import_numpy().dtype(
         {
             "names": [field.name for field in fields],
             "formats": [order + field.numpy if field.numpy[0] in _LETTERS else field.numpy for field in fields],
@@ -99,7 +101,7 @@ def dtype_of(fields: tuple[Field, ...], length: int, order: str) -> np.dtype[Any
 
 def array_over(codec: _Layout, raw: memoryview, base: int) -> npt.NDArray[Any]:
     """See :meth:`RecordCodec.to_numpy`; ``base`` is the offset of ``raw``, for errors."""
-    np, dtype = _numpy(), codec.dtype
+    np, dtype = _import_numpy(), codec.dtype
     found: npt.NDArray[Any] = np.frombuffer(raw, dtype) if raw.nbytes else np.empty(0, dtype)
     found.flags.writeable = False
     unknown = _find_invalid_enum(codec, found)
@@ -113,7 +115,7 @@ def array_over(codec: _Layout, raw: memoryview, base: int) -> npt.NDArray[Any]:
 
 def bytes_of(codec: _Layout, records: npt.NDArray[Any]) -> memoryview:
     """See :meth:`RecordCodec.from_numpy`."""
-    np = _numpy()
+    np = _import_numpy()
     if not isinstance(records, np.ndarray) or records.dtype != codec.dtype or records.ndim != 1:
         shown = f"{records.dtype} of {records.ndim} dimensions" if isinstance(records, np.ndarray) else type(records)
         raise ValueError(f"expected one dimension of {codec.dtype}, got {shown}")
@@ -122,17 +124,17 @@ def bytes_of(codec: _Layout, records: npt.NDArray[Any]) -> memoryview:
         field, index = unknown
         raise EncodeError(f"record {index}: {_fault_text(codec, field, records, index)}")
     whole = np.ascontiguousarray(records)
-    if any(_octets(whole, codec.length)[:, start:end].any() for start, end in codec.padding):
+    if any(_as_byte_matrix(whole, codec.length)[:, start:end].any() for start, end in codec.padding):
         clean = np.zeros(len(whole), codec.dtype)
         for field in codec.fields:
             clean[field.name] = whole[field.name]
         whole = clean
-    found: memoryview = _octets(whole, codec.length).reshape(-1).data
+    found: memoryview = _as_byte_matrix(whole, codec.length).reshape(-1).data
     return found
 
 
-def _octets(records: npt.NDArray[Any], length: int) -> npt.NDArray[np.uint8]:
-    found: npt.NDArray[np.uint8] = records.view(_numpy().uint8).reshape(len(records), length)
+def _as_byte_matrix(records: npt.NDArray[Any], length: int) -> npt.NDArray[np.uint8]:
+    found: npt.NDArray[np.uint8] = records.view(_import_numpy().uint8).reshape(len(records), length)
     return found
 
 
@@ -140,14 +142,14 @@ def _find_invalid_enum(codec: _Layout, records: npt.NDArray[Any]) -> tuple[Field
     """Find the first record with an invalid enum value, in one pass per enum."""
     for field in codec.fields:
         if field.allowed is not None:
-            is_known = _is_known(records[field.name], [*field.allowed])
+            is_known = _allowed_value_mask(records[field.name], [*field.allowed])
             if not is_known.all():
                 return field, int(is_known.argmin())
     return None
 
 
-def _is_known(column: npt.NDArray[Any], allowed: list[Any]) -> npt.NDArray[np.bool_]:
-    numpy = _numpy()
+def _allowed_value_mask(column: npt.NDArray[Any], allowed: list[Any]) -> npt.NDArray[np.bool_]:
+    numpy = _import_numpy()
     if column.dtype == numpy.uint8:
         # A table lookup is several times faster than numpy.isin.
         table = numpy.zeros(256, bool)
@@ -163,7 +165,7 @@ def _fault_text(codec: _Layout, field: Field, records: npt.NDArray[Any], index: 
     return f"{codec.value.__name__}.{field.name} is {value!r}, expected {field.expected}"
 
 
-def _numpy() -> Any:
+def _import_numpy() -> Any:
     try:
         import numpy as np
     except ImportError as error:

@@ -61,7 +61,7 @@ class RecordCodec(Generic[T]):
             raise ValueError(f"expected byte order 'little' or 'big', got {byte_order!r}")
         self._value: Any = value
         self._fields = fields_of(value)
-        self._length = _length(value.__name__, self._fields, length)
+        self._length = _checked_record_length(value.__name__, self._fields, length)
         self._order = "<" if byte_order == "little" else ">"
         self._struct = struct.Struct(self._order + _struct_format(self._fields, self._length))
         self._bytes = struct.Struct(f"{self._length}s")
@@ -198,7 +198,7 @@ class RecordCodec(Generic[T]):
             DecodeError: as in :meth:`decode`, or the last record is truncated.
         """
         span = self._checked_byte_count(buffer, offset, count)
-        rows = self._struct.iter_unpack(_octets(buffer)[offset : offset + span])
+        rows = self._struct.iter_unpack(_as_byte_view(buffer)[offset : offset + span])
         return [
             self._to_record(raw, at) for at, raw in zip(range(offset, offset + span, self._length), rows, strict=True)
         ]
@@ -219,7 +219,7 @@ class RecordCodec(Generic[T]):
         from relay_accel.record_arrays import array_over
 
         span = self._checked_byte_count(buffer, offset, count)
-        return array_over(self, _octets(buffer)[offset : offset + span], offset)
+        return array_over(self, _as_byte_view(buffer)[offset : offset + span], offset)
 
     def from_numpy(self, records: npt.NDArray[Any]) -> memoryview:
         """Return the records' bytes, without a copy if the array is contiguous and its padding is zero.
@@ -260,13 +260,13 @@ class RecordCodec(Generic[T]):
         return whole * self._length
 
 
-def _octets(buffer: Buffer) -> memoryview:
+def _as_byte_view(buffer: Buffer) -> memoryview:
     """Return the buffer as bytes. An empty one may have a shape that cannot be cast."""
     view = memoryview(buffer)
     return view.cast("B") if view.nbytes else memoryview(b"")
 
 
-def _length(name: str, fields: tuple[Field, ...], wanted: int | None) -> int:
+def _checked_record_length(name: str, fields: tuple[Field, ...], wanted: int | None) -> int:
     end = fields[-1].end if fields else 0
     length = end if wanted is None else wanted
     if length < end:

@@ -25,8 +25,8 @@ def fields_of(declared: type) -> tuple[Field, ...]:
     """
     hints = get_type_hints(declared, include_extras=True)
     found: list[Field] = []
-    for name in _names(declared):
-        field = _field(f"{declared.__name__}.{name}", name, hints[name], found[-1].end if found else 0)
+    for name in _field_names(declared):
+        field = _field_from_annotation(f"{declared.__name__}.{name}", name, hints[name], found[-1].end if found else 0)
         if found and field.offset < found[-1].end:
             last = found[-1]
             raise ValueError(
@@ -37,7 +37,7 @@ def fields_of(declared: type) -> tuple[Field, ...]:
     return tuple(found)
 
 
-def _names(declared: type) -> tuple[str, ...]:
+def _field_names(declared: type) -> tuple[str, ...]:
     if issubclass(declared, tuple) and hasattr(declared, "_fields"):
         return tuple(declared._fields)
     is_frozen = is_dataclass(declared) and declared.__dataclass_params__.frozen  # type: ignore[attr-defined]
@@ -49,7 +49,7 @@ def _names(declared: type) -> tuple[str, ...]:
     )
 
 
-def _field(place: str, name: str, hint: Any, offset: int) -> Field:
+def _field_from_annotation(place: str, name: str, hint: Any, offset: int) -> Field:
     base, marks = (get_args(hint)[0], get_args(hint)[1:]) if get_origin(hint) is Annotated else (hint, ())
     for mark in (mark for mark in marks if isinstance(mark, At)):
         offset = mark.offset
@@ -66,9 +66,9 @@ def _field(place: str, name: str, hint: Any, offset: int) -> Field:
 def _typed_field(place: str, name: str, base: Any, kind: Number | Bytes | Characters | Decimal64, offset: int) -> Field:
     field = _raw_field(name, kind, offset)
     if isinstance(base, type) and issubclass(base, Enum) and not isinstance(kind, Decimal64):
-        return _enum(place, field, base)
+        return _enum_field(place, field, base)
     if isinstance(kind, Decimal64):
-        return _decimal(place, field, base, kind)
+        return _decimal_field(place, field, base, kind)
     wanted: tuple[type, ...] = (bytes,)
     if isinstance(kind, Number):
         wanted = (float,) if kind.kind in ("f32", "f64") else (int,)
@@ -77,30 +77,32 @@ def _typed_field(place: str, name: str, base: Any, kind: Number | Bytes | Charac
     if base not in wanted:
         raise TypeError(f"{place}: expected {' or '.join(w.__name__ for w in wanted)} with {kind}, got {base!r}")
     if isinstance(kind, Bytes):
-        return replace(field, write=lambda value: _exact(value, kind.length))
+        return replace(field, write=lambda value: _require_exact_length(value, kind.length))
     if isinstance(kind, Characters):
-        return _characters(field, kind.length, is_text=base is str)
+        return _character_field(field, kind.length, is_text=base is str)
     return field
 
 
 def _raw_field(name: str, kind: Number | Bytes | Characters | Decimal64, offset: int) -> Field:
     if isinstance(kind, Number):
         length, letter = int(kind.kind[1:]) // 8, kind.kind[0]
-        return Field(name, offset, length, CODES[kind.kind], f"{letter}{length}", _expected(letter, 8 * length))
+        return Field(
+            name, offset, length, CODES[kind.kind], f"{letter}{length}", _describe_number_range(letter, 8 * length)
+        )
     if isinstance(kind, Decimal64):
         return Field(name, offset, 8, "q", "i8", f"a decimal number in units of 1E{kind.exponent}")
     letter, bound = ("V", "exactly") if isinstance(kind, Bytes) else ("S", "at most")
     return Field(name, offset, kind.length, f"{kind.length}s", f"{letter}{kind.length}", f"{bound} {kind.length} bytes")
 
 
-def _expected(letter: str, bits: int) -> str:
+def _describe_number_range(letter: str, bits: int) -> str:
     if letter == "f":
         return f"a number that {bits} bits can hold"
     least, greatest = (0, (1 << bits) - 1) if letter == "u" else (-(1 << (bits - 1)), (1 << (bits - 1)) - 1)
     return f"an integer from {least} to {greatest}"
 
 
-def _enum(place: str, field: Field, base: type[Enum]) -> Field:
+def _enum_field(place: str, field: Field, base: type[Enum]) -> Field:
     if issubclass(base, Flag):
         raise TypeError(f"{place}: expected an Enum, got the flags {base.__name__}; take a number for them")
     try:
@@ -121,7 +123,7 @@ def _enum(place: str, field: Field, base: type[Enum]) -> Field:
     )
 
 
-def _decimal(place: str, field: Field, base: Any, kind: Decimal64) -> Field:
+def _decimal_field(place: str, field: Field, base: Any, kind: Decimal64) -> Field:
     inner = [part for part in get_args(base) if part is not NoneType]
     is_optional = len(inner) == 1 and NoneType in get_args(base)
     shown = inner[0] if is_optional else base
@@ -131,38 +133,40 @@ def _decimal(place: str, field: Field, base: Any, kind: Decimal64) -> Field:
     write: Convert = kind.mantissa
     if is_optional:
         return replace(field, read=read, write=write)
-    return replace(field, read=lambda raw: _not_null(read(raw)), write=lambda value: write(_not_null(value)))
+    return replace(
+        field, read=lambda raw: _require_not_null(read(raw)), write=lambda value: write(_require_not_null(value))
+    )
 
 
-def _not_null(value: Any) -> Any:
+def _require_not_null(value: Any) -> Any:
     if value is None:
         raise ValueError("null in a field that is not declared as | None")
     return value
 
 
-def _characters(field: Field, length: int, *, is_text: bool) -> Field:
+def _character_field(field: Field, length: int, *, is_text: bool) -> Field:
     if is_text:
         return replace(
             field,
             read=lambda raw: raw.partition(b"\0")[0].decode("ascii"),
-            write=lambda value: _padded(value.encode("ascii"), length, zeros="\0" in value),
+            write=lambda value: _require_paddable(value.encode("ascii"), length, zeros="\0" in value),
             expected=f"ASCII text of at most {length} bytes without zero bytes",
         )
     return replace(
         field,
         read=lambda raw: raw.rstrip(b"\0"),
-        write=lambda value: _padded(bytes(value), length, zeros=bytes(value).endswith(b"\0")),
+        write=lambda value: _require_paddable(bytes(value), length, zeros=bytes(value).endswith(b"\0")),
         expected=f"at most {length} bytes, the last of them not zero",
     )
 
 
-def _padded(value: bytes, length: int, *, zeros: bool) -> bytes:
+def _require_paddable(value: bytes, length: int, *, zeros: bool) -> bytes:
     if len(value) > length or zeros:
         raise ValueError("it would not read back unchanged")
     return value
 
 
-def _exact(value: Any, length: int) -> bytes:
+def _require_exact_length(value: Any, length: int) -> bytes:
     raw = bytes(memoryview(value))
     if len(raw) != length:
         raise ValueError(f"{len(raw)} bytes")

@@ -85,7 +85,7 @@ class RecordPublisher:
     """
 
     def __init__(self, ring: FixedRing, layout: RecordCodec[Any] | npt.DTypeLike) -> None:
-        self._layout = _checked(ring, layout)
+        self._layout = _checked_layout(ring, layout)
         self._producer: FixedProducer = ring.producer()
 
     def publish(self, records: npt.NDArray[Any] | Iterable[Any]) -> int:
@@ -98,7 +98,7 @@ class RecordPublisher:
             ValueError: the dtype is wrong.
             EncodeError: a record does not fit the codec's layout; none was pushed.
         """
-        return max(self._producer.push(_bytes(self._layout, records)), 0)
+        return max(self._producer.push(_records_to_bytes(self._layout, records)), 0)
 
     def close(self) -> None:
         """Release the writing end."""
@@ -113,7 +113,7 @@ class RecordSubscriber:
     """
 
     def __init__(self, ring: FixedRing, layout: RecordCodec[Any] | npt.DTypeLike) -> None:
-        self._layout = _checked(ring, layout)
+        self._layout = _checked_layout(ring, layout)
         self._consumer: FixedConsumer = ring.consumer()
 
     def poll(self, limit: int = 1024) -> npt.NDArray[Any]:
@@ -149,7 +149,7 @@ class RecordSubscriber:
         self._consumer.close()
 
 
-def _bytes(layout: RecordCodec[Any] | np.dtype[Any], records: Any) -> bytes | memoryview:
+def _records_to_bytes(layout: RecordCodec[Any] | np.dtype[Any], records: Any) -> bytes | memoryview:
     is_array = hasattr(records, "dtype")
     if isinstance(layout, RecordCodec):
         return layout.from_numpy(records) if is_array else layout.encode_all(records)
@@ -162,7 +162,7 @@ def _bytes(layout: RecordCodec[Any] | np.dtype[Any], records: Any) -> bytes | me
     return found
 
 
-def _checked(ring: FixedRing, layout: RecordCodec[Any] | npt.DTypeLike) -> RecordCodec[Any] | np.dtype[Any]:
+def _checked_layout(ring: FixedRing, layout: RecordCodec[Any] | npt.DTypeLike) -> RecordCodec[Any] | np.dtype[Any]:
     if isinstance(layout, RecordCodec):
         if layout.length != ring.item_length:
             raise ValueError(f"expected records of {ring.item_length} bytes, {layout} has {layout.length}")

@@ -41,7 +41,7 @@ SCHEMA = sbe.load(Path(__file__).parent{path})
 def module_text(messages: list[Any], source: str, *, package: str, schema_id: int, version: int) -> str:
     """See :func:`relay_accel.sbe.generate`."""
     layouts = [described(message) for message in messages]
-    classes = _distinct([layout["name"] for layout in layouts])
+    classes = _distinct_class_names([layout["name"] for layout in layouts])
     names = sorted({"SCHEMA", *classes})
     text = _HEAD.format(
         package="".join(letter if letter.isalnum() or letter in "._- " else "?" for letter in package),
@@ -50,10 +50,10 @@ def module_text(messages: list[Any], source: str, *, package: str, schema_id: in
         names="[" + ", ".join(f'"{name}"' for name in names) + "]",
         path="".join(f" / {json.dumps(part)}" for part in source.split("/")),
     )
-    types = _Types(frozenset({*classes, *_RESERVED_NAMES}))
+    types = _GeneratedTypes(frozenset({*classes, *_RESERVED_NAMES}))
     bodies = []
     for name, layout in zip(classes, layouts, strict=True):
-        bodies += [*_block(layout, types, name), ""]
+        bodies += [*_block_class_lines(layout, types, name), ""]
     lines = ["", "if TYPE_CHECKING:"]
     for body in types.bodies.values():
         lines += [f"    {line}".rstrip() for line in [*body, ""]]
@@ -64,7 +64,7 @@ def module_text(messages: list[Any], source: str, *, package: str, schema_id: in
     return text + "\n".join(lines) + "\n"
 
 
-class _Types:
+class _GeneratedTypes:
     """The generated class definitions of a schema's enums, sets and composites, by name, in order of first use.
 
     Args:
@@ -83,7 +83,7 @@ class _Types:
         return name
 
 
-def _distinct(names: Iterable[str]) -> list[str]:
+def _distinct_class_names(names: Iterable[str]) -> list[str]:
     """Return distinct class names."""
     found: list[str] = []
     for name in map(_class_name, names):
@@ -94,12 +94,12 @@ def _distinct(names: Iterable[str]) -> list[str]:
     return found
 
 
-def _block(layout: dict[str, Any], types: _Types, class_name: str) -> list[str]:
+def _block_class_lines(layout: dict[str, Any], types: _GeneratedTypes, class_name: str) -> list[str]:
     body: list[str] = []
     entries = {group["name"]: _entry_class_name(group["name"]) for group in layout["groups"]}
     for group in layout["groups"]:
-        body += [f"    {line}" if line else "" for line in _block(group, types, entries[group["name"]])]
-    body += list(_attributes(layout["fields"], types))
+        body += [f"    {line}" if line else "" for line in _block_class_lines(group, types, entries[group["name"]])]
+    body += list(_attribute_lines(layout["fields"], types))
     groups = [row["name"] for row in _attribute_rows(layout["groups"])]
     body += [f"    {name}: sbe.GroupView[{entries[name]}]" for name in groups]
     data = [(row["name"], "str" if row["kind"] == "text" else "memoryview") for row in _attribute_rows(layout["data"])]
@@ -114,10 +114,10 @@ def _attribute_rows(rows: Iterable[dict[str, Any]]) -> Iterable[dict[str, Any]]:
 
 def _is_attribute(name: str) -> bool:
     is_own = name in _VIEW_METHODS or name.startswith(("sbe_", "__")) or name == "_codec"
-    return _is_name(name) and not is_own
+    return _is_valid_identifier(name) and not is_own
 
 
-def _attributes(fields: Iterable[dict[str, Any]], types: _Types) -> Iterable[str]:
+def _attribute_lines(fields: Iterable[dict[str, Any]], types: _GeneratedTypes) -> Iterable[str]:
     rows = list(fields)
     names = {row["name"] for row in rows}
     found = {row["name"]: _annotation(row, types) for row in rows}
@@ -131,7 +131,7 @@ def _attributes(fields: Iterable[dict[str, Any]], types: _Types) -> Iterable[str
         yield f"    {row['name']}: {' | '.join(filter(None, [annotation, rest, 'None' if is_absent else '']))}"
 
 
-def _annotation(row: dict[str, Any], types: _Types) -> str:
+def _annotation(row: dict[str, Any], types: _GeneratedTypes) -> str:
     kind = row["kind"]
     if kind == "constant":
         value = row["value"]
@@ -143,39 +143,39 @@ def _annotation(row: dict[str, Any], types: _Types) -> str:
         name = types.name_of(row["class"])
         if name not in types.bodies:
             types.bodies[name] = []
-            body = list(_attributes(row["members"], types))
+            body = list(_attribute_lines(row["members"], types))
             types.bodies[name] = [f"class {name}(sbe.CompositeView):", *(body or ["    pass"])]
         return name
     return _PLAIN[kind]
 
 
-def _enum_type(found: type[Enum], types: _Types) -> str:
+def _enum_type(found: type[Enum], types: _GeneratedTypes) -> str:
     name, base = types.name_of(found), found.__mro__[1].__name__
     if name not in types.bodies:
         members = found.__members__.items()
         # Omit members whose names are not identifiers. They remain accessible as ``Class["name"]``.
-        rows = [f"    {key} = {member.value!r}" for key, member in members if _is_name(key)]
+        rows = [f"    {key} = {member.value!r}" for key, member in members if _is_valid_identifier(key)]
         types.bodies[name] = [f"class {name}(enum.{base}):", *(rows or ["    pass"])]
     return name
 
 
-def _is_name(name: str) -> bool:
+def _is_valid_identifier(name: str) -> bool:
     return name.isidentifier() and not keyword.iskeyword(name)
 
 
 def _entry_class_name(group: str) -> str:
     """Return the class name of a group's entries, which must differ from the group's attribute."""
-    cleaned = _cleaned(group)
+    cleaned = _sanitize_name(group)
     return _class_name(f"{cleaned[:1].upper()}{cleaned[1:]}Entry")
 
 
-def _cleaned(name: str) -> str:
+def _sanitize_name(name: str) -> str:
     return "".join(letter if letter.isalnum() else "_" for letter in name)
 
 
 def _class_name(name: str) -> str:
     """Return a valid class name."""
-    cleaned = _cleaned(name)
+    cleaned = _sanitize_name(name)
     if keyword.iskeyword(cleaned):
         return f"{cleaned}_"
     return cleaned if cleaned.isidentifier() else f"_{cleaned}"

@@ -22,12 +22,12 @@ __all__ = ["described", "of_group", "of_messages", "to_json"]
 
 def of_group(group: GroupView) -> npt.NDArray[Any]:
     """Return a group's blocks as a read-only structured array, without a copy if the entries have equal sizes."""
-    return _array(*group.sbe_rows())
+    return _read_only_array_view(*group.sbe_rows())
 
 
 def of_messages(message: type[BlockView], buffer: Buffer, offset: int, count: int | None) -> npt.NDArray[Any]:
     """See :func:`relay_accel.sbe.to_numpy`."""
-    return _array(*_codec(message).rows(buffer, offset, count))
+    return _read_only_array_view(*_codec(message).rows(buffer, offset, count))
 
 
 def described(message: type[BlockView]) -> dict[str, Any]:
@@ -37,7 +37,7 @@ def described(message: type[BlockView]) -> dict[str, Any]:
 
 def to_json(values: dict[str, Any], indent: int | None) -> str:
     """Return values as JSON: enums and sets by name, bytes in base64, floats that JSON lacks as text."""
-    return json.dumps(_plain(values), indent=indent, ensure_ascii=False, allow_nan=False)
+    return json.dumps(_to_json_value(values), indent=indent, ensure_ascii=False, allow_nan=False)
 
 
 def _codec(message: type[BlockView]) -> _Codec:
@@ -47,7 +47,7 @@ def _codec(message: type[BlockView]) -> _Codec:
     return codec
 
 
-def _array(dtype: Any, memory: _Memory, count: int, stride: int) -> npt.NDArray[Any]:
+def _read_only_array_view(dtype: Any, memory: _Memory, count: int, stride: int) -> npt.NDArray[Any]:
     try:
         import numpy as np
     except ImportError as error:
@@ -60,23 +60,23 @@ def _array(dtype: Any, memory: _Memory, count: int, stride: int) -> npt.NDArray[
     return array
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     match value:
         case Flag():
-            return _flags(value)
+            return _flag_names_or_number(value)
         case Enum():
             return value.name
         case dict():
-            return {key: _plain(item) for key, item in value.items()}
+            return {key: _to_json_value(item) for key, item in value.items()}
         case list() | tuple():
-            return [_plain(item) for item in value]
+            return [_to_json_value(item) for item in value]
         case bytes():
             return base64.b64encode(value).decode()
     # JSON cannot represent NaN or infinity, so they become strings.
     return str(value) if isinstance(value, float) and not math.isfinite(value) else value
 
 
-def _flags(value: Flag) -> list[str] | int:
+def _flag_names_or_number(value: Flag) -> list[str] | int:
     """Names of the bits that are set; the number itself where the schema does not know one of them."""
     names = [flag.name for flag in value if flag.name is not None]
     number: int = value.value

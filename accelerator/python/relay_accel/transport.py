@@ -131,13 +131,13 @@ class Transport:
 
     def publisher(self, name: str, codec: MessageCodec[T] | None = None, *, type_id: int = 1) -> Publisher[T]:
         """Open a channel and return its publisher."""
-        producer = self._opened.enter_context(self._channel(name).producer())
+        producer = self._opened.enter_context(self._create_or_open_channel(name).producer())
         producer.count_into(self.counters)
         return Publisher(producer, codec, type_id=type_id)
 
     def subscriber(self, name: str, codec: MessageCodec[T] | None = None) -> Subscriber[T]:
         """Open a channel and return its subscriber."""
-        consumer = self._opened.enter_context(self._channel(name).consumer())
+        consumer = self._opened.enter_context(self._create_or_open_channel(name).consumer())
         consumer.count_into(self.counters)
         return Subscriber(consumer, codec)
 
@@ -151,7 +151,7 @@ class Transport:
     def __exit__(self, *_args: object) -> None:
         self.close()
 
-    def _channel(self, name: str) -> Channel:
+    def _create_or_open_channel(self, name: str) -> Channel:
         try:
             channel = Channel.create(name, self._term_length, directory=self._directory)
         except StorageError as error:

@@ -26,7 +26,7 @@ from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import AsyncEventCalls
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.core import Item
-from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
+from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Policy, SubscriptionPlan, TopicsLike, new_plan
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import AsyncRecordings
 from relay_client.sql.query import OnShare, read_sql
@@ -227,7 +227,7 @@ class AsyncClient(
             self._context.session, plan, self._check_tickers, timeout=timeout, context=self._context
         )
 
-    async def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
+    async def _check_tickers(self, plan: SubscriptionPlan, timeout: float | None) -> dict[str, PeerError]:
         return await run_async(
             check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout),
             timeout,

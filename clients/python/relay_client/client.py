@@ -23,7 +23,7 @@ from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import EventCalls
 from relay_client.live.core import Item
-from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
+from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Policy, SubscriptionPlan, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import Recordings
@@ -279,7 +279,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         unknown = self._check_tickers(plan, timeout)
         return Subscription(self._context.session, plan, self._check_tickers, unknown, self._context)
 
-    def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
+    def _check_tickers(self, plan: SubscriptionPlan, timeout: float | None) -> dict[str, PeerError]:
         return run(
             check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout),
             timeout,

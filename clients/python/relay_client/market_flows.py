@@ -16,7 +16,7 @@ from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.common.arguments import checked_ticker, flag, seconds, upper_case, whole
 from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, result_of, wait
-from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected_reply_error
+from relay_client.connection.context import ClientContext, Deadline, unexpected_reply_error, wait_for_reply
 from relay_client.engine.control.answers import STARTUP_ADVICE, error_for
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
@@ -35,7 +35,7 @@ __all__ = [
     "is_stored",
     "read_statistics",
     "read_symbol_history",
-    "unknown_symbol",
+    "unknown_symbol_error",
     "warn_unknown",
 ]
 
@@ -143,17 +143,19 @@ def find_symbols(
     )
     while True:
         # Register for the update before querying, so that one right after the answer is not missed.
-        update = context.session.next_update(timeout_s=deadline.left_s())
+        update = context.session.next_metadata_update(timeout_s=deadline.remaining_s())
         try:
-            answer = yield from answer_of(context.session.ask(query, timeout_s=deadline.left_s()), context.session)
+            answer = yield from wait_for_reply(
+                context.session.ask(query, timeout_s=deadline.remaining_s()), context.session
+            )
             if not isinstance(answer, request_pb2.SymbolReply):
                 raise unexpected_reply_error(answer)
             if answer.status != request_pb2.SymbolReply.PENDING:
-                return _symbols(answer)
-            yield from wait(update.future, timeout_s=min(_SYMBOLS_REPEAT_S, deadline.left_s()))
+                return _reply_to_symbol_list(answer)
+            yield from wait(update.future, timeout_s=min(_SYMBOLS_REPEAT_S, deadline.remaining_s()))
         finally:
             context.session.forget(update)
-        if not deadline.left_s():
+        if not deadline.remaining_s():
             text = f"the deadline passed before the market list arrived ({answer.error_message}); {STARTUP_ADVICE}"
             raise RetryableError(text, code=ErrorCode.TIMEOUT)
         query.refresh = False
@@ -182,7 +184,7 @@ def check_tickers(
     for ticker in tickers:
         with collect_unknown_ticker(ticker, unknown):
             if not (found := (yield from lookup(ticker=ticker, exchange=""))):
-                raise unknown_symbol(ticker, *found.notices)
+                raise unknown_symbol_error(ticker, *found.notices)
             if refusal := _unserved_error(found[0], kinds.get(ticker, ()) if kinds else ()):
                 unknown[ticker] = refusal
     if unknown and len(unknown) == len(tickers) and not exchanges:
@@ -203,7 +205,7 @@ def _unserved_error(market: Symbol, wanted: Collection[str]) -> PeerError | None
 
 def has_simulated_rows(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[bool]:
     """Return whether a ticker's stored rows come from a simulated exchange. An import removes those."""
-    if not RelayInfo.of((yield from context.located(timeout_s=timeout_s))).simulates(ticker):
+    if not RelayInfo.of((yield from context.fetch_probe_reply(timeout_s=timeout_s))).simulates(ticker):
         return False
     return not (yield from context.read(lambda tables: tables.is_imported(ticker), timeout_s=timeout_s))
 
@@ -223,7 +225,7 @@ def is_stored(context: ClientContext, ticker: str, *, timeout_s: float | None) -
     return context.read(lambda tables: tables.is_stored(ticker), timeout_s=timeout_s)
 
 
-def unknown_symbol(ticker: str, *notices: str) -> PeerError:
+def unknown_symbol_error(ticker: str, *notices: str) -> PeerError:
     """Return the error for a ticker that its exchange does not list."""
     return PeerError(
         f"expected a known ticker, got {ticker}; look it up with symbols() or `relay symbols`"
@@ -249,7 +251,7 @@ def warn_unknown(unknown: Mapping[str, PeerError]) -> None:
         _LOG.warning("%s was left out: %s", ticker, error)
 
 
-def _symbols(answer: request_pb2.SymbolReply) -> SymbolList:
+def _reply_to_symbol_list(answer: request_pb2.SymbolReply) -> SymbolList:
     reply = request_pb2.SymbolReply
     if answer.status == reply.ERROR or answer.error_code == ErrorCode.UNKNOWN_EXCHANGE:
         raise error_for(answer.error_code, answer.error_message)

@@ -78,29 +78,29 @@ class BarField:
 
     def above(self, other: BarField | Number) -> BarComparison:
         """Return ``this > other``."""
-        return self._compared(_Bar.GREATER, other)
+        return self._build_comparison(_Bar.GREATER, other)
 
     def at_least(self, other: BarField | Number) -> BarComparison:
         """Return ``this >= other``."""
-        return self._compared(_Bar.GREATER_OR_EQUAL, other)
+        return self._build_comparison(_Bar.GREATER_OR_EQUAL, other)
 
     def below(self, other: BarField | Number) -> BarComparison:
         """Return ``this < other``."""
-        return self._compared(_Bar.LESS, other)
+        return self._build_comparison(_Bar.LESS, other)
 
     def at_most(self, other: BarField | Number) -> BarComparison:
         """Return ``this <= other``."""
-        return self._compared(_Bar.LESS_OR_EQUAL, other)
+        return self._build_comparison(_Bar.LESS_OR_EQUAL, other)
 
     def equals(self, other: BarField | Number) -> BarComparison:
         """Return ``this = other``, exactly."""
-        return self._compared(_Bar.EQUAL, other)
+        return self._build_comparison(_Bar.EQUAL, other)
 
     def differs_from(self, other: BarField | Number) -> BarComparison:
         """Return ``this != other``, exactly."""
-        return self._compared(_Bar.NOT_EQUAL, other)
+        return self._build_comparison(_Bar.NOT_EQUAL, other)
 
-    def _compared(self, how: trigger_pb2.BarCondition.Operator, other: BarField | Number) -> BarComparison:
+    def _build_comparison(self, how: trigger_pb2.BarCondition.Operator, other: BarField | Number) -> BarComparison:
         if isinstance(other, BarField):
             return BarComparison(_Bar.Comparison(left=self.number, operator=how, field=other.number))
         number = number_text(f"{self.name} compared with", other)
@@ -167,11 +167,11 @@ class PatternBuilder:
         """
         repeat = trigger_pb2.RepeatCondition(
             n=checked_count("n", n),
-            condition=_leaf("times", self),
+            condition=_to_leaf_condition("times", self),
             of_events=0 if of_last is None else checked_count("of_last", of_last),
             window_ms=0 if in_last is None else milliseconds("in_last", in_last),
         )
-        return _condition(_Step(repeat=repeat))
+        return _step_to_builder(_Step(repeat=repeat))
 
     def within(self, duration: Duration) -> PatternBuilder:
         """Return the pattern with a window: its last event comes less than this after its first."""
@@ -210,15 +210,15 @@ class Subject:
 
     def crosses_above(self, price: Number) -> PatternBuilder:
         """Match when the price goes from below a level to above it. Touching the level does not count."""
-        return self._crosses("crosses_above", price, _Cross.UP)
+        return self._crossing_pattern("crosses_above", price, _Cross.UP)
 
     def crosses_below(self, price: Number) -> PatternBuilder:
         """Match when the price goes from above a level to below it."""
-        return self._crosses("crosses_below", price, _Cross.DOWN)
+        return self._crossing_pattern("crosses_below", price, _Cross.DOWN)
 
     def crosses(self, price: Number) -> PatternBuilder:
         """Match when the price goes from one side of a level to the other."""
-        return self._crosses("crosses", price, _Cross.EITHER)
+        return self._crossing_pattern("crosses", price, _Cross.EITHER)
 
     @property
     def mid(self) -> SeriesSubject:
@@ -267,15 +267,15 @@ class Subject:
             in_last: length of the window, up to a day.
             from_first: measure from the oldest price of the window instead.
         """
-        return self._moves("rises", percent, in_last, _Cross.UP, from_first)
+        return self._price_move_pattern("rises", percent, in_last, _Cross.UP, from_first)
 
     def falls(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:
         """Match when the price reaches a percentage below the highest price of a window; see ``rises``."""
-        return self._moves("falls", percent, in_last, _Cross.DOWN, from_first)
+        return self._price_move_pattern("falls", percent, in_last, _Cross.DOWN, from_first)
 
     def moves(self, percent: Number, *, in_last: Duration, from_first: bool = False) -> PatternBuilder:
         """Match when the price rises or falls by a percentage; see ``rises``."""
-        return self._moves("moves", percent, in_last, _Cross.EITHER, from_first)
+        return self._price_move_pattern("moves", percent, in_last, _Cross.EITHER, from_first)
 
     def volume_above(
         self, multiple: Number, *, average_of: int, period: str | int | None = None, window: Duration | None = None
@@ -296,7 +296,7 @@ class Subject:
             window_ms=0 if window is None else milliseconds("window", window),
             count=checked_count("average_of", average_of),
         )
-        return _condition(_Step(volume=condition))
+        return _step_to_builder(_Step(volume=condition))
 
     def bar(self, period: str | int, *comparisons: BarComparison) -> PatternBuilder:
         """Match when a final bar of a period satisfies every comparison, for example ``CLOSE.above(OPEN)``."""
@@ -308,21 +308,21 @@ class Subject:
             period_seconds=period_seconds("bar", period),
             comparisons=[c.message for c in comparisons],
         )
-        return _condition(_Step(bar=condition))
+        return _step_to_builder(_Step(bar=condition))
 
     def silent_for(self, duration: Duration) -> PatternBuilder:
         """Match when nothing has traded for a duration, in the ticker's exchange time."""
         condition = trigger_pb2.SilenceCondition(ticker=self.ticker, duration_ms=milliseconds("silent_for", duration))
-        return _condition(_Step(silence=condition))
+        return _step_to_builder(_Step(silence=condition))
 
-    def _crosses(
+    def _crossing_pattern(
         self, method: str, price: Number, direction: trigger_pb2.ThresholdCondition.Direction
     ) -> PatternBuilder:
-        return _condition(
+        return _step_to_builder(
             _Step(threshold=_Cross(ticker=self.ticker, price=number_text(method, price), direction=direction))
         )
 
-    def _moves(
+    def _price_move_pattern(
         self,
         method: str,
         percent: Number,
@@ -337,7 +337,7 @@ class Subject:
             direction=direction,
             reference=_Move.FIRST if from_first else _Move.EXTREME,
         )
-        return _condition(_Step(move=condition))
+        return _step_to_builder(_Step(move=condition))
 
 
 @dataclass(frozen=True, slots=True)
@@ -349,21 +349,21 @@ class SeriesSubject:
 
     def crosses_above(self, level: Number) -> PatternBuilder:
         """Match when it goes from below a level to above it."""
-        return self._crosses("crosses_above", level, _Cross.UP)
+        return self._crossing_pattern("crosses_above", level, _Cross.UP)
 
     def crosses_below(self, level: Number) -> PatternBuilder:
         """Match when it goes from above a level to below it."""
-        return self._crosses("crosses_below", level, _Cross.DOWN)
+        return self._crossing_pattern("crosses_below", level, _Cross.DOWN)
 
     def crosses(self, level: Number) -> PatternBuilder:
         """Match when it goes from one side of a level to the other."""
-        return self._crosses("crosses", level, _Cross.EITHER)
+        return self._crossing_pattern("crosses", level, _Cross.EITHER)
 
-    def _crosses(
+    def _crossing_pattern(
         self, method: str, level: Number, direction: trigger_pb2.ThresholdCondition.Direction
     ) -> PatternBuilder:
         fields = {"ticker": self.ticker, "series": self.name, "level": number_text(method, level)}
-        return _condition(_Step(series=trigger_pb2.SeriesCondition(**fields, direction=direction)))
+        return _step_to_builder(_Step(series=trigger_pb2.SeriesCondition(**fields, direction=direction)))
 
 
 def when(ticker: str) -> Subject:
@@ -375,13 +375,13 @@ def n_of(n: int, *conditions: PatternBuilder, in_last: Duration) -> PatternBuild
     """Return a condition that holds when n of the given conditions have matched within a time."""
     message = trigger_pb2.NOfMCondition(
         n=checked_count("n", n),
-        conditions=[_leaf("n_of", condition) for condition in conditions],
+        conditions=[_to_leaf_condition("n_of", condition) for condition in conditions],
         window_ms=milliseconds("in_last", in_last),
     )
-    return _condition(_Step(n_of_m=message))
+    return _step_to_builder(_Step(n_of_m=message))
 
 
-def _condition(step: trigger_pb2.PatternStep) -> PatternBuilder:
+def _step_to_builder(step: trigger_pb2.PatternStep) -> PatternBuilder:
     return PatternBuilder((step.SerializeToString(deterministic=True),))
 
 
@@ -393,7 +393,7 @@ def _single_step(method: str, condition: Any) -> trigger_pb2.PatternStep:
     return _Step.FromString(condition.steps[0])
 
 
-def _leaf(method: str, condition: Any) -> trigger_pb2.PatternCondition:
+def _to_leaf_condition(method: str, condition: Any) -> trigger_pb2.PatternCondition:
     step = _single_step(method, condition)
     kind = step.WhichOneof("condition")
     if kind in ("n_of_m", "repeat"):

@@ -24,7 +24,14 @@ if TYPE_CHECKING:
 
     from relay_client.connection.context import ClientContext
 
-__all__ = ["ByTicker", "expand_tickers", "expand_topics", "is_several", "map_results", "takes_lists"]
+__all__ = [
+    "ByTicker",
+    "accept_multiple_tickers",
+    "expand_tickers",
+    "expand_topics",
+    "is_list_or_pattern",
+    "map_results",
+]
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -63,7 +70,7 @@ class ByTicker(dict[str, T], Tabular):
 
 
 def map_results(found: T, change: Callable[[T], Flow[T]]) -> Flow[T]:
-    """Apply a flow to one ticker's result, or to each result if :func:`takes_lists` has returned a ``ByTicker``."""
+    """Apply a flow to one ticker's result, or to each result of a ``ByTicker``."""
     if not isinstance(found, ByTicker):
         return (yield from change(found))
     for ticker, result in found.items():
@@ -71,7 +78,7 @@ def map_results(found: T, change: Callable[[T], Flow[T]]) -> Flow[T]:
     return found
 
 
-def is_several(tickers: object) -> bool:
+def is_list_or_pattern(tickers: object) -> bool:
     """Return whether an argument is a list or a pattern."""
     return (
         "*" in tickers if isinstance(tickers, str) else isinstance(tickers, Iterable) and not isinstance(tickers, bytes)
@@ -118,7 +125,7 @@ def expand_topics(
     context: ClientContext, topics: Any, *, is_stored: bool = False, timeout_s: float | None
 ) -> Flow[Any]:
     """Return topics with each pattern replaced by its tickers. The topic parser reports any other error."""
-    if not is_several(topics):
+    if not is_list_or_pattern(topics):
         return topics
     found = []
     for topic in [topics] if isinstance(topics, str) else items("topics", topics, code=ErrorCode.INVALID_TOPIC):
@@ -132,12 +139,12 @@ def expand_topics(
     return found
 
 
-def takes_lists(read: F) -> F:
+def accept_multiple_tickers(read: F) -> F:
     """Let a flow ``read(context, ticker, [kind or range], …)`` take several tickers, which all get the same range."""
 
     @wraps(read)
     def flow(context: ClientContext, tickers: Any, *rest: Any, **options: Any) -> Flow[Any]:
-        if not is_several(tickers):
+        if not is_list_or_pattern(tickers):
             return (yield from read(context, tickers, *rest, **options))
         start_ns = next((one.start_ns for one in rest if isinstance(one, Range)), 0)
         if "start" in options:

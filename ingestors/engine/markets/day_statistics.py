@@ -77,11 +77,11 @@ def statistics_records(
     head = market_pb2.Ticker24h(exchange_id=exchange, generated_at=generated_at_ns)
     first = market_pb2.Ticker24h()
     first.CopyFrom(head)
-    first.rates.extend(_rate(rates[currency]) for currency in sorted(rates))
+    first.rates.extend(_to_rate_message(rates[currency]) for currency in sorted(rates))
     parts = [first]
     size = first.ByteSize() + _PART_NUMBERS_BYTES
     for row in ordered:
-        message = _row(row, rates.get(row.ticker.quote))
+        message = _to_ticker_stats_message(row, rates.get(row.ticker.quote))
         added = message.ByteSize()
         added += (2 if row.ticker.settle else 1) + (1 if added < 128 else 2 if added < 16_384 else 3)
         part = parts[-1]
@@ -99,15 +99,15 @@ def statistics_records(
     return parts
 
 
-def _row(row: DayStatistics, rate: DerivedRate | None) -> market_pb2.TickerStats:
+def _to_ticker_stats_message(row: DayStatistics, rate: DerivedRate | None) -> market_pb2.TickerStats:
     message = market_pb2.TickerStats(
         ticker=str(row.ticker),
         exchange_id=row.ticker.exchange,
         base_asset=row.ticker.base,
         quote_asset=row.ticker.quote,
-        last_price=_text(row.last),
-        price_change_pct=_text(_change_percent(row)),
-        quote_volume_24h=_text(row.quote_volume),
+        last_price=_format_optional_decimal(row.last),
+        price_change_pct=_format_optional_decimal(_change_percent(row)),
+        quote_volume_24h=_format_optional_decimal(row.quote_volume),
         timestamp=row.time_ns,
         num_trades=row.trades,
     )
@@ -143,7 +143,7 @@ def _change_percent(row: DayStatistics) -> Decimal | None:
     return change.quantize(_PERCENT_STEP, context=_ROUNDING) if change.adjusted() < _WHOLE_DIGITS_MAX else None
 
 
-def _rate(rate: DerivedRate) -> market_pb2.QuoteCurrencyRate:
+def _to_rate_message(rate: DerivedRate) -> market_pb2.QuoteCurrencyRate:
     return market_pb2.QuoteCurrencyRate(
         currency=rate.currency,
         usd_rate=plain_text(rate.rate),
@@ -152,5 +152,5 @@ def _rate(rate: DerivedRate) -> market_pb2.QuoteCurrencyRate:
     )
 
 
-def _text(number: Decimal | None) -> str:
+def _format_optional_decimal(number: Decimal | None) -> str:
     return "" if number is None else plain_text(number)

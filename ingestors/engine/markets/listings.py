@@ -31,10 +31,10 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
         tick_denom=10**price_decimals,
         base_denom=10**amount_decimals,
         quote_denom=10 ** min(price_decimals + amount_decimals, STORED_DECIMALS),
-        min_amount=_text(listing.min_amount),
-        min_notional=_text(listing.min_notional),
-        price_increment=_text(listing.price_increment),
-        amount_increment=_text(listing.amount_increment),
+        min_amount=_format_optional_decimal(listing.min_amount),
+        min_notional=_format_optional_decimal(listing.min_notional),
+        price_increment=_format_optional_decimal(listing.price_increment),
+        amount_increment=_format_optional_decimal(listing.amount_increment),
         supported_periods=capabilities.native_periods,
         history_start=listing.history_start_ns,
         alias_of=listing.alias_of,
@@ -53,5 +53,5 @@ def _decimals(increment: Decimal | None) -> int:
     return 0 if increment is None else min(decimals_needed((increment,)), STORED_DECIMALS)
 
 
-def _text(number: Decimal | None) -> str:
+def _format_optional_decimal(number: Decimal | None) -> str:
     return "" if number is None else plain_text(number)

@@ -55,7 +55,7 @@ class MarketNames:
         self._by_ticker: dict[str, StoredName] = {}
         self._stored: set[str] = set()
 
-    def learn(self, names: Iterable[StoredName]) -> bool:
+    def add_stored_names(self, names: Iterable[StoredName]) -> bool:
         """Add stored names, which override those assigned here. Return whether anything has changed."""
         is_new = False
         for name in names:
@@ -71,7 +71,7 @@ class MarketNames:
             markets: each with the ticker that it asks for; several may ask for the same.
             with_aliases: a market may have several names, because its feeds can run side by side.
         """
-        by_key = {_key_of(market): market for market in markets}
+        by_key = {_market_key(market): market for market in markets}
         self._forget_outdated(by_key)
         names: dict[_Key, list[StoredName]] = {key: [] for key in by_key}
         for name in self._by_ticker.values():
@@ -83,9 +83,9 @@ class MarketNames:
         for key, market in by_key.items():
             if market.released_as is not None and with_aliases:
                 self._assign_if_free(market.released_as, market, names[key])
-            if not names[key] and (ticker := _with_id(market)) is not None:
+            if not names[key] and (ticker := _ticker_with_id_suffix(market)) is not None:
                 self._assign_if_free(ticker, market, names[key])
-            self._add(market, names[key], named, with_aliases=with_aliases)
+            self._add_named_market(market, names[key], named, with_aliases=with_aliases)
         return named
 
     def _forget_outdated(self, markets: dict[_Key, Listing]) -> None:
@@ -104,7 +104,9 @@ class MarketNames:
             self._by_ticker[name.ticker] = name
             names.append(name)
 
-    def _add(self, market: Listing, names: list[StoredName], named: NamedMarkets, *, with_aliases: bool) -> None:
+    def _add_named_market(
+        self, market: Listing, names: list[StoredName], named: NamedMarkets, *, with_aliases: bool
+    ) -> None:
         if not names:
             named.nameless.append(market)
             return
@@ -125,7 +127,7 @@ class MarketNames:
         named.notes.append(f"{market.exchange_id} {note}")
 
 
-def _key_of(market: Listing) -> _Key:
+def _market_key(market: Listing) -> _Key:
     return market.exchange_id, market.ticker.settle is not None
 
 
@@ -133,7 +135,7 @@ def _key_of_name(name: StoredName) -> _Key:
     return name.exchange_id, ":" in name.ticker
 
 
-def _with_id(market: Listing) -> Ticker | None:
+def _ticker_with_id_suffix(market: Listing) -> Ticker | None:
     suffix = re.sub(r"[\W_]", "", market.exchange_id.upper())
     try:
         return parse_ticker(str(replace(market.ticker, base=f"{market.ticker.base}-{suffix}")))

@@ -90,12 +90,12 @@ def usd_rates(rows: Iterable[TradedMarket], *, known_at_ns: int) -> Mapping[str,
         known_at_ns: time of the rates that are 1 by definition.
     """
     markets = list(rows)
-    edges = _edges(markets)
+    edges = _conversion_edges_by_asset(markets)
     anchors = {name: _Path(_ONE, (), known_at_ns) for name in ("USD", *USD_COINS)}
-    near = {**_reached(edges, anchors), **anchors}
-    far = {**_reached(edges, near), **near}
+    near = {**_extend_conversion_paths(edges, anchors), **anchors}
+    far = {**_extend_conversion_paths(edges, near), **near}
     quotes = {row.ticker.quote for row in markets}
-    return {name: _published(name, far[name]) for name in quotes if name in far}
+    return {name: _path_to_derived_rate(name, far[name]) for name in quotes if name in far}
 
 
 def usd_volume(quote_volume: Decimal, rate: DerivedRate) -> Decimal:
@@ -103,7 +103,7 @@ def usd_volume(quote_volume: Decimal, rate: DerivedRate) -> Decimal:
     return _WIDE.multiply(quote_volume, rate.rate).quantize(Decimal(1).scaleb(-USD_DECIMALS), context=_WIDE)
 
 
-def _reached(edges: Mapping[str, list[_Edge]], known: Mapping[str, _Path]) -> dict[str, _Path]:
+def _extend_conversion_paths(edges: Mapping[str, list[_Edge]], known: Mapping[str, _Path]) -> dict[str, _Path]:
     """Return the conversion paths of all currencies that a market joins to a known one: through the most liquid."""
     found = {}
     for name, candidates in edges.items():
@@ -111,15 +111,15 @@ def _reached(edges: Mapping[str, list[_Edge]], known: Mapping[str, _Path]) -> di
         if usable:
             best = min(usable, key=lambda edge: (-edge.turnover * known[edge.other].rate, edge.ticker))
             rest = known[best.other]
-            found[name] = _Path(best.price * rest.rate, (best.ticker, *rest.path), _oldest(best, rest))
+            found[name] = _Path(best.price * rest.rate, (best.ticker, *rest.path), _oldest_price_time_ns(best, rest))
     return found
 
 
-def _oldest(edge: _Edge, rest: _Path) -> int:
+def _oldest_price_time_ns(edge: _Edge, rest: _Path) -> int:
     return min(edge.time_ns, rest.time_ns) if rest.path else edge.time_ns
 
 
-def _edges(rows: Iterable[TradedMarket]) -> dict[str, list[_Edge]]:
+def _conversion_edges_by_asset(rows: Iterable[TradedMarket]) -> dict[str, list[_Edge]]:
     """Return each asset's spot markets that have traded."""
     edges: dict[str, list[_Edge]] = {}
     for row in rows:
@@ -155,6 +155,6 @@ def _inverse(price: Fraction) -> Fraction:
     return Fraction(price.denominator, price.numerator)
 
 
-def _published(currency: str, route: _Path) -> DerivedRate:
+def _path_to_derived_rate(currency: str, route: _Path) -> DerivedRate:
     rate = _ROUNDED.divide(Decimal(route.rate.numerator), Decimal(route.rate.denominator))
     return DerivedRate(currency, rate, route.path, route.time_ns)

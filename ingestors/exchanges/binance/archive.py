@@ -34,7 +34,7 @@ from relay.protocol.codes import ErrorCode
 if TYPE_CHECKING:
     from ingestors.fetch.engine.past_trades import TradeColumns
 
-__all__ = ["BinanceArchive", "daily_trades", "monthly_bars", "spot_bars"]
+__all__ = ["BinanceArchive", "daily_trades", "monthly_bar_sources", "spot_bars"]
 
 _LOG = structlog.get_logger(__name__)
 _TRADES_MIN_NS = HOUR_NS
@@ -85,10 +85,14 @@ def daily_trades(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
 def spot_bars(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
     """Return the source of a spot market's candles that needs no API, if the archive is on."""
     config = context.config
-    return monthly_bars(context, f"{config.url('archive_url').rstrip('/')}/data/spot") if config.own.archive_url else []
+    return (
+        monthly_bar_sources(context, f"{config.url('archive_url').rstrip('/')}/data/spot")
+        if config.own.archive_url
+        else []
+    )
 
 
-def monthly_bars(context: AdapterContext[BinanceSettings], root: str) -> list[PastSource]:
+def monthly_bar_sources(context: AdapterContext[BinanceSettings], root: str) -> list[PastSource]:
     """Return the source of the candles below a URL such as ``…/data/spot``."""
 
     def files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
@@ -137,7 +141,7 @@ class BinanceArchive:
         # Import on a thread: pyarrow takes a third of a second to load, and this event loop carries live ticks.
         reader = await asyncio.to_thread(import_module, "ingestors.exchanges.past.files.trades")
         columns = _SINGLE_COLUMNS if self._stream == "trade" else _AGGREGATED_COLUMNS
-        async with self.downloaded(file) as path:
+        async with self.download_verified(file) as path:
             blocks = reader.runs_in_file_order(path, listing, columns)
             while (block := await asyncio.to_thread(next, blocks, None)) is not None:
                 for run in block:
@@ -156,7 +160,7 @@ class BinanceArchive:
         return file.path.rpartition("/")[2]
 
     @asynccontextmanager
-    async def downloaded(self, file: ArchiveFile) -> AsyncIterator[Path]:
+    async def download_verified(self, file: ArchiveFile) -> AsyncIterator[Path]:
         """Download and verify a file.
 
         Raises:
@@ -193,13 +197,13 @@ class _ArchiveBarPages:
         # The API sends a row for every bucket, so the files can replace it only if they lack no row.
         for start_ns in range(wanted.window.start_ns, wanted.window.end_ns, period_ns)[: wanted.rows_max]:
             if start_ns not in self._rows:
-                await self._load(start_ns, wanted.period_seconds)
+                await self._load_file_for_time(start_ns, wanted.period_seconds)
             if start_ns not in self._rows:
                 return None
             rows.append(self._rows[start_ns])
         return BarsPage(tuple(rows)) if rows else None
 
-    async def _load(self, start_ns: int, period_seconds: int) -> None:
+    async def _load_file_for_time(self, start_ns: int, period_seconds: int) -> None:
         interval = INTERVALS[period_seconds]
         name = f"klines/{self._symbol}/{interval}/{self._symbol}-{interval}"
         months = _monthly_files(name, Range(start_ns, start_ns + 1), self._now_ns)
@@ -217,7 +221,7 @@ class _ArchiveBarPages:
     async def _read(self, file: ArchiveFile, period_seconds: int) -> None:
         reader = await asyncio.to_thread(import_module, "ingestors.exchanges.past.files.bars")
         try:
-            async with self._archive.downloaded(file) as path:
+            async with self._archive.download_verified(file) as path:
                 bars, _ = await asyncio.to_thread(reader.read_bars, path, self._ticker, period_seconds)
                 self._rows = {bar.start_ns: bar for bar in bars}
                 self._failures = 0

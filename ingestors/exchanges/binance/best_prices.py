@@ -23,10 +23,10 @@ _LEVELS = itemgetter("bidPrice", "bidQty", "askPrice", "askQty")
 
 def open_best_prices(path: str, context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
     """Return a source that polls best prices from the endpoint at ``path``."""
-    return BestPrices(partial(_fetch, host, context.clock, path))
+    return BestPrices(partial(_fetch_best_prices, host, context.clock, path))
 
 
-async def _fetch(host: HostClient, clock: Clock, path: str, listings: Sequence[Listing]) -> list[Quote]:
+async def _fetch_best_prices(host: HostClient, clock: Clock, path: str, listings: Sequence[Listing]) -> list[Quote]:
     """Fetch the quotes of some markets. A request for all markets weighs 4 or 5; only contracts have a time.
 
     ``{"symbol": "ABCUSDT", "bidPrice": "1.5", "bidQty": "20", "askPrice": "1.6", "askQty": "7", "time": …}``

@@ -18,7 +18,14 @@ from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, SequenceNumber, excerpt, head_text, ticks_ns
 from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Messages
 
-__all__ = ["BinanceBookProtocol", "BinanceQuoteProtocol", "OtherStream", "book_sync", "read_snapshot", "snapshots_from"]
+__all__ = [
+    "BinanceBookProtocol",
+    "BinanceQuoteProtocol",
+    "NonTradeStreamProtocol",
+    "book_sync",
+    "book_sync_for_endpoint",
+    "read_snapshot",
+]
 
 _WEIGHTS = {100: 5, 500: 25, 1_000: 50, 5_000: 250}
 
@@ -53,7 +60,7 @@ _DEPTHS = msgspec.json.Decoder(_DepthMessage)
 _TICKERS = msgspec.json.Decoder(_TickerMessage)
 
 
-class OtherStream(BinanceProtocol):
+class NonTradeStreamProtocol(BinanceProtocol):
     """The base protocol for Binance's streams other than trades."""
 
     def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
@@ -67,7 +74,7 @@ class OtherStream(BinanceProtocol):
         return (BadMessage(scale.ticker, f"unreadable message: {error}; {excerpt(data)}"),)
 
 
-class BinanceBookProtocol(OtherStream):
+class BinanceBookProtocol(NonTradeStreamProtocol):
     """Reads spot book deltas. They cover all price levels, and the stream sends no snapshot."""
 
     def __init__(self) -> None:
@@ -86,7 +93,7 @@ class BinanceBookProtocol(OtherStream):
         return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, sequence=event.u, previous=event.U - 1),)
 
 
-class BinanceQuoteProtocol(OtherStream):
+class BinanceQuoteProtocol(NonTradeStreamProtocol):
     """Reads spot quotes. The messages have no time, so each quote gets its time of receipt."""
 
     def __init__(self) -> None:
@@ -107,10 +114,12 @@ class BinanceQuoteProtocol(OtherStream):
 
 def book_sync(host: HostClient, clock: Clock, depth: int) -> BookSync:
     """Return how spot books get their snapshots."""
-    return snapshots_from(host, clock, "/api/v3/depth", _WEIGHTS, depth)
+    return book_sync_for_endpoint(host, clock, "/api/v3/depth", _WEIGHTS, depth)
 
 
-def snapshots_from(host: HostClient, clock: Clock, path: str, weights: Mapping[int, int], depth: int) -> BookSync:
+def book_sync_for_endpoint(
+    host: HostClient, clock: Clock, path: str, weights: Mapping[int, int], depth: int
+) -> BookSync:
     """Return how books get snapshots from an endpoint. ``weights`` maps each depth to its request weight."""
 
     async def fetch(limit: int, listing: Listing) -> BookChange:

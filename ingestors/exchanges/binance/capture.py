@@ -18,7 +18,7 @@ from ingestors.feeds.engine.ordering import DistinctEvents, Merged, Rising
 from ingestors.feeds.engine.values import FeedEvent, Leave, LostCause
 from relay.errors import SettingsError
 from relay.files.captures import CaptureOptions
-from relay.files.collector_lines import Addresses
+from relay.files.collector_lines import CaptureUrls
 
 __all__ = ["CONNECTION", "is_usdm", "unified"]
 
@@ -76,7 +76,7 @@ class _Connection(CapturedConnection):
         return re.search(r"//dstream|binancefuture|binance\.us", url) is None
 
     @classmethod
-    def collected_from(cls, head: bytes) -> Addresses | None:
+    def infer_source_urls(cls, head: bytes) -> CaptureUrls | None:
         symbols = sorted({one.decode().upper() for one in re.findall(rb'"stream": ?"([^"@]+)@', head)})
         if not symbols:
             return None
@@ -89,9 +89,9 @@ class _Connection(CapturedConnection):
         # Spot's depth, trades and quotes lack these fields.
         if re.search(rb'"pu":|"X":|"e": ?"(bookTicker|markPriceUpdate)"', head):
             query = "" if b"@aggTrade" in head else _SINGLE_TRADES
-            return Addresses(f"wss://fstream.binance.com/stream?{query}", f"https://fapi.binance.com/{depth}")
+            return CaptureUrls(f"wss://fstream.binance.com/stream?{query}", f"https://fapi.binance.com/{depth}")
         query = "" if b"@aggTrade" in head and b"@trade" not in head else "streams=@trade"
-        return Addresses(f"wss://stream.binance.com/stream?{query}", f"https://api.binance.com/{depth}")
+        return CaptureUrls(f"wss://stream.binance.com/stream?{query}", f"https://api.binance.com/{depth}")
 
     def ticker_of(self, symbol: str) -> str:
         return f"{unified(symbol, is_contract=is_usdm(self.url))}.BINANCE"
@@ -100,7 +100,7 @@ class _Connection(CapturedConnection):
         symbol = head_text(text, b"s")
         event = head_text(text, b"e") or ("bookTicker" if b'"B":' in text else "")
         if event == "trade" and not self.has_trade_ids:
-            return self._single_trade(symbol, text, received_ns)
+            return self._parse_single_trade(symbol, text, received_ns)
         protocols = _USDM_PROTOCOLS if is_usdm(self.url) else _PROTOCOLS
         # Aggregates have ids of their own, which must not be mixed with those of single trades.
         is_second = event == "aggTrade" and "trade" in protocols and "@trade" in self.url
@@ -111,7 +111,7 @@ class _Connection(CapturedConnection):
             text = b'{"stream":"%b@%b","data":%b}' % (symbol.lower().encode(), stream.encode(), text)
         return self.parsed(kind, protocol, [symbol], text, received_ns)
 
-    def _single_trade(self, symbol: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
+    def _parse_single_trade(self, symbol: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         """Yield the events of a contract's single trade. Its id is not stored, but is used to detect gaps."""
         number = int(head_text(text, b"t") or 0)
         if self._next_id not in (None, number):

@@ -27,7 +27,7 @@ DEFAULT_LIMITS = BudgetLimits(weight_per_minute=1_200, burst_weight=1_200)
 """The smallest rate limit that Binance has published. It applies until exchangeInfo gives the current one."""
 
 
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
+def _classify_error_body(answer: HttpAnswer) -> OutcomeKind | None:
     code = answer.json.get("code") if isinstance(answer.json, dict) else None
     return _CODES.get(code) if isinstance(code, int) else None
 
@@ -37,4 +37,4 @@ def _ban_until_ns(answer: HttpAnswer) -> int | None:
     return int(match[1]) * 1_000_000 if match else None
 
 
-DIALECT = Dialect(_body_kind, _ban_until_ns, used_weight_header="x-mbx-used-weight-1m")
+DIALECT = Dialect(_classify_error_body, _ban_until_ns, used_weight_header="x-mbx-used-weight-1m")

@@ -34,7 +34,7 @@ from relay.errors import PeerError
 from relay.model.periods import DAY_NS, MILLISECOND_NS
 from relay.model.times import from_unit, magnitude_unit
 
-__all__ = ["INTERVALS", "BinanceAdapter", "Endpoints", "bars_page", "read_binance_row"]
+__all__ = ["INTERVALS", "BinanceAdapter", "Endpoints", "bars_page", "parse_binance_statistics"]
 
 INTERVALS = {
     1: "1s",
@@ -105,7 +105,7 @@ class BinanceAdapter:
         in_break = {str(e.get("symbol")) for e in entries if isinstance(e, dict) and e.get("status") == "BREAK"}
         if in_break:
             with optional_endpoint():
-                self._long_idle = await self._fetch_long_idle()
+                self._long_idle = await self._fetch_idle_symbols()
         for ticker, listing in listings.items():
             if listing.native_symbol in in_break and listing.native_symbol in self._long_idle:
                 listings[ticker] = replace(listing, status=ListingStatus.DELISTED)
@@ -113,7 +113,7 @@ class BinanceAdapter:
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Fetch a page of klines. Both bounds of the endpoint are inclusive."""
-        rows = await self._klines(
+        rows = await self._fetch_klines(
             listing.native_symbol,
             INTERVALS[wanted.period_seconds],
             {
@@ -134,7 +134,7 @@ class BinanceAdapter:
             weight=self._api.trades_weight,
         )
         rows = as_list(answer.json, "aggTrades")
-        trades, bad = read_trades(rows, _trade, time_ns=lambda row: _time_ns(row["T"]))
+        trades, bad = read_trades(rows, _parse_trade, time_ns=lambda row: _time_ns(row["T"]))
         last_id = max((int(trade.trade_id) for trade in trades), default=None)
         cursor = (wanted.cursor or "") if last_id is None else str(last_id + 1)
         return TradesPage(trades, cursor, is_end=len(rows) < _PAGE_ROWS_MAX, bad=bad)
@@ -145,7 +145,7 @@ class BinanceAdapter:
         symbol = listing.native_symbol
         if symbol not in self._listed_ns:
             # Ask twice with different limits, so that one faulty answer is not cached.
-            found = [await self._klines(symbol, "1m", {"startTime": 0, "limit": limit}) for limit in (1, 2)]
+            found = [await self._fetch_klines(symbol, "1m", {"startTime": 0, "limit": limit}) for limit in (1, 2)]
             if not all(found) or found[0][0][0] != found[1][0][0]:
                 return None
             self._listed_ns[symbol] = _time_ns(found[0][0][0])
@@ -161,14 +161,14 @@ class BinanceAdapter:
         async def fetch() -> StatisticsPage:
             answer = await self._host.get(f"{self._api.prefix}/ticker/24hr", weight=self._api.statistics_weight)
             rows = as_list(answer.json, "24 h statistics")
-            return read_statistics(((str(row.get("symbol")), row) for row in rows), known, read_binance_row)
+            return read_statistics(((str(row.get("symbol")), row) for row in rows), known, parse_binance_statistics)
 
         return [fetch]
 
     async def close(self) -> None:
         await self._host.close()
 
-    async def _fetch_long_idle(self) -> set[str]:
+    async def _fetch_idle_symbols(self) -> set[str]:
         """Return the symbols whose statistics stopped a week ago: BREAK alone may be a pause or a delisting."""
         answer = await self._host.get(f"{self._api.prefix}/ticker/24hr", weight=self._api.statistics_weight)
         closed: dict[str, int] = {}
@@ -178,7 +178,7 @@ class BinanceAdapter:
         before_ns = max(closed.values(), default=0) - _DELISTED_AFTER_NS
         return {symbol for symbol, closed_ns in closed.items() if closed_ns < before_ns}
 
-    async def _klines(self, symbol: str, interval: str, params: Mapping[str, int]) -> list[Any]:
+    async def _fetch_klines(self, symbol: str, interval: str, params: Mapping[str, int]) -> list[Any]:
         query: dict[str, str | int] = {"symbol": symbol, "interval": interval, **params}
         answer = await self._host.get(f"{self._api.prefix}/klines", query, weight=self._api.klines_weight)
         return as_list(answer.json, "klines")
@@ -220,7 +220,7 @@ def bars_page(rows: Sequence[Any]) -> BarsPage:
     try:
         return BarsPage(_read_bars_by_column(rows))
     except (PeerError, LookupError, TypeError, ValueError):
-        return read_bars(rows, _bar, start_ns=lambda row: _time_ns(row[0]))
+        return read_bars(rows, _parse_bar, start_ns=lambda row: _time_ns(row[0]))
 
 
 def _read_bars_by_column(rows: Sequence[Any]) -> tuple[FetchedBar, ...]:
@@ -239,7 +239,7 @@ def _read_bars_by_column(rows: Sequence[Any]) -> tuple[FetchedBar, ...]:
     return tuple(map(FetchedBar, starts_ns, *prices, volumes, quotes, bought, sold, map(whole, columns[8])))
 
 
-def _bar(row: list[Any]) -> FetchedBar:
+def _parse_bar(row: list[Any]) -> FetchedBar:
     volume = number(row[5])
     buy_volume = optional_number(row[9])
     return FetchedBar(
@@ -256,7 +256,7 @@ def _bar(row: list[Any]) -> FetchedBar:
     )
 
 
-def _trade(row: Mapping[str, Any]) -> Trade:
+def _parse_trade(row: Mapping[str, Any]) -> Trade:
     return Trade(
         trade_id=str(whole(row["a"])),
         time_ns=_time_ns(row["T"]),
@@ -267,7 +267,7 @@ def _trade(row: Mapping[str, Any]) -> Trade:
     )
 
 
-def read_binance_row(row: Mapping[str, Any], listing: Listing) -> DayStatistics:
+def parse_binance_statistics(row: Mapping[str, Any], listing: Listing) -> DayStatistics:
     """Read a row of ``/api/v3/ticker/24hr``."""
     closed = whole(row["closeTime"])
     return DayStatistics(

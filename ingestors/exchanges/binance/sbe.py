@@ -61,10 +61,12 @@ class BinanceSbeProtocol(BinanceProtocol):
         if scale is None:
             return ()
         # Use the trade time rather than the later event time, as the JSON protocol does.
-        return _events(rows, scale, time_us * MICROSECOND_NS, (-price_exponent, -amount_exponent), received_ns)
+        return _rows_to_trade_events(
+            rows, scale, time_us * MICROSECOND_NS, (-price_exponent, -amount_exponent), received_ns
+        )
 
 
-def _events(
+def _rows_to_trade_events(
     rows: Sequence[_Row], scale: Scale, time_ns: int, decimals: tuple[int, int], received_ns: int
 ) -> Sequence[FeedEvent]:
     trades: list[LiveTrade] = []

@@ -104,23 +104,23 @@ class BinanceProtocol:
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._scales[listing.native_symbol] = Scale.of(listing)
-        return self._requests("SUBSCRIBE", listings)
+        return self._subscription_requests("SUBSCRIBE", listings)
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._scales.pop(listing.native_symbol, None)
-        return self._requests("UNSUBSCRIBE", listings)
+        return self._subscription_requests("UNSUBSCRIBE", listings)
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         try:
             message = _MESSAGES.decode(data)
         except UNREADABLE as error:
-            return self._unreadable(data, error)
+            return self._bad_message_events(data, error)
         event = message.data
         if event is None:
             return self._on_control_message(message)
         if event.e != self._stream:
-            return _shutdown() if event.e == "serverShutdown" else ()
+            return _planned_shutdown_events() if event.e == "serverShutdown" else ()
         scale = self._scales.get(event.s)
         if scale is None:
             return ()
@@ -143,9 +143,9 @@ class BinanceProtocol:
         """Ask again, one by one, for the streams of a request that was refused as a whole."""
         again = self._to_resubscribe
         self._to_resubscribe = []
-        return [text for listing in again for text in self._requests("SUBSCRIBE", (listing,))]
+        return [text for listing in again for text in self._subscription_requests("SUBSCRIBE", (listing,))]
 
-    def _requests(self, method: str, listings: Sequence[Listing]) -> list[bytes]:
+    def _subscription_requests(self, method: str, listings: Sequence[Listing]) -> list[bytes]:
         texts = []
         for begin in range(0, len(listings), _STREAMS_PER_MESSAGE):
             part = tuple(listings[begin : begin + _STREAMS_PER_MESSAGE])
@@ -158,7 +158,7 @@ class BinanceProtocol:
 
     def _on_control_message(self, message: _Message) -> Sequence[FeedEvent]:
         if message.e == "serverShutdown":
-            return _shutdown()
+            return _planned_shutdown_events()
         listings = self._pending_requests.pop(message.id, ()) if message.id is not None else ()
         # The documentation has the error's fields at the top level; in practice they are nested under ``error``.
         error = message.error if message.code is None else _Error(message.code, message.msg)
@@ -173,7 +173,7 @@ class BinanceProtocol:
         text = f"Binance refused the stream: {error.code} {error.msg}"
         return [Refused(str(listing.ticker), ErrorCode.UNKNOWN_SYMBOL, text) for listing in listings]
 
-    def _unreadable(self, data: bytes, error: Exception) -> Sequence[FeedEvent]:
+    def _bad_message_events(self, data: bytes, error: Exception) -> Sequence[FeedEvent]:
         try:
             stream = _HEADS.decode(data).stream
         except UNREADABLE:
@@ -185,5 +185,5 @@ class BinanceProtocol:
         return (BadMessage("" if scale is None else scale.ticker, f"unreadable trade: {error}; {excerpt(data)}"),)
 
 
-def _shutdown() -> Sequence[FeedEvent]:
+def _planned_shutdown_events() -> Sequence[FeedEvent]:
     return (Leave(LostCause.DISCONNECT, "the exchange announced a planned stop", is_planned=True),)

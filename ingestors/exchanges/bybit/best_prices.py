@@ -20,10 +20,10 @@ __all__ = ["open_best_prices"]
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
     """Return a source that polls Bybit's best prices."""
-    return BestPrices(partial(_fetch, host, context.clock))
+    return BestPrices(partial(_fetch_best_prices, host, context.clock))
 
 
-async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
+async def _fetch_best_prices(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
     """Fetch the best prices of some markets of one category.
 
     ``{"symbol": "ABCUSDT", "bid1Price": "1.5", "bid1Size": "20", "ask1Price": "1.6", "ask1Size": "7"}``

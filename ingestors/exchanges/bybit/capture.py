@@ -14,7 +14,7 @@ from ingestors.exchanges.trade_parsing import head_text
 from ingestors.feeds.engine.ordering import DistinctEvents, Merged, Rising
 from ingestors.feeds.engine.values import FeedEvent
 from relay.files.captures import CaptureOptions
-from relay.files.collector_lines import Addresses
+from relay.files.collector_lines import CaptureUrls
 
 __all__ = ["CONNECTION"]
 
@@ -29,7 +29,7 @@ _TOPICS: dict[str, tuple[str, Callable[[], BybitProtocol]]] = {
 }
 
 
-class _Bybit(CapturedConnection):
+class _BybitCapturedConnection(CapturedConnection):
     sequencers = {"quote": Rising, "derivative": Merged, "liquidation": DistinctEvents}  # noqa: RUF012 - the base class declares it
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
@@ -43,11 +43,11 @@ class _Bybit(CapturedConnection):
         return _category(url) in ("spot", "linear", "inverse")
 
     @classmethod
-    def collected_from(cls, head: bytes) -> Addresses | None:
+    def infer_source_urls(cls, head: bytes) -> CaptureUrls | None:
         if not re.search(rb'"topic": ?"(orderbook|publicTrade)\.', head):
             return None
         depth = max(map(int, re.findall(rb'"orderbook\.(\d{2,4})\.', head)), default=BybitBooks.depth)
-        return Addresses(f"wss://stream.bybit.com/v5/public/linear?{_BOOK_DEPTH}={depth}")
+        return CaptureUrls(f"wss://stream.bybit.com/v5/public/linear?{_BOOK_DEPTH}={depth}")
 
     def ticker_of(self, symbol: str) -> str:
         if (found := _SYMBOL.fullmatch(symbol)) is None:
@@ -76,4 +76,4 @@ def _category(url: str) -> str:
     return urlsplit(url).path.rpartition("/")[2]
 
 
-CONNECTION = _Bybit
+CONNECTION = _BybitCapturedConnection

@@ -44,7 +44,7 @@ class BybitDerivatives(BybitProtocol):
 
     topic = "tickers"
 
-    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+    def _parse_events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         if (row := _TICKERS.decode(message.data)) == _UNCHANGED:
             return ()
         hours = row.funding_interval_hour
@@ -68,7 +68,7 @@ class BybitLiquidations(BybitProtocol):
 
     topic = "allLiquidation"
 
-    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+    def _parse_events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         liquidations = [
             make_liquidation(
                 scale.ticker,

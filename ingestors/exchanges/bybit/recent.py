@@ -25,10 +25,12 @@ async def recent_trades(host: HostClient, clock: Clock, listing: Listing) -> Seq
         "/v5/market/recent-trade", {"category": category, "symbol": listing.socket_symbol, "limit": limit}
     )
     result = as_object(as_object(answer.json, "an envelope").get("result"), "a result")
-    return read_recent(as_list(result.get("list"), "trades"), _trade, listing=listing, received_ns=clock.wall_ns())
+    return read_recent(
+        as_list(result.get("list"), "trades"), _parse_trade, listing=listing, received_ns=clock.wall_ns()
+    )
 
 
-def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+def _parse_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
     return make_unnumbered(
         scale,
         str(row["execId"]),

@@ -35,9 +35,9 @@ class BybitAdapter(OwnMarketsAdapter):
         return replace(row, volume=row.quote_volume, quote_volume=row.volume) if listing.unit.is_inverse else row
 
     async def _read_markets(self, listings: Listings) -> None:
-        listings.read(await self._rows({"category": "spot"}), self._spot_market, name_key="symbol")
+        listings.read(await self._rows({"category": "spot"}), self._parse_spot_market, name_key="symbol")
         for query in _CONTRACT_LISTS:
-            listings.read(await self._rows(query), self._contract_market, name_key="symbol")
+            listings.read(await self._rows(query), self._parse_contract_market, name_key="symbol")
 
     async def _rows(self, query: Mapping[str, object]) -> list[Any]:
         rows: list[Any] = []
@@ -54,19 +54,21 @@ class BybitAdapter(OwnMarketsAdapter):
             query = {**query, "cursor": cursor}
 
     # {"symbol": "BTCUSDT", "baseCoin": "BTC", "quoteCoin": "USDT", "status": "Trading", "priceFilter": {…}, …}
-    def _spot_market(self, row: Mapping[str, Any]) -> Listing:
-        return _with_terms(self._spot(str(row["symbol"]), row["baseCoin"], row["quoteCoin"]), row, "basePrecision")
+    def _parse_spot_market(self, row: Mapping[str, Any]) -> Listing:
+        return _with_trading_rules(
+            self._spot(str(row["symbol"]), row["baseCoin"], row["quoteCoin"]), row, "basePrecision"
+        )
 
-    def _contract_market(self, row: Mapping[str, Any]) -> Listing:
+    def _parse_contract_market(self, row: Mapping[str, Any]) -> Listing:
         kind = str(row["contractType"])
         if not kind.endswith(("Perpetual", "Futures")):
             raise LeftOutError("of an unknown type")
         expiry_ms = whole(row["deliveryTime"]) if kind.endswith("Futures") else None
         assets = row["baseCoin"], row["quoteCoin"], row["settleCoin"]
-        return _with_terms(self._contract(str(row["symbol"]), *assets, expiry_ms=expiry_ms), row, "qtyStep")
+        return _with_trading_rules(self._contract(str(row["symbol"]), *assets, expiry_ms=expiry_ms), row, "qtyStep")
 
 
-def _with_terms(listing: Listing, row: Mapping[str, Any], step_key: str) -> Listing:
+def _with_trading_rules(listing: Listing, row: Mapping[str, Any], step_key: str) -> Listing:
     return replace(
         listing,
         status=_STATUSES.get(str(row.get("status")), ListingStatus.HALTED),

@@ -113,12 +113,12 @@ class BybitProtocol(ChannelProtocol):
     def _read(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         message = _MESSAGES.decode(data)
         if not message.topic:
-            return self._acknowledged(message) if message.op == "subscribe" else ()
+            return self._on_subscribe_ack(message) if message.op == "subscribe" else ()
         topic, _, symbol = message.topic.rpartition(".")
         scale = self._scales.get(symbol) if topic == self.topic else None
-        return () if scale is None else self._events(scale, message, received_ns)
+        return () if scale is None else self._parse_events(scale, message, received_ns)
 
-    def _acknowledged(self, message: BybitMessage) -> Sequence[FeedEvent]:
+    def _on_subscribe_ack(self, message: BybitMessage) -> Sequence[FeedEvent]:
         asked = [
             self._scales[symbol] for symbol in self._pending_requests.pop(message.req_id, ()) if symbol in self._scales
         ]
@@ -134,7 +134,7 @@ class BybitProtocol(ChannelProtocol):
         return [*events, RequestRejected(text)] if len(asked) > len(events) else events
 
     @abstractmethod
-    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+    def _parse_events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         """Read a message of the topic."""
 
 
@@ -143,7 +143,7 @@ class BybitTrades(BybitProtocol):
 
     topic = "publicTrade"
 
-    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+    def _parse_events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         trades = [
             make_unnumbered(
                 scale,
@@ -167,7 +167,7 @@ class BybitBooks(BybitProtocol):
     topic = "orderbook.200"
     depth = 200
 
-    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+    def _parse_events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         row = _BOOKS.decode(message.data)
         is_snapshot = message.type == "snapshot"
         time_ns = ticks_ns(message.cts or message.ts)
@@ -199,7 +199,7 @@ class BybitQuotes(BybitProtocol):
 
     topic = "orderbook.1"
 
-    def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
+    def _parse_events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         if message.type != "snapshot":
             raise ValueError(f"expected a snapshot of the best levels, got {message.type[:20]!r}")
         row = _BEST.decode(message.data)

@@ -35,9 +35,9 @@ def include_contracts(client: Any, rules: ContractRules) -> None:
         columns = (rules.inverse if market.get("inverse") else rules.linear) if market and market["contract"] else None
         return [*parsed[:5], *(row[index] for index in columns)] if columns else parsed
 
-    def with_cost(chart: Mapping[str, Any], *arguments: object) -> list[list[Any]]:
+    def convert_with_quote_volume(chart: Mapping[str, Any], *arguments: object) -> list[list[Any]]:
         rows = kind.convert_trading_view_to_ohlcv(client, chart, *arguments)
         return [[*row, cost] for row, cost in zip(rows, chart.get("cost") or [None] * len(rows), strict=False)]
 
     client.parse_ohlcv = parse_ohlcv
-    client.convert_trading_view_to_ohlcv = with_cost
+    client.convert_trading_view_to_ohlcv = convert_with_quote_volume

@@ -42,7 +42,7 @@ class OwnMarketsAdapter(CcxtAdapter, ABC):
         """Fetch the exchange's markets and add them to ``listings``."""
 
     def _spot(self, market_id: str, base: str, quote: str) -> Listing:
-        return self._named(market_id, base, quote, "")
+        return self._build_listing(market_id, base, quote, "")
 
     def _contract(
         self, market_id: str, base: str, quote: str, settle: str, *, expiry_ms: int | None, size: Decimal = Decimal(1)
@@ -56,25 +56,27 @@ class OwnMarketsAdapter(CcxtAdapter, ABC):
             raise LeftOutError("quanto")
         if size <= 0:
             raise ValueError(f"expected a positive contract size, got {size}")
-        suffix = self._asset(settle)
+        suffix = self._canonical_asset_name(settle)
         if expiry_ms is not None:
             suffix += f"-{datetime.fromtimestamp(expiry_ms // 1_000, UTC):%y%m%d}"
         is_inverse = settle != quote
         return replace(
-            self._named(market_id, base, quote, suffix),
+            self._build_listing(market_id, base, quote, suffix),
             unit=AmountUnit(size, is_inverse),
             expires_ns=None if expiry_ms is None else from_unit(expiry_ms, "ms"),
             segment="inverse" if is_inverse else "linear",
         )
 
-    def _named(self, market_id: str, base: str, quote: str, settle: str) -> Listing:
-        ticker = make_ticker(self._asset(base), self._asset(quote), self._exchange, settle)
+    def _build_listing(self, market_id: str, base: str, quote: str, settle: str) -> Listing:
+        ticker = make_ticker(
+            self._canonical_asset_name(base), self._canonical_asset_name(quote), self._exchange, settle
+        )
         if ticker is None or not market_id:
             raise LeftOutError("no valid ticker")
         key = f"{'contract' if settle else 'spot'} {market_id}"
         return Listing(ticker, key, socket_symbol=market_id, listed_as=market_id)
 
-    def _asset(self, name: str) -> str:
+    def _canonical_asset_name(self, name: str) -> str:
         return self.assets.get(name.upper(), name)
 
 

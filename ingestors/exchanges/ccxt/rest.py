@@ -28,7 +28,7 @@ from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.settings import ExchangeConfig
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
 from ingestors.fetch.engine.row_search import RowSearch, Search
-from ingestors.fetch.engine.rows import place_rows
+from ingestors.fetch.engine.rows import assign_rows_to_buckets
 from ingestors.fetch.engine.trades_reader import TradesWanted
 from ingestors.fetch.engine.values import BarsWanted
 from relay.config.exchanges import registered_exchanges
@@ -248,7 +248,9 @@ class CcxtAdapter:
         if self.contracts is None:
             return [fetch]
         currencies = sorted({one.ticker.settle_asset or "" for one in listings.values()} - {""})
-        asked = [{"type": "spot"}, *self.contracts.tickers] if self.contracts.tickers else _by_currency(currencies)
+        asked = (
+            [{"type": "spot"}, *self.contracts.tickers] if self.contracts.tickers else _per_currency_queries(currencies)
+        )
         return [partial(fetch, None, dict(params)) for params in asked]
 
     def _contract_statistics(self, row: DayStatistics, sent: Mapping[str, Any], listing: Listing) -> DayStatistics:
@@ -287,7 +289,9 @@ class CcxtAdapter:
         rows = await self.call("fetch_ohlcv", listing.native_symbol, timeframe, since_ms, limit, params)
         self._served_periods.add(wanted.period_seconds)
         return read_bars(
-            rows, partial(_bar, has_quote=bool(listing.segment)), start_ns=lambda row: from_unit(whole(row[0]), "ms")
+            rows,
+            partial(_parse_bar, has_quote=bool(listing.segment)),
+            start_ns=lambda row: from_unit(whole(row[0]), "ms"),
         )
 
     def _candle_parameters(self, end_ms: int) -> dict[str, int]:  # noqa: ARG002 - for exchanges that need the end
@@ -317,7 +321,7 @@ class CcxtAdapter:
                 page = BarsPage(())
                 with nullcontext() if question.period_seconds == period_seconds else optional_endpoint():
                     page = await self._page(listing, wanted)
-                question = search.send(place_rows(page, wanted.window, wanted.period_seconds).buckets)
+                question = search.send(assign_rows_to_buckets(page, wanted.window, wanted.period_seconds).buckets)
         except StopIteration as end:
             found: int | None = end.value
             return found
@@ -344,14 +348,14 @@ class CcxtAdapter:
             ticker=ticker,
             native_symbol=str(entry["symbol"]),
             status=ListingStatus.HALTED if entry.get("active") is False else ListingStatus.ACTIVE,
-            price_increment=self._step(precision.get("price")),
-            amount_increment=self._step(precision.get("amount")),
+            price_increment=self._precision_to_increment(precision.get("price")),
+            amount_increment=self._precision_to_increment(precision.get("amount")),
             socket_symbol=str(entry.get("id") or ""),
             listed_as=str(entry.get("id") or ""),
             unserved=_ONLY_TRADES,
         )
 
-    def _step(self, value: object) -> Any:
+    def _precision_to_increment(self, value: object) -> Any:
         if value is None or self.client.precisionMode == _PRECISION_TICK_SIZE:
             return increment(value)
         if self.client.precisionMode == _PRECISION_DECIMAL_PLACES:
@@ -359,11 +363,11 @@ class CcxtAdapter:
         return None
 
 
-def _by_currency(currencies: Sequence[str]) -> list[Mapping[str, str]]:
+def _per_currency_queries(currencies: Sequence[str]) -> list[Mapping[str, str]]:
     return [{"code": currency, "kind": kind} for currency in currencies for kind in ("future", "spot")]
 
 
-def _bar(row: list[Any], *, has_quote: bool) -> FetchedBar:
+def _parse_bar(row: list[Any], *, has_quote: bool) -> FetchedBar:
     return FetchedBar(
         start_ns=from_unit(whole(row[0]), "ms"),
         open=number(row[1]),

@@ -116,7 +116,7 @@ class CcxtStream:
         client = None
         while True:
             try:
-                client = client or await self._open(watch.listing.native_symbol)
+                client = client or await self._get_or_open_client(watch.listing.native_symbol)
                 self._deliver(watch, await client.watch_trades(watch.listing.native_symbol))
             except asyncio.CancelledError:
                 # ccxt also cancels the waiters of a connection that it closes.
@@ -186,7 +186,7 @@ class CcxtStream:
             trades.append(replace(trade, native_id=f"{key} {seen[key]}"))
         return sorted(trades, key=lambda trade: trade.time_ns)
 
-    async def _open(self, symbol: str) -> Any:
+    async def _get_or_open_client(self, symbol: str) -> Any:
         async with self._opening:
             if self._client is None:
                 # Import on a thread: it takes seconds, and this event loop carries other exchanges' trades.

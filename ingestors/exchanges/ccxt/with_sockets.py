@@ -30,8 +30,8 @@ def rest_through_ccxt(kind: type[CcxtAdapter], dialect: Dialect) -> Callable[[Ad
 def coded_errors(code_of: Callable[[Mapping[str, Any]], object], kinds: Mapping[str, OutcomeKind]) -> Dialect:
     """Return the dialect of an exchange whose bodies carry an error code, which is 0 or absent for success."""
 
-    def body_kind(answer: HttpAnswer) -> OutcomeKind | None:
+    def classify_error_body(answer: HttpAnswer) -> OutcomeKind | None:
         code = str(code_of(answer.json) or 0) if isinstance(answer.json, dict) else "0"
         return None if code == "0" else kinds.get(code, OutcomeKind.UNKNOWN if answer.status == 200 else None)
 
-    return Dialect(body_kind)
+    return Dialect(classify_error_body)

@@ -28,7 +28,7 @@ async def _fetch_from_exchange_api(host: HostClient, clock: Clock, listings: Seq
     """Fetch one quote from the Exchange API: ``{"bids": [["1.5", "20", 1]], "asks": [["1.6", "7", 2]]}``."""
     answer = await host.get(f"/products/{listings[0].native_symbol}/book", {"level": 1}, endpoint="book")
     rows = [(listings[0], as_object(answer.json, "a book"))]
-    return polled_quotes(rows, partial(_levels, (0, 1)), received_ns=clock.wall_ns())
+    return polled_quotes(rows, partial(_best_level_values, (0, 1)), received_ns=clock.wall_ns())
 
 
 async def _fetch_from_advanced_api(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
@@ -39,8 +39,8 @@ async def _fetch_from_advanced_api(host: HostClient, clock: Clock, listings: Seq
     params: dict[str, str | int] = {"product_id": listings[0].native_symbol, "limit": 1}
     answer = await host.get("/api/v3/brokerage/market/product_book", params, headers={"Cache-Control": "no-cache"})
     rows = [(listings[0], as_object(as_object(answer.json, "an envelope").get("pricebook"), "a book"))]
-    return polled_quotes(rows, partial(_levels, ("price", "size")), received_ns=clock.wall_ns())
+    return polled_quotes(rows, partial(_best_level_values, ("price", "size")), received_ns=clock.wall_ns())
 
 
-def _levels(keys: Sequence[object], book: Mapping[str, Any]) -> list[object]:
+def _best_level_values(keys: Sequence[object], book: Mapping[str, Any]) -> list[object]:
     return [book[side][0][key] if book[side] else "" for side in ("bids", "asks") for key in keys]

@@ -45,12 +45,12 @@ class CoinbaseBookProtocol(CoinbaseProtocol):
                 return (BookChange(scale.ticker, bytes(message.changes), None, time_ns, received_ns),)
             time_ns = self._times.ns(message.time) if message.time else 0
         except (*UNREADABLE, *BAD) as error:
-            return self._declined(data, received_ns, error)
+            return self._handle_undecoded_message(data, received_ns, error)
         bids = bytes(message.bids)
         asks = bytes(message.asks)
         return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, is_snapshot=True),)
 
-    def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
+    def _handle_undecoded_message(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
         kind = head_text(data, b"type")
         product = head_text(data, b"product_id")
         if kind in ("heartbeat", "match", "last_match", "ticker"):

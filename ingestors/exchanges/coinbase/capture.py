@@ -19,7 +19,7 @@ _PRODUCTS = re.compile(rb'"product_id"\s*:\s*"([\w.]+-[\w.]+)"')
 _TYPES = re.compile(rb'"type"\s*:\s*"(\w+)"')
 
 
-class _Coinbase(CapturedConnection):
+class _CoinbaseCapturedConnection(CapturedConnection):
     has_quotes_from_books = True
 
     def ticker_of(self, symbol: str) -> str:
@@ -42,4 +42,4 @@ class _Coinbase(CapturedConnection):
         return ()
 
 
-CONNECTION = _Coinbase
+CONNECTION = _CoinbaseCapturedConnection

@@ -11,11 +11,11 @@ __all__ = ["DEFAULT_LIMITS", "DIALECT"]
 DEFAULT_LIMITS = BudgetLimits(weight_per_minute=600, burst_weight=15)
 
 
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
+def _classify_error_body(answer: HttpAnswer) -> OutcomeKind | None:
     message = str(answer.json.get("message", "")) if isinstance(answer.json, dict) else ""
     if answer.status == 400 and "granularity" in message.lower():
         return OutcomeKind.BAD_INTERVAL
     return None
 
 
-DIALECT = Dialect(_body_kind)
+DIALECT = Dialect(_classify_error_body)

@@ -40,30 +40,32 @@ class CoinbaseFiller:
             # The endpoint returns the newest trades with ids below ``after``. Ids are consecutive, so this requests the
             # 1,000 trades from ``wanted`` on.
             after = wanted + _PAGE_ROWS_MAX
-            trades = await self._trades(listing, {"after": after, "limit": _PAGE_ROWS_MAX})
+            trades = await self._fetch_trades(listing, {"after": after, "limit": _PAGE_ROWS_MAX})
             return IdPage(trades, is_end=not trades or trades[-1].number < after - 1)
 
         async for page in page_by_id(fetch, first=first, last=last):
             yield page
 
     async def newest(self, listing: Listing) -> int | None:
-        trades = await self._trades(listing, {"limit": 1})
+        trades = await self._fetch_trades(listing, {"limit": 1})
         return trades[-1].number if trades else None
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        async def last_of(params: Mapping[str, int]) -> LiveTrade | None:
-            trades = await self._trades(listing, {"limit": 1, **params})
+        async def fetch_last_trade(params: Mapping[str, int]) -> LiveTrade | None:
+            trades = await self._fetch_trades(listing, {"limit": 1, **params})
             return trades[-1] if trades else None
 
-        return await first_by_id(lambda number: last_of({"after": number + 1}), await last_of({}), time_ns)
+        return await first_by_id(
+            lambda number: fetch_last_trade({"after": number + 1}), await fetch_last_trade({}), time_ns
+        )
 
-    async def _trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:
+    async def _fetch_trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:
         answer = await self._host.get(f"/products/{listing.native_symbol}/trades", params, endpoint="trades")
         rows = as_list(answer.json, "trades")
-        return read_rows(rows, _coinbase_trade, listing=listing, received_ns=self._clock.wall_ns())[0]
+        return read_rows(rows, _parse_trade, listing=listing, received_ns=self._clock.wall_ns())[0]
 
 
-def _coinbase_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+def _parse_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
     return make_trade(
         scale,
         whole(row["trade_id"]),

@@ -6,13 +6,13 @@ from ingestors.engine.values import Listing, ListingStatus
 from ingestors.feeds.engine.values import FeedEvent, Refused, RequestRejected
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["UnnamedRefusals"]
+__all__ = ["RefusedProductFinder"]
 
 _ROUNDS = 2
 """How often a product is retried alone before it is dropped. One error may belong to an earlier request."""
 
 
-class UnnamedRefusals:
+class RefusedProductFinder:
     """Retries each product of a refused request alone. Those still unconfirmed after all answers are the refused ones.
 
     Args:
@@ -50,7 +50,7 @@ class UnnamedRefusals:
     def on_error(self, text: str) -> list[FeedEvent]:
         """Handle an error that names neither a product nor the message rate."""
         self._text = text
-        if self._unconfirmed():
+        if self._unconfirmed_products():
             self._errors += 1
             return self._finish_round()
         if not self._pending or (len(self._pending) == 1 and not self._caused_error(list(self._pending))):
@@ -60,7 +60,7 @@ class UnnamedRefusals:
         self._rounds = 1
         return []
 
-    def _unconfirmed(self) -> list[str]:
+    def _unconfirmed_products(self) -> list[str]:
         return [name for name in self._asked if name in self._pending]
 
     def _caused_error(self, names: list[str]) -> bool:
@@ -68,7 +68,7 @@ class UnnamedRefusals:
         return self._has_confirmed or all(self._pending[name].status is not ListingStatus.ACTIVE for name in names)
 
     def _finish_round(self) -> list[FeedEvent]:
-        left = self._unconfirmed()
+        left = self._unconfirmed_products()
         if not left or self._errors < len(left):
             return []
         self._asked = []

@@ -86,7 +86,7 @@ class CoinbaseAdapter:
             },
             endpoint="candles",
         )
-        return read_bars(as_list(answer.json, "candles"), _bar, start_ns=lambda row: whole(row[0]) * SECOND_NS)
+        return read_bars(as_list(answer.json, "candles"), _parse_bar, start_ns=lambda row: whole(row[0]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Fetch a page of trades. Paging is by trade id only: the cursor is the newest known id."""
@@ -98,7 +98,7 @@ class CoinbaseAdapter:
             f"/products/{listing.native_symbol}/trades", {"after": after, "limit": _TRADES_MAX}, endpoint="trades"
         )
         rows = as_list(answer.json, "trades")
-        trades, bad = read_trades(rows, _trade, time_ns=lambda row: parse_iso_ns(row["time"]))
+        trades, bad = read_trades(rows, _parse_trade, time_ns=lambda row: parse_iso_ns(row["time"]))
         newest = max((whole(trade.trade_id) for trade in trades), default=whole(wanted.cursor))
         return TradesPage(trades, str(newest), is_end=newest < after - 1, bad=bad)
 
@@ -171,7 +171,7 @@ def product_status(entry: Mapping[str, Any]) -> ListingStatus:
     return ListingStatus.PRE if entry.get("post_only") or entry.get("auction_mode") else ListingStatus.ACTIVE
 
 
-def _bar(row: list[Any]) -> FetchedBar:
+def _parse_bar(row: list[Any]) -> FetchedBar:
     """Read a candle, whose columns have an unusual order: time, low, high, open, close, volume."""
     return FetchedBar(
         start_ns=whole(row[0]) * SECOND_NS,
@@ -183,7 +183,7 @@ def _bar(row: list[Any]) -> FetchedBar:
     )
 
 
-def _trade(row: Mapping[str, Any]) -> Trade:
+def _parse_trade(row: Mapping[str, Any]) -> Trade:
     return Trade(
         trade_id=str(whole(row["trade_id"])),
         time_ns=parse_iso_ns(row["time"]),

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from ingestors.engine.values import Listing
-from ingestors.exchanges.coinbase.refusals import UnnamedRefusals
+from ingestors.exchanges.coinbase.refusals import RefusedProductFinder
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, IsoTimes, Scale, excerpt, is_rate_error, make_trade
 from ingestors.feeds.engine.values import (
     BadMessage,
@@ -23,7 +23,7 @@ from ingestors.feeds.engine.values import (
 from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["LIMITS", "CoinbaseProtocol", "is_bought", "named_products"]
+__all__ = ["LIMITS", "CoinbaseProtocol", "is_bought", "pop_refused_products"]
 
 LIMITS = LiveLimits(
     tickers_max=100,
@@ -80,7 +80,7 @@ class CoinbaseProtocol:
     def __init__(self) -> None:
         self._scales: dict[str, Scale] = {}
         self._pending: dict[str, Listing] = {}
-        self._unnamed_refusals = UnnamedRefusals(self._pending)
+        self._unnamed_refusals = RefusedProductFinder(self._pending)
         self._to_resubscribe: list[Listing] = []
         self._times = IsoTimes()
 
@@ -95,28 +95,28 @@ class CoinbaseProtocol:
         for listing in listings:
             self._scales[listing.native_symbol] = Scale.of(listing)
             self._pending[listing.native_symbol] = listing
-        return [self._request("subscribe", listings)]
+        return [self._encode_subscription_request("subscribe", listings)]
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._scales.pop(listing.native_symbol, None)
             self._pending.pop(listing.native_symbol, None)
         self._to_resubscribe = [one for one in self._to_resubscribe if one not in listings]
-        return [self._request("unsubscribe", listings)]
+        return [self._encode_subscription_request("unsubscribe", listings)]
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         try:
             message = _MESSAGES.decode(data)
         except UNREADABLE as error:
-            return self._unreadable(data, error)
+            return self._bad_message_events(data, error)
         kind = message.type
         if kind in ("match", "last_match"):
             return self._trade(message, received_ns)
         if kind == "heartbeat":
-            return self._heartbeat(message)
+            return self._parse_heartbeat(message)
         if kind == "subscriptions":
-            return self._subscribed(message)
-        return self._refused(message) if kind == "error" else ()
+            return self._on_subscribe_ack(message)
+        return self._on_subscription_refused(message) if kind == "error" else ()
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
         """Resubscribe the products whose request was refused because of another product."""
@@ -125,10 +125,10 @@ class CoinbaseProtocol:
         return (
             self.subscribe(again)
             if again
-            else [self._request("subscribe", [one]) for one in self._unnamed_refusals.take_due()]
+            else [self._encode_subscription_request("subscribe", [one]) for one in self._unnamed_refusals.take_due()]
         )
 
-    def _request(self, kind: str, listings: Sequence[Listing]) -> bytes:
+    def _encode_subscription_request(self, kind: str, listings: Sequence[Listing]) -> bytes:
         products = [listing.native_symbol for listing in listings]
         return msgspec.json.encode({"type": kind, "product_ids": products, "channels": (self._channel, "heartbeat")})
 
@@ -152,7 +152,7 @@ class CoinbaseProtocol:
         # ``last_match`` repeats the last trade before the subscription.
         return (Trades(scale.ticker, (trade,), message.type == "last_match"),)
 
-    def _heartbeat(self, message: _Message) -> Sequence[FeedEvent]:
+    def _parse_heartbeat(self, message: _Message) -> Sequence[FeedEvent]:
         scale = self._scales.get(message.product_id)
         if scale is None or message.last_trade_id <= 0:
             return ()
@@ -161,7 +161,7 @@ class CoinbaseProtocol:
         except BAD as error:
             return (BadMessage("", f"unreadable heartbeat: {error}"),)
 
-    def _subscribed(self, message: _Message) -> Sequence[FeedEvent]:
+    def _on_subscribe_ack(self, message: _Message) -> Sequence[FeedEvent]:
         names = [
             name
             for channel in message.channels or ()
@@ -172,9 +172,9 @@ class CoinbaseProtocol:
         refused = self._unnamed_refusals.on_confirmed() if confirmed else []
         return [*(Subscribed(str(listing.ticker)) for listing in confirmed), *refused]
 
-    def _refused(self, message: _Message) -> Sequence[FeedEvent]:
+    def _on_subscription_refused(self, message: _Message) -> Sequence[FeedEvent]:
         text = f"Coinbase refused the subscription: {message.message}: {message.reason}"
-        named = [] if is_rate_error(text) else named_products(text, self._pending)
+        named = [] if is_rate_error(text) else pop_refused_products(text, self._pending)
         if not named and not is_rate_error(text):
             return self._unnamed_refusals.on_error(text)
         self._unnamed_refusals.reset()
@@ -187,7 +187,7 @@ class CoinbaseProtocol:
             self._scales.pop(listing.native_symbol, None)
         return [Refused(str(listing.ticker), ErrorCode.UNKNOWN_SYMBOL, text) for listing in named]
 
-    def _unreadable(self, data: bytes, error: Exception) -> Sequence[FeedEvent]:
+    def _bad_message_events(self, data: bytes, error: Exception) -> Sequence[FeedEvent]:
         try:
             head = _HEADS.decode(data)
         except UNREADABLE:
@@ -211,6 +211,6 @@ def is_bought(maker_side: str) -> bool:
     return side == "sell"
 
 
-def named_products(text: str, pending: dict[str, Listing]) -> list[Listing]:
+def pop_refused_products(text: str, pending: dict[str, Listing]) -> list[Listing]:
     """Remove and return the pending products that a refusal names."""
     return [listing for name in _PRODUCT.findall(text) if (listing := pending.pop(name, None)) is not None]

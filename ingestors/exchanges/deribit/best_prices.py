@@ -20,10 +20,10 @@ __all__ = ["open_best_prices"]
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
     """Return a source that polls Deribit's best prices."""
-    return BestPrices(partial(_fetch, host, context.clock), markets_max=1, pause_ns=0)
+    return BestPrices(partial(_fetch_best_prices, host, context.clock), markets_max=1, pause_ns=0)
 
 
-async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
+async def _fetch_best_prices(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
     """Fetch one market's best prices.
 
     ``{"best_bid_price": 1.5, "best_bid_amount": 20, "best_ask_price": 1.6, "best_ask_amount": 7}``

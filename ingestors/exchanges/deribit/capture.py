@@ -22,7 +22,7 @@ _CHANNELS = {
 }
 
 
-class _Deribit(CapturedConnection):
+class _DeribitCapturedConnection(CapturedConnection):
     sequencers = {"quote": Latest, "derivative": Merged}  # noqa: RUF012 - the base class declares it
 
     def ticker_of(self, symbol: str) -> str:
@@ -38,4 +38,4 @@ class _Deribit(CapturedConnection):
         return self.parsed(*_CHANNELS[family], [symbol], text, received_ns) if family in _CHANNELS else ()
 
 
-CONNECTION = _Deribit
+CONNECTION = _DeribitCapturedConnection

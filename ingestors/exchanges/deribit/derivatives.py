@@ -38,7 +38,7 @@ _TICKERS = msgspec.json.Decoder(_Ticker)
 _TRADES = msgspec.json.Decoder(list[_Trade])
 
 
-def _text(number: msgspec.Raw) -> str:
+def _raw_number_to_text(number: msgspec.Raw) -> str:
     return "" if number == _NULL else str(number, "ascii")
 
 
@@ -49,14 +49,14 @@ class DeribitDerivatives(DeribitProtocol):
 
     def _events(self, scale: Scale, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
         row = _TICKERS.decode(data)
-        rate = _text(row.current_funding)
+        rate = _raw_number_to_text(row.current_funding)
         change = make_derivative(
             scale.ticker,
             time_ns=ticks_ns(row.timestamp),
             received_ns=received_ns,
-            mark_price=_text(row.mark_price),
-            index_price=_text(row.index_price),
-            open_interest=_text(row.open_interest),
+            mark_price=_raw_number_to_text(row.mark_price),
+            index_price=_raw_number_to_text(row.index_price),
+            open_interest=_raw_number_to_text(row.open_interest),
             funding_rate=rate,
             funding_interval_seconds=_RATE_SECONDS if rate else 0,
         )
@@ -77,8 +77,8 @@ class DeribitLiquidations(DeribitProtocol):
                 scale.ticker,
                 time_ns=ticks_ns(row.timestamp),
                 received_ns=received_ns,
-                price=_text(row.price),
-                amount=_text(row.amount),
+                price=_raw_number_to_text(row.price),
+                amount=_raw_number_to_text(row.amount),
                 is_long=side_of(row.direction, "buy", "sell") == (role == "M"),
                 is_sample=False,
             )

@@ -41,11 +41,11 @@ class DeribitFiller:
         answer = await self._host.get("/api/v2/public/get_last_trades_by_instrument", params)
         result = as_object(as_object(answer.json, "an envelope").get("result"), "a result")
         rows = as_list(result.get("trades"), "trades")
-        trades, _ = read_rows(rows, _trade, listing=listing, received_ns=self._clock.wall_ns())
+        trades, _ = read_rows(rows, _parse_trade, listing=listing, received_ns=self._clock.wall_ns())
         return IdPage(trades, not result.get("has_more"))
 
 
-def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+def _parse_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
     return make_trade(
         scale,
         whole(row["trade_seq"]),

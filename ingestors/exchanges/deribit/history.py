@@ -38,13 +38,13 @@ class DeribitHistory(DeribitFiller):
         return None if trade is None else trade.number
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        return await first_by_id(partial(self._at_or_before, listing), await self._newest_trade(listing), time_ns)
+        return await first_by_id(partial(self._trade_at_or_before, listing), await self._newest_trade(listing), time_ns)
 
     async def _newest_trade(self, listing: Listing) -> LiveTrade | None:
         trades = (await self._page(listing, count=_PROBE_ROWS, sorting="desc")).trades
         return trades[-1] if trades else None
 
-    async def _at_or_before(self, listing: Listing, number: int) -> LiveTrade | None:
+    async def _trade_at_or_before(self, listing: Listing, number: int) -> LiveTrade | None:
         for rows in (_PROBE_ROWS, _PAGE_ROWS):
             if trades := await self._fetch_by_sequence(listing, range(max(1, number + 1 - rows), number + 1)):
                 return trades[-1]

@@ -30,10 +30,10 @@ class DeribitAdapter(OwnMarketsAdapter):
 
     async def _read_markets(self, listings: Listings) -> None:
         answer = as_object(await self.call("publicGetGetInstruments", {}), "instruments")
-        listings.read(as_list(answer.get("result"), "instruments"), self._market, name_key="instrument_name")
+        listings.read(as_list(answer.get("result"), "instruments"), self._parse_market, name_key="instrument_name")
 
     # {"instrument_name": "BTC-PERPETUAL", "kind": "future", "base_currency": "BTC", "counter_currency": "USD", …}
-    def _market(self, row: Mapping[str, Any]) -> Listing:
+    def _parse_market(self, row: Mapping[str, Any]) -> Listing:
         if row["kind"] not in ("spot", "future"):
             raise LeftOutError(_UNSUPPORTED_KINDS.get(row["kind"], "of an unknown type"))
         names = str(row["instrument_name"]), row["base_currency"], row["counter_currency"]

@@ -10,7 +10,7 @@ from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, Hyperliquid
 from ingestors.exchanges.trade_parsing import head_text
 from ingestors.feeds.engine.ordering import Latest, Merged
 from ingestors.feeds.engine.values import FeedEvent
-from relay.files.collector_lines import Addresses
+from relay.files.collector_lines import CaptureUrls
 
 __all__ = ["CONNECTION"]
 
@@ -22,13 +22,13 @@ _CHANNELS = {
 }
 
 
-class _Hyperliquid(CapturedConnection):
+class _HyperliquidCapturedConnection(CapturedConnection):
     sequencers = {"quote": Latest, "derivative": Merged}  # noqa: RUF012 - the base class declares it
 
     @classmethod
-    def collected_from(cls, head: bytes) -> Addresses | None:
+    def infer_source_urls(cls, head: bytes) -> CaptureUrls | None:
         is_own = head_text(head, b"channel") in (*_CHANNELS, "subscriptionResponse") and b'"coin"' in head
-        return Addresses("wss://api.hyperliquid.xyz/ws") if is_own else None
+        return CaptureUrls("wss://api.hyperliquid.xyz/ws") if is_own else None
 
     def ticker_of(self, symbol: str) -> str:
         if symbol.startswith("@") or ":" in symbol:
@@ -44,4 +44,4 @@ class _Hyperliquid(CapturedConnection):
         return self.parsed(*found, [head_text(text, b"coin")], text, received_ns) if found else ()
 
 
-CONNECTION = _Hyperliquid
+CONNECTION = _HyperliquidCapturedConnection

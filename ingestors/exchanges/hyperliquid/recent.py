@@ -22,10 +22,10 @@ async def recent_trades(host: HostClient, clock: Clock, listing: Listing) -> Seq
     """Return the newest trades, oldest first."""
     query = {"type": "recentTrades", "coin": listing.socket_symbol}
     answer = await host.get("/info", weight=query_weight(query), body=query)
-    return read_recent(as_list(answer.json, "trades"), _trade, listing=listing, received_ns=clock.wall_ns())
+    return read_recent(as_list(answer.json, "trades"), _parse_trade, listing=listing, received_ns=clock.wall_ns())
 
 
-def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+def _parse_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
     return make_unnumbered(
         scale,
         f"{row['time']}-{row['tid']}",

@@ -56,7 +56,7 @@ class HyperliquidAdapter(OwnMarketsAdapter):
         async def fetch(dex: str | None) -> StatisticsPage:
             _, rows = await (self._spot_rows() if dex is None else self._perpetual_rows(dex))
             listed = ((row["name"], row) for row in rows if row.get("name") in known)
-            return read_statistics(listed, known, partial(_statistics, time_ns=now_ns()))
+            return read_statistics(listed, known, partial(_parse_day_statistics, time_ns=now_ns()))
 
         dexes = {name.rpartition(":")[0] for name, listing in known.items() if listing.ticker.settle}
         return [partial(fetch, dex) for dex in (None, *sorted(dexes))]
@@ -68,14 +68,14 @@ class HyperliquidAdapter(OwnMarketsAdapter):
     async def _read_markets(self, listings: Listings) -> None:
         meta, rows = await self._spot_rows()
         tokens = read_tokens(as_list(meta.get("tokens"), "tokens"))
-        listings.read(rows, partial(self._spot_market, tokens), name_key="name")
+        listings.read(rows, partial(self._parse_spot_market, tokens), name_key="name")
         # Skip the first entry, a null that represents Hyperliquid's own perpetuals.
         others = [str(dex["name"]) for dex in as_list(await self._query_info(type="perpDexs"), "dexes") if dex]
         for dex in ("", *others):
             meta, rows = await self._perpetual_rows(dex)
             collateral = tokens.get(whole(meta.get("collateralToken", 0))) if dex else None
             settle = "USDC" if not dex else collateral.listed_as if collateral else ""
-            listings.read(rows, partial(self._perpetual, settle), name_key="name")
+            listings.read(rows, partial(self._parse_perpetual_market, settle), name_key="name")
 
     async def _query_info(self, **query: str) -> Any:
         return await self.call("publicPostInfo", query)
@@ -92,7 +92,7 @@ class HyperliquidAdapter(OwnMarketsAdapter):
         meta, universe, states = _split_market_response(await self._query_info(type="metaAndAssetCtxs", **query))
         return meta, [{**(states[at] if at < len(states) else {}), **row} for at, row in enumerate(universe)]
 
-    def _spot_market(self, tokens: Mapping[int, SpotToken], row: _Row) -> Listing:
+    def _parse_spot_market(self, tokens: Mapping[int, SpotToken], row: _Row) -> Listing:
         base, quote = (tokens[whole(index)] for index in row["tokens"])
         listing = self._spot(str(row["name"]), base.asset, quote.asset)
         released_as = make_ticker(base.released_as, quote.released_as, self._exchange)
@@ -103,7 +103,7 @@ class HyperliquidAdapter(OwnMarketsAdapter):
             amount_increment=Decimal(1).scaleb(-base.size_decimals),
         )
 
-    def _perpetual(self, settle: str, row: _Row) -> Listing:
+    def _parse_perpetual_market(self, settle: str, row: _Row) -> Listing:
         name = str(row["name"])
         size_decimals = whole(row["szDecimals"])
         return replace(
@@ -136,7 +136,7 @@ def _price_step(price: object, decimals_max: int) -> Decimal:
     return Decimal(1).scaleb(-max(0, decimals))
 
 
-def _statistics(row: _Row, listing: Listing, *, time_ns: int) -> DayStatistics:
+def _parse_day_statistics(row: _Row, listing: Listing, *, time_ns: int) -> DayStatistics:
     bid, ask = row.get("impactPxs") or (None, None)
     return DayStatistics(
         ticker=listing.ticker,

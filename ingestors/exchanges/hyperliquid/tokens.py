@@ -51,14 +51,14 @@ def read_tokens(rows: Iterable[Any]) -> dict[int, SpotToken]:
     taken = set()
     for row in sorted(readable, key=lambda row: whole(row["index"])):
         name = str(row["name"])
-        plain, released_as = _plain_names(row)
+        plain, released_as = _unwrapped_asset_names(row)
         asset = name if plain.upper() in taken else plain
         taken.add(asset.upper())
         tokens[whole(row["index"])] = SpotToken(name, asset, released_as, whole(row["szDecimals"]))
     return tokens
 
 
-def _plain_names(row: Mapping[str, Any]) -> tuple[str, str]:
+def _unwrapped_asset_names(row: Mapping[str, Any]) -> tuple[str, str]:
     name = str(row["name"])
     if name.startswith("U") and str(row.get("fullName")).startswith("Unit "):
         # Release 0.3.0 removed every U from the name, not only the prefix. Where that gave a wrong name, the exchange's

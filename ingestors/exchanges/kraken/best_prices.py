@@ -21,16 +21,16 @@ _PAUSE_NS = 6 * 10**9
 
 def open_best_prices(context: AdapterContext[Any], _host: HostClient, adapter: KrakenAdapter) -> BestPrices:
     """Return a source that polls Kraken's best prices. REST rounds the amounts, so only prices are compared."""
-    return BestPrices(partial(_fetch, adapter, context.clock), pause_ns=_PAUSE_NS, has_amounts=False)
+    return BestPrices(partial(_fetch_best_prices, adapter, context.clock), pause_ns=_PAUSE_NS, has_amounts=False)
 
 
-async def _fetch(adapter: KrakenAdapter, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
+async def _fetch_best_prices(adapter: KrakenAdapter, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
     """Fetch the best prices: ``{"ABCUSD": {"b": ["1.5", "20", "20.000"], "a": ["1.6", "7", "7.000"]}}``."""
     entries = await adapter.tickers(listings)
     found = ((listing, entries.get(listing.native_symbol)) for listing in listings)
-    return polled_quotes(found, _prices, received_ns=clock.wall_ns())
+    return polled_quotes(found, _best_prices_with_dummy_amounts, received_ns=clock.wall_ns())
 
 
-def _prices(row: Mapping[str, Any]) -> tuple[object, ...]:
+def _best_prices_with_dummy_amounts(row: Mapping[str, Any]) -> tuple[object, ...]:
     """Return bid and ask with a dummy amount of 1, since an amount rounded to 0 would look like an empty side."""
     return row["b"][0], "1", row["a"][0], "1"

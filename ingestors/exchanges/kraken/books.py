@@ -54,7 +54,7 @@ _BOOKS = msgspec.json.Decoder(_BookMessage)
 _TICKERS = msgspec.json.Decoder(_TickerMessage)
 
 
-class _Checksum:
+class _BookChecksumVerifier:
     """Verifies one subscription's book checksums, which depend on the pair's price and amount precisions.
 
     The listed precisions can be wrong: the market list may be an hour old, and a price step may have fewer decimals
@@ -76,8 +76,8 @@ class _Checksum:
         return True
 
 
-class _OtherChannel(KrakenProtocol):
-    def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
+class _NonTradeChannelProtocol(KrakenProtocol):
+    def _handle_undecoded_message(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
         """Read a message that belongs to another channel or is malformed."""
         channel = head_text(data, b"channel")
         if channel != self._channel["channel"] or head_text(data, b"method"):
@@ -88,14 +88,14 @@ class _OtherChannel(KrakenProtocol):
         return (BadMessage(symbol and self._scales[symbol].ticker, f"unreadable message: {error}; {excerpt(data)}"),)
 
 
-class KrakenBookProtocol(_OtherChannel):
+class KrakenBookProtocol(_NonTradeChannelProtocol):
     """Reads books. Kraken does not remove the levels that leave the subscribed ``depth``, so they are cut here."""
 
     def __init__(self, depth: int = 100) -> None:
         super().__init__()
         self._channel = {"channel": "book", "depth": depth}
         self._depth = depth
-        self._checksums: dict[str, _Checksum] = {}
+        self._checksums: dict[str, _BookChecksumVerifier] = {}
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         try:
@@ -106,7 +106,7 @@ class KrakenBookProtocol(_OtherChannel):
                 if (scale := self._scales.get(row.symbol)) is None:
                     continue
                 if is_snapshot:
-                    self._checksums[row.symbol] = _Checksum(scale)
+                    self._checksums[row.symbol] = _BookChecksumVerifier(scale)
                 time_ns = self._times.ns(row.timestamp) if row.timestamp or not is_snapshot else 0
                 change = BookChange(scale.ticker, bytes(row.bids), bytes(row.asks), time_ns, received_ns, is_snapshot)
                 change.depth = self._depth
@@ -115,11 +115,11 @@ class KrakenBookProtocol(_OtherChannel):
                     change.checksum = row.checksum
                 changes.append(change)
         except (*UNREADABLE, *BAD) as error:
-            return self._declined(data, received_ns, error)
+            return self._handle_undecoded_message(data, received_ns, error)
         return changes
 
 
-class KrakenQuoteProtocol(_OtherChannel):
+class KrakenQuoteProtocol(_NonTradeChannelProtocol):
     """Reads quotes from the ticker, which is sent whenever the best levels change.
 
     The ticker's timestamp is not the time of the change: it often repeats, and sometimes goes backwards. So quotes get
@@ -144,5 +144,5 @@ class KrakenQuoteProtocol(_OtherChannel):
                     quote.position = self._positions[row.symbol].take(self._times.ns(row.timestamp) if has_time else 0)
                     events.append(Messages(scale.ticker, (quote,)))
         except (*UNREADABLE, *BAD) as error:
-            return self._declined(data, received_ns, error)
+            return self._handle_undecoded_message(data, received_ns, error)
         return events

@@ -31,7 +31,7 @@ def _book_protocol(depth: int) -> Callable[[], LiveProtocol]:
     return partial(KrakenBookProtocol, depth)
 
 
-class _Kraken(CapturedConnection):
+class _KrakenCapturedConnection(CapturedConnection):
     sequencers = {"quote": InOrder}  # noqa: RUF012 - the base class declares it
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
@@ -75,36 +75,54 @@ class _Kraken(CapturedConnection):
         if name == "book":
             self._depths[symbol] = int(depth)
             kind = "snapshot" if {"as", "bs"} & parts[0].keys() else kind
-            rows = [_book(parts)]
+            rows = [_convert_v1_book(parts)]
         elif name == "trade":
             self.has_trade_ids = False
             rows = [
-                {"side": "buy" if side == "b" else "sell", "price": _raw(price), "qty": _raw(amount), "trade_id": 0}
-                | {"timestamp": _iso([time])}
+                {
+                    "side": "buy" if side == "b" else "sell",
+                    "price": _to_raw_json_number(price),
+                    "qty": _to_raw_json_number(amount),
+                    "trade_id": 0,
+                }
+                | {"timestamp": _latest_time_as_iso([time])}
                 for price, amount, time, side, *_ in parts[0]
             ]
         elif name == "spread":
             bid, ask, time, bid_qty, ask_qty = parts[0]
             name = "ticker"
-            rows = [{"bid": bid, "ask": ask, "bid_qty": bid_qty, "ask_qty": ask_qty, "timestamp": _iso([time])}]
+            rows = [
+                {
+                    "bid": bid,
+                    "ask": ask,
+                    "bid_qty": bid_qty,
+                    "ask_qty": ask_qty,
+                    "timestamp": _latest_time_as_iso([time]),
+                }
+            ]
         return msgspec.json.encode({"channel": name, "type": kind, "data": [{"symbol": symbol, **row} for row in rows]})
 
 
-def _book(parts: list[dict[str, Any]]) -> dict[str, Any]:
+def _convert_v1_book(parts: list[dict[str, Any]]) -> dict[str, Any]:
     """Convert a book of version 1. The message's time is that of its newest level. A snapshot has no checksum."""
     bids, asks = (
         [level for part in parts for key in (side, f"{side}s") for level in part.get(key, ())] for side in "ba"
     )
     checksum = next((int(part["c"]) for part in parts if "c" in part), None)
-    return {"bids": bids, "asks": asks, "checksum": checksum, "timestamp": _iso([level[2] for level in bids + asks])}
+    return {
+        "bids": bids,
+        "asks": asks,
+        "checksum": checksum,
+        "timestamp": _latest_time_as_iso([level[2] for level in bids + asks]),
+    }
 
 
-def _raw(number: str) -> msgspec.Raw:
+def _to_raw_json_number(number: str) -> msgspec.Raw:
     return msgspec.Raw(format(parse_number(number), "f").encode())
 
 
-def _iso(times: list[str]) -> str:
+def _latest_time_as_iso(times: list[str]) -> str:
     return format_ns(int(max(map(parse_number, times)).scaleb(9))) if times else ""
 
 
-CONNECTION = _Kraken
+CONNECTION = _KrakenCapturedConnection

@@ -29,7 +29,7 @@ _THROTTLED_UNTIL = re.compile(r"EService: ?Throttled: ?\[?(\d{10})")
 DEFAULT_LIMITS = BudgetLimits(weight_per_minute=60, burst_weight=4)
 
 
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
+def _classify_error_body(answer: HttpAnswer) -> OutcomeKind | None:
     """Classify a response by its error list, which Kraken also sends with HTTP 200."""
     errors = answer.json.get("error") if isinstance(answer.json, dict) else None
     if not isinstance(errors, list) or not errors:
@@ -48,4 +48,4 @@ def _retry_at_ns(answer: HttpAnswer) -> int | None:
     return (int(match[1]) + 1) * SECOND_NS if match else None
 
 
-DIALECT = Dialect(_body_kind, retry_at_ns=_retry_at_ns)
+DIALECT = Dialect(_classify_error_body, retry_at_ns=_retry_at_ns)

@@ -45,7 +45,7 @@ class KrakenFiller:
             if last is None or last < first:
                 return
         for _ in range(PAGES_MAX):
-            trades, cursor = await self._trades(listing, since)
+            trades, cursor = await self._fetch_trades(listing, since)
             rows = [t for t in trades if reached < t.number <= last]
             if rows:
                 yield rows
@@ -61,26 +61,26 @@ class KrakenFiller:
         )
 
     async def newest(self, listing: Listing) -> int | None:
-        trades, _ = await self._trades(listing, None)
+        trades, _ = await self._fetch_trades(listing, None)
         return trades[-1].number if trades else None
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        trades, _ = await self._trades(listing, cursor_before(time_ns))
+        trades, _ = await self._fetch_trades(listing, cursor_before(time_ns))
         return next(((trade.number, trade.time_ns) for trade in trades if trade.time_ns >= time_ns), None)
 
     async def _cursor_before_id(self, listing: Listing, first: int) -> str:
         """Search backwards for a cursor before the trade id ``first``, without paging through all of history."""
-        newest, _ = await self._trades(listing, None)
+        newest, _ = await self._fetch_trades(listing, None)
         if not newest or newest[0].number <= first:
             return cursor_before(newest[0].time_ns) if newest else "0"
         for step_ns in STEPS_BACK_NS:
             since = str(max(0, newest[-1].time_ns - step_ns))
-            trades, _ = await self._trades(listing, since, count=1)
+            trades, _ = await self._fetch_trades(listing, since, count=1)
             if trades and trades[0].number <= first:
                 return since
         return "0"
 
-    async def _trades(
+    async def _fetch_trades(
         self, listing: Listing, since: str | None, *, count: int = _PAGE_ROWS_MAX
     ) -> tuple[Sequence[LiveTrade], str]:
         params: dict[str, str | int] = {**pair_parameters(listing), "count": count}
@@ -90,11 +90,11 @@ class KrakenFiller:
         result = as_object(as_object(answer.json, "an envelope").get("result"), "Trades")
         rows = next((value for key, value in result.items() if key != "last"), None)
         received_ns = self._clock.wall_ns()
-        trades, _ = read_rows(as_list(rows, "trades"), _kraken_trade, listing=listing, received_ns=received_ns)
+        trades, _ = read_rows(as_list(rows, "trades"), _parse_trade, listing=listing, received_ns=received_ns)
         return trades, str(result.get("last", since))
 
 
-def _kraken_trade(row: Sequence[Any], scale: Scale, received_ns: int) -> LiveTrade:
+def _parse_trade(row: Sequence[Any], scale: Scale, received_ns: int) -> LiveTrade:
     return make_trade(
         scale,
         whole(row[6]),

@@ -30,7 +30,7 @@ from ingestors.fetch.engine.values import BarsWanted
 from relay.model.periods import SECOND_NS
 from relay.model.tickers import ASSET_ALIASES
 
-__all__ = ["KrakenAdapter", "cursor_before", "pair_parameters", "read_kraken_entry"]
+__all__ = ["KrakenAdapter", "cursor_before", "pair_parameters", "parse_kraken_statistics"]
 
 _PERIODS = (60, 300, 900, 1_800, 3_600, 14_400, 86_400, 1_296_000)
 """Native periods in seconds. Weeks are built from days, because Kraken's begin on Thursday and ours on Monday."""
@@ -76,11 +76,11 @@ class KrakenAdapter:
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        result = as_object(await self._result("Time", {}), "the server time")
+        result = as_object(await self._fetch_result("Time", {}), "the server time")
         return seconds_ns(result.get("unixtime"))
 
     async def markets(self) -> Listings:
-        pairs = as_object(await self._result("AssetPairs", {}), "AssetPairs")
+        pairs = as_object(await self._fetch_result("AssetPairs", {}), "AssetPairs")
         shares = await self._tokenized_pairs()
         entries = {
             name: {"altname": name, **entry, **({} if name in pairs else {"aclass_base": _TOKENIZED})}
@@ -93,7 +93,7 @@ class KrakenAdapter:
     async def _tokenized_pairs(self) -> dict[str, Any]:
         """Return the tokenized shares, which are listed only on request and not in every country."""
         try:
-            result = await self._result("AssetPairs", {"aclass_base": _TOKENIZED}, name=_TOKENIZED)
+            result = await self._fetch_result("AssetPairs", {"aclass_base": _TOKENIZED}, name=_TOKENIZED)
             return as_object(result or {}, "AssetPairs")
         except ExchangeError as error:
             # Raise a temporary failure, because an empty result would make the tokenized shares look delisted.
@@ -104,16 +104,16 @@ class KrakenAdapter:
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Fetch candles. The endpoint's ``since`` is exclusive, and it takes no end."""
         since = wanted.window.start_ns // SECOND_NS - wanted.period_seconds
-        result = await self._result(
+        result = await self._fetch_result(
             "OHLC", {**pair_parameters(listing), "interval": wanted.period_seconds // 60, "since": since}
         )
         rows = as_list(_pair_result(result), "OHLC rows")
-        return read_bars(rows, _bar, start_ns=lambda row: whole(row[0]) * SECOND_NS)
+        return read_bars(rows, _parse_bar, start_ns=lambda row: whole(row[0]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Fetch a page of trades. The cursor is passed back to the exchange unchanged."""
         since = wanted.cursor if wanted.cursor is not None else cursor_before(wanted.start_ns)
-        return await self._trades(listing, since=since, count=_TRADES_MAX)
+        return await self._fetch_trades(listing, since=since, count=_TRADES_MAX)
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
         """Return the time of the market's first trade."""
@@ -128,7 +128,7 @@ class KrakenAdapter:
         return self._listed_ns[symbol]
 
     async def _first_trade_ns(self, listing: Listing, *, count: int) -> int | None:
-        page = await self._trades(listing, since="0", count=count)
+        page = await self._fetch_trades(listing, since="0", count=count)
         return min((trade.time_ns for trade in page.trades), default=None)
 
     def statistics_calls(
@@ -137,8 +137,8 @@ class KrakenAdapter:
         """Return one call for each asset class. An answer's keys are the pairs' canonical names."""
 
         async def fetch(params: Mapping[str, str]) -> StatisticsPage:
-            entries = as_object(await self._result("Ticker", params), "Ticker")
-            read = partial(read_kraken_entry, time_ns=now_ns())
+            entries = as_object(await self._fetch_result("Ticker", params), "Ticker")
+            read = partial(parse_kraken_statistics, time_ns=now_ns())
             known = by_native_symbol(listings)
             named = ((self._altnames.get(name, name), entry) for name, entry in entries.items())
             return read_statistics(named, known, read)
@@ -149,26 +149,30 @@ class KrakenAdapter:
     async def tickers(self, listings: Sequence[Listing]) -> dict[str, Any]:
         """Return the entries of ``Ticker`` by native symbol. The result may include other markets too."""
         if len(listings) == 1:
-            return {listings[0].native_symbol: _pair_result(await self._result("Ticker", pair_parameters(listings[0])))}
+            return {
+                listings[0].native_symbol: _pair_result(
+                    await self._fetch_result("Ticker", pair_parameters(listings[0]))
+                )
+            }
         found = {}
         for name in sorted({listing.asset_class for listing in listings}):
-            entries = as_object(await self._result("Ticker", {"asset_class": name} if name else {}), "Ticker")
+            entries = as_object(await self._fetch_result("Ticker", {"asset_class": name} if name else {}), "Ticker")
             found.update({self._altnames.get(pair, pair): entry for pair, entry in entries.items()})
         return found
 
     async def close(self) -> None:
         await self._host.close()
 
-    async def _trades(self, listing: Listing, *, since: str, count: int) -> TradesPage:
+    async def _fetch_trades(self, listing: Listing, *, since: str, count: int) -> TradesPage:
         result = as_object(
-            await self._result("Trades", {**pair_parameters(listing), "since": since, "count": count}), "Trades"
+            await self._fetch_result("Trades", {**pair_parameters(listing), "since": since, "count": count}), "Trades"
         )
         rows = as_list(_pair_result(result), "trades")
-        trades, bad = read_trades(rows, _TradeRows().read, time_ns=lambda row: seconds_ns(row[2]))
+        trades, bad = read_trades(rows, _TradeRowParser().read, time_ns=lambda row: seconds_ns(row[2]))
         # Short pages occur in the middle of history, so only an empty one is an end.
         return TradesPage(trades, str(result.get("last", since)), is_end=not rows, bad=bad)
 
-    async def _result(self, endpoint: str, params: Mapping[str, str | int], *, name: str = "") -> object:
+    async def _fetch_result(self, endpoint: str, params: Mapping[str, str | int], *, name: str = "") -> object:
         answer = await self._host.get(f"/0/public/{endpoint}", params, endpoint=name)
         return as_object(answer.json, "an envelope").get("result")
 
@@ -212,7 +216,7 @@ def _pair_result(result: object) -> object:
     raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "expected a result with the pair's name, got none"))
 
 
-def _bar(row: list[Any]) -> FetchedBar:
+def _parse_bar(row: list[Any]) -> FetchedBar:
     return FetchedBar(
         start_ns=whole(row[0]) * SECOND_NS,
         open=number(row[1]),
@@ -224,7 +228,7 @@ def _bar(row: list[Any]) -> FetchedBar:
     )
 
 
-class _TradeRows:
+class _TradeRowParser:
     """Reads the trades of one page. A trade without an id gets one made of its values and an ordinal."""
 
     def __init__(self) -> None:
@@ -245,7 +249,7 @@ class _TradeRows:
         return f"{alike}:{ordinal}"
 
 
-def read_kraken_entry(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
+def parse_kraken_statistics(entry: Mapping[str, Any], listing: Listing, *, time_ns: int) -> DayStatistics:
     """Read an entry of ``/0/public/Ticker``.
 
     Its opening price is that of the UTC day, not of the 24 hours, so there is neither an open nor a change. The quote

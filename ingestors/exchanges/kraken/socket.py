@@ -65,7 +65,7 @@ class _TradeMessage(msgspec.Struct):
     data: list[_Row]
 
 
-class _LooseMessage(msgspec.Struct):
+class _MessageWithRawTrades(msgspec.Struct):
     type: str
     data: list[msgspec.Raw]
 
@@ -86,15 +86,15 @@ class _Message(msgspec.Struct):
     result: _Result | None = None
 
 
-class _System(msgspec.Struct):
+class _SystemStatus(msgspec.Struct):
     system: str = ""
 
 
 _TRADES = msgspec.json.Decoder(_TradeMessage)
-_LOOSE = msgspec.json.Decoder(_LooseMessage)
+_LOOSE = msgspec.json.Decoder(_MessageWithRawTrades)
 _ROWS = msgspec.json.Decoder(_Row)
 _MESSAGES = msgspec.json.Decoder(_Message)
-_SYSTEMS = msgspec.json.Decoder(list[_System])
+_SYSTEMS = msgspec.json.Decoder(list[_SystemStatus])
 
 
 class KrakenProtocol:
@@ -121,20 +121,20 @@ class KrakenProtocol:
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         self._scales.update((socket_symbol(listing), Scale.of(listing)) for listing in listings)
-        return self._requests("subscribe", listings, {"snapshot": True})
+        return self._subscription_requests("subscribe", listings, {"snapshot": True})
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
             self._scales.pop(socket_symbol(listing), None)
-        return self._requests("unsubscribe", listings, {})
+        return self._subscription_requests("unsubscribe", listings, {})
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         if data.startswith(_TRADES_HEAD):
-            return self._trades(data, received_ns)
+            return self._parse_trades(data, received_ns)
         try:
             message = _MESSAGES.decode(data)
             if message.channel == "trade":
-                return self._trades(data, received_ns)
+                return self._parse_trades(data, received_ns)
             systems = _SYSTEMS.decode(message.data) if message.channel == "status" else ()
         except UNREADABLE as error:
             return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
@@ -144,7 +144,7 @@ class KrakenProtocol:
         text = message.bare_error or message.error
         if is_rate_error(text):
             return (RequestRejected(text),)
-        return self._acknowledged(message) if message.method == "subscribe" else ()
+        return self._on_subscribe_ack(message) if message.method == "subscribe" else ()
 
     def on_timer(self, now_ns: int) -> list[bytes]:
         """Return a ping when one is due, which also keeps the connection open."""
@@ -155,7 +155,7 @@ class KrakenProtocol:
         self._pinged_ns = now_ns
         return [b'{"method":"ping"}']
 
-    def _requests(self, method: str, listings: Sequence[Listing], more: dict[str, object]) -> list[bytes]:
+    def _subscription_requests(self, method: str, listings: Sequence[Listing], more: dict[str, object]) -> list[bytes]:
         texts = []
         for begin in range(0, len(listings), _SYMBOLS_PER_MESSAGE):
             symbols = [socket_symbol(listing) for listing in listings[begin : begin + _SYMBOLS_PER_MESSAGE]]
@@ -164,7 +164,7 @@ class KrakenProtocol:
             texts.append(msgspec.json.encode({"method": method, "params": params, "req_id": self._request_id}))
         return texts
 
-    def _acknowledged(self, message: _Message) -> Sequence[FeedEvent]:
+    def _on_subscribe_ack(self, message: _Message) -> Sequence[FeedEvent]:
         symbol = message.symbol or (message.result.symbol if message.result is not None else "")
         scale = self._scales.get(symbol)
         error = message.error.lower()
@@ -175,7 +175,7 @@ class KrakenProtocol:
             return (Refused(scale.ticker, ErrorCode.UNKNOWN_SYMBOL, text),)
         return (RequestRejected(text),)
 
-    def _trades(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+    def _parse_trades(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         bad: list[BadMessage] = []
         rows: Iterable[_Row]
         try:

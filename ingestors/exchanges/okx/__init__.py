@@ -48,7 +48,7 @@ class OkxSettings(CcxtSettings):
     """WebSocket URL of single trades."""
 
 
-def _side(url_setting: str, protocol: type[OkxProtocol], ordering: Ordering, feed: str) -> LiveSide:
+def _make_live_side(url_setting: str, protocol: type[OkxProtocol], ordering: Ordering, feed: str) -> LiveSide:
     dialect = f"okx {protocol.channel}"
     return LiveSide(url_setting, protocol, ordering, feed, dialect=dialect, symbol_of=attrgetter("socket_symbol"))
 
@@ -57,14 +57,14 @@ _SPOT = ExchangeDefinition(
     OkxSettings,
     rest_through_ccxt(OkxAdapter, coded_errors(lambda body: body.get("code"), _ERRORS)),
     live={
-        "tick": lambda context, host: _side(
+        "tick": lambda context, host: _make_live_side(
             "trades_socket_url",
             OkxTrades,
             ConsecutiveIds(OkxFiller(host, clock=context.clock, advice=trades_advice(context))),
             "json trade",
         ),
-        "book": lambda _context, _host: _side("socket_url", OkxBooks, BookSync(), "json books"),
-        "quote": lambda _context, _host: _side("socket_url", OkxQuotes, Latest, "json bbo-tbt"),
+        "book": lambda _context, _host: _make_live_side("socket_url", OkxBooks, BookSync(), "json books"),
+        "quote": lambda _context, _host: _make_live_side("socket_url", OkxQuotes, Latest, "json bbo-tbt"),
     },
     past=ARCHIVED,
     best_prices=open_best_prices,

@@ -39,7 +39,7 @@ _FUNDING = 3
 _BOOKS = 4
 
 
-def _stem(task: PastTask) -> str:
+def _file_name_prefix(task: PastTask) -> str:
     """Return the prefix of a market's file names. All futures of a family, including X-Perps, share their files."""
     name = task.listing.exchange_id
     return f"{name.rpartition('-')[0]}-futureschain" if task.listing.expires_ns else name
@@ -47,11 +47,11 @@ def _stem(task: PastTask) -> str:
 
 def _trade_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
     days = days_of(within, ahead_ns=_UTC_OFFSET_NS)
-    return [ArchiveFile(f"{_stem(task)}-trades-{day}.zip", span) for day, span in days]
+    return [ArchiveFile(f"{_file_name_prefix(task)}-trades-{day}.zip", span) for day, span in days]
 
 
 def _book_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
-    name = f"{_stem(task)}-L2orderbook-400lv"
+    name = f"{_file_name_prefix(task)}-L2orderbook-400lv"
     return [ArchiveFile(f"{name}-{day}.tar.gz", span) for day, span in days_of(within)]
 
 
@@ -99,7 +99,7 @@ def _require_okx_host(url: str, context: AdapterContext[Any]) -> str:
     raise PeerError(f"expected a file on okx.com in OKX's index, got {url[:100]!r}", code=ErrorCode.BAD_ANSWER)
 
 
-def _source(context: AdapterContext[Any], rest: RestSide, module: int) -> partial[FileSource]:
+def _file_source_factory(context: AdapterContext[Any], rest: RestSide, module: int) -> partial[FileSource]:
     downloads = Downloads(context.config, context.counters, context.transport)
     locate = partial(_locate, context, rest, module)
     return partial(FileSource, _SOURCE, downloads=downloads, first_ns=_FIRST_NS, locate=locate)
@@ -115,7 +115,7 @@ def trades_advice(context: AdapterContext[Any]) -> str:
 def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
     if _ARCHIVE_NAME not in context.config.public_data:
         return []
-    source = _source(context, rest, _TRADES)(
+    source = _file_source_factory(context, rest, _TRADES)(
         "trades",
         "trades:NumberedTradeFiles",
         files=_trade_files,
@@ -130,7 +130,7 @@ def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSourc
 def _open_books(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
     if _ARCHIVE_NAME not in context.config.public_data:
         return [SwitchedOff("books", switch_advice(_ARCHIVE_NAME, "Its public archive has them as daily files"))]
-    source = _source(context, rest, _BOOKS)
+    source = _file_source_factory(context, rest, _BOOKS)
     return [source("books", "books:BookFiles", files=_book_files, delay_ns=3 * DAY_NS, is_noted=True)]
 
 
@@ -141,7 +141,7 @@ def funding_sources(context: AdapterContext[Any], rest: RestSide, api: FundingPa
             _ARCHIVE_NAME, "OKX's API keeps three months of funding. Its public archive has the rest"
         )
         return [replace(api, kept_ns=_API_RETENTION_NS, advice=advice)]
-    source = _source(context, rest, _FUNDING)(
+    source = _file_source_factory(context, rest, _FUNDING)(
         "settlements",
         "rows:FundingFiles",
         files=_funding_files,

@@ -20,16 +20,16 @@ __all__ = ["open_best_prices"]
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
     """Return a source that polls OKX's best prices."""
-    return BestPrices(partial(_fetch, host, context.clock))
+    return BestPrices(partial(_fetch_best_prices, host, context.clock))
 
 
-async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
+async def _fetch_best_prices(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
     """Fetch the best prices of some markets.
 
     ``{"instId": "ABC-USDT", "bidPx": "1.5", "bidSz": "20", "askPx": "1.6", "askSz": "7"}``
     """
     by_name: dict[object, Any] = {}
-    for type_name in sorted({_type_of(listing) for listing in listings}):
+    for type_name in sorted({_instrument_type(listing) for listing in listings}):
         answer = await host.get("/api/v5/market/tickers", {"instType": type_name})
         rows = as_list(as_object(answer.json, "an envelope").get("data"), "tickers")
         by_name.update((as_object(row, "a ticker").get("instId"), row) for row in rows)
@@ -37,7 +37,7 @@ async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) ->
     return polled_quotes(found, itemgetter("bidPx", "bidSz", "askPx", "askSz"), received_ns=clock.wall_ns())
 
 
-def _type_of(listing: Listing) -> str:
+def _instrument_type(listing: Listing) -> str:
     if not listing.ticker.settle:
         return "SPOT"
     return "SWAP" if listing.socket_symbol.endswith("-SWAP") else "FUTURES"

@@ -79,7 +79,7 @@ _CONTRACT_CHANNELS: dict[str, tuple[str, type[OkxProtocol]]] = {
 }
 
 
-class _Okx(CapturedConnection):
+class _OkxCapturedConnection(CapturedConnection):
     sequencers = {"quote": Latest, "derivative": Merged, "liquidation": DistinctEvents}  # noqa: RUF012 - the base class declares it
 
     def ticker_of(self, symbol: str) -> str:
@@ -114,4 +114,4 @@ class _Okx(CapturedConnection):
         return self.parsed(*found, [head_text(text, b"instId")], text, received_ns)
 
 
-CONNECTION = _Okx
+CONNECTION = _OkxCapturedConnection

@@ -44,12 +44,12 @@ _STATES = msgspec.json.Decoder(list[_State], strict=False)
 _ORDERS = msgspec.json.Decoder(list[_Orders], strict=False)
 
 
-def _index_of(listing: Listing) -> str:
+def _index_symbol(listing: Listing) -> str:
     """Return a contract's index. Without a market list it is derived: ``BTC-USD_UM-SWAP`` gives ``BTC-USD``."""
     return listing.index_symbol or "-".join(listing.socket_symbol.split("-")[:2]).partition("_")[0]
 
 
-def _type_of(symbol: str) -> str:
+def _instrument_type(symbol: str) -> str:
     return "SWAP" if symbol.endswith("-SWAP") else "FUTURES"
 
 
@@ -73,17 +73,17 @@ class OkxDerivatives(OkxProtocol):
         if (listing := self._listings.get(symbol)) is None:
             return []
         channels = [self.channel, "open-interest"]
-        if _type_of(symbol) == "SWAP" or listing.has_dated_funding:
+        if _instrument_type(symbol) == "SWAP" or listing.has_dated_funding:
             channels.append("funding-rate")
         arguments = [{"channel": channel, "instId": symbol} for channel in channels]
         # Contracts share an index, so it stays subscribed until its last contract is unsubscribed.
-        if symbol in self._scales or not self._symbols_of(_index_of(listing)):
-            arguments.append({"channel": _INDEX, "instId": _index_of(listing)})
+        if symbol in self._scales or not self._symbols_of(_index_symbol(listing)):
+            arguments.append({"channel": _INDEX, "instId": _index_symbol(listing)})
         return arguments
 
     def _symbols_of(self, name: str) -> list[str]:
         """Return the subscribed markets that have this name or this index."""
-        return [one for one in self._scales if name in (one, _index_of(self._listings[one]))]
+        return [one for one in self._scales if name in (one, _index_symbol(self._listings[one]))]
 
     def _on_data(self, channel: str, symbol: str, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:
         symbols = self._symbols_of(symbol) if channel == _INDEX else [symbol]
@@ -120,15 +120,17 @@ class OkxLiquidations(OkxProtocol):
     channel = "liquidation-orders"
 
     def _requests(self, action: str, symbols: Sequence[str]) -> list[bytes]:
-        one_of_each_type = {_type_of(symbol): symbol for symbol in symbols}
+        one_of_each_type = {_instrument_type(symbol): symbol for symbol in symbols}
         return super()._requests(action, list(one_of_each_type.values())) if action == "subscribe" else []
 
     def _arguments(self, symbol: str) -> list[dict[str, str]]:
-        return [{"channel": self.channel, "instType": _type_of(symbol)}]
+        return [{"channel": self.channel, "instType": _instrument_type(symbol)}]
 
     def _on_event(self, message: OkxMessage) -> Sequence[FeedEvent]:
         kind = message.arg.inst_type if message.arg is not None and message.event == "subscribe" else ""
-        confirmed = [Subscribed(scale.ticker) for symbol, scale in self._scales.items() if _type_of(symbol) == kind]
+        confirmed = [
+            Subscribed(scale.ticker) for symbol, scale in self._scales.items() if _instrument_type(symbol) == kind
+        ]
         return [*confirmed, *super()._on_event(message)]
 
     def _on_data(self, channel: str, symbol: str, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:

@@ -39,7 +39,7 @@ class OkxFiller:
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
         del after_time_ns
-        return page_by_id(lambda number: self._page(listing, number), first=first, last=last)
+        return page_by_id(lambda number: self._fetch_trade_page(listing, number), first=first, last=last)
 
     async def newest(self, listing: Listing) -> int | None:
         trades = await self._trades_before(listing, limit=1)
@@ -56,10 +56,10 @@ class OkxFiller:
             if self._advice:
                 text += f". {self._advice}"
             raise ExchangeError(CallOutcome(OutcomeKind.BAD_INTERVAL, text))
-        page = await self._page(listing, earlier[-1].number + 1)
+        page = await self._fetch_trade_page(listing, earlier[-1].number + 1)
         return next(((trade.number, trade.time_ns) for trade in page.trades if trade.time_ns >= time_ns), None)
 
-    async def _page(self, listing: Listing, first: int) -> IdPage:
+    async def _fetch_trade_page(self, listing: Listing, first: int) -> IdPage:
         last = first + _PAGE_ROWS - 1
         trades = await self._trades_before(listing, type=_BY_ID, after=last + 1)
         if trades and trades[-1].number == last:
@@ -75,10 +75,10 @@ class OkxFiller:
         params: dict[str, str | int] = {"instId": listing.socket_symbol, "limit": _PAGE_ROWS, **bounds}
         answer = await self._host.get("/api/v5/market/history-trades", params)
         rows = as_list(as_object(answer.json, "an envelope").get("data"), "trades")
-        return read_rows(rows, _trade, listing=listing, received_ns=self._clock.wall_ns())[0]
+        return read_rows(rows, _parse_trade, listing=listing, received_ns=self._clock.wall_ns())[0]
 
 
-def _trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+def _parse_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
     return make_trade(
         scale,
         whole(row["tradeId"]),

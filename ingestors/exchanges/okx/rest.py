@@ -34,10 +34,10 @@ class OkxAdapter(OwnMarketsAdapter):
     async def _read_markets(self, listings: Listings) -> None:
         for kind in ("SPOT", "SWAP", "FUTURES"):
             answer = as_object(await self.call("publicGetPublicInstruments", {"instType": kind}), "instruments")
-            listings.read(as_list(answer.get("data"), "instruments"), self._market, name_key="instId")
+            listings.read(as_list(answer.get("data"), "instruments"), self._parse_market, name_key="instId")
 
     # {"instId": "BTC-USD_UM-SWAP", "instType": "SWAP", "uly": "BTC-USD", "settleCcy": "USD", "ctVal": "0.01", …}
-    def _market(self, row: Mapping[str, Any]) -> Listing:
+    def _parse_market(self, row: Mapping[str, Any]) -> Listing:
         name = str(row["instId"])
         if row["instType"] == "SPOT":
             # A market that is not open yet may lack its assets.

@@ -48,15 +48,15 @@ def price_candle(kind: Kind, row: Iterable[object]) -> Any:
 def open_interest(time_ms: object, amount: object, quote_amount: object = None) -> OpenInterest | None:
     """Return a sample, or None for the placeholder 0. ``amount`` is of one side, in the market's unit."""
     time_ns = from_unit(whole(time_ms), "ms")
-    sample = OpenInterest(timestamp=time_ns, number=time_number(time_ns), amount=_amount(amount))
+    sample = OpenInterest(timestamp=time_ns, number=time_number(time_ns), amount=_checked_amount_text(amount))
     if not stored_number(sample.amount):
         return None
     if quote_amount is not None and number(quote_amount):
-        sample.quote_amount = _amount(quote_amount)
+        sample.quote_amount = _checked_amount_text(quote_amount)
     return sample
 
 
-def _amount(value: object) -> str:
+def _checked_amount_text(value: object) -> str:
     text = plain_text(number(value))
     if stored_number(text) < 0:
         raise ValueError(f"expected an amount of at least 0, got {text}")

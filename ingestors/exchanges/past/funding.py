@@ -8,7 +8,7 @@ from functools import partial
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted, rows_record
-from ingestors.fetch.engine.funding import INTERVAL_MAX_NS, Settlement, settlements_of
+from ingestors.fetch.engine.funding import INTERVAL_MAX_NS, Settlement, funding_rows_and_coverage
 from relay.errors import PeerError
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, subtract
@@ -63,7 +63,7 @@ class FundingPages:
             until_ns = within.end_ns + INTERVAL_MAX_NS
             server_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=until_ns))
             around = Range(max(_EARLIEST_NS, within.start_ns - INTERVAL_MAX_NS), min(server_ns, until_ns))
-            found, proved = settlements_of(
+            found, proved = funding_rows_and_coverage(
                 await self._fetch_settlements(task, around), within, settled_ns=server_ns - _SETTLING_NS
             )
             while len(found) > _RECORD_ROWS_MAX:

@@ -11,7 +11,7 @@ from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchiveError, Arch
 from ingestors.exchanges.past.port import OUT_OF_REACH, Lack, PastPlan, PastTask, counted, with_unit
 from ingestors.exchanges.past.trades import PastSide
 from ingestors.feeds.engine.values import LiveTrade, TradeMark
-from ingestors.fetch.engine.past_trades import TradeWalk, columns_of
+from ingestors.fetch.engine.past_trades import TradeIdRangeCursor, trades_to_column_runs
 from relay.errors import PeerError
 from relay.model.id_series import SERIES_STEP, exchange_id, is_restart
 from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
@@ -32,7 +32,7 @@ _STEPS_BACK_SECONDS = tuple(60 * 16**n for n in range(7))
 """How far before a range an earlier trade is looked for: a minute, a quarter of an hour, … up to thirty years."""
 
 
-class _Piece(NamedTuple):
+class _TradeRangePlan(NamedTuple):
     within: Range
     first: int
     last: int
@@ -75,11 +75,11 @@ class TradesFetch:
             PeerError: TOO_MANY_ROWS, REQUEST_CONFLICT, or the exchange failed.
         """
         pieces = await self._locate(ranges)
-        cost = _cost(self._exchange.name, pieces, self._past.advice)
+        cost = _describe_fetch_cost(self._exchange.name, pieces, self._past.advice)
         count = sum(piece.trades for piece in pieces)
         return PastPlan([piece.within for piece in pieces], count, cost, partial(self._run, pieces))
 
-    async def _run(self, pieces: Sequence[_Piece]) -> Lack | None:
+    async def _run(self, pieces: Sequence[_TradeRangePlan]) -> Lack | None:
         for piece in pieces:
             await self._fetch(piece)
         if self._restart_notice:
@@ -91,7 +91,7 @@ class TradesFetch:
             return Lack(ErrorCode.BEFORE_LISTING, self._unserved_reason)
         return None
 
-    async def _locate(self, ranges: Sequence[Range]) -> list[_Piece]:
+    async def _locate(self, ranges: Sequence[Range]) -> list[_TradeRangePlan]:
         if self._task.trade is not None:
             await self._check_ids(self._task.trade)
         pieces = []
@@ -111,16 +111,18 @@ class TradesFetch:
                 pieces.append(piece)
         return pieces
 
-    async def _find_piece(self, within: Range) -> _Piece | None:
+    async def _find_piece(self, within: Range) -> _TradeRangePlan | None:
         """Find the first and last trade id of a range.
 
         If the ids restart within it, use only one side of the restart.
         """
-        now_ns = await self._ask(partial(self._exchange.server_time_ns, enough_ns=within.end_ns + self._lag_ns))
-        first = await self._first_at(align_down_ns(within.start_ns, 1))
+        now_ns = await self._ask(
+            partial(self._exchange.server_time_ns, enough_ns=within.end_ns + self._settling_time_ns)
+        )
+        first = await self._first_trade_from(align_down_ns(within.start_ns, 1))
         after = first
         if first is not None and first[1] < within.end_ns:
-            after = await self._first_at(align_up_ns(within.end_ns, 1))
+            after = await self._first_trade_from(align_up_ns(within.end_ns, 1))
         if after is not None:
             later = after[0]
             last = later - 1
@@ -132,18 +134,18 @@ class TradesFetch:
             if newest is None:
                 return None
             later = last = newest
-            quiet_ns = now_ns - self._lag_ns
+            quiet_ns = now_ns - self._settling_time_ns
         if first is not None and later < first[0]:
-            side = await self._side_of_restart(within, first)
+            side = await self._trim_range_at_id_restart(within, first)
             return None if side is None else await self._find_piece(side)
         is_proved = first is not None and await self._is_start_proved(within, first)
-        return self._piece(within, first or (last, 0), last, now_ns, quiet_ns, is_proved=is_proved)
+        return self._build_piece(within, first or (last, 0), last, now_ns, quiet_ns, is_proved=is_proved)
 
-    async def _first_at(self, time_ns: int) -> TradeMark | None:
+    async def _first_trade_from(self, time_ns: int) -> TradeMark | None:
         found: TradeMark | None = await self._ask(partial(self._past.trades.first_at, self._listing, time_ns))
         return found
 
-    async def _side_of_restart(self, within: Range, first: TradeMark) -> Range | None:
+    async def _trim_range_at_id_restart(self, within: Range, first: TradeMark) -> Range | None:
         """Bisect for the second in which the ids restart. Return the range before it if it has trades, else that after.
 
         The earlier side is fetched first, because series of ids are numbered in order.
@@ -152,7 +154,7 @@ class TradesFetch:
         new_ns = align_up_ns(within.end_ns, 1)
         while new_ns - old_ns > SECOND_NS:
             middle_ns = align_down_ns((old_ns + new_ns) // 2, 1)
-            found = await self._first_at(middle_ns)
+            found = await self._first_trade_from(middle_ns)
             if found is not None and found[0] >= first[0]:
                 old_ns = middle_ns
             else:
@@ -184,7 +186,7 @@ class TradesFetch:
         for seconds in _STEPS_BACK_SECONDS:
             since_ns = max(0, time_ns - seconds * SECOND_NS)
             try:
-                found = await self._first_at(since_ns)
+                found = await self._first_trade_from(since_ns)
             except PeerError as error:
                 if error.code not in OUT_OF_REACH:
                     raise
@@ -197,7 +199,7 @@ class TradesFetch:
         pages = self._past.trades.fill(self._listing, first=number, last=number, after_time_ns=after_ns)
         return any([trade.time_ns < before_ns async for page in pages for trade in page])
 
-    def _check_same_series(self, piece: _Piece, page: Sequence[LiveTrade]) -> None:
+    def _check_same_series(self, piece: _TradeRangePlan, page: Sequence[LiveTrade]) -> None:
         """Raise if the first id belongs to a later trade than planned.
 
         After an id restart, an exchange may find old ids by time, yet send the new trades for those ids.
@@ -213,18 +215,18 @@ class TradesFetch:
             )
 
     @property
-    def _lag_ns(self) -> int:
+    def _settling_time_ns(self) -> int:
         return self._exchange.settling.trades_seconds * SECOND_NS
 
-    def _piece(
+    def _build_piece(
         self, within: Range, mark: TradeMark, last: int, now_ns: int, quiet_ns: int, *, is_proved: bool
-    ) -> _Piece:
+    ) -> _TradeRangePlan:
         first, first_ns = mark
         archive = self._past.archive
         traded = Range(min(max(within.start_ns, align_down_ns(first_ns, 86_400)), within.end_ns), within.end_ns)
         is_long = last - first > 3 * _PAGE_TRADES
         files = archive.trade_files(self._listing, traded, now_ns=now_ns) if archive and is_long else ()
-        return _Piece(within, first, last, first_ns, files, quiet_ns, is_proved)
+        return _TradeRangePlan(within, first, last, first_ns, files, quiet_ns, is_proved)
 
     async def _check_ids(self, stored: market_pb2.TradeReference) -> None:
         """Check that the ids fit a stored trade. Single and aggregated trades have different ids and must not mix."""
@@ -253,8 +255,8 @@ class TradesFetch:
             code=ErrorCode.REQUEST_CONFLICT,
         )
 
-    async def _fetch(self, piece: _Piece) -> None:
-        walk = TradeWalk(
+    async def _fetch(self, piece: _TradeRangePlan) -> None:
+        walk = TradeIdRangeCursor(
             piece.within,
             piece.first,
             piece.last,
@@ -264,11 +266,11 @@ class TradesFetch:
         walk.next_ns = piece.first_ns
         for file in piece.files:
             await self._read(piece, walk, file)
-        await self._page(piece, walk, walk.last)
+        await self._fetch_ids_from_api(piece, walk, walk.last)
         await self._emit(walk.finish(), self._source)
         self._skipped += walk.skipped
 
-    async def _read(self, piece: _Piece, walk: TradeWalk, file: ArchiveFile) -> None:
+    async def _read(self, piece: _TradeRangePlan, walk: TradeIdRangeCursor, file: ArchiveFile) -> None:
         if walk.is_done or self._past.archive is None:
             return
         with suppress(ArchiveError):
@@ -276,7 +278,7 @@ class TradesFetch:
                 async for run in runs:
                     if not file.span.start_ns <= run.times.min() <= run.times.max() < file.span.end_ns:
                         continue
-                    await self._page(piece, walk, run.first - 1)
+                    await self._fetch_ids_from_api(piece, walk, run.first - 1)
                     for record in walk.take(run):
                         await self._emit(record, self._past.archive.source)
                     if walk.next > walk.last:
@@ -286,7 +288,7 @@ class TradesFetch:
             if part.span.end_ns > walk.next_ns:
                 await self._read(piece, walk, part)
 
-    async def _page(self, piece: _Piece, walk: TradeWalk, last: int) -> None:
+    async def _fetch_ids_from_api(self, piece: _TradeRangePlan, walk: TradeIdRangeCursor, last: int) -> None:
         """Fetch the wanted ids up to ``last`` from the API."""
 
         async def fill(until: int) -> None:
@@ -295,7 +297,7 @@ class TradesFetch:
             pages = self._past.trades.fill(self._listing, first=walk.next, last=until, after_time_ns=walk.next_ns)
             async for page in pages:
                 self._check_same_series(piece, page)
-                for record in (record for run in columns_of(page) for record in walk.take(run)):
+                for record in (record for run in trades_to_column_runs(page) for record in walk.take(run)):
                     await self._emit(record, self._past.source)
 
         while walk.next <= min(last, walk.last):
@@ -310,7 +312,7 @@ class TradesFetch:
         await self._task.emit(with_unit(record, self._listing))
 
 
-def _cost(exchange: str, pieces: Sequence[_Piece], advice: str) -> str:
+def _describe_fetch_cost(exchange: str, pieces: Sequence[_TradeRangePlan], advice: str) -> str:
     """Describe the cost of a fetch, adding ``advice`` if it is long.
 
     Raises:

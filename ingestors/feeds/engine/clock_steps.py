@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-__all__ = ["ForwardClockSteps"]
+__all__ = ["ForwardClockStepDetector"]
 
 _STEP_MIN_NS = 500_000_000
 """The smallest change that is a clock step. Smaller ones arise because the clocks are read one after the other."""
 
 
-class ForwardClockSteps:
+class ForwardClockStepDetector:
     """Compares the wall clock with the monotonic one.
 
     Attributes:

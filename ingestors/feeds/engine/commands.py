@@ -10,7 +10,7 @@ from ingestors.feeds.engine.gaps import TradeGap
 from ingestors.feeds.engine.values import LiveTrade, LostCause
 from relay.model.periods import MILLISECOND_NS
 
-__all__ = ["Emit", "EmitGap", "FeedCommand", "FeedPhase", "Fill", "GapFillRules", "GapPhase"]
+__all__ = ["EmitGap", "EmitTrades", "FeedCommand", "FeedPhase", "FetchMissingTrades", "GapFillRules", "GapPhase"]
 
 
 class FeedPhase(Enum):
@@ -58,7 +58,7 @@ class GapFillRules:
 
 
 @dataclass(frozen=True, slots=True)
-class Emit:
+class EmitTrades:
     """Publish and log trades, in this order; a backfilled one comes after its gap was declared."""
 
     trades: Sequence[LiveTrade]
@@ -84,7 +84,7 @@ class EmitGap:
 
 
 @dataclass(frozen=True, slots=True)
-class Fill:
+class FetchMissingTrades:
     """Fetch trades by REST and hand them to ``on_filled``, then ``on_fill_done`` or ``on_fill_failed``.
 
     Attributes:
@@ -103,4 +103,4 @@ class Fill:
     is_check: bool = False
 
 
-FeedCommand = Emit | EmitGap | Fill
+FeedCommand = EmitTrades | EmitGap | FetchMissingTrades

@@ -18,7 +18,7 @@ from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import PING_AFTER_NS, PROMPT_NS, STALE_NS
 from relay.protocol.reasons import LATE
 
-__all__ = ["LATE", "SETTLE_NS", "SILENT", "ConnectionFreshness", "Transits"]
+__all__ = ["LATE", "SETTLE_NS", "SILENT", "ConnectionFreshness", "TransitTimeTracker"]
 
 SETTLE_NS = 300_000_000
 """How long frames must be on time before a connection is fresh again, since a pong can overtake queued data."""
@@ -38,7 +38,7 @@ _REPLAY_NS = 600 * SECOND_NS
 SILENT = "the connection to the exchange has been silent for 3 s"
 
 
-class Transits:
+class TransitTimeTracker:
     """Measures by the exchange's timestamps how late its messages are. A transit is local time minus timestamp."""
 
     def __init__(self) -> None:
@@ -92,7 +92,7 @@ class Transits:
         self.delay_ns = transit_ns - usual_ns
         self.measured_ns = now_ns
 
-    def inherit(self, other: Transits) -> None:
+    def inherit(self, other: TransitTimeTracker) -> None:
         """Copy the baseline of a late connection to the same exchange, because this one may be just as late."""
         self._usual_ns = other.usual_ns
 
@@ -116,7 +116,7 @@ class ConnectionFreshness:
         self.connection = connection
         self.begun: set[str] = set()
         self.stale_reason = ""
-        self._transits = Transits()
+        self._transits = TransitTimeTracker()
         self._began_ns = now_ns
         self._frame_ns = now_ns
         self._delay_ns = 0

@@ -42,7 +42,7 @@ class TradeGap:
         self.missing = IntervalSet([(self.first, self.last)])
         self.after_ns = self.from_ns
 
-    def check_previous(self, trade: LiveTrade) -> bool:
+    def detect_id_restart(self, trade: LiveTrade) -> bool:
         """Return whether the refetched trade before the gap reveals that the ids have restarted.
 
         In that case the new ids have overtaken the old ones, and trades after the gap are already published, so it is

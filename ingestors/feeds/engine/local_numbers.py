@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from ingestors.feeds.engine.joining import JoinPoint
 from ingestors.feeds.engine.values import LiveTrade
 
-__all__ = ["Bridge", "LocalNumbering"]
+__all__ = ["InterruptionCoverage", "LocalNumbering"]
 
 _REMEMBERED_MAX = 5_000
 """The trade ids kept for deduplication: more than any exchange repeats or returns as recent trades."""
@@ -26,7 +26,7 @@ _PASSED_ON_MAX = 200
 """How many recent ids a successor gets. REST may order the newest trades differently than the stream."""
 
 
-class Bridge(Enum):
+class InterruptionCoverage(Enum):
     """Whether a page of recent trades from REST covers an interruption."""
 
     COMPLETE = "complete"
@@ -101,9 +101,9 @@ class LocalNumbering:
         if self._join_point is not None:
             trades = self._after_join_point(self._join_point, trades)
         if not self.is_interrupted:
-            return self._numbered(trades)
+            return self._number_new_trades(trades)
         if self._is_replaced and self._has_repeat(trades):
-            return self._numbered(sorted([*self._release(), *trades], key=attrgetter("time_ns")))
+            return self._number_new_trades(sorted([*self._release_held_trades(), *trades], key=attrgetter("time_ns")))
         self._held += [trade for trade in trades if trade.native_id not in self._seen]
         return []
 
@@ -118,12 +118,14 @@ class LocalNumbering:
         for _ in range(len(self._seen) - _REMEMBERED_MAX):
             self._seen.popitem(last=False)
 
-    def on_repeated(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+    def on_snapshot_trades(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
         """Number the new trades in a subscription's snapshot. Skip a first snapshot, which may be published already."""
         if (last := self._last) is None:
-            self._remember(trades)
+            self._mark_seen(trades)
             return []
-        return [] if self.is_interrupted else self._numbered(one for one in trades if one.time_ns >= last.time_ns)
+        return (
+            [] if self.is_interrupted else self._number_new_trades(one for one in trades if one.time_ns >= last.time_ns)
+        )
 
     def interrupt(self) -> list[LiveTrade]:
         """Record an interruption. Return any buffered trades, numbered as a new run."""
@@ -138,18 +140,22 @@ class LocalNumbering:
             self.is_interrupted = True
             self._is_replaced = True
 
-    def bridge(self, recent: Sequence[LiveTrade]) -> Bridge:
+    def interruption_coverage(self, recent: Sequence[LiveTrade]) -> InterruptionCoverage:
         """Return whether the exchange's recent trades, which are ordered and complete, span the interruption."""
         ids = {trade.native_id for trade in recent}
         if self._last is None or self._last.native_id not in ids:
             is_behind = self._last is not None and (not recent or recent[-1].time_ns < self._last.time_ns)
-            return Bridge.BEHIND if is_behind else Bridge.TOO_SHORT
-        return Bridge.COMPLETE if not self._held or self._held[0].native_id in ids else Bridge.BEHIND
+            return InterruptionCoverage.BEHIND if is_behind else InterruptionCoverage.TOO_SHORT
+        return (
+            InterruptionCoverage.COMPLETE
+            if not self._held or self._held[0].native_id in ids
+            else InterruptionCoverage.BEHIND
+        )
 
     def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
         """Continue the run once ``recent`` covers the interruption. Return the missed trades and the buffered ones."""
         self._join_point = None
-        held = self._release()
+        held = self._release_held_trades()
         last_ns = self._last.time_ns if self._last else 0
         first = held[0] if held else None
         ids = [trade.native_id for trade in recent]
@@ -159,14 +165,14 @@ class LocalNumbering:
         level_before = [one for one in recent[:after] if self._began_ns < one.time_ns == last_ns]
         missed = [*level_before, *recent[after + 1 : until]]
         level = [one for one in recent[until:] if first and one.time_ns == first.time_ns]
-        return self._numbered(missed), self._numbered([*held, *level])
+        return self._number_new_trades(missed), self._number_new_trades([*held, *level])
 
     def restart(self) -> list[LiveTrade]:
         """End the run. Return the held trades as the start of the next."""
         self._last = None
-        return self._numbered(self._release())
+        return self._number_new_trades(self._release_held_trades())
 
-    def _release(self) -> list[LiveTrade]:
+    def _release_held_trades(self) -> list[LiveTrade]:
         """End the interruption, and return the held trades."""
         held = self._held
         self._held = []
@@ -184,14 +190,14 @@ class LocalNumbering:
             is_behind = not join_point.is_passed and join_point.is_behind(trade.time_ns, trade.native_id)
             (self._behind if is_behind else new).append(trade)
         if join_point.is_matched:
-            self._remember(self._behind)
+            self._mark_seen(self._behind)
             self.is_interrupted = False
         if join_point.is_passed:
             self._join_point = None
             self._behind = []
         return new
 
-    def _numbered(self, trades: Iterable[LiveTrade]) -> list[LiveTrade]:
+    def _number_new_trades(self, trades: Iterable[LiveTrade]) -> list[LiveTrade]:
         numbered = []
         for trade in trades:
             if trade.native_id in self._seen or (self._last is None and trade.time_ns <= self._floor_ns):
@@ -201,10 +207,10 @@ class LocalNumbering:
             self._began_ns = self._began_ns if self._last else trade.time_ns
             self._last = replace(trade, number=self._number)
             numbered.append(self._last)
-            self._remember((trade,))
+            self._mark_seen((trade,))
         return numbered
 
-    def _remember(self, trades: Iterable[LiveTrade]) -> None:
+    def _mark_seen(self, trades: Iterable[LiveTrade]) -> None:
         for trade in trades:
             self._seen[trade.native_id] = None
             self.seen_until_ns = max(self.seen_until_ns, trade.time_ns)

@@ -63,7 +63,7 @@ class Latest:
             self._time_ns = message.timestamp
             self._received_ns = message.received_at
             self._seen = set()
-        content = _content(message)
+        content = _deduplication_key(message)
         if message.timestamp < self._time_ns or content in self._seen:
             return ()
         self._seen.add(content)
@@ -74,7 +74,7 @@ class Latest:
         """Accept a message that no other connection has delivered, unless it equals the last one."""
         if ordered := self.take(message):
             return ordered
-        if (content := _content(message)) == self._last:
+        if (content := _deduplication_key(message)) == self._last:
             return ()
         self._last = content
         if message.timestamp != message.received_at:
@@ -153,10 +153,10 @@ class DistinctEvents:
         seen = self._received_ns
         while seen and seen[oldest := next(iter(seen))] < received_ns - _REMEMBERED_NS:
             del seen[oldest]
-        return (message,) if seen.setdefault(_content(message), received_ns) == received_ns else ()
+        return (message,) if seen.setdefault(_deduplication_key(message), received_ns) == received_ns else ()
 
 
-def _content(message: Any) -> bytes:
+def _deduplication_key(message: Any) -> bytes:
     """Return a message without its time of receipt, which differs between two connections."""
     received_ns = message.received_at
     message.received_at = 0

@@ -14,13 +14,13 @@ from itertools import pairwise
 from relay.protocol.deadlines import STALE_NS
 from relay.protocol.v1.book_pb2 import Quote
 
-__all__ = ["PositionCounter", "Positioned", "is_shared"]
+__all__ = ["PositionCounter", "Positioned", "is_same_across_connections"]
 
 _SHARED_MIN = 2**40
 _REMEMBERED = 128
 
 
-def is_shared(position: int) -> bool:
+def is_same_across_connections(position: int) -> bool:
     """Return whether other connections give the same quote this position."""
     return position >= _SHARED_MIN
 
@@ -50,7 +50,7 @@ class Positioned:
     def take(self, message: Quote) -> Sequence[Quote]:
         levels = _levels(message)
         if self._recent and levels == self._recent[-1][0]:
-            if not is_shared(message.position):
+            if not is_same_across_connections(message.position):
                 # A new connection has caught up with the old one, so adopt its positions.
                 self._position = message.position
             return ()

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from ingestors.feeds.engine.clock_steps import ForwardClockSteps
+from ingestors.feeds.engine.clock_steps import ForwardClockStepDetector
 
-__all__ = ["QuietTime"]
+__all__ = ["QuietTimeTracker"]
 
 _OFFSET_MIN_NS = 2 * 10**9
 _OFFSET_MAX_NS = 600 * 10**9
 """The range of clock offsets to correct. Less is ordinary latency, and more indicates a replayed capture."""
 
 
-class QuietTime:
+class QuietTimeTracker:
     """Follows the exchange's clock by its live trades, because the local clock may be ahead of it.
 
     Attributes:
@@ -20,7 +20,7 @@ class QuietTime:
 
     def __init__(self) -> None:
         self._live_ns = self._behind_ns = self.until_ns = 0
-        self._steps = ForwardClockSteps()
+        self._steps = ForwardClockStepDetector()
         self._is_measured = False
 
     @property
@@ -44,7 +44,7 @@ class QuietTime:
         """Cap the clock offset at ``lead_ns``, the most that the local clock is ahead of the exchange's."""
         self._behind_ns = min(self._behind_ns, max(0, lead_ns))
 
-    def on_past(self) -> None:
+    def on_past_trade(self) -> None:
         """Reset the quiet time for a newer trade from a snapshot, a fetch or a gap. Keep the clock offset."""
         self.until_ns = 0
 

@@ -13,7 +13,7 @@ from relay.model.scaled import INT64_MAX
 from relay.protocol.registry import type_id_of
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["FeedRecords"]
+__all__ = ["FeedRecordEncoder"]
 
 _TICK_ID = bytes([type_id_of(market_pb2.Tick())])
 _GAP_ID = bytes([type_id_of(market_pb2.Gap())])
@@ -21,7 +21,7 @@ _HEARTBEAT_ID = bytes([type_id_of(market_pb2.Heartbeat())])
 
 
 @dataclass(frozen=True, slots=True)
-class FeedRecords:
+class FeedRecordEncoder:
     """Encodes the messages of one attempt at a feed.
 
     Attributes:

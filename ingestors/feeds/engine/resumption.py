@@ -9,7 +9,7 @@ from ingestors.feeds.engine.values import TradeMark
 from relay.model.periods import SECOND_NS
 from relay.protocol.v1.work_pb2 import FeedCut, RealtimeParams
 
-__all__ = ["Resumption", "last_ids_of", "local_resumption", "resumption_of", "takeover_wait_ns"]
+__all__ = ["Resumption", "last_ids_of", "local_resumption", "requested_resume_position", "takeover_wait_ns"]
 
 _IN_FLIGHT_NS = SECOND_NS
 """A new subscription may begin with trades that happened a moment before it."""
@@ -29,7 +29,7 @@ class Resumption(NamedTuple):
     until_ns: int
 
 
-def resumption_of(asked: RealtimeParams) -> Resumption:
+def requested_resume_position(asked: RealtimeParams) -> Resumption:
     """Return the resume position in the manager's request."""
     text = asked.resume_after_trade_id
     number = int(text) if text.isascii() and text.isdigit() else None
@@ -43,7 +43,7 @@ def local_resumption(asked: RealtimeParams, published: TradeMark | None) -> tupl
         published: the last trade of this process's previous attempt. An attempt that loses its lease cannot report its
             position to the manager, but its trades must not become a gap.
     """
-    start = resumption_of(asked)
+    start = requested_resume_position(asked)
     if published is not None and not asked.is_shadow and published[0] > (start.number or 0):
         start = Resumption(*published, until_ns=published[1])
     cut = asked.cut

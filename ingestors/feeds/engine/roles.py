@@ -28,7 +28,7 @@ from relay.model.periods import SECOND_NS
 from relay.protocol.deadlines import RELEASE_NS
 from relay.protocol.v1.work_pb2 import FeedCut
 
-__all__ = ["Active", "AttemptRole", "Behind", "Ended", "Leaving", "Shadow", "Successor"]
+__all__ = ["Active", "AttemptRole", "Ended", "HandingOverRole", "OvertakenRole", "Shadow", "Successor"]
 
 _DISMISSAL_NS = 30 * SECOND_NS
 """An interrupted shadow ends by itself after this, because a manager of 0.4.0 does not stop it."""
@@ -64,7 +64,7 @@ class AttemptRole:
         return False
 
     @property
-    def relied_on(self) -> Standby | None:
+    def reported_standby(self) -> Standby | None:
         """The standby that is reported to the manager."""
         return self.standby if self.standby is not None and self.standby.is_relied_on else None
 
@@ -99,7 +99,7 @@ class AttemptRole:
     def on_replaced(self) -> AttemptRole:
         """End without publishing anything more, because another attempt has the feed."""
         self._feed.silence()
-        return Ended(self._feed, self._log, standby=self.relied_on)
+        return Ended(self._feed, self._log, standby=self.reported_standby)
 
 
 class Shadow(AttemptRole):
@@ -147,7 +147,7 @@ class Active(AttemptRole):
     def on_release(self, successor: Successor | None, now_ns: int) -> AttemptRole:
         if successor is None:
             return Active(self._feed, self._log, self.standby)
-        return Leaving(self._feed, self._log, self.standby, successor, until_ns=now_ns + RELEASE_NS)
+        return HandingOverRole(self._feed, self._log, self.standby, successor, until_ns=now_ns + RELEASE_NS)
 
     def on_standby(self, standby: Successor | None) -> AttemptRole:
         if standby is None:
@@ -157,14 +157,14 @@ class Active(AttemptRole):
         return self
 
     def on_overtaken(self, wall_ns: int) -> AttemptRole:
-        return Behind(self._feed, self._log, until_ns=wall_ns)
+        return OvertakenRole(self._feed, self._log, until_ns=wall_ns)
 
     def on_interruption(self) -> AttemptRole:
-        return self if (standby := self.relied_on) is None else self._give_way(standby)
+        return self if (standby := self.reported_standby) is None else self._hand_over_to_standby(standby)
 
     def on_change(self) -> AttemptRole:
         standby = self.standby
-        return self._give_way(standby) if standby is not None and standby.is_needed(self._feed) else self
+        return self._hand_over_to_standby(standby) if standby is not None and standby.is_needed(self._feed) else self
 
     def on_heartbeat(self, now_ns: int) -> AttemptRole:
         role = self.on_change()
@@ -177,14 +177,14 @@ class Active(AttemptRole):
     def _leave(self, now_ns: int) -> AttemptRole:  # noqa: ARG002
         return self
 
-    def _give_way(self, standby: Standby) -> AttemptRole:
+    def _hand_over_to_standby(self, standby: Standby) -> AttemptRole:
         if (cut := standby.cut(self._feed)) is None:
             self.standby = None
             return self.on_replaced()
         return Ended(self._feed, self._log, cut=cut, standby=standby)
 
 
-class Leaving(Active):
+class HandingOverRole(Active):
     """The role of an attempt that publishes until it has passed its successor's start, or until ``until_ns``."""
 
     def __init__(
@@ -217,7 +217,7 @@ class Leaving(Active):
         return Ended(feed, self._log, cut=cut, standby=standby)
 
 
-class Behind(AttemptRole):
+class OvertakenRole(AttemptRole):
     """The role of a replaced attempt that still stores messages up to ``until_ns``, which its successor may lack."""
 
     def __init__(self, feed: TransferableFeed, log: LogProgress, *, until_ns: int) -> None:
@@ -259,7 +259,7 @@ class Ended(AttemptRole):
         self.standby = standby
 
     @property
-    def relied_on(self) -> Standby | None:
+    def reported_standby(self) -> Standby | None:
         return self.standby
 
     def on_replaced(self) -> AttemptRole:

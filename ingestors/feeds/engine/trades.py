@@ -19,9 +19,17 @@ from dataclasses import dataclass, replace
 
 import msgspec
 
-from ingestors.feeds.engine.commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapFillRules, GapPhase
+from ingestors.feeds.engine.commands import (
+    EmitGap,
+    EmitTrades,
+    FeedCommand,
+    FeedPhase,
+    FetchMissingTrades,
+    GapFillRules,
+    GapPhase,
+)
 from ingestors.feeds.engine.gaps import TradeGap
-from ingestors.feeds.engine.quiet import QuietTime
+from ingestors.feeds.engine.quiet import QuietTimeTracker
 from ingestors.feeds.engine.values import LatestTrade, LiveTrade, LostCause, TradeMark
 from relay.model.id_series import SERIES_STEP, is_restart, series_base
 from relay.model.periods import DAY_NS
@@ -83,7 +91,7 @@ class TradeEngine:
         self._check_until_ns = 0
         self._reached_ns = 0
         self._last_clocks: tuple[int, int] | None = None
-        self._quiet = QuietTime()
+        self._quiet = QuietTimeTracker()
         self.gap_count = 0
         self.state = FeedPhase.CONNECTING
 
@@ -134,7 +142,7 @@ class TradeEngine:
         return self._quiet.offset_ns + self._rules.quiet_ns
 
     def exchange_id(self, number: int) -> int:
-        """Return the exchange's id for a trade number of a :class:`Fill`."""
+        """Return the exchange's id for a trade number of a :class:`FetchMissingTrades`."""
         return number % SERIES_STEP if self._base else number
 
     def advance(self, last: int, newest_ns: int, received_ns: int = 0) -> None:
@@ -146,7 +154,7 @@ class TradeEngine:
 
     def start(self) -> list[FeedCommand]:
         """Start the feed. After an earlier attempt, open a gap until it is known what was missed."""
-        return self._interrupt(LostCause.DISCONNECT) if self._has_started else []
+        return self._open_interruption_gap(LostCause.DISCONNECT) if self._has_started else []
 
     def continue_after(
         self, number: int, time_ns: int, until_ns: int, now_ns: int, *, is_whole: bool
@@ -158,7 +166,7 @@ class TradeEngine:
         self._newest_ns = time_ns
         self._until_ns = until_ns
         # Reset the quiet time, which does not apply to the time after the predecessor's last trade.
-        self._quiet.on_past()
+        self._quiet.on_past_trade()
         self._reached_ns = 0
         if is_whole:
             return []
@@ -170,19 +178,19 @@ class TradeEngine:
         """Handle the socket's trades, in any order and with duplicates. A snapshot's trades are emitted as backfill."""
         if len(trades) == 1 and trades[0].number == self.expected and not is_snapshot:
             self.advance(trades[0].number, trades[0].time_ns, trades[0].received_ns)
-            return [Emit(trades)]
+            return [EmitTrades(trades)]
         if not trades:
             return []
         commands: list[FeedCommand] = []
         if not self._has_started:
-            commands += self._begin(min(trades, key=lambda trade: trade.number))
+            commands += self._start_at_first_trade(min(trades, key=lambda trade: trade.number))
         ready: list[LiveTrade] = []
         for sent in trades:
-            trade = self._numbered(sent)
+            trade = self._apply_id_series_offset(sent)
             if trade.number < self._next and self._is_restart(trade, ready):
-                commands += [*self._emit(ready, is_backfill=is_snapshot), *self._restart(sent, now_ns)]
+                commands += [*self._emit(ready, is_backfill=is_snapshot), *self._on_id_restart(sent, now_ns)]
                 ready = []
-                trade = self._numbered(sent)
+                trade = self._apply_id_series_offset(sent)
             commands += self._sequence_trade(trade, ready, now_ns)
         commands += self._emit(ready, is_backfill=is_snapshot)
         if is_snapshot and not self._buffered:
@@ -240,7 +248,7 @@ class TradeEngine:
         self.state = FeedPhase.MUTE if cause is LostCause.SILENCE else FeedPhase.CONNECTING
         self._poll_due_ns = now_ns if cause is LostCause.SILENCE else None
         if self._has_started and self._interrupted is None:
-            commands += self._interrupt(cause)
+            commands += self._open_interruption_gap(cause)
         return commands
 
     def on_dropped(self, first: TradeMark, last: TradeMark) -> list[FeedCommand]:
@@ -254,23 +262,23 @@ class TradeEngine:
         is_emitted = self._has_started and first[0] <= last[0] < self._next
         return self.on_dropped(first, last) if is_emitted and not is_open and self.state is not FeedPhase.DOWN else []
 
-    def on_filled(self, trades: Sequence[LiveTrade], fill: Fill | None = None) -> list[FeedCommand]:
+    def on_filled(self, trades: Sequence[LiveTrade], fill: FetchMissingTrades | None = None) -> list[FeedCommand]:
         """Handle a REST page of trades, in ascending order."""
         if fill is not None and fill.is_check:
-            return self._on_checked(trades)
+            return self._on_id_restart_check(trades)
         gap = None if fill is None else fill.gap
         if not trades or (gap is not None and series_base(gap.first) != self._base):
             return []
         commands: list[FeedCommand] = []
         ready: list[LiveTrade] = []
-        first = self._numbered(trades[0])
+        first = self._apply_id_series_offset(trades[0])
         if gap is None and self._is_polling and self._is_restart(first, ready):
-            commands += self._restart(trades[0], 0)
+            commands += self._on_id_restart(trades[0], 0)
         elif fill is not None and fill.is_overlapping and first.number == fill.first - 1:
             trades = trades[1:]
-            if gap is not None and gap.check_previous(first):
+            if gap is not None and gap.detect_id_restart(first):
                 self._count("feed.restarts", 1)
-        trades = [one for one in map(self._numbered, trades) if not self._is_of_ended_series(one)]
+        trades = [one for one in map(self._apply_id_series_offset, trades) if not self._is_of_ended_series(one)]
         for trade in trades:
             if trade.number < self._next:
                 commands += self._on_late_trade(trade)
@@ -285,7 +293,7 @@ class TradeEngine:
         self._count("feed.backfilled", len(ready))
         return [*commands, *self._emit_polled(ready)]
 
-    def on_fill_done(self, fill: Fill) -> list[FeedCommand]:
+    def on_fill_done(self, fill: FetchMissingTrades) -> list[FeedCommand]:
         """Finish a fetch. Trades that it did not return are declared unfillable."""
         if fill.is_check:
             self._check_until_ns = 0
@@ -297,9 +305,9 @@ class TradeEngine:
             if self.state is FeedPhase.CONNECTING or self._poll_due_ns is not None or is_behind:
                 return []
             return self._end_interruption(self._next - 1, self.exchange_time_reached_ns)
-        return [] if fill.gap not in self._gaps else self._give_up(fill.gap)
+        return [] if fill.gap not in self._gaps else self._close_unfillable_gap(fill.gap)
 
-    def on_fill_failed(self, fill: Fill, now_ns: int, *, is_final: bool) -> list[FeedCommand]:
+    def on_fill_failed(self, fill: FetchMissingTrades, now_ns: int, *, is_final: bool) -> list[FeedCommand]:
         """Schedule the retry of a failed fetch, or give up after ``fill_deadline_ns`` without progress."""
         if fill.is_check:
             return self.on_fill_done(fill)
@@ -317,7 +325,7 @@ class TradeEngine:
         wait_ns = backoff_ns(self._rules.retry_ns, gap.failures - 1, max_ns=self._rules.retry_max_ns)
         gap.retry_ns = now_ns + wait_ns
         if is_final or gap.retry_ns - gap.failing_ns > self._rules.fill_deadline_ns:
-            return self._give_up(gap)
+            return self._close_unfillable_gap(gap)
         return []
 
     def on_timer(self, now_ns: int) -> list[FeedCommand]:
@@ -328,24 +336,26 @@ class TradeEngine:
         for gap in self._gaps:
             if not gap.is_filling and gap.retry_ns <= now_ns:
                 gap.is_filling = True
-                commands.append(_fill_of(gap))
+                commands.append(_gap_to_fill_command(gap))
         if self._poll_due_ns is not None and self._poll_due_ns <= now_ns and not self._is_polling:
             self._poll_due_ns = None
             if self._interrupted is not None:
                 self._is_polling = True
-                commands.append(Fill(self._next, None, self._newest_ns, is_overlapping=self._next > self._base + 1))
+                commands.append(
+                    FetchMissingTrades(self._next, None, self._newest_ns, is_overlapping=self._next > self._base + 1)
+                )
         return commands
 
     def stop(self, now_ns: int) -> list[FeedCommand]:
         """Emit the buffered trades and open a final gap. Unfilled gaps stay open for the next attempt."""
         commands = self._declare_gaps(now_ns, everything=True)
         self.state = FeedPhase.DOWN
-        commands = [c for c in commands if not isinstance(c, Fill)]
+        commands = [c for c in commands if not isinstance(c, FetchMissingTrades)]
         if self._has_started and self._interrupted is None:
-            commands += self._interrupt(LostCause.DISCONNECT)
+            commands += self._open_interruption_gap(LostCause.DISCONNECT)
         return commands
 
-    def _begin(self, first: LiveTrade) -> list[FeedCommand]:
+    def _start_at_first_trade(self, first: LiveTrade) -> list[FeedCommand]:
         """Start at the ticker's first trade ever, and report the earlier part of that day as a gap."""
         self._has_started = True
         self._next = first.number
@@ -368,7 +378,7 @@ class TradeEngine:
             self._buffered[trade.number] = (trade, now_ns)
         return []
 
-    def _numbered(self, trade: LiveTrade) -> LiveTrade:
+    def _apply_id_series_offset(self, trade: LiveTrade) -> LiveTrade:
         if not self._base:
             return trade
         if trade.number >= SERIES_STEP:
@@ -389,7 +399,7 @@ class TradeEngine:
             return False
         return is_restart((trade.number, trade.time_ns), (self._next - 1, self._newest_ns))
 
-    def _restart(self, first: LiveTrade, now_ns: int) -> list[FeedCommand]:
+    def _on_id_restart(self, first: LiveTrade, now_ns: int) -> list[FeedCommand]:
         """Handle restarted ids. The last old id is unknown, so the time before the restart is an unfillable gap."""
         self._count("feed.restarts", 1)
         later = [one for one in self._buffered.values() if one[0].time_ns >= first.time_ns]
@@ -397,10 +407,10 @@ class TradeEngine:
             del self._buffered[trade.number]
         self._latest = None
         declared = self._declare_gaps(now_ns, everything=True)
-        commands: list[FeedCommand] = [command for command in declared if not isinstance(command, Fill)]
+        commands: list[FeedCommand] = [command for command in declared if not isinstance(command, FetchMissingTrades)]
         for gap in tuple(self._gaps):
             # Give up the gap, because its ids now belong to other trades.
-            commands += self._give_up(gap)
+            commands += self._close_unfillable_gap(gap)
         old_ns = self._newest_ns
         self._base += SERIES_STEP
         jump = (LostCause.SEQUENCE, self._next, self._base + min(0, first.number - 1), old_ns, first.time_ns)
@@ -415,26 +425,30 @@ class TradeEngine:
         self._newest_ns = first.time_ns
         self._until_ns = 0
         self._check_until_ns = 0
-        self._quiet.on_past()
+        self._quiet.on_past_trade()
         for trade, arrived_ns in later:
             if (number := trade.number + SERIES_STEP) > self._next:
                 self._buffered[number] = msgspec.structs.replace(trade, number=number), arrived_ns
         return commands
 
-    def _needs_check(self, trade: LiveTrade) -> bool:
+    def _needs_id_restart_check(self, trade: LiveTrade) -> bool:
         """Return whether the ids may have restarted during an interruption and overtaken the old ones."""
         if not self._rules.check_ns or self._interrupted is None or self._restart_checked_at == self._next:
             return False
         is_long = trade.time_ns - self._newest_ns >= _RELISTING_MIN_NS
         return is_long and 1 < self._next - self._base <= _PASSABLE_ID_MAX
 
-    def _on_checked(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
+    def _on_id_restart_check(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
         """Check the fetched trade with the last emitted id for a restart. Once a gap is declared, its fetch checks."""
-        if not trades or self._restart_checked_at != self._next or not self._is_restart(self._numbered(trades[0]), ()):
+        if (
+            not trades
+            or self._restart_checked_at != self._next
+            or not self._is_restart(self._apply_id_series_offset(trades[0]), ())
+        ):
             return []
-        commands = self._restart(trades[0], 0)
+        commands = self._on_id_restart(trades[0], 0)
         ready: list[LiveTrade] = []
-        self._sequence_trade(self._numbered(trades[0]), ready, 0)
+        self._sequence_trade(self._apply_id_series_offset(trades[0]), ready, 0)
         return [*commands, *self._emit(ready[:1], is_backfill=True), *self._emit(ready[1:])]
 
     def _on_lower_latest(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
@@ -444,9 +458,9 @@ class TradeEngine:
             return []
         self._restart_polled_at = self._next
         self._poll_due_ns = now_ns
-        return [] if self._interrupted is not None else self._interrupt(LostCause.SEQUENCE)
+        return [] if self._interrupted is not None else self._open_interruption_gap(LostCause.SEQUENCE)
 
-    def _interrupt(self, cause: LostCause) -> list[FeedCommand]:
+    def _open_interruption_gap(self, cause: LostCause) -> list[FeedCommand]:
         self._interrupted = _Interruption(cause, self._next, self._newest_ns)
         return [EmitGap(GapPhase.OPEN, cause, self._next, None, self._newest_ns, 0)]
 
@@ -467,10 +481,10 @@ class TradeEngine:
         self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
         self._until_ns = 0
         if is_backfill:
-            self._quiet.on_past()
+            self._quiet.on_past_trade()
         else:
             self._quiet.on_live(ready[-1].time_ns, ready[-1].received_ns)
-        commands.append(Emit(ready, is_backfill))
+        commands.append(EmitTrades(ready, is_backfill))
         return commands
 
     def _emit_polled(self, ready: list[LiveTrade]) -> list[FeedCommand]:
@@ -481,8 +495,8 @@ class TradeEngine:
             self._restart_checked_at = self._next
         self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
         self._until_ns = 0
-        self._quiet.on_past()
-        return [Emit(ready, is_backfill=True)]
+        self._quiet.on_past_trade()
+        return [EmitTrades(ready, is_backfill=True)]
 
     def _release_buffered(self, ready: list[LiveTrade]) -> None:
         """Append what was buffered directly behind the newest trade."""
@@ -496,7 +510,7 @@ class TradeEngine:
             self._count("feed.repeats", 1)
             return []
         self._count("feed.backfilled", 1)
-        commands: list[FeedCommand] = [Emit([trade], is_backfill=True)]
+        commands: list[FeedCommand] = [EmitTrades([trade], is_backfill=True)]
         for gap in waiting:
             if not gap.missing:
                 self._gaps.remove(gap)
@@ -511,11 +525,11 @@ class TradeEngine:
             since_ns = min(arrived_ns for _, arrived_ns in self._buffered.values())
             if not everything and (now_ns - since_ns < self._rules.hold_ns or now_ns < self._check_until_ns):
                 return commands
-            if not everything and self._needs_check(self._buffered[lowest][0]):
+            if not everything and self._needs_id_restart_check(self._buffered[lowest][0]):
                 self._restart_checked_at = self._next
                 self._check_until_ns = now_ns + self._rules.check_ns
-                return [*commands, Fill(self._next - 1, self._next - 1, self._newest_ns, is_check=True)]
-            commands += self._declare_until(lowest, self._buffered[lowest][0].time_ns)
+                return [*commands, FetchMissingTrades(self._next - 1, self._next - 1, self._newest_ns, is_check=True)]
+            commands += self._declare_gap_before(lowest, self._buffered[lowest][0].time_ns)
             ready: list[LiveTrade] = []
             self._release_buffered(ready)
             commands += self._emit(ready)
@@ -525,10 +539,10 @@ class TradeEngine:
                 self._latest = None
             elif everything or now_ns - since_ns >= self._rules.hold_ns:
                 self._latest = None
-                commands += self._declare_until(latest.last_number + 1, latest.time_ns)
+                commands += self._declare_gap_before(latest.last_number + 1, latest.time_ns)
         return commands
 
-    def _declare_until(self, number: int, to_ns: int) -> list[FeedCommand]:
+    def _declare_gap_before(self, number: int, to_ns: int) -> list[FeedCommand]:
         cause = LostCause.SEQUENCE if self._interrupted is None else self._interrupted.cause
         gap = TradeGap(self._next, number - 1, self._newest_ns, to_ns, cause)
         if self._interrupted is not None and self._next > self._base + 1:
@@ -536,7 +550,7 @@ class TradeEngine:
         commands = [*self._open_gap(gap), *self._end_interruption(self._next - 1, to_ns)]
         self._next = number
         self._until_ns = max(self._until_ns, to_ns)
-        self._quiet.on_past()
+        self._quiet.on_past_trade()
         return commands
 
     def _open_gap(self, gap: TradeGap) -> list[FeedCommand]:
@@ -547,9 +561,9 @@ class TradeEngine:
             return [opened, _gap_command(gap, GapPhase.UNFILLABLE, gap.first, gap.last)]
         self._gaps.append(gap)
         gap.is_filling = True
-        return [opened, _fill_of(gap)]
+        return [opened, _gap_to_fill_command(gap)]
 
-    def _give_up(self, gap: TradeGap) -> list[FeedCommand]:
+    def _close_unfillable_gap(self, gap: TradeGap) -> list[FeedCommand]:
         """Close a gap: report the missing ranges as UNFILLABLE, then the whole as FILLED if any trade arrived."""
         self._gaps.remove(gap)
         self._count("feed.unfillable", gap.count)
@@ -561,10 +575,12 @@ class TradeEngine:
         return [*lost, _gap_command(gap, GapPhase.FILLED, gap.first, gap.last)]
 
 
-def _fill_of(gap: TradeGap) -> Fill:
+def _gap_to_fill_command(gap: TradeGap) -> FetchMissingTrades:
     first = gap.missing.spans[0][0]
     last = gap.missing.spans[-1][1]
-    return Fill(first, last, gap.after_ns, gap, is_overlapping=first == gap.first and gap.previous_until_ns > 0)
+    return FetchMissingTrades(
+        first, last, gap.after_ns, gap, is_overlapping=first == gap.first and gap.previous_until_ns > 0
+    )
 
 
 def _gap_command(gap: TradeGap, state: GapPhase, first: int, last: int) -> EmitGap:

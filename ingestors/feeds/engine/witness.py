@@ -20,7 +20,7 @@ from typing import NamedTuple
 from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
 
-__all__ = ["BOOK_RULES", "QUOTE_RULES", "BestLevels", "ChannelWatch", "WatchRules", "WitnessResult"]
+__all__ = ["BOOK_RULES", "QUOTE_RULES", "BestLevels", "MuteChannelDetector", "WatchRules", "WitnessResult"]
 
 _DECIMALS = 18
 _SETTLE_NS = SECOND_NS
@@ -92,7 +92,7 @@ class WitnessResult(Enum):
 
 
 @dataclass(slots=True)
-class _Suspicion:
+class _MuteSuspicion:
     """A witness has shown a change that the channel has not sent."""
 
     since_ns: int
@@ -102,7 +102,7 @@ class _Suspicion:
 
 
 @dataclass(slots=True)
-class _Answer:
+class _PolledBestLevels:
     """The best levels that REST has returned unchanged since ``since_ns``.
 
     Attributes:
@@ -117,11 +117,11 @@ class _Answer:
 
 
 @dataclass(slots=True)
-class _Silence:
+class _SilenceEvidence:
     """The evidence collected since the channel's last message."""
 
     since_ns: int
-    suspicion: _Suspicion | None = None
+    suspicion: _MuteSuspicion | None = None
     first_seen: BestLevels | None = None
     trading_seconds: int = 0
     traded_ns: int = 0
@@ -133,7 +133,7 @@ class _Silence:
         return self.trading_seconds < _TRADING_SECONDS // 2 or now_ns - self.traded_ns >= _UNWITNESSED_NS
 
 
-class ChannelWatch:
+class MuteChannelDetector:
     """Decides from witnesses whether one silent subscription is quiet or mute.
 
     Args:
@@ -147,24 +147,24 @@ class ChannelWatch:
     def __init__(self, rules: WatchRules, now_ns: int, *, has_amounts: bool = True) -> None:
         self._rules = rules
         self._has_amounts = has_amounts
-        self._silence = _Silence(now_ns)
+        self._silence = _SilenceEvidence(now_ns)
         self._polled_ns = 0
         self._lag_ns = _LAG_NS
         self._levels_at_mute: BestLevels | None = None
-        self._answer: _Answer | None = None
+        self._answer: _PolledBestLevels | None = None
         self._mutes = 0
         self._resubscribed_ns = 0
         self.proved_ns = now_ns
         self.is_mute = False
 
     @property
-    def is_suspected(self) -> bool:
+    def is_suspected_mute(self) -> bool:
         """Whether a witness has shown a change that the channel has not sent yet."""
         return self._silence.suspicion is not None
 
-    def on_heard(self, since_ns: int, now_ns: int) -> None:
+    def reset_silence(self, since_ns: int, now_ns: int) -> None:
         """Reset the silence, because a message arrived after ``since_ns`` or the subscription has not begun."""
-        self._silence = _Silence(now_ns)
+        self._silence = _SilenceEvidence(now_ns)
         self.proved_ns = max(self.proved_ns, since_ns)
 
     def on_resumed(self, paused_ns: int, now_ns: int) -> None:
@@ -226,26 +226,26 @@ class ChannelWatch:
     ) -> WitnessResult:
         """Compare REST's best levels with the channel's (``own``, None at first) and the other channel's."""
         self._silence.is_unanswered = False
-        if (answer := self._answer) is None or not self._agree(answer.shown, shown):
-            is_newer = answer is not None and own is not None and self._agree(answer.shown, own)
-            answer = self._answer = _Answer(shown, asked_ns, is_newer)
+        if (answer := self._answer) is None or not self._are_levels_equal(answer.shown, shown):
+            is_newer = answer is not None and own is not None and self._are_levels_equal(answer.shown, own)
+            answer = self._answer = _PolledBestLevels(shown, asked_ns, is_newer)
         if own is None:
             self._polled_ns = asked_ns
-            is_refuted = not self._agree(sibling, shown) if sibling is not None else answer.may_be_old
-            return WitnessResult.NOTHING if is_refuted else self._before_first_message(shown, asked_ns, now_ns)
-        answer.may_be_old = not self._agree(own, shown) and answer.since_ns < self._silence.since_ns
+            is_refuted = not self._are_levels_equal(sibling, shown) if sibling is not None else answer.may_be_old
+            return WitnessResult.NOTHING if is_refuted else self._evaluate_initial_witness(shown, asked_ns, now_ns)
+        answer.may_be_old = not self._are_levels_equal(own, shown) and answer.since_ns < self._silence.since_ns
         seen_ns = asked_ns - self._lag_ns
         # Ignore a REST answer that is not clearly newer than the channel's last confirmation.
         if seen_ns > self.proved_ns + _SETTLE_NS:
-            self._compare(own, shown, seen_ns, now_ns, is_prompt=False)
+            self._compare_with_witness(own, shown, seen_ns, now_ns, is_prompt=False)
         return WitnessResult.NOTHING
 
-    def on_sibling(self, own: BestLevels | None, shown: BestLevels, seen_ns: int, now_ns: int) -> None:
+    def on_other_channel_levels(self, own: BestLevels | None, shown: BestLevels, seen_ns: int, now_ns: int) -> None:
         """Compare with the best levels that the market's other channel had at ``seen_ns`` or later."""
         if own is None:
-            self._before_first_message(shown, seen_ns, now_ns)
+            self._evaluate_initial_witness(shown, seen_ns, now_ns)
         else:
-            self._compare(own, shown, seen_ns, now_ns, is_prompt=True)
+            self._compare_with_witness(own, shown, seen_ns, now_ns, is_prompt=True)
 
     def on_trade(self, now_ns: int, *, has_sibling: bool = False) -> None:
         """Record a second with trades, which suggests a mute channel: trades nearly always change the best amounts.
@@ -261,12 +261,12 @@ class ChannelWatch:
         silence.traded_ns = now_ns
         is_only_witness = silence.is_unanswered and not has_sibling and now_ns - self.proved_ns >= _UNWITNESSED_NS
         if is_only_witness or silence.trading_seconds >= _TRADING_SECONDS_MAX:
-            self._suspect(None, now_ns, is_confirmed=True)
+            self._record_mute_suspicion(None, now_ns, is_confirmed=True)
         elif silence.trading_seconds >= _TRADING_SECONDS:
             waited_ns = 0 if silence.suspicion is None else now_ns - silence.suspicion.since_ns
-            self._suspect(None, now_ns, is_confirmed=waited_ns >= self._rules.timeout_ns + _CONFIRM_NS)
+            self._record_mute_suspicion(None, now_ns, is_confirmed=waited_ns >= self._rules.timeout_ns + _CONFIRM_NS)
 
-    def falls_mute(self, passed_ns: int, now_ns: int) -> bool:
+    def detect_mute(self, passed_ns: int, now_ns: int) -> bool:
         """Return True once if the channel has omitted a change, though its connection is read up to ``passed_ns``."""
         if (suspicion := self._silence.suspicion) is None:
             return False
@@ -278,36 +278,38 @@ class ChannelWatch:
         if answer is not None and answer.shown == suspicion.shown and answer.since_ns <= suspicion.since_ns:
             # REST has shown nothing else since, so it may have frozen before the last message.
             answer.may_be_old |= not answer.is_newer
-        self.on_heard(0, now_ns)
+        self.reset_silence(0, now_ns)
         self.is_mute = True
         if self.proved_ns - self._resubscribed_ns >= _BACKOFF_RESET_NS:
             self._mutes = 0
         return True
 
-    def subscribes_again(self, now_ns: int) -> bool:
+    def take_due_resubscription(self, now_ns: int) -> bool:
         """Return True once when a mute channel is due to be resubscribed, with back-off if it keeps falling mute."""
-        if not self.is_mute or (self._mutes and now_ns - self._resubscribed_ns < self._pause_ns()):
+        if not self.is_mute or (self._mutes and now_ns - self._resubscribed_ns < self._resubscribe_backoff_ns()):
             return False
         self.is_mute = False
         self._mutes += 1
         self._resubscribed_ns = now_ns
         return True
 
-    def _pause_ns(self) -> int:
+    def _resubscribe_backoff_ns(self) -> int:
         return backoff_ns(_RESUBSCRIBE_NS, self._mutes, max_ns=_RESUBSCRIBE_MAX_NS)
 
-    def _compare(self, own: BestLevels, shown: BestLevels, seen_ns: int, now_ns: int, *, is_prompt: bool) -> None:
+    def _compare_with_witness(
+        self, own: BestLevels, shown: BestLevels, seen_ns: int, now_ns: int, *, is_prompt: bool
+    ) -> None:
         silence = self._silence
         suspicion = silence.suspicion
         if not self.is_settled(seen_ns) or (suspicion is not None and suspicion.is_confirmed):
             return
-        if not self._agree(own, shown):
+        if not self._are_levels_equal(own, shown):
             # If resubscribing has not removed the difference, the sources merely disagree, and the silence stays
             # unconfirmed.
             if shown != self._levels_at_mute:
                 is_repeated = suspicion is not None and now_ns - suspicion.since_ns >= _CONFIRM_NS
                 may_be_old = self._answer is not None and self._answer.may_be_old
-                self._suspect(shown, now_ns, is_confirmed=is_prompt or (is_repeated and not may_be_old))
+                self._record_mute_suspicion(shown, now_ns, is_confirmed=is_prompt or (is_repeated and not may_be_old))
             elif not is_prompt:
                 silence.is_unanswered = True
             return
@@ -318,20 +320,20 @@ class ChannelWatch:
         if silence.is_quiet(now_ns):
             self.proved_ns = max(self.proved_ns, seen_ns)
 
-    def _suspect(self, shown: BestLevels | None, now_ns: int, *, is_confirmed: bool) -> None:
-        suspicion = self._silence.suspicion or _Suspicion(now_ns, shown, is_confirmed)
+    def _record_mute_suspicion(self, shown: BestLevels | None, now_ns: int, *, is_confirmed: bool) -> None:
+        suspicion = self._silence.suspicion or _MuteSuspicion(now_ns, shown, is_confirmed)
         suspicion.shown = shown or suspicion.shown
         suspicion.is_confirmed |= is_confirmed
         self._silence.suspicion = suspicion
 
-    def _before_first_message(self, shown: BestLevels, seen_ns: int, now_ns: int) -> WitnessResult:
+    def _evaluate_initial_witness(self, shown: BestLevels, seen_ns: int, now_ns: int) -> WitnessResult:
         silence = self._silence
         if seen_ns <= silence.since_ns or silence.suspicion is not None:
             return WitnessResult.NOTHING
         first = silence.first_seen
         silence.first_seen = first or shown
-        if first is not None and not self._agree(first, shown):
-            self._suspect(None, now_ns, is_confirmed=True)
+        if first is not None and not self._are_levels_equal(first, shown):
+            self._record_mute_suspicion(None, now_ns, is_confirmed=True)
             return WitnessResult.NOTHING
         # A channel that was mute a moment ago may still be, so the market must first show that it is quiet.
         was_mute = self._mutes > 0 and now_ns - self._resubscribed_ns < _UNPROVED_NS
@@ -340,7 +342,7 @@ class ChannelWatch:
 
     def agrees(self, one: BestLevels | None, other: BestLevels | None) -> bool:
         """Return whether two states are known, and equal as far as this channel follows them."""
-        return one is not None and other is not None and self._agree(one, other)
+        return one is not None and other is not None and self._are_levels_equal(one, other)
 
-    def _agree(self, one: BestLevels, other: BestLevels) -> bool:
+    def _are_levels_equal(self, one: BestLevels, other: BestLevels) -> bool:
         return one == other or (not self._has_amounts and one[:2] == other[:2])

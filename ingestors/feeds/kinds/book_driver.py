@@ -80,7 +80,7 @@ class BookDriver:
     @property
     def is_due(self) -> bool:
         """Whether :meth:`on_timer` may have something to do."""
-        return self.engine.has_deadline or self._may_deepen()
+        return self.engine.has_deadline or self._may_fetch_deeper_snapshot()
 
     def on_taken(self, count: int) -> None:
         """Add the deltas that a lane has applied to the book's measured traffic."""
@@ -114,8 +114,8 @@ class BookDriver:
     def on_timer(self, status: ListingStatus) -> None:
         """Start the snapshot fetch or resubscription that is due."""
         if self.engine.has_deadline:
-            self._meet_deadline(status)
-        if not self.engine.has_deadline and self._may_deepen():
+            self._run_due_snapshot_action(status)
+        if not self.engine.has_deadline and self._may_fetch_deeper_snapshot():
             self._begin_fetch(is_deepening=True)
 
     def stop(self) -> None:
@@ -125,7 +125,7 @@ class BookDriver:
         self._sync.turns.remove(self._demand)
         self.engine.on_disconnected("the feed has ended", self._shared.wall_ns())
 
-    def _may_deepen(self) -> bool:
+    def _may_fetch_deeper_snapshot(self) -> bool:
         """Return whether to fetch a deeper snapshot. Before the book has an exchange time, that would break its run."""
         is_idle = self._fetching is None or self._fetching.done()
         return is_idle and self._is_shallow() and self.engine.journal.is_dated
@@ -137,7 +137,7 @@ class BookDriver:
         is_cut = shallow is not None and self.engine.limit == shallow.levels and journal.bounds != UNBOUNDED
         return is_cut and journal.levels is not None
 
-    def _meet_deadline(self, status: ListingStatus) -> None:
+    def _run_due_snapshot_action(self, status: ListingStatus) -> None:
         now_ns = self._shared.wall_ns()
         if not self._is_requesting:
             self.engine.drop_stale_deltas(now_ns)
@@ -154,9 +154,9 @@ class BookDriver:
             earlier.cancel()
         self._demand.is_deepening = is_deepening
         self._demand.has_depth = self.engine.journal.levels is not None and not self._is_shallow()
-        self._fetching = asyncio.get_running_loop().create_task(self._take_turn(earlier))
+        self._fetching = asyncio.get_running_loop().create_task(self._fetch_snapshot_when_admitted(earlier))
 
-    async def _take_turn(self, earlier: asyncio.Task[None] | None) -> None:
+    async def _fetch_snapshot_when_admitted(self, earlier: asyncio.Task[None] | None) -> None:
         if earlier is not None and not earlier.done():
             await asyncio.wait([earlier])
         demand = self._demand
@@ -171,9 +171,9 @@ class BookDriver:
                 fetch = self._sync.shallow.fetch
             if fetch is not None:
                 with needed_as(need):
-                    await self._fetch(fetch)
+                    await self._fetch_snapshot(fetch)
 
-    async def _fetch(self, fetch: Callable[[Listing], Awaitable[BookChange]]) -> None:
+    async def _fetch_snapshot(self, fetch: Callable[[Listing], Awaitable[BookChange]]) -> None:
         self._is_requesting = True
         try:
             snapshot = await fetch(self._listing)

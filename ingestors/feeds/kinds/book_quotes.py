@@ -11,7 +11,7 @@ from ingestors.feeds.engine.books.quotes import BookQuotes
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.ordering import InOrder
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import ConnectionAssigned, Messages, SocketEvent
 from ingestors.feeds.kinds.book_driver import BookDriver
 from ingestors.feeds.kinds.messages import MessageFeed
@@ -27,7 +27,7 @@ class BookQuoteFeed(MessageFeed):
         self,
         listing: Listing,
         sync: BookSync,
-        records: FeedRecords,
+        records: FeedRecordEncoder,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
         *,
@@ -42,7 +42,7 @@ class BookQuoteFeed(MessageFeed):
         if type(event) is ConnectionAssigned:
             super().on_event(event)
         self._driver.on_event(event)
-        self._follow()
+        self._derive_quote_from_book()
 
     def on_timer(self, now_ns: int) -> None:
         self._driver.engine.check(now_ns, self._shared.wall_ns())
@@ -50,7 +50,7 @@ class BookQuoteFeed(MessageFeed):
         super().on_timer(now_ns)
         self._wake()
         if self._engine.state is not FeedPhase.DOWN:
-            self._follow()
+            self._derive_quote_from_book()
 
     def stop(self) -> None:
         self._driver.stop()
@@ -63,7 +63,7 @@ class BookQuoteFeed(MessageFeed):
     def reason(self, phase: FeedPhase) -> str:
         return "" if phase is FeedPhase.UP else self.fault or self._journal.reason or self._engine.reason
 
-    def _follow(self) -> None:
+    def _derive_quote_from_book(self) -> None:
         if (quote := self._quotes.take()) is not None:
             self._engine.on_connected()
             self._on_messages(Messages(quote.ticker, (quote,)), is_stored=self._journal.is_dated)

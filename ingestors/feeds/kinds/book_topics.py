@@ -20,7 +20,7 @@ _REPEAT_NS = 1_000_000_000
 
 
 @dataclass(slots=True)
-class _Depth:
+class _DepthTopicState:
     """A subscribed depth topic, and what was last sent on it."""
 
     levels: int
@@ -37,7 +37,7 @@ class BookTopics:
         self._journal = journal
         self._output = output
         self._shared = shared
-        self._depths: dict[bytes, _Depth] = {}
+        self._depths: dict[bytes, _DepthTopicState] = {}
         self._awaiting: dict[bytes, None] = {}
         self._snapshots_due_ns = 0
 
@@ -60,7 +60,7 @@ class BookTopics:
             self._awaiting[topic] = None
         else:
             levels, interval_ms = map(int, topic.rsplit(b":", 2)[1:])
-            self._depths[topic] = _Depth(levels, interval_ms * 1_000_000)
+            self._depths[topic] = _DepthTopicState(levels, interval_ms * 1_000_000)
 
     def on_timer(self, now_ns: int) -> None:
         """Send the depth updates and snapshots that are due."""

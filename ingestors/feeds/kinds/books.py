@@ -19,9 +19,9 @@ import structlog
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync
 from ingestors.feeds.dependencies import FeedDependencies
-from ingestors.feeds.engine.books.joiner import BookJoiner, state_name
+from ingestors.feeds.engine.books.joiner import BookJoiner, book_state_id
 from ingestors.feeds.engine.commands import FeedPhase
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import ConnectionAssigned, SocketEvent
 from ingestors.feeds.engine.witness import BestLevels
 from ingestors.feeds.kinds.book_driver import BookDriver
@@ -29,7 +29,7 @@ from ingestors.feeds.kinds.book_topics import BookTopics
 from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.lanes import Lane
 from relay.model.books.journal import BookJournal, RunState
-from relay.model.books.levels import is_within
+from relay.model.books.levels import is_best_within_bounds
 from relay.model.books.validity import MUTE, is_crossed
 from relay.model.kinds.registry import BOOK
 from relay.protocol.v1.work_pb2 import FeedCut
@@ -47,7 +47,7 @@ class BookFeed(WitnessedFeed):
         self,
         listing: Listing,
         sync: BookSync,
-        records: FeedRecords,
+        records: FeedRecordEncoder,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
         *,
@@ -90,7 +90,7 @@ class BookFeed(WitnessedFeed):
     def on_timer(self, now_ns: int) -> None:
         engine = self._driver.engine
         with self.gate.closed():
-            self._check(now_ns)
+            self._update_staleness(now_ns)
             self._driver.on_timer(self.market.listing.status)
             self._topics.on_timer(now_ns)
         # A book that waits for a fetch needs no timer: there may be thousands, and the heartbeat checks them.
@@ -101,9 +101,9 @@ class BookFeed(WitnessedFeed):
         with self.gate.closed():
             if self._driver.is_due:
                 self._wake()
-            self._check(self._shared.monotonic_ns())
+            self._update_staleness(self._shared.monotonic_ns())
             if wall_ns:
-                self._driver.engine.prove_quiet(wall_ns)
+                self._driver.engine.record_unchanged_time(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
     def heartbeat(self) -> None:
@@ -166,7 +166,7 @@ class BookFeed(WitnessedFeed):
         if (levels := self._journal.levels) is None:
             return None
         best = levels.best()
-        is_known = is_within(best, self._journal.bounds) and not is_crossed(best)
+        is_known = is_best_within_bounds(best, self._journal.bounds) and not is_crossed(best)
         return BestLevels.of(best, levels.decimals) if is_known else None
 
     @property
@@ -215,7 +215,7 @@ class BookFeed(WitnessedFeed):
         number, time_ns = journal.last_row
         if not journal.is_settled:
             return FeedCut(number=number, time=journal.received_ns)
-        last = state_name(journal.sequence, journal.levels)
+        last = book_state_id(journal.sequence, journal.levels)
         return FeedCut(is_whole=journal.levels is not None, number=number, time=time_ns, last=last)
 
     def _open(self, lane: Lane) -> bool:
@@ -252,7 +252,7 @@ class BookFeed(WitnessedFeed):
     def _message_counter(self) -> int | None:
         return None if self._journal.levels is None else self._journal.received_ns
 
-    def _check(self, now_ns: int) -> None:
+    def _update_staleness(self, now_ns: int) -> None:
         engine = self._driver.engine
         wall_ns = self._shared.wall_ns()
         engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns))

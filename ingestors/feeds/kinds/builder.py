@@ -12,8 +12,8 @@ from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumber
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.messages.engine import MessageEngine
-from ingestors.feeds.engine.records import FeedRecords
-from ingestors.feeds.engine.resumption import Resumption, local_resumption, resumption_of
+from ingestors.feeds.engine.records import FeedRecordEncoder
+from ingestors.feeds.engine.resumption import Resumption, local_resumption, requested_resume_position
 from ingestors.feeds.engine.trades import TradeEngine
 from ingestors.feeds.engine.values import TradeMark
 from ingestors.feeds.kinds.book_quotes import BookQuoteFeed
@@ -52,7 +52,7 @@ class FeedBuilder:
         asked = request.realtime
         kind = asked.kind or TICK.name
         unit = None if listing.unit.is_base else listing.unit
-        records = FeedRecords(request.ticker, self._source_id, shared.stamper.epoch, request.attempt, kind, unit)
+        records = FeedRecordEncoder(request.ticker, self._source_id, shared.stamper.epoch, request.attempt, kind, unit)
         resubscribe = partial(market.connections.resubscribe, request.ticker)
         lane = None if market.own_connections is None else market.own_connections.lane_of(listing)
         quiet_ns = self._rules.quiet_ns
@@ -63,7 +63,9 @@ class FeedBuilder:
                 return BookQuoteFeed(listing, ordering, records, shared, resubscribe, quiet_ns=quiet_ns)
             case LocalNumbers():
                 start, numbering = local_resumption(asked, self._numbered.get(request.ticker))
-                parts = self._trade_parts(listing, records, start, replace(self._rules, fill_trades_max=0, hold_ns=0))
+                parts = self._trade_feed_arguments(
+                    listing, records, start, replace(self._rules, fill_trades_max=0, hold_ns=0)
+                )
                 return NumberedTradeFeed(ordering, numbering, lane=lane, lease_end_ns=lease_end_ns, **parts)
             case ConsecutiveIds():
                 rules = replace(
@@ -72,7 +74,7 @@ class FeedBuilder:
                     fill_trades_max=max(self._rules.fill_trades_max, asked.fill_trades_min),
                     check_ns=_CHECK_NS,
                 )
-                parts = self._trade_parts(listing, records, resumption_of(asked), rules)
+                parts = self._trade_feed_arguments(listing, records, requested_resume_position(asked), rules)
                 return TradeFeed(filler=ordering.filler, settling_ns=market.settling_ns, lane=lane, **parts)
         engine = MessageEngine(ordering, quiet_ns=quiet_ns, sends_changes_only=market.sends_changes_only)
         if isinstance(ordering, SteadyState):
@@ -84,8 +86,8 @@ class FeedBuilder:
         if isinstance(feed, NumberedTradeFeed) and (published := feed.published):
             self._numbered[ticker] = published
 
-    def _trade_parts(
-        self, listing: Listing, records: FeedRecords, start: Resumption, rules: GapFillRules
+    def _trade_feed_arguments(
+        self, listing: Listing, records: FeedRecordEncoder, start: Resumption, rules: GapFillRules
     ) -> dict[str, Any]:
         engine = TradeEngine(
             resume_after=start.number,

@@ -18,18 +18,18 @@ from typing import Any
 import structlog
 
 from ingestors.engine.values import Listing, ListingStatus
-from ingestors.feeds.dependencies import FeedDependencies, for_ever
+from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.lag import FeedLag
 from ingestors.feeds.engine.market_end import MarketWatch
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import BadMessage, SocketEvent
 from ingestors.feeds.kinds.lane_gate import LaneGate
 from ingestors.feeds.kinds.output import Output
 from ingestors.feeds.lanes import Lane, LaneTerms
 from ingestors.feeds.spill import LogEntry
-from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged
+from ingestors.slots.engine.log_watermark import NOT_LOGGED, LoggedPosition
 from relay.model.contracts import is_contract
 from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import IDLE_HEARTBEAT_NS, SKEW_NS
@@ -64,18 +64,18 @@ class Feed(ABC):
     def __init__(
         self,
         listing: Listing,
-        records: FeedRecords,
+        records: FeedRecordEncoder,
         shared: FeedDependencies,
         *,
         output: Output | None = None,
         lane: Lane | None = None,
-        lease_end_ns: Callable[[], int] = for_ever,
+        lease_end_ns: Callable[[], int] = unlimited_lease_end_ns,
     ) -> None:
         self._records = records
         self._shared = shared
         self._lease_end_ns = lease_end_ns
         self.output = output or Output(records, shared)
-        self.gate = LaneGate(lane, open_lane=self._open_if_active, drain=self._drain, on_drained=self._activate)
+        self.gate = LaneGate(lane, open_lane=self._open_if_active, drain=self._drain, on_drained=self._notify_activated)
         self.market = MarketWatch(listing, shared.wall_ns())
         self.lag = FeedLag(shared.lagging_after_ns, shared.monotonic_ns())
         self.freshness = _ALWAYS_FRESH
@@ -133,7 +133,7 @@ class Feed(ABC):
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
         """Handle the first subscriber of a depth or snapshot topic, or the loss of the last one."""
 
-    def on_readers(self) -> None:
+    def on_subscribers_changed(self) -> None:
         """Reopen the lane after the topic's subscribers have changed, because it checks for them only when it opens."""
         with self.gate.closed():
             self.on_activated()
@@ -150,7 +150,7 @@ class Feed(ABC):
         """Note that the event log has acknowledged a record of this feed."""
 
     @property
-    def logged(self) -> Logged:
+    def logged(self) -> LoggedPosition:
         """Where the next attempt resumes, if the kind can be fetched afterwards."""
         return NOT_LOGGED
 
@@ -264,7 +264,7 @@ class Feed(ABC):
 
     # What the kinds share
 
-    def _activate(self) -> None:
+    def _notify_activated(self) -> None:
         self.on_activated()
 
     def _wake(self) -> None:

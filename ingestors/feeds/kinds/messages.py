@@ -11,10 +11,10 @@ import structlog
 from ingestors.engine.pauses import PAUSE_NS
 from ingestors.engine.values import Listing
 from ingestors.exchanges.quotes import best_of
-from ingestors.feeds.dependencies import FeedDependencies, for_ever
+from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.messages.engine import MessageEngine
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import (
     BadMessage,
     Connected,
@@ -48,12 +48,12 @@ class MessageFeed(WitnessedFeed):
         self,
         listing: Listing,
         engine: MessageEngine,
-        records: FeedRecords,
+        records: FeedRecordEncoder,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
         *,
         lane: Lane | None = None,
-        lease_end_ns: Callable[[], int] = for_ever,
+        lease_end_ns: Callable[[], int] = unlimited_lease_end_ns,
     ) -> None:
         super().__init__(listing, records, shared, lane=lane, lease_end_ns=lease_end_ns)
         self._engine = engine
@@ -66,7 +66,7 @@ class MessageFeed(WitnessedFeed):
         self._reported_phase = engine.state
         self._is_resubscribing = False
         if self._kind.has_state:
-            engine.follow_state()
+            engine.treat_messages_as_states()
 
     def on_event(self, event: SocketEvent) -> None:
         with self.gate.closed():
@@ -80,7 +80,7 @@ class MessageFeed(WitnessedFeed):
                 case ConnectionAssigned(_, freshness, is_continued):
                     self.freshness = freshness
                     if self._engine.on_connection_assigned(freshness, is_continued=is_continued):
-                        self._send(())
+                        self._publish_and_log(())
                         self._current = b""
                 case Disconnected():
                     self._interrupt()
@@ -94,11 +94,11 @@ class MessageFeed(WitnessedFeed):
             self._wake()
 
     def on_timer(self, now_ns: int) -> None:
-        self._check(now_ns)
+        self._update_staleness(now_ns)
         self.idle_while = None if self._may_be_overtaken(now_ns) else self.freshness.stale_reason
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
-        self._check(self._shared.monotonic_ns())
+        self._update_staleness(self._shared.monotonic_ns())
         self._engine.on_alive(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
@@ -130,13 +130,13 @@ class MessageFeed(WitnessedFeed):
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
         if not is_on or SNAPSHOT_MARK not in topic:
             return
-        self._check(self._shared.monotonic_ns())
+        self._update_staleness(self._shared.monotonic_ns())
         if self._current and not self._engine.staleness.reason:
             self.output.repeat(topic, self._current)
 
     def flush(self) -> bool:
         self.gate.collect()
-        self._store_late()
+        self._store_late_states()
         was_waiting = self.output.flush()
         self.output.count_dropped()
         return was_waiting
@@ -180,7 +180,7 @@ class MessageFeed(WitnessedFeed):
             return
         with self.gate.closed():
             self._engine.numbering.settle(is_proved=is_proved)
-            self._send(())
+            self._publish_and_log(())
 
     @property
     def holds_from(self) -> int | None:
@@ -203,12 +203,14 @@ class MessageFeed(WitnessedFeed):
 
     def place(self) -> FeedCut | None:
         place = super().place()
-        return place if place is not None and self._engine.order.is_placed(self._engine.numbering.last) else None
+        return (
+            place if place is not None and self._engine.order.has_stream_position(self._engine.numbering.last) else None
+        )
 
     def cut(self, *, is_proved: bool) -> FeedCut | None:
         self.settle(is_proved=False)
         with self.gate.closed():
-            self._engine.end_late()
+            self._engine.flush_late_state()
         return super().cut(is_proved=is_proved)
 
     def _hold(self) -> None:
@@ -220,7 +222,7 @@ class MessageFeed(WitnessedFeed):
         # After a failover, publish only the newest state: subscribers may have seen states beyond the last logged
         # position.
         is_outdated = cut.is_mark and self._kind.has_state and not self._kind.is_repaired
-        self._send(ready[-1:] if is_outdated else ready)
+        self._publish_and_log(ready[-1:] if is_outdated else ready)
         if self._kind.has_state and not self._current and self._engine.numbering.is_whole:
             self._current = self._type_id + cut.last
         self._wake()
@@ -262,7 +264,7 @@ class MessageFeed(WitnessedFeed):
         last = Quote.FromString(body)
         last.amount_unit = ""
         self._engine.advance(last, newest_ns, leads, map(Quote.FromString, late))
-        self._store_late()
+        self._store_late_states()
         output.newest_ns = self._engine.numbering.newest_ns
         if published:
             stamper = self._shared.stamper
@@ -276,7 +278,7 @@ class MessageFeed(WitnessedFeed):
     def _message_counter(self) -> int | None:
         return self._engine.heard
 
-    def _check(self, now_ns: int) -> None:
+    def _update_staleness(self, now_ns: int) -> None:
         """Update the feed's staleness, and send a heartbeat at once if its phase has changed."""
         engine = self._engine
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
@@ -286,7 +288,7 @@ class MessageFeed(WitnessedFeed):
             return
         with self.gate.closed():
             wall_ns = self._shared.wall_ns()
-            self._send(engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns)))
+            self._publish_and_log(engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns)))
         if engine.state is not self._reported_phase:
             self.heartbeat()
 
@@ -310,7 +312,7 @@ class MessageFeed(WitnessedFeed):
         ready, fault = self._engine.on_messages(
             event.messages, self._shared.wall_ns(), are_new=event.are_new, are_timely=event.are_timely
         )
-        self._send(ready, is_stored=is_stored)
+        self._publish_and_log(ready, is_stored=is_stored)
         if not is_stored:
             self._engine.joiner.discard()
         if fault:
@@ -325,7 +327,7 @@ class MessageFeed(WitnessedFeed):
             self._engine.on_interrupted(phase)
         self._current = b""
 
-    def _send(self, ready: Sequence[Any], *, is_stored: bool = True) -> None:
+    def _publish_and_log(self, ready: Sequence[Any], *, is_stored: bool = True) -> None:
         """Publish messages, and log what the engine has to store."""
         output = self.output
         counters = self._shared.counters
@@ -336,7 +338,7 @@ class MessageFeed(WitnessedFeed):
             # The manager repairs a client's loss from single, stamped records only.
             if self._kind.is_repaired and not output.log(self._current):
                 counters.add(f"live.{self._kind.name}.dropped")
-        self._store_late()
+        self._store_late_states()
         rows = self._engine.take_rows()
         if rows and is_stored and not self._kind.is_repaired:
             for row in rows:
@@ -347,8 +349,8 @@ class MessageFeed(WitnessedFeed):
         output.emitted += len(ready)
         output.newest_ns = self._engine.numbering.newest_ns
 
-    def _store_late(self) -> None:
-        if not (late := self._engine.numbering.take_late()):
+    def _store_late_states(self) -> None:
+        if not (late := self._engine.numbering.take_late_states()):
             return
         if self._kind.late is None:
             self._shared.counters.add(f"live.{self._kind.name}.dropped", len(late))

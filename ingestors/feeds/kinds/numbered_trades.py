@@ -13,7 +13,7 @@ from ingestors.engine.request_plan import Need
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.exchanges.host_gate import needed_as
 from ingestors.feeds.engine.commands import FeedPhase
-from ingestors.feeds.engine.local_numbers import Bridge, LocalNumbering
+from ingestors.feeds.engine.local_numbers import InterruptionCoverage, LocalNumbering
 from ingestors.feeds.engine.resumption import last_ids_of
 from ingestors.feeds.engine.values import (
     BadMessage,
@@ -70,7 +70,7 @@ class NumberedTradeFeed(TradeFeed):
 
     def on_timer(self, now_ns: int) -> None:
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
-            self._restart()
+            self._restart_numbering()
         # Fetch only once a live trade is buffered. REST may lag, and that trade shows how far the page must reach.
         is_due = self._numbering.is_holding and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
         if is_due and self._fetch is None:
@@ -83,7 +83,7 @@ class NumberedTradeFeed(TradeFeed):
         self._cancel_fetch()
         super().stop()
 
-    def reached_id(self) -> int | None:
+    def last_polling_id(self) -> int | None:
         """Return the last trade's time in microseconds, which polls use in place of an id."""
         time_ns, _ = self._engine.times_ns
         return time_ns // 1_000 if time_ns and self._engine.expected is not None else None
@@ -130,31 +130,33 @@ class NumberedTradeFeed(TradeFeed):
     def _order(self, event: SocketEvent) -> None:
         with self.gate.closed():
             if isinstance(event, Trades):
-                self._number(event)
+                self._number_trades(event)
             else:
-                self._follow_connection(event)
+                self._on_connection_event(event)
         self._wake()
 
-    def _number(self, event: Trades) -> None:
+    def _number_trades(self, event: Trades) -> None:
         numbering = self._numbering
         if event.is_snapshot:
-            if not (numbering.is_interrupted and self._bridged(event.trades) is Bridge.COMPLETE):
-                self._pass_on(numbering.on_repeated(event.trades))
+            if not (
+                numbering.is_interrupted and self._try_cover_interruption(event.trades) is InterruptionCoverage.COMPLETE
+            ):
+                self._forward_trades_to_engine(numbering.on_snapshot_trades(event.trades))
             return
         was_holding = numbering.is_holding
-        self._pass_on(numbering.on_live(event.trades))
+        self._forward_trades_to_engine(numbering.on_live(event.trades))
         if numbering.is_holding and not was_holding:
             self._held_ns = self._shared.monotonic_ns()
             self._due_ns = self._held_ns
         elif was_holding and not numbering.is_holding:
             self._cancel_fetch()
 
-    def _follow_connection(self, event: SocketEvent) -> None:
+    def _on_connection_event(self, event: SocketEvent) -> None:
         if isinstance(event, Replaced):
             self._numbering.on_replaced()
         elif isinstance(event, Disconnected | Stalled | BadMessage):
             self._cancel_fetch()
-            self._pass_on(self._numbering.interrupt())
+            self._forward_trades_to_engine(self._numbering.interrupt())
         super()._order(event)
         if isinstance(event, BadMessage) and self._engine.state is FeedPhase.UP:
             # Without consecutive ids, an unreadable message must count as an interruption.
@@ -167,34 +169,34 @@ class NumberedTradeFeed(TradeFeed):
             with needed_as(Need.FEED):
                 recent = await self._ordering.recent(self.market.listing)
             with self.gate.closed():
-                bridge = self._bridged(recent)
+                bridge = self._try_cover_interruption(recent)
         except ExchangeError as error:
             self._shared.counters.add("live.fills.failed")
             _LOG.warning("recent_trades_failed", ticker=self._records.ticker, reason=str(error))
-            bridge = Bridge.BEHIND
+            bridge = InterruptionCoverage.BEHIND
         self._fetch = None
-        if bridge is Bridge.TOO_SHORT:
-            self._restart()
+        if bridge is InterruptionCoverage.TOO_SHORT:
+            self._restart_numbering()
         self._due_ns = self._shared.monotonic_ns() + backoff_ns(_RETRY_NS, self._failures, max_ns=_RETRY_MAX_NS)
         self._failures += 1
 
-    def _bridged(self, recent: Sequence[LiveTrade]) -> Bridge:
-        if (bridge := self._numbering.bridge(recent)) is Bridge.COMPLETE:
+    def _try_cover_interruption(self, recent: Sequence[LiveTrade]) -> InterruptionCoverage:
+        if (bridge := self._numbering.interruption_coverage(recent)) is InterruptionCoverage.COMPLETE:
             self._cancel_fetch()
             missed, held = self._numbering.resume(recent)
             self._shared.counters.add("feed.backfilled", len(missed))
-            self._pass_on(missed, is_past=True)
-            self._pass_on(held)
+            self._forward_trades_to_engine(missed, is_past=True)
+            self._forward_trades_to_engine(held)
             if self._is_leased():
                 super()._order(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
         return bridge
 
-    def _restart(self) -> None:
+    def _restart_numbering(self) -> None:
         self._cancel_fetch()
         with self.gate.closed():
-            self._pass_on(self._numbering.restart())
+            self._forward_trades_to_engine(self._numbering.restart())
 
-    def _pass_on(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
+    def _forward_trades_to_engine(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
         # Trades after the cut are the successor's, and counting them would shift this ingestor's later numbers.
         if trades and self.output.is_open and self._is_leased():
             super()._order(Trades(self._records.ticker, trades, is_past))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ingestors.feeds.dependencies import FeedDependencies
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.kinds.log_batch import LogBatch
 from ingestors.feeds.spill import LogEntry
 from relay.eventlog import partition_of
@@ -25,7 +25,7 @@ class Output:
         emitted, newest_ns: how many messages were published, and the newest one's exchange time.
     """
 
-    def __init__(self, records: FeedRecords, shared: FeedDependencies) -> None:
+    def __init__(self, records: FeedRecordEncoder, shared: FeedDependencies) -> None:
         kind = KINDS[records.kind]
         self._records = records
         self._shared = shared
@@ -36,7 +36,7 @@ class Output:
         self.feed_name = feed_name(records.ticker, kind.name)
         self.heartbeat_topic = heartbeat_topic(self.feed_name).encode()
         self.batch = LogBatch(shared.forwarder, self._log_topic, self._key, kind.type_id)
-        self._late = LogBatch(shared.forwarder, self._log_topic, self._key, kind.type_id, self._in_heartbeat)
+        self._late = LogBatch(shared.forwarder, self._log_topic, self._key, kind.type_id, self._wrap_in_heartbeat)
         self._heartbeat = bytes([MessageType.HEARTBEAT])
         self.is_open = True
         self.emitted = 0
@@ -47,7 +47,7 @@ class Output:
         """The sequence number of the next message on :attr:`topic`."""
         return self._shared.stamper.sequence(self.topic) + 1
 
-    def log_order(self) -> tuple[bool, str, int]:
+    def log_partition_sort_key(self) -> tuple[bool, str, int]:
         """Return a sort key by which the records of a log partition follow each other, and so share a request.
 
         Trades come first, because bars and triggers wait for them.
@@ -109,6 +109,6 @@ class Output:
         """Return, once, whether the log takes its records again after it has refused some for good."""
         return self._shared.forwarder.take_recovery(self._log_topic, self._key)
 
-    def _in_heartbeat(self, batch: bytes) -> bytes:
+    def _wrap_in_heartbeat(self, batch: bytes) -> bytes:
         """Wrap late states in the last heartbeat, so that older log consumers see only a repeated heartbeat."""
         return VERSION_FRAME + self._heartbeat + Heartbeat(late_batch=batch).SerializeToString()

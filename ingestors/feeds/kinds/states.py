@@ -16,7 +16,7 @@ from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.messages.polled import PolledFields
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import Connected, Messages, SocketEvent
 from ingestors.feeds.kinds.messages import MessageFeed
 from relay.errors import RelayError
@@ -37,7 +37,7 @@ class StateFeed(MessageFeed):
         self,
         listing: Listing,
         engine: MessageEngine,
-        records: FeedRecords,
+        records: FeedRecordEncoder,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
         *,
@@ -76,7 +76,7 @@ class StateFeed(MessageFeed):
             self._resubscribe()
         if self._poll is not None and now_ns >= self._poll_due_ns and (self._polling is None or self._polling.done()):
             self._poll_due_ns = now_ns + _POLL_NS
-            self._polling = asyncio.get_running_loop().create_task(self._ask(self._poll))
+            self._polling = asyncio.get_running_loop().create_task(self._poll_state_fields(self._poll))
 
     def stop(self) -> None:
         if self._polling is not None:
@@ -88,7 +88,7 @@ class StateFeed(MessageFeed):
     def reason(self, phase: FeedPhase) -> str:
         return _SILENT if self._is_silent and not self.fault else super().reason(phase)
 
-    async def _ask(self, poll: Callable[[Listing], Any]) -> None:
+    async def _poll_state_fields(self, poll: Callable[[Listing], Any]) -> None:
         try:
             with needed_as(Need.POLL):
                 message = await poll(self.market.listing)

@@ -12,7 +12,7 @@ from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller, not_shown
 from ingestors.feeds.dependencies import FeedDependencies
-from ingestors.feeds.engine.commands import FeedCommand, Fill
+from ingestors.feeds.engine.commands import FeedCommand, FetchMissingTrades
 from ingestors.feeds.engine.trades import TradeEngine
 
 __all__ = ["EngineStep", "TradeFills"]
@@ -48,7 +48,7 @@ class TradeFills:
         self._settling_ns = settling_ns
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def start(self, fill: Fill, listing: Listing) -> None:
+    def start(self, fill: FetchMissingTrades, listing: Listing) -> None:
         """Start a fetch, which reports its trades and its result to the engine."""
         task = asyncio.get_running_loop().create_task(self._run(fill, listing))
         self._tasks.add(task)
@@ -59,7 +59,7 @@ class TradeFills:
         for task in self._tasks:
             task.cancel()
 
-    async def _run(self, fill: Fill, listing: Listing) -> None:
+    async def _run(self, fill: FetchMissingTrades, listing: Listing) -> None:
         ticker = str(listing.ticker)
         try:
             await self._fetch(fill, listing)
@@ -79,17 +79,17 @@ class TradeFills:
             else:
                 self._apply(partial(self._engine.on_fill_done, fill))
 
-    def _fail(self, fill: Fill, *, is_final: bool) -> None:
+    def _fail(self, fill: FetchMissingTrades, *, is_final: bool) -> None:
         self._apply(partial(self._engine.on_fill_failed, fill, self._shared.monotonic_ns(), is_final=is_final))
 
-    async def _fetch(self, fill: Fill, listing: Listing) -> None:
+    async def _fetch(self, fill: FetchMissingTrades, listing: Listing) -> None:
         first = self._engine.exchange_id(fill.first) - fill.is_overlapping
         last = None if fill.last is None else self._engine.exchange_id(fill.last)
-        has_come = await self._page(fill, listing, first, last)
+        has_come = await self._fetch_id_range(fill, listing, first, last)
         if fill.gap is None and fill.is_overlapping and not has_come:
             await self._check_newest(fill, listing, first)
 
-    async def _page(self, fill: Fill, listing: Listing, first: int, last: int | None) -> bool:
+    async def _fetch_id_range(self, fill: FetchMissingTrades, listing: Listing, first: int, last: int | None) -> bool:
         """Fetch a range of exchange ids and pass the trades to the engine; return whether there were any."""
         has_come = False
         async for page in self._filler.fill(listing, first=first, last=last, after_time_ns=fill.after_ns):
@@ -97,7 +97,7 @@ class TradeFills:
             self._apply(partial(self._engine.on_filled, page, fill))
         return has_come
 
-    async def _check_newest(self, poll: Fill, listing: Listing, ours: int) -> None:
+    async def _check_newest(self, poll: FetchMissingTrades, listing: Listing, ours: int) -> None:
         """Check the exchange's newest trade id after an empty poll. If it is below ours, trades may still be missing.
 
         Raises:
@@ -107,6 +107,6 @@ class TradeFills:
         if newest is not None and newest >= ours:
             return
         if newest is not None:
-            await self._page(poll, listing, newest, newest)
+            await self._fetch_id_range(poll, listing, newest, newest)
         if self._engine.last_number == poll.first - 1:
             raise not_shown(newest or 0, ours)

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 import structlog
 
 from ingestors.feeds.dependencies import FeedDependencies
-from ingestors.feeds.engine.commands import Emit, EmitGap, GapPhase
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.commands import EmitGap, EmitTrades, GapPhase
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.tick_batcher import TickBatcher, TradeRecord
 from ingestors.feeds.engine.values import TradeMark
 from ingestors.feeds.kinds.output import Output
@@ -33,7 +33,7 @@ class TradeOutput(Output):
         heartbeats_needed_until_ns: bars and triggers wait for the heartbeats until this monotonic time, after a change.
     """
 
-    def __init__(self, records: FeedRecords, shared: FeedDependencies, watermark: LogWatermark) -> None:
+    def __init__(self, records: FeedRecordEncoder, shared: FeedDependencies, watermark: LogWatermark) -> None:
         super().__init__(records, shared)
         # A tick batch implies that the quote amount is price x amount.
         self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
@@ -42,15 +42,15 @@ class TradeOutput(Output):
         self.on_dropped: Callable[[], None] = lambda: None
         self.heartbeats_needed_until_ns = 0
 
-    def note_change(self) -> None:
+    def boost_heartbeat_rate(self) -> None:
         """Send every heartbeat for a while, because bars and triggers need them after a change."""
         self.heartbeats_needed_until_ns = self._shared.monotonic_ns() + _AFTER_CHANGE_NS
 
-    def emit(self, command: Emit, last_number: int | None) -> None:
+    def emit(self, command: EmitTrades, last_number: int | None) -> None:
         """Publish and log trades. ``last_number`` is the feed's highest."""
         if self.watermark.number is None:
             self.watermark.begin(command.trades[0].number - 1)
-        self.note_change()
+        self.boost_heartbeat_rate()
         shared = self._shared
         topic = self.topic
         is_backfill = command.is_backfill
@@ -60,7 +60,7 @@ class TradeOutput(Output):
             shared.sink.publish(topic, stamped)
             mark = trade.number, trade.time_ns
             if not is_backfill or trade.number == last_number:
-                self.watermark.saw(*mark)
+                self.watermark.record_trade_time(*mark)
             if self._batcher is None or trade.exchange_id or trade.is_block:
                 # Log the trade singly, because batch rows have no field for an exchange id or a block flag.
                 self.flush()
@@ -74,7 +74,7 @@ class TradeOutput(Output):
     def emit_gap(self, gap: EmitGap) -> None:
         """Publish and log a gap."""
         self.flush()
-        self.note_change()
+        self.boost_heartbeat_rate()
         stamped = self.publish(self.gap_topic, self._records.gap(gap))
         is_given_up = gap.state is GapPhase.UNFILLABLE and gap.first is not None and gap.last is not None
         first, last = (gap.first or 0, gap.last or 0) if is_given_up else (0, -1)
@@ -88,7 +88,7 @@ class TradeOutput(Output):
         # The batcher's trades were published before the lane opened.
         self.flush()
         for record in records:
-            self.watermark.saw(record.last[0], record.newest_ns)
+            self.watermark.record_trade_time(record.last[0], record.newest_ns)
             self._log_trades(record)
             self.newest_ns = max(self.newest_ns, record.newest_ns)
         count = records[-1].last[0] - records[0].first[0] + 1
@@ -101,7 +101,7 @@ class TradeOutput(Output):
         """Append the open batch; return whether there was one."""
         record = self._batcher.take() if self._batcher else None
         if record is not None:
-            self.note_change()
+            self.boost_heartbeat_rate()
             self._log_trades(record)
         return record is not None
 

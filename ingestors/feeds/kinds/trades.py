@@ -8,10 +8,10 @@ from typing import Any
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller
-from ingestors.feeds.dependencies import FeedDependencies, for_ever
-from ingestors.feeds.engine.commands import Emit, EmitGap, FeedCommand, FeedPhase
+from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
+from ingestors.feeds.engine.commands import EmitGap, EmitTrades, FeedCommand, FeedPhase
 from ingestors.feeds.engine.joining import TradeJoiner
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.tick_batcher import TradeRecord
 from ingestors.feeds.engine.trades import TradeEngine
 from ingestors.feeds.engine.values import (
@@ -31,7 +31,7 @@ from ingestors.feeds.kinds.trade_fills import EngineStep, TradeFills
 from ingestors.feeds.kinds.trade_output import TradeOutput
 from ingestors.feeds.lanes import Lane
 from ingestors.feeds.spill import LogEntry
-from ingestors.slots.engine.log_watermark import Logged, LogWatermark
+from ingestors.slots.engine.log_watermark import LoggedPosition, LogWatermark
 from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import IN_USE_HEARTBEAT_NS
 from relay.protocol.v1.work_pb2 import FeedCut
@@ -55,13 +55,13 @@ class TradeFeed(Feed):
         *,
         listing: Listing,
         engine: TradeEngine,
-        records: FeedRecords,
+        records: FeedRecordEncoder,
         shared: FeedDependencies,
         filler: LiveFiller | None,
         watermark: LogWatermark,
         settling_ns: int = 0,
         lane: Lane | None = None,
-        lease_end_ns: Callable[[], int] = for_ever,
+        lease_end_ns: Callable[[], int] = unlimited_lease_end_ns,
     ) -> None:
         output = TradeOutput(records, shared, watermark)
         super().__init__(listing, records, shared, output=output, lane=lane, lease_end_ns=lease_end_ns)
@@ -70,12 +70,12 @@ class TradeFeed(Feed):
         self._engine = engine
         self._fills = None
         if filler is not None:
-            self._fills = TradeFills(filler, engine, shared, apply=self._apply, settling_ns=settling_ns)
+            self._fills = TradeFills(filler, engine, shared, apply=self._run_engine_step, settling_ns=settling_ns)
         self._contract = None if records.unit is None else (*records.unit.scaled_size, records.unit.is_inverse)
         self._reported_ns = 0
 
     def start(self) -> None:
-        self._apply(self._engine.start)
+        self._run_engine_step(self._engine.start)
 
     def on_event(self, event: SocketEvent) -> None:
         if not self._joiner.takes(event, self._shared.monotonic_ns()):
@@ -89,8 +89,8 @@ class TradeFeed(Feed):
         if (dropped := output.dropped) is not None and self._shared.forwarder.is_direct:
             # The log accepts records again, so declare a gap for the dropped trades.
             output.dropped = None
-            self._apply(partial(self._engine.on_dropped, *dropped))
-        self._apply(partial(self._engine.on_timer, now_ns))
+            self._run_engine_step(partial(self._engine.on_dropped, *dropped))
+        self._run_engine_step(partial(self._engine.on_timer, now_ns))
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self.gate.collect()
@@ -119,14 +119,14 @@ class TradeFeed(Feed):
         """Cancel the fetches, open a gap, and send a last heartbeat with the state DOWN."""
         if self._fills is not None:
             self._fills.cancel()
-        self._apply(partial(self._engine.stop, self._shared.monotonic_ns()))
+        self._run_engine_step(partial(self._engine.stop, self._shared.monotonic_ns()))
         self.heartbeat()
 
     def refetch(self, first: TradeMark, last: TradeMark) -> None:
         """Open a gap for trades that the log has lost."""
-        self._apply(partial(self._engine.on_lost, first, last))
+        self._run_engine_step(partial(self._engine.on_lost, first, last))
 
-    def reached_id(self) -> int | None:
+    def last_polling_id(self) -> int | None:
         """Return the exchange's id of the last trade; None before the first one, and during an interruption."""
         expected = self._engine.expected
         return None if expected is None else self._engine.exchange_id(expected - 1)
@@ -153,7 +153,7 @@ class TradeFeed(Feed):
         self.output.watermark.settle(entry.first, entry.last)
 
     @property
-    def logged(self) -> Logged:
+    def logged(self) -> LoggedPosition:
         """The position up to which every trade is logged or declared unfillable."""
         return self.output.watermark.logged
 
@@ -187,7 +187,7 @@ class TradeFeed(Feed):
         if cut.HasField("number"):
             self.output.watermark = LogWatermark(cut.number, cut.time, cut.until)
             now_ns = self._shared.monotonic_ns()
-            self._apply(
+            self._run_engine_step(
                 partial(self._engine.continue_after, cut.number, cut.time, cut.until, now_ns, is_whole=cut.is_whole)
             )
         for event in held:
@@ -225,7 +225,7 @@ class TradeFeed(Feed):
         self.output.log_published(records)
         if not received_ns:
             # Somebody waits for the next heartbeat, or the engine needs it to compare the clocks.
-            self.output.note_change()
+            self.output.boost_heartbeat_rate()
         lane.newest[self._records.ticker] = records[-1].last[0]
         return True
 
@@ -239,20 +239,20 @@ class TradeFeed(Feed):
             return
         if isinstance(event, Connected | Disconnected | Stalled):
             # Before a feed's first trade, only its heartbeats tell triggers of an outage.
-            self.output.note_change()
+            self.output.boost_heartbeat_rate()
         match event:
             case LatestTrade():
-                self._apply(partial(engine.on_latest, event, now_ns))
+                self._run_engine_step(partial(engine.on_latest, event, now_ns))
             case BadMessage():
                 self._note_unreadable(event)
             case Connected():
-                self._apply(partial(engine.on_connected, now_ns))
+                self._run_engine_step(partial(engine.on_connected, now_ns))
             case Disconnected(_, cause):
-                self._apply(partial(engine.on_interrupted, cause, now_ns))
+                self._run_engine_step(partial(engine.on_interrupted, cause, now_ns))
             case Stalled():
-                self._apply(partial(engine.on_interrupted, LostCause.SILENCE, now_ns))
+                self._run_engine_step(partial(engine.on_interrupted, LostCause.SILENCE, now_ns))
 
-    def _apply(self, step: EngineStep) -> None:
+    def _run_engine_step(self, step: EngineStep) -> None:
         with self.gate.closed():
             self._execute(step())
 
@@ -260,7 +260,7 @@ class TradeFeed(Feed):
         if not self.output.is_open:
             return
         for command in commands:
-            if isinstance(command, Emit):
+            if isinstance(command, EmitTrades):
                 self.output.emit(command, self._engine.last_number)
             elif isinstance(command, EmitGap):
                 self.output.emit_gap(command)

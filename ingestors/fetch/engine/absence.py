@@ -26,7 +26,7 @@ from ingestors.engine.values import Capabilities
 from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range, intersect, union
 
-__all__ = ["AbsenceCounter", "CandleQuery", "RowBounds", "SearchPlan", "pause_ns", "probe_question"]
+__all__ = ["AbsenceCounter", "CandleQuery", "RowBounds", "SearchPlan", "largest_candle_query", "pause_ns"]
 
 _ANSWERS = 2
 _DENSE_ANSWERS = 3
@@ -85,18 +85,20 @@ class AbsenceCounter:
         self._longer: dict[int, list[Range]] = {}
 
     @property
-    def denied(self) -> list[Range]:
+    def repeatedly_empty_ranges(self) -> list[Range]:
         """The ranges for which enough answers had no row."""
         return self._levels[-1]
 
-    def proven(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
+    def proven_empty_ranges(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
         """Return the confirmed empty ranges between rows of this period, or of a longer one also empty there."""
         longer = (part for period, empties in self._longer.items() for part in intersect(bounds.of(period), empties))
         return [
-            part for between in union([bounds.of(period_seconds), *longer]) for part in intersect(between, self.denied)
+            part
+            for between in union([bounds.of(period_seconds), *longer])
+            for part in intersect(between, self.repeatedly_empty_ranges)
         ]
 
-    def note_longer(self, period_seconds: int, empties: Sequence[Range]) -> None:
+    def record_longer_period_gaps(self, period_seconds: int, empties: Sequence[Range]) -> None:
         """Record the ranges in which an answer for a longer period had no rows."""
         kept = (empty for empty in empties if not self._has_row(empty))
         self._longer[period_seconds] = union([*self._longer.get(period_seconds, ()), *kept])
@@ -111,7 +113,7 @@ class AbsenceCounter:
             self._levels[level] = union([*self._levels[level], *again])
         self._levels[0] = union([*self._levels[0], *empties])
 
-    def note_rows(self, starts_ns: Sequence[int]) -> None:
+    def record_rows(self, starts_ns: Sequence[int]) -> None:
         """Record an answer's rows, and discard the earlier empty ranges that contain one."""
         self._rows_ns = sorted({*self._rows_ns, *starts_ns})
         if any(self._has_row(empty) for empty in self._levels[0]):
@@ -150,7 +152,7 @@ class SearchPlan:
         self._is_again = False
 
     @property
-    def longest(self) -> int | None:
+    def longest_multiple_period(self) -> int | None:
         """The exchange's longest period whose buckets are made of whole ones of this period."""
         return self._coarser[-1] if self._coarser else None
 
@@ -170,12 +172,12 @@ class SearchPlan:
         ``is_silent`` means that an answer for the buckets' own period had no rows.
         """
         if round_number in _FINE_SHAPES:
-            return _fine_questions(gaps, self._period_seconds, self._capabilities, round_number)
+            return _same_period_queries(gaps, self._period_seconds, self._capabilities, round_number)
         # Longer periods help only if a whole window lies inside the gap. Each is queried with two different windows.
         if not (is_silent or self._is_again):
             return []
         for period_seconds in self._coarser[self._index :]:
-            found = _coarse_questions(gaps, period_seconds, self._capabilities, is_first=not self._is_again)
+            found = _longer_period_queries(gaps, period_seconds, self._capabilities, is_first=not self._is_again)
             if found:
                 return found
             self._index += 1
@@ -187,14 +189,14 @@ def pause_ns(round_number: int, *, is_dense: bool) -> int:
     return max(_PAUSES_NS[min(round_number, len(_PAUSES_NS)) - 1], SECOND_NS if is_dense else 0)
 
 
-def probe_question(start_ns: int, period_seconds: int, capabilities: Capabilities) -> CandleQuery:
+def largest_candle_query(start_ns: int, period_seconds: int, capabilities: Capabilities) -> CandleQuery:
     """Return the largest window of a period from a time on."""
     start_ns = align_down_ns(start_ns, period_seconds)
     rows_max = capabilities.window_rows_max or capabilities.page_rows_max
     return CandleQuery(period_seconds, Range(start_ns, start_ns + rows_max * period_seconds * SECOND_NS))
 
 
-def _fine_questions(
+def _same_period_queries(
     gaps: Sequence[Range], period_seconds: int, capabilities: Capabilities, round_number: int
 ) -> list[CandleQuery]:
     """Return windows around the gaps that include neighboring rows, but are smaller than the main window.
@@ -204,32 +206,32 @@ def _fine_questions(
     period_ns = period_seconds * SECOND_NS
     rows_max = capabilities.window_rows_max or capabilities.page_rows_max
     hull = Range(gaps[0].start_ns, gaps[-1].end_ns)
-    if len(gaps) > _GAPS_ONE_BY_ONE_MAX or any(_rows(gap, period_ns) > rows_max // 2 for gap in gaps):
-        middle_ns = hull.start_ns + (_rows(hull, period_ns) + 1) // 2 * period_ns
+    if len(gaps) > _GAPS_ONE_BY_ONE_MAX or any(_bar_count(gap, period_ns) > rows_max // 2 for gap in gaps):
+        middle_ns = hull.start_ns + (_bar_count(hull, period_ns) + 1) // 2 * period_ns
         parts = [Range(hull.start_ns, middle_ns), Range(middle_ns, hull.end_ns)]
         shapes = zip(parts, _WIDE_SHAPES[round_number], strict=True)
-        windows = [_window(part, rows_max, halves, period_ns) for part, halves in shapes if part]
+        windows = [_window_around(part, rows_max, halves, period_ns) for part, halves in shapes if part]
     else:
         halves = _FINE_SHAPES[round_number][0 if capabilities.bounds_end else 1]
         piece_ns = max(1, rows_max // 6) * period_ns
         starts = [(ns, gap.end_ns) for gap in gaps for ns in range(gap.start_ns, gap.end_ns, piece_ns)]
         pieces = [Range(start_ns, min(start_ns + piece_ns, end_ns)) for start_ns, end_ns in starts]
-        windows = [_window(piece, max(1, rows_max // 2), halves, period_ns) for piece in pieces]
+        windows = [_window_around(piece, max(1, rows_max // 2), halves, period_ns) for piece in pieces]
     return [CandleQuery(period_seconds, window) for window in windows]
 
 
-def _rows(span: Range, period_ns: int) -> int:
+def _bar_count(span: Range, period_ns: int) -> int:
     return (span.end_ns - span.start_ns) // period_ns
 
 
-def _window(part: Range, rows: int, halves_before: int, period_ns: int) -> Range:
+def _window_around(part: Range, rows: int, halves_before: int, period_ns: int) -> Range:
     """Return a window of so many rows around a part of the time."""
-    room = max(0, rows - _rows(part, period_ns))
+    room = max(0, rows - _bar_count(part, period_ns))
     start_ns = max(0, part.start_ns - room * halves_before // 2 * period_ns)
     return Range(start_ns, start_ns + rows * period_ns)
 
 
-def _coarse_questions(
+def _longer_period_queries(
     gaps: Sequence[Range], period_seconds: int, capabilities: Capabilities, *, is_first: bool
 ) -> list[CandleQuery]:
     """Return one window of a longer period around all gaps, a third or two thirds of it before them."""

@@ -13,7 +13,7 @@ from dataclasses import replace
 from ingestors.engine.values import BarsPage, Capabilities, TradesPage
 from ingestors.fetch.engine.absence import RowBounds
 from ingestors.fetch.engine.bars_reader import BarsReader
-from ingestors.fetch.engine.batches import BatchLimits, BatchWriter, JobIdentity, first_bars
+from ingestors.fetch.engine.batches import BatchLimits, BatchWriter, JobIdentity, truncate_to_bar_count
 from ingestors.fetch.engine.commands import (
     Command,
     EmitBatch,
@@ -26,7 +26,7 @@ from ingestors.fetch.engine.commands import (
 )
 from ingestors.fetch.engine.cost import TradesCost
 from ingestors.fetch.engine.plan import PlanSegment, SegmentKind, plan_segments
-from ingestors.fetch.engine.rollup import Roller
+from ingestors.fetch.engine.rollup import BarAggregator
 from ingestors.fetch.engine.rows import zone_offset_ns
 from ingestors.fetch.engine.trades_reader import TradesReader
 from ingestors.fetch.engine.values import BarsWanted, ReadCounts, Settled
@@ -86,7 +86,7 @@ class HistoryEngine:
         self._delivered = () if limit is not None else delivered
         self._segments: list[PlanSegment] = []
         self._reader: BarsReader | TradesReader | None = None
-        self._roller: Roller | None = None
+        self._roller: BarAggregator | None = None
         self._pending: Settled | None = None
         self._segment = PlanSegment(SegmentKind.BARS, job.period_seconds, Range(0, 0))
         self._settled_ns = 0
@@ -124,7 +124,7 @@ class HistoryEngine:
         self._server_ns = server_ns
         closed_ns = min(self._whole.end_ns, align_down_ns(server_ns, self._job.period_seconds))
         self._unclosed = closed_ns < self._whole.end_ns
-        spans = subtract(Range(self._whole.start_ns, closed_ns), self._aligned(self._delivered))
+        spans = subtract(Range(self._whole.start_ns, closed_ns), self._shrink_to_whole_buckets(self._delivered))
         try:
             for span in spans:
                 self._segments += plan_segments(span, self._job.period_seconds, self._capabilities, server_ns=server_ns)
@@ -135,7 +135,7 @@ class HistoryEngine:
             self._asked = spans
             # Read candles first, because a page of them covers days and a page of trades only minutes.
             self._segments.sort(key=lambda segment: segment.kind is SegmentKind.TRADES)
-        return self._next(now_ns)
+        return self._advance_fetch(now_ns)
 
     def on_bars(self, page: BarsPage, wanted: BarsWanted, now_ns: int) -> list[Command]:
         """Handle the answer to :class:`FetchBars`."""
@@ -145,13 +145,13 @@ class HistoryEngine:
                 f"{self._capabilities.exchange} starts its {format_period(wanted.period_seconds)} bars "
                 f"{format_period(offset_ns // SECOND_NS)} after the UTC grid and has no shorter ones"
             )
-            return self._plan_without(wanted.period_seconds, text, now_ns)
+            return self._replan_without_period(wanted.period_seconds, text, now_ns)
         try:
             settled = self._reader.on_page(page, wanted)
         except PeerError as error:
             return self.on_failure(error.code, str(error), now_ns)
         if self._reader.unserved is not None:
-            self._reroute(self._reader.unserved)
+            self._replan_from_trades(self._reader.unserved)
         elif settled is None and self._reader.begins_empty and not self._asked_listing:
             return [FindListing(self._settled_ns, self._segment.fetch_period_seconds)]
         return self._on_settled(settled, now_ns)
@@ -162,7 +162,7 @@ class HistoryEngine:
         if self._reader.is_probing and code != ErrorCode.BLOCKED:
             return self.on_bars(BarsPage(()), wanted, now_ns)
         if code == ErrorCode.UNSUPPORTED_PERIOD:
-            return self._plan_without(wanted.period_seconds, message, now_ns)
+            return self._replan_without_period(wanted.period_seconds, message, now_ns)
         return self.on_failure(code, message, now_ns)
 
     def on_trades(self, page: TradesPage, now_ns: int) -> list[Command]:
@@ -186,7 +186,7 @@ class HistoryEngine:
         self._pending = None
         if listed_ns is not None and self._reader is not None:
             self._start_at_listing(self._reader, listed_ns)
-        return self._next(now_ns) if pending is None else self._accept(pending, now_ns)
+        return self._advance_fetch(now_ns) if pending is None else self._write_settled_bars(pending, now_ns)
 
     def on_failure(self, code: str, message: str, now_ns: int) -> list[Command]:
         """End the attempt with the error marker; rows fetched before it are kept."""
@@ -211,24 +211,24 @@ class HistoryEngine:
         seconds = self._settling.trades_seconds if is_from_trades else self._settling.bars_seconds
         self._unsettled_ns = server_ns - seconds * SECOND_NS
         from_ns = align_down_ns(self._unsettled_ns, self._job.period_seconds)
-        self._writer.set_settling(provisional_from_ns=from_ns, seconds=seconds)
+        self._writer.set_provisional_start(provisional_from_ns=from_ns, seconds=seconds)
 
-    def _next(self, now_ns: int) -> list[Command]:
+    def _advance_fetch(self, now_ns: int) -> list[Command]:
         """Ask for the next page of the current segment, open the next segment, or end."""
         while self._reader is None or self._reader.is_done:
-            if not self._segments or self._is_full():
-                return self._end(now_ns)
+            if not self._segments or self._is_row_limit_reached():
+                return self._finish_attempt(now_ns)
             if self._segments[0].span.start_ns < self._settled_ns:
                 # The next segment is older. Flush, because a batch's bars must ascend, and check the listing time
                 # again.
                 self._settled_ns = 0
                 self._asked_listing = self._listed_ns is not None
-                return [*self.flush(now_ns), *self._next(now_ns)]
-            self._open(self._segments.pop(0))
+                return [*self.flush(now_ns), *self._advance_fetch(now_ns)]
+            self._open_segment(self._segments.pop(0))
         pause_ns = self._reader.take_pause_ns()
-        return [*self._due_batches(now_ns), *([Wait(pause_ns)] if pause_ns else []), self._question()]
+        return [*self._due_batches(now_ns), *([Wait(pause_ns)] if pause_ns else []), self._next_fetch_command()]
 
-    def _question(self) -> Command:
+    def _next_fetch_command(self) -> Command:
         assert self._reader is not None  # noqa: S101 - _next opened it
         if isinstance(self._reader, TradesReader):
             return FetchTrades(self._reader.wanted())
@@ -237,7 +237,7 @@ class HistoryEngine:
             hint = self._limit - self._writer.rows
         return FetchBars(self._reader.wanted(rows_hint=hint))
 
-    def _open(self, segment: PlanSegment) -> None:
+    def _open_segment(self, segment: PlanSegment) -> None:
         self._segment = segment
         self._settled_ns = segment.span.start_ns
         self._cost = None
@@ -256,18 +256,20 @@ class HistoryEngine:
                 is_trading=self._market.status == market_pb2.Market.ACTIVE,
             )
             is_native = segment.fetch_period_seconds == self._job.period_seconds
-            self._roller = None if is_native else Roller(self._job.period_seconds, start_ns=segment.span.start_ns)
+            self._roller = (
+                None if is_native else BarAggregator(self._job.period_seconds, start_ns=segment.span.start_ns)
+            )
         if self._listed_ns is not None:
             self._start_at_listing(self._reader, self._listed_ns)
 
     def _start_at_listing(self, reader: BarsReader | TradesReader, listed_ns: int) -> None:
-        reader.note_listing(listed_ns)
+        reader.record_listing_time(listed_ns)
         first_ns = self._first_bucket_ns(listed_ns)
         if first_ns > self._settled_ns:
             self._before_listing = True
             reader.skip_to(first_ns)
 
-    def _plan_without(self, period_seconds: int, reason: str, now_ns: int) -> list[Command]:
+    def _replan_without_period(self, period_seconds: int, reason: str, now_ns: int) -> list[Command]:
         """Plan the rest without a period that the exchange refuses or counts in another time zone."""
         periods = tuple(one for one in self._capabilities.native_periods if one != period_seconds)
         self._capabilities = replace(self._capabilities, native_periods=periods)
@@ -285,9 +287,9 @@ class HistoryEngine:
                 )
         except PeerError:
             return self.on_failure(ErrorCode.UNSUPPORTED_PERIOD, reason, now_ns)
-        return self._next(now_ns)
+        return self._advance_fetch(now_ns)
 
-    def _reroute(self, unserved: Range) -> None:
+    def _replan_from_trades(self, unserved: Range) -> None:
         """Plan to build bars from trades for a range older than the candle history, and use candles for the rest."""
         edge_ns = min(align_up_ns(unserved.end_ns, self._job.period_seconds), self._segment.span.end_ns)
         rest = Range(edge_ns, self._segment.span.end_ns)
@@ -303,21 +305,23 @@ class HistoryEngine:
         if settled is not None and self._roller is not None:
             settled = self._roller.add(settled)
         if settled is None:
-            return self._next(now_ns)
+            return self._advance_fetch(now_ns)
         self._settled_ns = settled.span.end_ns
         first_ns = settled.bars[0].start_ns if settled.bars else settled.span.end_ns
         if first_ns > settled.span.start_ns and not self._asked_listing and not settled.bad:
             self._pending = settled
             return [FindListing(settled.span.start_ns, self._segment.fetch_period_seconds)]
         self._asked_listing = True
-        return self._accept(settled, now_ns)
+        return self._write_settled_bars(settled, now_ns)
 
-    def _accept(self, settled: Settled, now_ns: int) -> list[Command]:
+    def _write_settled_bars(self, settled: Settled, now_ns: int) -> list[Command]:
         settled = self._without_unlisted(settled)
         if self._limit is not None and self._writer.rows + len(settled.bars) >= self._limit:
-            settled = first_bars(settled, self._limit - self._writer.rows, period_seconds=self._job.period_seconds)
+            settled = truncate_to_bar_count(
+                settled, self._limit - self._writer.rows, period_seconds=self._job.period_seconds
+            )
         self._writer.add(settled)
-        return self._end(now_ns) if self._is_full() else self._next(now_ns)
+        return self._finish_attempt(now_ns) if self._is_row_limit_reached() else self._advance_fetch(now_ns)
 
     def _without_unlisted(self, settled: Settled) -> Settled:
         """Remove the time before the listing from the covered ranges, since nothing can be known about it."""
@@ -334,7 +338,7 @@ class HistoryEngine:
         align = align_up_ns if self._capabilities.may_drop_old_bars else align_down_ns
         return align(listed_ns, self._job.period_seconds)
 
-    def _is_full(self) -> bool:
+    def _is_row_limit_reached(self) -> bool:
         return self._limit is not None and self._writer.rows >= self._limit
 
     def _due_batches(self, now_ns: int) -> list[Command]:
@@ -346,12 +350,12 @@ class HistoryEngine:
         self._flushed_ns = now_ns
         return [EmitBatch(batch) for batch in self._writer.flush(now_ns)]
 
-    def _end(self, now_ns: int) -> list[Command]:
-        status, code, message = self._verdict()
+    def _finish_attempt(self, now_ns: int) -> list[Command]:
+        status, code, message = self._final_batch_status()
         batches = self._writer.finish(now_ns, status=status, code=code, message=message, asked=self._asked)
         return [*map(EmitBatch, batches), Finish(True, self._writer.rows, code, message)]
 
-    def _verdict(self) -> tuple[market_pb2.OHLCBatch.Status, str, str]:
+    def _final_batch_status(self) -> tuple[market_pb2.OHLCBatch.Status, str, str]:
         writer = self._writer
         batch = market_pb2.OHLCBatch
         is_unproven = writer.problems == self.counts.unproven and not writer.rows
@@ -361,7 +365,7 @@ class HistoryEngine:
                 state = market_pb2.Market.Status.Name(self._market.status).lower()
                 text = f"no bars in the range: {self._job.ticker} is {state}; ask for a time when it was traded"
             return batch.NOT_FOUND, ErrorCode.NO_DATA, text
-        if (partial := self._why_partial()) is not None:
+        if (partial := self._partial_result_reason()) is not None:
             return batch.PARTIAL, *partial
         if not writer.rows and not self._delivered:
             text = "no bars in the range; the answers that hold bars around it agree"
@@ -370,7 +374,7 @@ class HistoryEngine:
             return batch.NOT_FOUND, ErrorCode.NO_DATA, text
         return batch.OK, "", ""
 
-    def _why_partial(self) -> tuple[str, str] | None:
+    def _partial_result_reason(self) -> tuple[str, str] | None:
         if self._writer.problems:
             text = f"{self._writer.problems} rows left out; the first: {self._writer.first_problem}"
             return ErrorCode.BAD_ANSWER, text
@@ -382,7 +386,7 @@ class HistoryEngine:
             )
         if self._unknown_from_ns is not None:
             return ErrorCode.NO_DATA, self._too_new_text()
-        if self._unclosed and not self._is_full():
+        if self._unclosed and not self._is_row_limit_reached():
             text = f"bars are closed up to the exchange's time {format_ns(self._server_ns)}; ask for the rest later"
             return ErrorCode.NOT_CLOSED_YET, text
         return None
@@ -393,7 +397,7 @@ class HistoryEngine:
             "the exchange late, so that time is missing until a later bar exists"
         )
 
-    def _aligned(self, ranges: tuple[Range, ...]) -> list[Range]:
+    def _shrink_to_whole_buckets(self, ranges: tuple[Range, ...]) -> list[Range]:
         """Return the whole buckets inside the ranges."""
         period = self._job.period_seconds
         return [Range(align_up_ns(r.start_ns, period), align_down_ns(r.end_ns, period)) for r in ranges]

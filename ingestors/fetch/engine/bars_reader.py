@@ -18,12 +18,12 @@ from ingestors.fetch.engine.absence import (
     CandleQuery,
     RowBounds,
     SearchPlan,
+    largest_candle_query,
     pause_ns,
-    probe_question,
 )
 from ingestors.fetch.engine.plan import PlanSegment
 from ingestors.fetch.engine.row_search import RowSearch, Search
-from ingestors.fetch.engine.rows import PlacedRows, place_rows
+from ingestors.fetch.engine.rows import BucketedRows, assign_rows_to_buckets
 from ingestors.fetch.engine.values import BarsWanted, ReadCounts, Settled
 from relay.errors import PeerError
 from relay.model.periods import SECOND_NS, align_down_ns
@@ -40,7 +40,7 @@ _GAP_BUCKETS_MIN = 60
 
 
 @dataclass(slots=True)
-class _Stretch:
+class _PageRangeState:
     """The rows and query state of the page-sized range that is being read."""
 
     span: Range
@@ -85,7 +85,7 @@ class BarsReader:
         self._end_ns = segment.span.end_ns
         self._absence = AbsenceCounter(is_dense=capabilities.sends_empty_buckets)
         self._questions: deque[CandleQuery] = deque()
-        self._stretch: _Stretch | None = None
+        self._stretch: _PageRangeState | None = None
         self._pause_ns = 0
         self._needs_probe = False
         self._probe: CandleQuery | None = None
@@ -112,7 +112,7 @@ class BarsReader:
         is_longer = bool(self._questions) and self._questions[0].period_seconds != self._period_seconds
         return is_longer or self._probe is not None or self._later is not None
 
-    def note_listing(self, listed_ns: int) -> None:
+    def record_listing_time(self, listed_ns: int) -> None:
         """Record a time at which the exchange has data of this period."""
         self._bounds.note(self._period_seconds, [align_down_ns(listed_ns, self._period_seconds)])
 
@@ -135,11 +135,13 @@ class BarsReader:
         rows_max = self._capabilities.page_rows_max
         if self._later is not None:
             return BarsWanted(self._later[1].period_seconds, self._later[1].window, rows_max)
-        if self._needs_probe and self._search.longest is not None:
-            self._probe = probe_question(self._cursor_ns, self._search.longest, self._capabilities)
+        if self._needs_probe and self._search.longest_multiple_period is not None:
+            self._probe = largest_candle_query(
+                self._cursor_ns, self._search.longest_multiple_period, self._capabilities
+            )
             return BarsWanted(self._probe.period_seconds, self._probe.window, rows_max)
         if self._stretch is None:
-            self._stretch = _Stretch(self._main_window())
+            self._stretch = _PageRangeState(self._main_window())
         if self._questions:
             return BarsWanted(self._questions[0].period_seconds, self._questions[0].window, rows_max)
         if rows_hint is not None and self._capabilities.window_rows_max is None:
@@ -152,10 +154,10 @@ class BarsReader:
         Raises:
             PeerError: NO_PROGRESS, the endpoint does not serve what it is asked for.
         """
-        placed = place_rows(page, wanted.window, wanted.period_seconds)
+        placed = assign_rows_to_buckets(page, wanted.window, wanted.period_seconds)
         self._bounds.note(wanted.period_seconds, placed.seen)
         if self._later is not None and self._stretch is not None:
-            return self._on_later(self._later[0], placed, self._stretch)
+            return self._on_later_search_page(self._later[0], placed, self._stretch)
         probe = self._probe
         self._probe = None
         if probe is not None:
@@ -165,27 +167,27 @@ class BarsReader:
         if stretch is None:
             return None
         is_main = not self._questions
-        self._count(placed, is_main=is_main)
+        self._count_row_anomalies(placed, is_main=is_main)
         if is_main:
-            if not self._check_served(stretch, placed) or self._is_cut_off(stretch, placed):
+            if not self._check_answer_in_window(stretch, placed) or self._detect_history_cutoff(stretch, placed):
                 return None
-            self._begin(stretch, placed, wanted)
+            self._fit_range_to_answer(stretch, placed, wanted)
         else:
             self._questions.popleft()
         if wanted.period_seconds == self._period_seconds:
             self._take_rows(stretch, placed)
-        self._evaluate(stretch, placed, wanted)
+        self._record_absent_buckets(stretch, placed, wanted)
         if wanted.period_seconds == self._period_seconds and stretch.bars and is_main:
             self._is_past_newest = False
-        if self._questions or self._ask_again(stretch) or self._search_later(stretch):
+        if self._questions or self._plan_next_round(stretch) or self._start_later_row_search(stretch):
             return None
-        return self._settle(stretch)
+        return self._finalize_range(stretch)
 
     def _main_window(self) -> Range:
         rows = self._capabilities.window_rows_max or self._capabilities.page_rows_max
         return Range(self._cursor_ns, min(self._end_ns, self._cursor_ns + rows * self._period_ns))
 
-    def _check_served(self, stretch: _Stretch, placed: PlacedRows) -> bool:
+    def _check_answer_in_window(self, stretch: _PageRangeState, placed: BucketedRows) -> bool:
         """Return False to repeat a request whose answer is outside the window; raise if that happens twice."""
         if placed.buckets or not placed.before + placed.after:
             return True
@@ -203,7 +205,7 @@ class BarsReader:
             code=ErrorCode.NO_PROGRESS,
         )
 
-    def _is_cut_off(self, stretch: _Stretch, placed: PlacedRows) -> bool:
+    def _detect_history_cutoff(self, stretch: _PageRangeState, placed: BucketedRows) -> bool:
         """Return whether the endpoint's limited history begins inside the window, and set :attr:`unserved` if so."""
         rows_max = self._capabilities.history_rows
         if rows_max is None or placed.raw < rows_max or placed.before:
@@ -214,12 +216,12 @@ class BarsReader:
             self._stretch = None
         return self.unserved is not None
 
-    def _begin(self, stretch: _Stretch, placed: PlacedRows, wanted: BarsWanted) -> None:
+    def _fit_range_to_answer(self, stretch: _PageRangeState, placed: BucketedRows, wanted: BarsWanted) -> None:
         self.begins_empty = stretch.span.start_ns not in placed.buckets
         # A full page ends at its last row; what was asked for beyond is the next page's.
-        stretch.span = Range(stretch.span.start_ns, self._reach_ns(placed, wanted))
+        stretch.span = Range(stretch.span.start_ns, self._answer_end_ns(placed, wanted))
 
-    def _reach_ns(self, placed: PlacedRows, wanted: BarsWanted) -> int:
+    def _answer_end_ns(self, placed: BucketedRows, wanted: BarsWanted) -> int:
         """Return the end of the time that an answer covers."""
         buckets = placed.buckets
         is_full = self._capabilities.window_rows_max is None and placed.raw >= wanted.rows_max
@@ -227,24 +229,24 @@ class BarsReader:
             return wanted.window.end_ns
         return min(buckets[-1] + wanted.period_seconds * SECOND_NS, wanted.window.end_ns)
 
-    def _from_ns(self, placed: PlacedRows, wanted: BarsWanted) -> int:
+    def _answer_start_ns(self, placed: BucketedRows, wanted: BarsWanted) -> int:
         """Return the start of the time that an answer covers, which a limited history may put inside the window."""
         rows_max = self._capabilities.history_rows
         is_short = rows_max is not None and placed.raw >= rows_max and not placed.before
         return placed.buckets[0] if is_short else wanted.window.start_ns
 
-    def _take_rows(self, stretch: _Stretch, placed: PlacedRows) -> None:
+    def _take_rows(self, stretch: _PageRangeState, placed: BucketedRows) -> None:
         span = stretch.span
         inside = {b: bar for b, bar in placed.bars.items() if span.start_ns <= b < span.end_ns}
         if stretch.rounds and inside.keys() - stretch.bars.keys():
             # Truncated pages fill a gap piece by piece, so restart the rounds whenever one finds rows.
             stretch.rounds = 0
-        self._absence.note_rows(placed.buckets)
+        self._absence.record_rows(placed.buckets)
         stretch.bars.update(inside)
         stretch.bad.update({b: reason for b, reason in placed.bad.items() if span.start_ns <= b < span.end_ns})
         stretch.unplaced.extend(placed.unplaced)
 
-    def _evaluate(self, stretch: _Stretch, placed: PlacedRows, wanted: BarsWanted) -> None:
+    def _record_absent_buckets(self, stretch: _PageRangeState, placed: BucketedRows, wanted: BarsWanted) -> None:
         """Count the buckets that a valid answer has no rows for. A row of unknown time makes an answer invalid."""
         buckets = placed.buckets
         if not buckets:
@@ -257,24 +259,24 @@ class BarsReader:
         if placed.unplaced or question in stretch.answered:
             return
         stretch.answered.add(question)
-        reach = Range(self._from_ns(placed, wanted), self._reach_ns(placed, wanted))
+        reach = Range(self._answer_start_ns(placed, wanted), self._answer_end_ns(placed, wanted))
         length_ns = wanted.period_seconds * SECOND_NS
         empties = subtract(reach, _bucket_ranges(buckets, length_ns))
         self._absence.deny(empties)
         if wanted.period_seconds != self._period_seconds:
-            self._absence.note_longer(wanted.period_seconds, empties)
+            self._absence.record_longer_period_gaps(wanted.period_seconds, empties)
 
-    def _gaps(self, stretch: _Stretch, empty: list[Range]) -> list[Range]:
+    def _gaps(self, stretch: _PageRangeState, empty: list[Range]) -> list[Range]:
         known = _bucket_ranges({*stretch.bars, *stretch.bad}, self._period_ns)
-        return subtract(stretch.span, [*known, *empty, self._trailing_edge(known)])
+        return subtract(stretch.span, [*known, *empty, self._unsettled_tail_range(known)])
 
-    def _trailing_edge(self, known: list[Range]) -> Range:
+    def _unsettled_tail_range(self, known: list[Range]) -> Range:
         """Return the unsettled time after the last row. Asking again proves nothing there, so it is not a gap."""
         return Range(max([self._unsettled_ns, *(bucket.end_ns for bucket in known)]), 2**63)
 
-    def _ask_again(self, stretch: _Stretch) -> bool:
+    def _plan_next_round(self, stretch: _PageRangeState) -> bool:
         """Plan the next round; return False when nothing is left to ask."""
-        gaps = self._gaps(stretch, self._absence.denied)
+        gaps = self._gaps(stretch, self._absence.repeatedly_empty_ranges)
         while gaps and not self._is_past_newest and stretch.rounds < _ROUNDS_MAX:
             stretch.rounds += 1
             self._questions.extend(self._search.questions(stretch.rounds, gaps, is_silent=stretch.is_silent))
@@ -284,30 +286,32 @@ class BarsReader:
                 return True
         return False
 
-    def _search_later(self, stretch: _Stretch) -> bool:
+    def _start_later_row_search(self, stretch: _PageRangeState) -> bool:
         """Look for a row after the gaps that follow the newest one; return False when there is nothing to ask."""
         seen = self._bounds.of(self._period_seconds)
         if not seen or self._is_past_newest or stretch.span.end_ns <= seen.end_ns:
             return False
-        if not intersect(Range(seen.end_ns, 2**63), self._unknown(stretch)):
+        if not intersect(Range(seen.end_ns, 2**63), self._unproven_gaps(stretch)):
             return False
         search = self._rows.later(stretch.span.end_ns)
         self._later = search, next(search)
         return True
 
-    def _on_later(self, search: Search[int | None], placed: PlacedRows, stretch: _Stretch) -> Settled | None:
+    def _on_later_search_page(
+        self, search: Search[int | None], placed: BucketedRows, stretch: _PageRangeState
+    ) -> Settled | None:
         try:
             self._later = search, search.send(placed.buckets)
         except StopIteration as end:
             self._later = None
             self._is_past_newest = end.value is None
-            return self._settle(stretch)
+            return self._finalize_range(stretch)
         return None
 
-    def _unknown(self, stretch: _Stretch) -> list[Range]:
-        return self._gaps(stretch, self._absence.proven(self._period_seconds, self._bounds))
+    def _unproven_gaps(self, stretch: _PageRangeState) -> list[Range]:
+        return self._gaps(stretch, self._absence.proven_empty_ranges(self._period_seconds, self._bounds))
 
-    def _on_probe(self, placed: PlacedRows, probe: CandleQuery) -> Settled | None:
+    def _on_probe(self, placed: BucketedRows, probe: CandleQuery) -> Settled | None:
         """Skip the time that no answer gives evidence about, up to the first row of the longest period."""
         first_ns = min(placed.buckets, default=None)
         if first_ns is None and self._probes == 1:
@@ -319,48 +323,50 @@ class BarsReader:
         if not span:
             return None
         self._cursor_ns = span.end_ns
-        return Settled(span, (), {}, (), self._reasons([span]))
+        return Settled(span, (), {}, (), self._unproven_gap_reasons([span]))
 
-    def _settle(self, stretch: _Stretch) -> Settled:
+    def _finalize_range(self, stretch: _PageRangeState) -> Settled:
         span = stretch.span
-        gaps = self._unknown(stretch)
+        gaps = self._unproven_gaps(stretch)
         bars = tuple(stretch.bars[b] for b in sorted(stretch.bars))
         bad = {b: reason for b, reason in sorted(stretch.bad.items()) if b not in stretch.bars}
         reasons = tuple(stretch.unplaced) if gaps else ()
         self._counts.quarantined += len(bad) + len(reasons)
         if gaps and not reasons:
-            reasons = self._reasons(gaps)
+            reasons = self._unproven_gap_reasons(gaps)
         covered = subtract(span, [*gaps, *(Range(b, b + self._period_ns) for b in bad)])
         self._count_proven_gaps(covered, stretch)
-        self._needs_probe = bool(gaps and self._search.longest) and (self._is_past_newest or not stretch.answered)
+        self._needs_probe = bool(gaps and self._search.longest_multiple_period) and (
+            self._is_past_newest or not stretch.answered
+        )
         self._cursor_ns = span.end_ns
         self._stretch = None
         self._absence.forget_before(self._cursor_ns)
         return Settled(span, bars, bad, tuple(covered), reasons)
 
-    def _reasons(self, gaps: list[Range]) -> tuple[str, ...]:
+    def _unproven_gap_reasons(self, gaps: list[Range]) -> tuple[str, ...]:
         """Return why gaps stay unknown. Time after the exchange's newest row is not reported as a problem."""
         newest_ns = self._bounds.of(self._period_seconds).end_ns
         if self._is_past_newest and (late := intersect(Range(newest_ns, 2**63), gaps)):
             self.unknown_from_ns = late[0].start_ns if self.unknown_from_ns is None else self.unknown_from_ns
             gaps = intersect(Range(0, newest_ns), gaps)
-        return tuple(map(self._unproven, gaps[:1]))
+        return tuple(map(self._report_unproven_gap, gaps[:1]))
 
-    def _unproven(self, gap: Range) -> str:
+    def _report_unproven_gap(self, gap: Range) -> str:
         self._counts.unproven += 1
         return (
             f"no row at [{format_ns(gap.start_ns)}, {format_ns(gap.end_ns)}), and the answers do not prove that "
             "there is none; ask again later"
         )
 
-    def _count_proven_gaps(self, covered: list[Range], stretch: _Stretch) -> None:
+    def _count_proven_gaps(self, covered: list[Range], stretch: _PageRangeState) -> None:
         least_ns = self._period_ns * (1 if self._capabilities.sends_empty_buckets else _GAP_BUCKETS_MIN)
         known = _bucket_ranges(stretch.bars, self._period_ns)
-        known.append(self._trailing_edge(known))
+        known.append(self._unsettled_tail_range(known))
         proven = [gap for part in covered for gap in subtract(part, known)]
         self._counts.gaps += sum(gap.end_ns - gap.start_ns >= least_ns for gap in proven)
 
-    def _count(self, placed: PlacedRows, *, is_main: bool) -> None:
+    def _count_row_anomalies(self, placed: BucketedRows, *, is_main: bool) -> None:
         self._counts.off_grid += placed.off_grid if is_main else 0
         self._counts.rounded += placed.rounded if is_main else 0
         self._counts.doubled += placed.doubled

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from ingestors.engine.values import FetchedBar
-from ingestors.fetch.engine.columns import PRICES, column, fewest_decimals, scaled_column, written_decimals
+from ingestors.fetch.engine.columns import PRICES, column, fewest_decimals, max_written_decimals, scaled_column
 from ingestors.fetch.engine.values import Settled
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, intersect, subtract, to_wire, union
@@ -22,7 +22,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
 from relay.protocol.v1 import market_pb2
 
-__all__ = ["BatchLimits", "BatchWriter", "JobIdentity", "bar_message", "first_bars"]
+__all__ = ["BatchLimits", "BatchWriter", "JobIdentity", "bar_message", "truncate_to_bar_count"]
 
 _ENVELOPE_SLACK_BYTES = 64
 _MESSAGE_CHARACTERS_MAX = 500
@@ -51,7 +51,7 @@ class JobIdentity:
 
 
 @dataclass(slots=True)
-class _Pending:
+class _PendingBars:
     bars: list[FetchedBar] = field(default_factory=list)
     covered: list[Range] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
@@ -69,7 +69,7 @@ class BatchWriter:
         self._job = job
         self._market = market
         self._limits = limits
-        self._pending = _Pending()
+        self._pending = _PendingBars()
         self._proven: list[Range] = []
         self._next_index = 0
         self._provisional_ns = 2**63
@@ -90,7 +90,7 @@ class BatchWriter:
         """Whether anything waits for a batch."""
         return bool(self._pending.bars or self._pending.covered or self._pending.problems)
 
-    def set_settling(self, *, provisional_from_ns: int, seconds: int) -> None:
+    def set_provisional_start(self, *, provisional_from_ns: int, seconds: int) -> None:
         """Write bars from a bucket start on as provisional instead of covered."""
         self._provisional_ns = provisional_from_ns
         self._settling_seconds = seconds
@@ -110,11 +110,15 @@ class BatchWriter:
         """Return the pending bars as batches, none of them marked as the last."""
         batches: list[market_pb2.OHLCBatch] = []
         for pending, is_provisional in self._take():
-            for batch in (half for part in self._cut(pending) for half in self._split(self._batch(part, now_ns))):
+            for batch in (
+                half
+                for part in self._split_by_rows_and_scale(pending)
+                for half in self._split_to_fit_record(self._build_batch(part, now_ns))
+            ):
                 if is_provisional:
                     batch.provisional.extend(batch.covered)
                     del batch.covered[:]
-                batches.append(self._numbered(batch))
+                batches.append(self._assign_batch_index(batch))
         return batches
 
     def finish(
@@ -133,7 +137,7 @@ class BatchWriter:
         """
         batches = self.flush(now_ns) if self.has_pending else []
         if not batches or status == market_pb2.OHLCBatch.ERROR:
-            batches.append(self._numbered(self._batch(_Pending(), now_ns)))
+            batches.append(self._assign_batch_index(self._build_batch(_PendingBars(), now_ns)))
         last = batches[-1]
         last.is_last = True
         proven = union(self._proven)
@@ -144,13 +148,13 @@ class BatchWriter:
         last.error_message = message[:_MESSAGE_CHARACTERS_MAX]
         return batches
 
-    def _take(self) -> list[tuple[_Pending, bool]]:
+    def _take(self) -> list[tuple[_PendingBars, bool]]:
         """Return the pending bars, the provisional ones apart: a batch holds only one kind."""
         pending = self._pending
-        self._pending = _Pending()
+        self._pending = _PendingBars()
         edge_ns = self._provisional_ns
         old, young = (
-            _Pending(
+            _PendingBars(
                 [bar for bar in pending.bars if span.start_ns <= bar.start_ns < span.end_ns],
                 intersect(span, pending.covered),
             )
@@ -161,24 +165,26 @@ class BatchWriter:
         young.problems = pending.problems
         return [(old, False), (young, True)] if old.covered else [(young, True)]
 
-    def _cut(self, pending: _Pending) -> Iterable[_Pending]:
+    def _split_by_rows_and_scale(self, pending: _PendingBars) -> Iterable[_PendingBars]:
         """Cut so that each part keeps the row bound and one scale at which all its rows are exact."""
         groups = _groups_of_one_scale(pending.bars, self._limits.rows_max)
-        yield from self._with_ranges(groups, pending)
+        yield from self._attach_covered_ranges(groups, pending)
 
-    def _with_ranges(self, groups: Sequence[list[FetchedBar]], pending: _Pending) -> Iterable[_Pending]:
+    def _attach_covered_ranges(
+        self, groups: Sequence[list[FetchedBar]], pending: _PendingBars
+    ) -> Iterable[_PendingBars]:
         if not groups:
-            yield _Pending([], pending.covered, pending.problems)
+            yield _PendingBars([], pending.covered, pending.problems)
             return
         cut_ns = 0
         for index, group in enumerate(groups):
             is_last = index + 1 == len(groups)
             end_ns = 2**63 if is_last else groups[index + 1][0].start_ns
             covered = intersect(Range(cut_ns, end_ns), pending.covered)
-            yield _Pending(group, covered, pending.problems if is_last else [])
+            yield _PendingBars(group, covered, pending.problems if is_last else [])
             cut_ns = end_ns
 
-    def _batch(self, part: _Pending, now_ns: int) -> market_pb2.OHLCBatch:
+    def _build_batch(self, part: _PendingBars, now_ns: int) -> market_pb2.OHLCBatch:
         job = self._job
         price_decimals = _price_decimals(part.bars)
         batch = market_pb2.OHLCBatch(
@@ -199,7 +205,7 @@ class BatchWriter:
         prices = [scaled_column(column(part.bars, name), price_decimals) for name in PRICES]
         add = batch.rows.add
         for bar, units in zip(part.bars, zip(*prices, strict=True), strict=True):
-            _row(add, bar, job.ticker, job.period_seconds, price_decimals, units)
+            _build_bar_message(add, bar, job.ticker, job.period_seconds, price_decimals, units)
         if part.problems:
             batch.status = market_pb2.OHLCBatch.PARTIAL
             batch.error_code = ErrorCode.BAD_ANSWER
@@ -219,7 +225,7 @@ class BatchWriter:
             market.quote_denom = 10 ** max(quotes, denominator_decimals(market.quote_denom or 1))
         return market
 
-    def _split(self, batch: market_pb2.OHLCBatch) -> list[market_pb2.OHLCBatch]:
+    def _split_to_fit_record(self, batch: market_pb2.OHLCBatch) -> list[market_pb2.OHLCBatch]:
         """Halve a batch until its record fits."""
         if batch.ByteSize() + _ENVELOPE_SLACK_BYTES <= self._limits.bytes_max or len(batch.rows) < 2:
             return [batch]
@@ -234,9 +240,9 @@ class BatchWriter:
         for part, span in ((left, Range(0, cut_ns)), (right, Range(cut_ns, 2**63))):
             del part.covered[:]
             part.covered.extend(to_wire(intersect(span, covered)))
-        return [*self._split(left), *self._split(right)]
+        return [*self._split_to_fit_record(left), *self._split_to_fit_record(right)]
 
-    def _numbered(self, batch: market_pb2.OHLCBatch) -> market_pb2.OHLCBatch:
+    def _assign_batch_index(self, batch: market_pb2.OHLCBatch) -> market_pb2.OHLCBatch:
         batch.batch_index = self._next_index
         self._next_index += 1
         return batch
@@ -248,10 +254,10 @@ def bar_message(
     """Return a bar as a final one on the wire, by default with the fewest decimals that its prices need."""
     price_decimals = _price_decimals([bar]) if price_decimals is None else price_decimals
     units = [to_scaled(getattr(bar, name), price_decimals) for name in PRICES]
-    return _row(market_pb2.OHLC, bar, ticker, period_seconds, price_decimals, units)
+    return _build_bar_message(market_pb2.OHLC, bar, ticker, period_seconds, price_decimals, units)
 
 
-def _row(
+def _build_bar_message(
     make: Callable[[], market_pb2.OHLC],
     bar: FetchedBar,
     ticker: str,
@@ -287,7 +293,7 @@ def _row(
     return row
 
 
-def first_bars(settled: Settled, count: int, *, period_seconds: int) -> Settled:
+def truncate_to_bar_count(settled: Settled, count: int, *, period_seconds: int) -> Settled:
     """Truncate a finished range after its ``count``-th bar, for a row limit."""
     kept = settled.bars[:count]
     end_ns = kept[-1].start_ns + period_seconds * SECOND_NS if kept else settled.span.start_ns
@@ -301,7 +307,7 @@ def _price_decimals(bars: Sequence[FetchedBar]) -> int:
 
 
 def _groups_of_one_scale(bars: Sequence[FetchedBar], rows_max: int) -> list[list[FetchedBar]]:
-    written = max(written_decimals(column(bars, name)) for name in PRICES)
+    written = max(max_written_decimals(column(bars, name)) for name in PRICES)
     if (int(max(column(bars, "high"), default=0)) + 1) * 10**written <= INT64_MAX:
         return [list(bars[start : start + rows_max]) for start in range(0, len(bars), rows_max)]
     groups: list[list[FetchedBar]] = []
@@ -310,17 +316,17 @@ def _groups_of_one_scale(bars: Sequence[FetchedBar], rows_max: int) -> list[list
     for bar in bars:
         own = decimals_needed((bar.open, bar.high, bar.low, bar.close))
         need = max(decimals, own)
-        top = max(highest, _whole(bar))
+        top = max(highest, _high_price_ceiling(bar))
         if not groups or len(groups[-1]) >= rows_max or top * 10**need > INT64_MAX:
             groups.append([])
             need = own
-            top = _whole(bar)
+            top = _high_price_ceiling(bar)
         groups[-1].append(bar)
         decimals = need
         highest = top
     return groups
 
 
-def _whole(bar: FetchedBar) -> int:
+def _high_price_ceiling(bar: FetchedBar) -> int:
     """Return the bar's highest price, rounded up to a whole number."""
     return int(bar.high) + 1

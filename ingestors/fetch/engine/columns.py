@@ -10,7 +10,7 @@ from operator import attrgetter, mul
 from ingestors.engine.values import FetchedBar
 from relay.model.scaled import to_scaled
 
-__all__ = ["PRICES", "VOLUMES", "column", "fewest_decimals", "scaled_column", "written_decimals"]
+__all__ = ["PRICES", "VOLUMES", "column", "fewest_decimals", "max_written_decimals", "scaled_column"]
 
 PRICES = ("open", "high", "low", "close")
 VOLUMES = ("volume", "quote_volume", "buy_volume", "sell_volume")
@@ -22,7 +22,7 @@ def column(bars: Sequence[FetchedBar], name: str) -> list[Decimal]:
     return [number for number in map(attrgetter(name), bars) if number is not None]
 
 
-def written_decimals(numbers: Iterable[Decimal]) -> int:
+def max_written_decimals(numbers: Iterable[Decimal]) -> int:
     """Return the most decimals of any number, including trailing zeros, by reading them off the exact sum."""
     with localcontext(_UNROUNDED):
         return -int(sum(numbers, Decimal(0)).as_tuple().exponent)
@@ -30,7 +30,7 @@ def written_decimals(numbers: Iterable[Decimal]) -> int:
 
 def fewest_decimals(numbers: Iterable[Decimal]) -> int:
     """Return the smallest count of decimals at which every number is exact."""
-    return written_decimals(map(_UNROUNDED.normalize, numbers))
+    return max_written_decimals(map(_UNROUNDED.normalize, numbers))
 
 
 def scaled_column(prices: Sequence[Decimal], decimals: int) -> list[int]:

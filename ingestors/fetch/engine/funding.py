@@ -13,7 +13,7 @@ from relay.model.ranges import Range, intersect, union
 from relay.model.scaled import plain_text
 from relay.protocol.v1.contract_pb2 import Funding
 
-__all__ = ["INTERVAL_MAX_NS", "Settlement", "settlements_of"]
+__all__ = ["INTERVAL_MAX_NS", "Settlement", "funding_rows_and_coverage"]
 
 INTERVAL_MAX_NS = 12 * 60 * MINUTE_NS
 """The longest usual interval is eight hours, so a longer time means that a settlement is missing."""
@@ -27,7 +27,7 @@ class Settlement(NamedTuple):
     is_special: bool = False
 
 
-def settlements_of(
+def funding_rows_and_coverage(
     listed: Iterable[Settlement], within: Range, *, settled_ns: int, stated_ns: Mapping[int, int] | None = None
 ) -> tuple[list[Funding], list[Range]]:
     """Return the settlements of a range, and the parts of it that are covered.
@@ -49,7 +49,7 @@ def settlements_of(
         else:
             rates[one.time_ns] = plain_text(one.rate)
     times = sorted(rates)
-    lengths = _intervals(times, stated_ns)
+    lengths = _settlement_intervals(times, stated_ns)
     covered = [Range(time_ns - length_ns, time_ns + 1) for time_ns, length_ns in lengths.items()]
     if times and times[-1] < settled_ns:
         covered.append(Range(times[-1], min(settled_ns, times[-1] + lengths.get(times[-1], 1))))
@@ -73,7 +73,7 @@ def settlements_of(
     return found, list(intersect(within, union(covered)))
 
 
-def _intervals(times: Sequence[int], stated_ns: Mapping[int, int]) -> dict[int, int]:
+def _settlement_intervals(times: Sequence[int], stated_ns: Mapping[int, int]) -> dict[int, int]:
     """Return the time since the previous settlement, for those before which none seems to be missing."""
     lengths = [late - early for early, late in pairwise(times)]
     found = {}

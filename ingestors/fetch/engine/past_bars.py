@@ -8,14 +8,14 @@ from dataclasses import replace
 from decimal import Decimal
 
 from ingestors.engine.values import FetchedBar, Trade
-from ingestors.fetch.engine.rollup import Roller
+from ingestors.fetch.engine.rollup import BarAggregator
 from ingestors.fetch.engine.trade_bars import TradeBarBuilder
 from ingestors.fetch.engine.values import ReadCounts, Settled
 from relay.model.contracts import AmountUnit
 from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range, subtract, union
 from relay.model.scaled import from_scaled
-from relay.protocol.past_rows import covered_by
+from relay.protocol.past_rows import covered_ranges
 from relay.protocol.v1.market_pb2 import OHLC, PastRows
 
 __all__ = ["PastBars"]
@@ -39,10 +39,10 @@ class PastBars:
 
     def add(self, record: PastRows) -> None:
         """Add a record's candles or trades."""
-        self._proved += covered_by(record)
-        self._candles += (_bar_of(OHLC.FromString(body)) for body in record.messages)
+        self._proved += covered_ranges(record)
+        self._candles += (_message_to_bar(OHLC.FromString(body)) for body in record.messages)
         self._has_ids &= not record.is_unnumbered
-        for trade in _trades_of(record):
+        for trade in _record_to_trades(record):
             self._trades.add(trade)
 
     def settled(self) -> Settled:
@@ -52,7 +52,7 @@ class PastBars:
             candles = Settled(self._span, bars, {}, tuple(union(self._proved)))
             if self._candle_seconds == self._period_seconds:
                 return candles
-            return Roller(self._period_seconds, start_ns=self._span.start_ns).add(candles) or candles
+            return BarAggregator(self._period_seconds, start_ns=self._span.start_ns).add(candles) or candles
         made = self._trades.settle(self._span.end_ns)
         assert made is not None  # noqa: S101 - nothing was settled before
         period = self._period_seconds
@@ -66,7 +66,7 @@ class PastBars:
         return replace(made, bars=tuple(kept), covered=tuple(covered))
 
 
-def _bar_of(message: OHLC) -> FetchedBar:
+def _message_to_bar(message: OHLC) -> FetchedBar:
     units = message.open, message.high, message.low, message.close
     first, high, low, close = (from_scaled(one, message.price_decimals) for one in units)
     volume, value, bought, sold = map(
@@ -75,7 +75,7 @@ def _bar_of(message: OHLC) -> FetchedBar:
     return FetchedBar(message.timestamp, first, high, low, close, volume, value, bought, sold, message.trades)
 
 
-def _trades_of(record: PastRows) -> Iterator[Trade]:
+def _record_to_trades(record: PastRows) -> Iterator[Trade]:
     """Yield a record's trades. Those without ids are numbered in order; trades of one time share a record."""
     columns = (array("q", column) for column in (record.times, record.prices, record.amounts))
     for number, row in enumerate(zip(*columns, record.taker_buys, strict=True), record.first_number):

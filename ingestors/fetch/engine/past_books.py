@@ -8,14 +8,14 @@ from relay.model.ranges import Range, intersect
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.market_pb2 import PastRows
 
-__all__ = ["BookRecords"]
+__all__ = ["BookRecordBuilder"]
 
 _RECORD_BYTES = 400_000
 """The size at which a record is closed. One more section, about ten times the book, still fits the log's limit."""
 _KIND_TAG = BookUpdate(kind=BookUpdate.SNAPSHOT).SerializeToString()[0]
 
 
-class BookRecords:
+class BookRecordBuilder:
     """Keeps each section (a full book and its deltas) that overlaps the requested time. The Spark job trims them."""
 
     def __init__(self, ticker: str, wanted: Sequence[Range]) -> None:

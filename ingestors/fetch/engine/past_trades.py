@@ -13,7 +13,7 @@ from ingestors.feeds.engine.values import LiveTrade
 from relay.model.ranges import Range
 from relay.protocol.v1 import common_pb2, market_pb2
 
-__all__ = ["RECORD_TRADES_MAX", "TradeColumns", "TradeWalk", "columns_of", "unnumbered_records"]
+__all__ = ["RECORD_TRADES_MAX", "TradeColumns", "TradeIdRangeCursor", "trades_to_column_runs", "unnumbered_records"]
 
 RECORD_TRADES_MAX = 32_000
 """The most trades in one record. At 25 bytes each, they fit the log's limit."""
@@ -49,13 +49,13 @@ class TradeColumns(NamedTuple):
         return TradeColumns(self.first + start, *columns, self.price_decimals, self.amount_decimals, self.blocks)
 
 
-def columns_of(trades: Sequence[LiveTrade]) -> Iterator[TradeColumns]:
+def trades_to_column_runs(trades: Sequence[LiveTrade]) -> Iterator[TradeColumns]:
     """Yield an ascending page as runs of consecutive ids and one scale."""
 
-    def run_of(item: tuple[int, LiveTrade]) -> tuple[int, int, int]:
+    def run_group_key(item: tuple[int, LiveTrade]) -> tuple[int, int, int]:
         return item[1].number - item[0], item[1].price_decimals, item[1].amount_decimals
 
-    for (_, price_decimals, amount_decimals), items in groupby(enumerate(trades), run_of):
+    for (_, price_decimals, amount_decimals), items in groupby(enumerate(trades), run_group_key):
         run = [trade for _, trade in items]
         times, prices, amounts = np.array([(t.time_ns, t.price, t.amount) for t in run], np.int64).T
         sides = np.array([trade.taker_buy for trade in run])
@@ -63,7 +63,7 @@ def columns_of(trades: Sequence[LiveTrade]) -> Iterator[TradeColumns]:
         yield TradeColumns(run[0].number, times, prices, amounts, sides, price_decimals, amount_decimals, blocks)
 
 
-class TradeWalk:
+class TradeIdRangeCursor:
     """Walks upwards through the ids of one range of time.
 
     Args:
@@ -112,7 +112,7 @@ class TradeWalk:
         before_end = np.flatnonzero(trades.times < self.within.end_ns)
         end = int(before_end[-1]) + 1 if len(before_end) else 0
         for at in range(start, end, RECORD_TRADES_MAX):
-            yield self._record(trades.part(at, min(at + RECORD_TRADES_MAX, end)))
+            yield self._build_record(trades.part(at, min(at + RECORD_TRADES_MAX, end)))
         if end < len(trades.times):
             self.last = min(self.last, trades.first + end - 1)
             self._quiet_until_ns = self.within.end_ns
@@ -135,7 +135,7 @@ class TradeWalk:
             record.spans.add(start=self._proved_ns, end=end_ns, last_number=self._newest and self._newest[0])
         return record
 
-    def _record(self, trades: TradeColumns) -> market_pb2.PastRows:
+    def _build_record(self, trades: TradeColumns) -> market_pb2.PastRows:
         first_ns = int(trades.times[0])
         last_ns = int(trades.times[-1])
         record = _columns_record(trades)
@@ -179,14 +179,14 @@ def unnumbered_records(trades: TradeColumns, ids: Sequence[str], within: Range) 
 
 def _columns_record(trades: TradeColumns) -> market_pb2.PastRows:
     return market_pb2.PastRows(
-        times=_bytes(trades.times),
-        prices=_bytes(trades.prices),
-        amounts=_bytes(trades.amounts),
+        times=_to_int64_bytes(trades.times),
+        prices=_to_int64_bytes(trades.prices),
+        amounts=_to_int64_bytes(trades.amounts),
         taker_buys=trades.taker_buys.astype(np.uint8).tobytes(),
         price_decimals=trades.price_decimals,
         amount_decimals=trades.amount_decimals,
     )
 
 
-def _bytes(column: NDArray[Any]) -> bytes:
+def _to_int64_bytes(column: NDArray[Any]) -> bytes:
     return column.astype("<i8", copy=False).tobytes()

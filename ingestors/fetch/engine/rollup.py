@@ -11,10 +11,10 @@ from ingestors.fetch.engine.values import Settled
 from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range, subtract, union
 
-__all__ = ["Roller", "merge_bars"]
+__all__ = ["BarAggregator", "merge_bars"]
 
 
-class Roller:
+class BarAggregator:
     """Collects settled stretches of the divisor period and gives back those of the wanted period.
 
     Args:
@@ -39,9 +39,9 @@ class Roller:
         self._bad.update(part.bad)
         self._unplaced.extend(part.unplaced)
         until_ns = align_down_ns(part.span.end_ns, self._period_seconds)
-        return self._roll(Range(self._start_ns, until_ns)) if until_ns > self._start_ns else None
+        return self._aggregate_range(Range(self._start_ns, until_ns)) if until_ns > self._start_ns else None
 
-    def _roll(self, span: Range) -> Settled:
+    def _aggregate_range(self, span: Range) -> Settled:
         unknown = {align_down_ns(r.start_ns, self._period_seconds): "" for r in self._gaps(span)}
         bad = {align_down_ns(b, self._period_seconds): reason for b, reason in self._bad.items() if b < span.end_ns}
         groups: dict[int, list[FetchedBar]] = {}
@@ -83,10 +83,10 @@ def merge_bars(start_ns: int, group: Sequence[FetchedBar]) -> FetchedBar:
         close=last.close,
         high=max(bar.high for bar in priced),
         low=min(bar.low for bar in priced),
-        volume=_total([bar.volume for bar in group]) or Decimal(0),
-        quote_volume=_total([bar.quote_volume for bar in group]),
-        buy_volume=_total([bar.buy_volume for bar in group]),
-        sell_volume=_total([bar.sell_volume for bar in group]),
+        volume=_sum_or_none([bar.volume for bar in group]) or Decimal(0),
+        quote_volume=_sum_or_none([bar.quote_volume for bar in group]),
+        buy_volume=_sum_or_none([bar.buy_volume for bar in group]),
+        sell_volume=_sum_or_none([bar.sell_volume for bar in group]),
         trades=None if any(bar.trades is None for bar in group) else sum(bar.trades or 0 for bar in group),
         source=BarOrigin.ROLLUP,
         last_trade_id=last.last_trade_id,
@@ -94,7 +94,7 @@ def merge_bars(start_ns: int, group: Sequence[FetchedBar]) -> FetchedBar:
     )
 
 
-def _total(numbers: Sequence[Decimal | None]) -> Decimal | None:
+def _sum_or_none(numbers: Sequence[Decimal | None]) -> Decimal | None:
     """Return the exact sum, or None when a part is absent."""
     total = Decimal(0)
     for number in numbers:

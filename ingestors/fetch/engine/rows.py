@@ -9,14 +9,14 @@ from operator import le
 from typing import Any
 
 from ingestors.engine.values import BarsPage, FetchedBar
-from ingestors.fetch.engine.columns import PRICES, VOLUMES, column, written_decimals
+from ingestors.fetch.engine.columns import PRICES, VOLUMES, column, max_written_decimals
 from relay.errors import PeerError
 from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX, STORED_DECIMALS, decimals_needed, to_scaled
 from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
 
-__all__ = ["PlacedRows", "bar_problem", "is_sane_time", "place_rows", "zone_offset_ns"]
+__all__ = ["BucketedRows", "assign_rows_to_buckets", "bar_problem", "is_sane_time", "zone_offset_ns"]
 
 _ZONE_STEP_NS = 900 * SECOND_NS
 _ROUNDING = Context(prec=38, traps=[])
@@ -24,7 +24,7 @@ _STORED_INTEGER_DIGITS = 38 - STORED_DECIMALS
 
 
 @dataclass(slots=True)
-class PlacedRows:
+class BucketedRows:
     """A page sorted out against the asked window.
 
     Attributes:
@@ -55,25 +55,30 @@ class PlacedRows:
         return sorted({*self.bars, *self.bad})
 
 
-def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows:
+def assign_rows_to_buckets(page: BarsPage, window: Range, period_seconds: int) -> BucketedRows:
     """Put each row into its bucket: floor to the grid, inside the window only, never two in one bucket.
 
     Of two rows in one bucket the one on the grid wins; of equals the one sent last.
     """
-    placed = PlacedRows(raw=len(page.rows) + len(page.bad))
+    placed = BucketedRows(raw=len(page.rows) + len(page.bad))
     starts_ns = [row.start_ns for row in page.rows]
-    if starts_ns and not page.bad and _are_placed(starts_ns, window, period_seconds) and _are_valid(page.rows):
+    if (
+        starts_ns
+        and not page.bad
+        and _are_distinct_bucket_starts(starts_ns, window, period_seconds)
+        and _are_valid(page.rows)
+    ):
         placed.bars = dict(zip(starts_ns, page.rows, strict=True))
         placed.seen = starts_ns
         return placed
     on_grid: set[int] = set()
     for sent in page.rows:
-        bucket_ns = _bucket(placed, sent.start_ns, window, period_seconds, reason="time out of range")
+        bucket_ns = _bucket_start_or_reject(placed, sent.start_ns, window, period_seconds, reason="time out of range")
         if bucket_ns is None:
             continue
         row = sent
         problem = bar_problem(sent)
-        if problem is not None and (row := _rounded(sent)) != sent and bar_problem(row) is None:
+        if problem is not None and (row := _round_excess_decimals(sent)) != sent and bar_problem(row) is None:
             problem = None
             placed.rounded += 1
         if problem is not None:
@@ -89,7 +94,7 @@ def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows
             on_grid.add(bucket_ns)
         placed.bars[bucket_ns] = row if is_on_grid else replace(row, start_ns=bucket_ns, incomplete=True)
     for bad in page.bad:
-        bucket_ns = _bucket(placed, bad.start_ns, window, period_seconds, reason=bad.reason)
+        bucket_ns = _bucket_start_or_reject(placed, bad.start_ns, window, period_seconds, reason=bad.reason)
         if bucket_ns is not None:
             placed.bad[bucket_ns] = bad.reason
     for bucket_ns in placed.bad.keys() & placed.bars.keys():
@@ -128,10 +133,10 @@ def bar_problem(bar: FetchedBar) -> str | None:
     volumes = [v for v in (bar.volume, bar.quote_volume, bar.buy_volume, bar.sell_volume) if v is not None]
     if any(volume < 0 for volume in volumes):
         return f"volume {min(volumes)} is negative"
-    return _scale_problem(prices) or _stored_problem(volumes)
+    return _scale_problem(prices) or _volume_storage_problem(volumes)
 
 
-def _are_placed(starts_ns: Sequence[int], window: Range, period_seconds: int) -> bool:
+def _are_distinct_bucket_starts(starts_ns: Sequence[int], window: Range, period_seconds: int) -> bool:
     """Return whether each time is the start of a bucket of its own in the window."""
     first_ns = min(starts_ns)
     last_ns = max(starts_ns)
@@ -148,19 +153,19 @@ def _are_valid(bars: Sequence[FetchedBar]) -> bool:
     """Return True only if :func:`bar_problem` would find nothing in any bar, at a fifth of its cost."""
     opens, highs, lows, closes = (column(bars, name) for name in PRICES)
     volumes = [volume for name in VOLUMES for volume in column(bars, name)]
-    decimals = written_decimals([*opens, *highs, *lows, *closes])
+    decimals = max_written_decimals([*opens, *highs, *lows, *closes])
     ordered = (lows, opens), (lows, closes), (opens, highs), (closes, highs)
     return (
         min(lows) > 0
         and all(all(map(le, lower, higher)) for lower, higher in ordered)
-        and max(decimals, written_decimals(volumes)) <= STORED_DECIMALS
+        and max(decimals, max_written_decimals(volumes)) <= STORED_DECIMALS
         and (int(max(highs)) + 1) * 10**decimals <= INT64_MAX
         and min(volumes) >= 0
         and max(volumes) < 10**_STORED_INTEGER_DIGITS
     )
 
 
-def _rounded(bar: FetchedBar) -> FetchedBar:
+def _round_excess_decimals(bar: FetchedBar) -> FetchedBar:
     """Round numbers of more than 18 decimals half to even: volumes to 18 decimals, prices to at most 18 digits."""
     if bar.high.adjusted() >= STORED_DECIMALS:
         return bar
@@ -187,7 +192,7 @@ def _scale_problem(prices: tuple[Decimal, ...]) -> str | None:
     return None
 
 
-def _stored_problem(volumes: list[Decimal]) -> str | None:
+def _volume_storage_problem(volumes: list[Decimal]) -> str | None:
     decimals = decimals_needed(volumes)
     if decimals > STORED_DECIMALS:
         return f"volume needs {decimals} decimals, at most {STORED_DECIMALS} can be stored"
@@ -196,7 +201,9 @@ def _stored_problem(volumes: list[Decimal]) -> str | None:
     return None
 
 
-def _bucket(placed: PlacedRows, start_ns: int | None, window: Range, period_seconds: int, *, reason: str) -> int | None:
+def _bucket_start_or_reject(
+    placed: BucketedRows, start_ns: int | None, window: Range, period_seconds: int, *, reason: str
+) -> int | None:
     if start_ns is None or not is_sane_time(start_ns):
         placed.unplaced.append(reason)
         return None

@@ -61,24 +61,26 @@ class TradeBarBuilder:
     def add(self, trade: Trade) -> None:
         """Add a trade to its bucket. The caller must drop duplicates."""
         if not is_sane_time(trade.time_ns):
-            self.note_bad(None, f"trade {trade.trade_id}: time out of range")
+            self.record_invalid_trade(None, f"trade {trade.trade_id}: time out of range")
             return
         start_ns = align_down_ns(trade.time_ns, self._period_seconds)
         if not self.settled_ns <= start_ns < self._span.end_ns:
             self._counts.outside += start_ns >= self._span.end_ns
             return
         if trade.price <= 0 or trade.amount <= 0:
-            self.note_bad(trade.time_ns, f"trade {trade.trade_id}: price {trade.price}, amount {trade.amount}")
+            self.record_invalid_trade(
+                trade.time_ns, f"trade {trade.trade_id}: price {trade.price}, amount {trade.amount}"
+            )
             return
-        key = (trade.time_ns, *_id_order(trade.trade_id))
+        key = (trade.time_ns, *_trade_id_sort_key(trade.trade_id))
         bucket = self._buckets.get(start_ns)
         if bucket is None:
             price = trade.price
             bucket = self._buckets[start_ns] = _Bucket(start_ns, key, key, price, price, price, price)
-        _extend(bucket, trade, key)
+        _add_trade_to_bucket(bucket, trade, key)
         bucket.quote = EXACT.add(bucket.quote, self._unit.quote_amount(trade.amount, trade.price))
 
-    def note_bad(self, time_ns: int | None, reason: str) -> None:
+    def record_invalid_trade(self, time_ns: int | None, reason: str) -> None:
         """Record an invalid trade. Its bucket stays missing, or all buckets do if its time is unknown."""
         self._counts.quarantined += 1
         if time_ns is None or not is_sane_time(time_ns):
@@ -86,7 +88,7 @@ class TradeBarBuilder:
         else:
             self._bad[align_down_ns(time_ns, self._period_seconds)] = reason
 
-    def note_gap(self, first_ns: int, last_ns: int, reason: str) -> None:
+    def record_missing_trades(self, first_ns: int, last_ns: int, reason: str) -> None:
         """Record missing trades between two times. Every bucket that they may belong to stays missing."""
         start_ns = align_down_ns(first_ns, self._period_seconds)
         gap = Range(max(start_ns, self.settled_ns), align_down_ns(last_ns, self._period_seconds) + self._period_ns)
@@ -102,7 +104,7 @@ class TradeBarBuilder:
         span = Range(self.settled_ns, until_ns)
         ready = sorted(start_ns for start_ns in self._buckets if start_ns < until_ns)
         bad = {b: reason for b, reason in self._bad.items() if span.start_ns <= b < span.end_ns}
-        made = [_bar(self._buckets.pop(start_ns)) for start_ns in ready]
+        made = [_bucket_to_bar(self._buckets.pop(start_ns)) for start_ns in ready]
         for bar in made:
             problem = bar_problem(bar)
             if problem is not None and bar.start_ns not in bad:
@@ -119,12 +121,12 @@ class TradeBarBuilder:
         return Settled(span, () if unplaced else bars, bad, () if unplaced else tuple(covered), unplaced)
 
 
-def _id_order(trade_id: str) -> tuple[int, str]:
+def _trade_id_sort_key(trade_id: str) -> tuple[int, str]:
     """Return a key that orders numeric ids by number and others by text."""
     return (int(trade_id), "") if trade_id.isascii() and trade_id.isdigit() else (0, trade_id)
 
 
-def _extend(bucket: _Bucket, trade: Trade, key: tuple[int, int, str]) -> None:
+def _add_trade_to_bucket(bucket: _Bucket, trade: Trade, key: tuple[int, int, str]) -> None:
     if key <= bucket.first:
         bucket.first = key
         bucket.open = trade.price
@@ -140,7 +142,7 @@ def _extend(bucket: _Bucket, trade: Trade, key: tuple[int, int, str]) -> None:
     bucket.trades += 1
 
 
-def _bar(bucket: _Bucket) -> FetchedBar:
+def _bucket_to_bar(bucket: _Bucket) -> FetchedBar:
     return FetchedBar(
         start_ns=bucket.start_ns,
         open=bucket.open,

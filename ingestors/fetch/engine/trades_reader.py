@@ -83,7 +83,7 @@ class TradesReader:
         """Skip the time before a bucket start."""
         self._bars.skip_to(time_ns)
 
-    def note_listing(self, first_trade_ns: int) -> None:
+    def record_listing_time(self, first_trade_ns: int) -> None:
         """Record the time of the market's first trade."""
         self._listed_ns = first_trade_ns
 
@@ -114,15 +114,15 @@ class TradesReader:
         if self._needs_confirmation(trades):
             return None
         gaps = self._gaps(fresh, len(page.bad))
-        if not self._is_joined(trades.values(), len(page.bad)):
-            self._ask_again(page, bool(fresh))
+        if not self._continues_known_trades(trades.values(), len(page.bad)):
+            self._prepare_retry(page, bool(fresh))
             return None
         if gaps and self._tries < _TRIES_MAX:
-            self._ask_again(page, bool(fresh))
+            self._prepare_retry(page, bool(fresh))
             return None
         if not fresh and not page.bad:
             return self._settle_rest()
-        return self._accept(page, fresh, gaps)
+        return self._apply_page(page, fresh, gaps)
 
     def _settle_rest(self) -> Settled | None:
         settled = self._bars.settle(self._span.end_ns)
@@ -133,8 +133,8 @@ class TradesReader:
         return replace(settled, covered=tuple(rest for part in settled.covered for rest in subtract(part, late)))
 
     def _is_known(self, trade: Trade) -> bool:
-        number = _number(trade)
-        last = _number(self._last)
+        number = _numeric_trade_id(trade)
+        last = _numeric_trade_id(self._last)
         if number is not None and last is not None:
             return number <= last
         return trade.trade_id in self._seen
@@ -145,10 +145,10 @@ class TradesReader:
         if all(map(_is_number, ids)) or ids == self._unconfirmed:
             return False
         self._unconfirmed = ids
-        self._note_try()
+        self._advance_retry_backoff()
         return True
 
-    def _is_joined(self, trades: Iterable[Trade], bad: int) -> bool:
+    def _continues_known_trades(self, trades: Iterable[Trade], bad: int) -> bool:
         times = [trade.time_ns for trade in trades if is_sane_time(trade.time_ns)]
         if self._last is None:
             first_ns = min(times, default=self._span.end_ns)
@@ -158,27 +158,27 @@ class TradesReader:
             return False
         if self._last.trade_id in ids or ids == self._unconfirmed:
             return True
-        last = _number(self._last)
-        first = min((n for n in map(_number, trades) if n is not None), default=None)
+        last = _numeric_trade_id(self._last)
+        first = min((n for n in map(_numeric_trade_id, trades) if n is not None), default=None)
         return last is not None and first is not None and last < first <= last + 1 + bad
 
     def _gaps(self, fresh: Iterable[Trade], bad: int) -> list[tuple[Trade, Trade]]:
         """Return the neighbours between which ids lack, unless unreadable rows explain them."""
-        numbered = sorted((n, trade) for trade in fresh if (n := _number(trade)) is not None)
-        last = _number(self._last)
+        numbered = sorted((n, trade) for trade in fresh if (n := _numeric_trade_id(trade)) is not None)
+        last = _numeric_trade_id(self._last)
         if last is not None and self._last is not None:
             numbered.insert(0, (last, self._last))
         pairs = pairwise(numbered)
         gaps = [(left, right, n - m - 1) for (m, left), (n, right) in pairs if n > m + 1]
         return [(left, right) for left, right, _ in gaps] if sum(lost for _, _, lost in gaps) > bad else []
 
-    def _ask_again(self, page: TradesPage, has_fresh: bool) -> None:
+    def _prepare_retry(self, page: TradesPage, has_fresh: bool) -> None:
         """Prepare a different request after an answer that does not connect to the known trades.
 
         Raises:
             PeerError: there is nothing left to try.
         """
-        self._note_try()
+        self._advance_retry_backoff()
         if self._last is not None:
             self._by_time = not self._by_time
             if self._tries <= _TRIES_MAX:
@@ -198,20 +198,20 @@ class TradesReader:
             code=ErrorCode.BAD_ANSWER if has_fresh and self._last is not None else ErrorCode.NO_PROGRESS,
         )
 
-    def _note_try(self) -> None:
+    def _advance_retry_backoff(self) -> None:
         self._pause_ns = _PAUSES_NS[min(self._tries, len(_PAUSES_NS) - 1)] if self._last is not None else 0
         self._tries += 1
 
-    def _accept(self, page: TradesPage, fresh: list[Trade], gaps: list[tuple[Trade, Trade]]) -> Settled | None:
+    def _apply_page(self, page: TradesPage, fresh: list[Trade], gaps: list[tuple[Trade, Trade]]) -> Settled | None:
         for bad in page.bad:
-            self._bars.note_bad(bad.start_ns, bad.reason)
+            self._bars.record_invalid_trade(bad.start_ns, bad.reason)
         for left, right in gaps:
             reason = f"trades between {left.trade_id} and {right.trade_id} are lost, in {self._tries} answers"
-            self._bars.note_gap(left.time_ns, right.time_ns, reason)
+            self._bars.record_missing_trades(left.time_ns, right.time_ns, reason)
         for trade in fresh:
             self._bars.add(trade)
         sane = [trade for trade in fresh if is_sane_time(trade.time_ns)]
-        self._last = max(sane, key=lambda t: (_number(t) or 0, t.time_ns), default=self._last)
+        self._last = max(sane, key=lambda t: (_numeric_trade_id(t) or 0, t.time_ns), default=self._last)
         self._seen = frozenset(trade.trade_id for trade in page.trades)
         self._cursor = page.cursor
         self._by_time = False
@@ -225,5 +225,5 @@ def _is_number(text: str) -> bool:
     return text.isascii() and text.isdigit()
 
 
-def _number(trade: Trade | None) -> int | None:
+def _numeric_trade_id(trade: Trade | None) -> int | None:
     return int(trade.trade_id) if trade is not None and _is_number(trade.trade_id) else None

@@ -9,7 +9,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ingestors.simulation.records import BookStep, MarketSource
-from ingestors.simulation.week_pattern import Integers, draw, purpose_key
+from ingestors.simulation.week_pattern import Integers, draw, random_stream_key
 
 __all__ = ["STEP_NS", "ModelBook"]
 
@@ -36,7 +36,7 @@ class ModelBook:
     def __init__(self, market: MarketSource) -> None:
         self._market = market
         listing = market.listing
-        self._key = purpose_key(0, listing.alias_of or listing.symbol, "book")
+        self._key = random_stream_key(0, listing.alias_of or listing.symbol, "book")
         self._sequence_origin = 0
         self._finer_from = 2**62
         first = market.trades(0, 1)
@@ -51,7 +51,7 @@ class ModelBook:
         """Restart the sequence numbers near zero at this step, as an exchange may after maintenance."""
         self._sequence_origin = position - 1
 
-    def refine(self, position: int) -> None:
+    def add_price_decimal_from(self, position: int) -> None:
         """Give prices one more decimal from this step on, and add a best bid that uses it."""
         self._finer_from = min(self._finer_from, position)
 
@@ -60,20 +60,24 @@ class ModelBook:
         return (time_ns if halted_ns is None else min(time_ns, halted_ns)) // STEP_NS
 
     def state(self, position: int) -> BookStep:
-        return self._step(position, *self._scaled(position, is_finer=position >= self._finer_from), is_snapshot=True)
+        return self._build_book_step(
+            position, *self._scaled_levels(position, is_finer=position >= self._finer_from), is_snapshot=True
+        )
 
     def step(self, position: int) -> BookStep:
         is_finer = position >= self._finer_from
         old_prices, old_amounts = self._columns(position - 1)
         prices, amounts = self._columns(position)
         if prices is old_prices and not is_finer:
-            return self._step(position, *_sides(prices, amounts, amounts != old_amounts), is_snapshot=False)
-        before, after = (self._scaled(at, is_finer=is_finer) for at in (position - 1, position))
+            return self._build_book_step(
+                position, *_split_bids_and_asks(prices, amounts, amounts != old_amounts), is_snapshot=False
+            )
+        before, after = (self._scaled_levels(at, is_finer=is_finer) for at in (position - 1, position))
         bids, asks = (
             dict.fromkeys(old.keys() - new.keys(), 0) | dict(new.items() - old.items())
             for old, new in zip(before, after, strict=True)
         )
-        return self._step(position, bids, asks, is_snapshot=False)
+        return self._build_book_step(position, bids, asks, is_snapshot=False)
 
     def fetched(self, time_ns: int, depth: int) -> BookStep:
         return self.state(self.position_at(time_ns)).best(depth)
@@ -81,17 +85,19 @@ class ModelBook:
     def on_subscribed(self, position: int) -> None:
         """Do nothing: the model does not depend on subscriptions."""
 
-    def _step(self, position: int, bids: dict[int, int], asks: dict[int, int], *, is_snapshot: bool) -> BookStep:
+    def _build_book_step(
+        self, position: int, bids: dict[int, int], asks: dict[int, int], *, is_snapshot: bool
+    ) -> BookStep:
         listing = self._market.listing
         sequence = max(1, position - self._sequence_origin) * _SEQUENCE_STEP
         decimals = listing.price_decimals + (position >= self._finer_from), listing.size_decimals
         return BookStep(position * STEP_NS, sequence, sequence - _SEQUENCE_STEP, decimals, bids, asks, is_snapshot)
 
-    def _scaled(self, position: int, *, is_finer: bool) -> tuple[dict[int, int], dict[int, int]]:
+    def _scaled_levels(self, position: int, *, is_finer: bool) -> tuple[dict[int, int], dict[int, int]]:
         prices, amounts = self._columns(position)
         if not is_finer:
-            return _sides(prices, amounts, prices > 0)
-        bids, asks = _sides(10 * prices, amounts, prices > 0)
+            return _split_bids_and_asks(prices, amounts, prices > 0)
+        bids, asks = _split_bids_and_asks(10 * prices, amounts, prices > 0)
         if bids and position >= self._finer_from:
             bids[max(bids) + 5] = self._lot
         return bids, asks
@@ -117,7 +123,7 @@ class ModelBook:
         return _Ladder(prices, draw(self._key, prices, _LEVEL_STEPS))
 
 
-def _sides(
+def _split_bids_and_asks(
     prices: Integers, amounts: Integers, is_wanted: npt.NDArray[np.bool_]
 ) -> tuple[dict[int, int], dict[int, int]]:
     """Split the selected levels into bids and asks, omitting prices below 1."""

@@ -87,11 +87,11 @@ def _is_rescaling(before: BookUpdate, row: BookUpdate) -> bool:
 
 
 def _as_delta(before: BookStep, whole: BookStep) -> BookStep:
-    bids = _changes(before.bids, whole.bids)
-    asks = _changes(before.asks, whole.asks)
+    bids = _changed_levels(before.bids, whole.bids)
+    asks = _changed_levels(before.asks, whole.asks)
     return whole._replace(bids=bids, asks=asks, is_snapshot=False)
 
 
-def _changes(before: Mapping[int, int], after: Mapping[int, int]) -> dict[int, int]:
+def _changed_levels(before: Mapping[int, int], after: Mapping[int, int]) -> dict[int, int]:
     removed = {price: 0 for price in before if price not in after}
     return removed | {price: amount for price, amount in after.items() if before.get(price) != amount}

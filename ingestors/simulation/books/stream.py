@@ -75,7 +75,7 @@ def level_texts(
     step: BookStep, form: str, places: tuple[int, int] = (0, 0), *, sides: Sequence[str] = ("", "")
 ) -> tuple[str, str]:
     """Format the bids and the asks, each joined by commas. ``form`` is a %-template of side, price and amount."""
-    price, amount = (_writer(*pair) for pair in zip(step.decimals, places, strict=True))
+    price, amount = (_number_formatter(*pair) for pair in zip(step.decimals, places, strict=True))
     bids, asks = (
         ",".join(form % (name, price(units), amount(size)) for units, size in levels.items())
         for name, levels in zip(sides, (step.bids, step.asks), strict=True)
@@ -86,11 +86,11 @@ def level_texts(
 def best_texts(market: MarketSource, now_ns: int) -> tuple[str, str, str, str]:
     """Return the best bid's price and amount, and the best ask's, as REST shows them. An empty side is 0."""
     book = market.book.state(market.book.position_at(now_ns))
-    price, amount = (_writer(decimals, 0) for decimals in book.decimals)
+    price, amount = (_number_formatter(decimals, 0) for decimals in book.decimals)
     bid = max(book.bids, default=0)
     ask = min(book.asks, default=0)
     return price(bid), amount(book.bids.get(bid, 0)), price(ask), amount(book.asks.get(ask, 0))
 
 
-def _writer(decimals: int, places: int) -> Callable[[int], str]:
+def _number_formatter(decimals: int, places: int) -> Callable[[int], str]:
     return number_writer(decimals, places, is_shortest=places < 0)

@@ -15,12 +15,19 @@ import numpy as np
 from ingestors.simulation.books.model import ModelBook
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.grids import FixedGrid, Grid
-from ingestors.simulation.records import BookSource, Candle, MarketSource, SimulatedListing, SimulatedTrade, Visible
-from ingestors.simulation.week_pattern import Integers, draw, purpose_key
+from ingestors.simulation.records import (
+    BookSource,
+    Candle,
+    MarketSource,
+    SimulatedListing,
+    SimulatedTrade,
+    VisibilityCutoff,
+)
+from ingestors.simulation.week_pattern import Integers, draw, random_stream_key
 from relay.errors import SettingsError
 from relay.model.periods import MINUTE_NS, SECOND_NS
 
-__all__ = ["DrivenMarket"]
+__all__ = ["RateControlledMarket"]
 
 _KNOT_TRADES = 4_096
 _BLOCK_TRADES = 1_024
@@ -42,7 +49,7 @@ class _RatePeriod:
         return -(-(time_ns - self.start_ns) * self.per_second // SECOND_NS)
 
 
-class DrivenMarket:
+class RateControlledMarket:
     """Wraps a modelled market so that its trade rate can be set.
 
     Args:
@@ -53,7 +60,9 @@ class DrivenMarket:
     def __init__(self, base: MarketSource, *, seed: int) -> None:
         self._base = base
         symbol = base.listing.alias_of or base.listing.symbol
-        self._keys = {name: purpose_key(seed, symbol, f"driven {name}") for name in ("knot", "price", "size", "side")}
+        self._keys = {
+            name: random_stream_key(seed, symbol, f"driven {name}") for name in ("knot", "price", "size", "side")
+        }
         self._periods: list[_RatePeriod] = []
         self._closed_candles: dict[int, Candle | None] = {}
         self._blocks: dict[int, list[SimulatedTrade]] = {}
@@ -120,10 +129,10 @@ class DrivenMarket:
             return trades + self._generate_trades(start, end)
         for number in range(start // _BLOCK_TRADES, -(-end // _BLOCK_TRADES)):
             low = max(number * _BLOCK_TRADES, border)
-            trades += self._block(number)[max(start - low, 0) : max(end - low, 0)]
+            trades += self._cached_trade_block(number)[max(start - low, 0) : max(end - low, 0)]
         return trades
 
-    def _block(self, number: int) -> list[SimulatedTrade]:
+    def _cached_trade_block(self, number: int) -> list[SimulatedTrade]:
         """Return a cached block of trades. They are generated in bulk, since each loop iteration needs only a few."""
         block = self._blocks.get(number)
         if block is None:
@@ -134,12 +143,12 @@ class DrivenMarket:
         return block
 
     def _generate_trades(self, start: int, end: int) -> list[SimulatedTrade]:
-        times, prices, sizes, sides = self._columns(start, end)
+        times, prices, sizes, sides = self._trade_columns(start, end)
         columns = (times.tolist(), prices.tolist(), sizes.tolist(), (sides == 1).tolist())
         ids = range(start + 1, start + 1 + len(times))
         return [SimulatedTrade(*row) for row in zip(ids, *columns, strict=True)]
 
-    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
+    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: VisibilityCutoff) -> list[Candle]:
         """Return the candles with trades that start in [start_ns, end_ns). Closed driven minutes are built once."""
         if not self._periods or end_ns <= self._periods[0].start_ns:
             return self._base.candles(grid, start_ns=start_ns, end_ns=end_ns, visible=visible)
@@ -157,11 +166,11 @@ class DrivenMarket:
         if low_ns < border_ns:
             parts = self._base.candles(_MINUTE, start_ns=low_ns, end_ns=border_ns, visible=visible)
         for minute_ns in range(max(low_ns, border_ns), until_ns, MINUTE_NS):
-            candle = self._minute(minute_ns, until_ns)
+            candle = self._minute_candle(minute_ns, until_ns)
             parts += [candle] if candle is not None else []
         return before + rolled_up(parts, edges)
 
-    def _minute(self, start_ns: int, until_ns: int) -> Candle | None:
+    def _minute_candle(self, start_ns: int, until_ns: int) -> Candle | None:
         if start_ns in self._closed_candles:
             return self._closed_candles[start_ns]
         end_ns = min(start_ns + MINUTE_NS, until_ns)
@@ -177,7 +186,7 @@ class DrivenMarket:
         return candle
 
     def _driven_candle(self, start_ns: int, start: int, end: int) -> Candle:
-        _, prices, sizes, sides = self._columns(start, end)
+        _, prices, sizes, sides = self._trade_columns(start, end)
         bought = sizes * sides
         return Candle(
             start_ns=start_ns,
@@ -192,7 +201,7 @@ class DrivenMarket:
             buy_quote_units=_exact_sum(prices * bought),
         )
 
-    def _columns(self, start: int, end: int) -> tuple[Integers, Integers, Integers, Integers]:
+    def _trade_columns(self, start: int, end: int) -> tuple[Integers, Integers, Integers, Integers]:
         """Return the times, prices, sizes and sides of a range of positions. They end where the rate was set to 0."""
         blocks = []
         ends = [drive.first for drive in self._periods[1:]] + [end]

@@ -15,9 +15,9 @@ from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.listings import MODEL_MARKETS, ModelMarket
 from ingestors.simulation.markets.minute_columns import MinuteColumns, grouped
-from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, Visible
+from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, VisibilityCutoff
 from ingestors.simulation.stand_in import stand_ins
-from ingestors.simulation.week_pattern import WEEK_MINUTES, Integers, WeekPattern, draw, purpose_key, week_pattern
+from ingestors.simulation.week_pattern import WEEK_MINUTES, Integers, WeekPattern, draw, random_stream_key, week_pattern
 from relay.model.periods import MINUTE_NS
 
 __all__ = ["ModelledMarket", "modelled_markets"]
@@ -74,7 +74,7 @@ class ModelledMarket:
     def _listed_count(self) -> int:
         return self._count_before(self._listed_minute)
 
-    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
+    def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: VisibilityCutoff) -> list[Candle]:
         """Return the candles with trades that start in [start_ns, end_ns), ascending.
 
         Whole minutes are computed with a few array operations, without generating trades. Only the current minute, and
@@ -121,7 +121,7 @@ class ModelledMarket:
         places = numbers % week.total
         minutes = numbers // week.total * WEEK_MINUTES + week.minute_of[places] + _MONDAY_MINUTES
         low = int(minutes[0])
-        prices = self._anchors(low, int(minutes[-1]) + 1)[minutes - low] + week.price_offset[places]
+        prices = self._minute_base_prices(low, int(minutes[-1]) + 1)[minutes - low] + week.price_offset[places]
         sizes = week.trade_size[places] * self._size_factors(minutes)
         times = minutes * MINUTE_NS + week.offset_ns[places]
         sides = week.taker_buy[places] == 1
@@ -145,7 +145,7 @@ class ModelledMarket:
         busy = self._week.count[places] > 0
         minutes = minutes[busy]
         places = places[busy]
-        anchors = self._anchors(start, max(start, end))[minutes - start]
+        anchors = self._minute_base_prices(start, max(start, end))[minutes - start]
         factors = self._size_factors(minutes)
         week = self._week
         return MinuteColumns(
@@ -161,14 +161,14 @@ class ModelledMarket:
             buy_quote=factors * (anchors * week.buy_size[places] + week.buy_size_offset[places]),
         )
 
-    def _anchors(self, start: int, end: int) -> Integers:
+    def _minute_base_prices(self, start: int, end: int) -> Integers:
         """Return the base price of each minute in [start, end), by integer interpolation between random points."""
         minutes = np.arange(start, end, dtype=np.int64)
         parts = np.full(len(minutes), _PARTS, np.int64)
         for distance, amplitude in _OCTAVES:
             low = start // distance
             knots = np.arange(low, max(start, end) // distance + 2, dtype=np.int64)
-            key = purpose_key(self._seed, self._symbol.partition(":")[0], f"wave {distance}")
+            key = random_stream_key(self._seed, self._symbol.partition(":")[0], f"wave {distance}")
             heights = draw(key, knots, 2 * amplitude + 1) - amplitude
             left = minutes // distance - low
             inside = minutes % distance
@@ -176,4 +176,4 @@ class ModelledMarket:
         return self._market.price_units * parts // _PARTS
 
     def _size_factors(self, minutes: Integers) -> Integers:
-        return 1 + draw(purpose_key(self._seed, self._symbol, "day"), minutes // _DAY_MINUTES, 4)
+        return 1 + draw(random_stream_key(self._seed, self._symbol, "day"), minutes // _DAY_MINUTES, 4)

@@ -64,17 +64,17 @@ def grouped(columns: MinuteColumns, edges_ns: Sequence[int]) -> list[Candle]:
         np.maximum.reduceat(columns.high, first).tolist(),
         np.minimum.reduceat(columns.low, first).tolist(),
         columns.close[last].tolist(),
-        _sums(columns.volume, first),
-        _sums(columns.quote, first),
-        _sums(columns.trades, first),
-        _sums(columns.buy_volume, first),
-        _sums(columns.buy_quote, first),
+        _exact_group_sums(columns.volume, first),
+        _exact_group_sums(columns.quote, first),
+        _exact_group_sums(columns.trades, first),
+        _exact_group_sums(columns.buy_volume, first),
+        _exact_group_sums(columns.buy_quote, first),
         strict=True,
     )
     return [Candle(*row) for row in rows]
 
 
-def _sums(values: Integers, first: Integers) -> list[int]:
+def _exact_group_sums(values: Integers, first: Integers) -> list[int]:
     """Return exact sums, added in two parts because a week's quote volume exceeds 64 bits."""
     high = np.add.reduceat(values // _LIMB, first).tolist()
     low = np.add.reduceat(values % _LIMB, first).tolist()

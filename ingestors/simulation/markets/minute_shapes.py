@@ -14,7 +14,7 @@ from itertools import count
 import numpy as np
 
 from ingestors.simulation.listings import ModelMarket
-from ingestors.simulation.week_pattern import Integers, draw, purpose_key
+from ingestors.simulation.week_pattern import Integers, draw, random_stream_key
 from relay.model.periods import MINUTE_NS
 
 __all__ = ["CYCLE_MINUTES", "PARTS", "AssetPath", "MinuteTrades", "asset_path", "minute_trades"]
@@ -56,7 +56,7 @@ def asset_path(seed: int, asset: str) -> AssetPath:
     purposes = count()
 
     def random(shape: tuple[int, ...], bound: int) -> Integers:
-        key = purpose_key(seed, asset, f"path {next(purposes)}")
+        key = random_stream_key(seed, asset, f"path {next(purposes)}")
         return draw(key, np.arange(int(np.prod(shape)), dtype=np.int64), bound).reshape(shape)
 
     half = (_SHAPES // 2, _SLOTS)
@@ -101,7 +101,7 @@ def minute_trades(market: ModelMarket, path: AssetPath, *, seed: int, symbol: st
     """Generate a market's trades for each template. Main markets trade more when volatile; others stay quiet."""
 
     def random(purpose: str, numbers: Integers, bound: int) -> Integers:
-        return draw(purpose_key(seed, symbol, f"busy {purpose}"), numbers, bound)
+        return draw(random_stream_key(seed, symbol, f"busy {purpose}"), numbers, bound)
 
     shapes = np.arange(_SHAPES, dtype=np.int64)
     rate = _TRADES_A_SECOND.get(market.listing.base, 0)

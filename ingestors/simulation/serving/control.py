@@ -37,25 +37,25 @@ def control_application(
             value = msgspec.json.decode(await request.read())
             parsed = [parse_fault(item) for item in (value if isinstance(value, list) else [value])]
         except (PeerError, msgspec.DecodeError) as error:
-            return _json({"error": str(error), "code": ErrorCode.INVALID_REQUEST}, status=400)
-        return _json({"numbers": [faults.add(fault) for fault in parsed]})
+            return _json_response({"error": str(error), "code": ErrorCode.INVALID_REQUEST}, status=400)
+        return _json_response({"numbers": [faults.add(fault) for fault in parsed]})
 
     async def list_faults(_: web.Request) -> web.Response:
-        return _json({"faults": faults.states()})
+        return _json_response({"faults": faults.states()})
 
     async def clear_faults(_: web.Request) -> web.Response:
         faults.clear()
-        return _json({"faults": []})
+        return _json_response({"faults": []})
 
     async def list_requests(_: web.Request) -> web.Response:
-        return _json(requests.report())
+        return _json_response(requests.report())
 
     async def clear_requests(_: web.Request) -> web.Response:
         requests.clear()
-        return _json(requests.report())
+        return _json_response(requests.report())
 
     async def show_health(_: web.Request) -> web.Response:
-        return _json(health())
+        return _json_response(health())
 
     application = web.Application()
     application.router.add_post("/faults", add_faults)
@@ -67,5 +67,5 @@ def control_application(
     return application
 
 
-def _json(value: object, *, status: int = 200) -> web.Response:
+def _json_response(value: object, *, status: int = 200) -> web.Response:
     return web.Response(status=status, body=msgspec.json.encode(value), content_type=JSON)

@@ -9,12 +9,12 @@ from email.utils import formatdate
 
 from aiohttp import web
 
-from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, RestShape
+from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, SimulatedRestApi
 from ingestors.simulation.faults import FaultKind, FaultSchedule, HttpFault, RetryAfter
 from ingestors.simulation.serving.request_log import RequestLog, SeenRequest
 from relay.model.periods import SECOND_NS
 
-__all__ = ["Clock", "ShapeApplication", "html_answer"]
+__all__ = ["Clock", "SimulatedRestApplication", "html_answer"]
 
 Clock = Callable[[], int]
 """Nanoseconds since the epoch."""
@@ -27,7 +27,7 @@ def html_answer(status: int, headers: Mapping[str, str]) -> web.Response:
     return web.Response(status=status, body=_HTML % (status, status), content_type="text/html", headers=headers)
 
 
-class ShapeApplication:
+class SimulatedRestApplication:
     """Serves one exchange's simulated REST API.
 
     Args:
@@ -37,7 +37,7 @@ class ShapeApplication:
     """
 
     def __init__(
-        self, shape: RestShape, *, clock: Clock, wall_clock: Clock, faults: FaultSchedule, requests: RequestLog
+        self, shape: SimulatedRestApi, *, clock: Clock, wall_clock: Clock, faults: FaultSchedule, requests: RequestLog
     ) -> None:
         self._shape = shape
         self._clock = clock
@@ -66,7 +66,7 @@ class ShapeApplication:
                 if request.transport is not None:
                     request.transport.abort()
                 return web.Response(status=500)
-            answer = self._answer(call, handler)
+            answer = self._build_response(call, handler)
             self._log_request(call, answer.status)
             return web.Response(
                 status=answer.status,
@@ -89,7 +89,7 @@ class ShapeApplication:
             faults=self._faults.take(self._shape.name, path),
         )
 
-    def _answer(self, call: RestRequest, handler: Handler) -> RestResponse:
+    def _build_response(self, call: RestRequest, handler: Handler) -> RestResponse:
         broken = self._fault_response(call)
         if broken is not None:
             return broken

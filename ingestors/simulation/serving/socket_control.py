@@ -55,23 +55,23 @@ def add_socket_control(
         return {"faults": []}
 
     def drive(value: object) -> object:
-        order = _object(value, "exchange", "symbols", "per_second")
+        order = _require_json_object(value, "exchange", "symbols", "per_second")
         symbols = order.get("symbols")
         total = order.get("per_second")
         if not isinstance(symbols, list) or not symbols or not isinstance(total, int) or total < 0:
-            raise _invalid("expected symbols as a list and per_second as a whole number from 0")
+            raise _invalid_request_error("expected symbols as a list and per_second as a whole number from 0")
         share, rest = divmod(total, len(symbols))
         exchange = str(order.get("exchange"))
         return {"first_ids": {str(s): set_rate(exchange, str(s), share + (n < rest)) for n, s in enumerate(symbols)}}
 
     async def move(value: object) -> object:
-        await _advance_clock(pump, _object(value, "trades", "seconds", "to", "speed"))
+        await _advance_clock(pump, _require_json_object(value, "trades", "seconds", "to", "speed"))
         return clock_state(None)
 
     def clock_state(_: object) -> object:
         clock = pump.replay
         if clock is None:
-            raise _invalid("expected a simulation with a live replay; start it with --live-speed")
+            raise _invalid_request_error("expected a simulation with a live replay; start it with --live-speed")
         now_ns = clock()
         return {"time_ns": now_ns, "time": format_ns(now_ns), "trades_left": clock.trades_left, "end": clock.is_at_end}
 
@@ -90,7 +90,9 @@ def add_socket_control(
 async def _advance_clock(pump: SocketPump, order: Mapping[str, object]) -> None:
     clock = pump.replay
     if clock is None or len(order) != 1:
-        raise _invalid("expected one of trades, seconds, to and speed, and a simulation with a live replay")
+        raise _invalid_request_error(
+            "expected one of trades, seconds, to and speed, and a simulation with a live replay"
+        )
     name, amount = next(iter(order.items()))
     if name == "speed":
         clock.set_speed(parse_speed(str(amount)))
@@ -98,7 +100,7 @@ async def _advance_clock(pump: SocketPump, order: Mapping[str, object]) -> None:
     if name == "to":
         clock.advance_to(1 << 62 if amount == "end" else parse_iso_ns(str(amount)))
     elif not isinstance(amount, int) or amount < 1:
-        raise _invalid(f"expected {name} as a whole number from 1, got {amount!r}")
+        raise _invalid_request_error(f"expected {name} as a whole number from 1, got {amount!r}")
     elif name == "trades":
         clock.advance_trades(amount)
     else:
@@ -134,11 +136,11 @@ def _wrap_handler(handler: Handler) -> Callable[[web.Request], Awaitable[web.Res
     return serve
 
 
-def _object(value: object, *names: str) -> Mapping[str, object]:
+def _require_json_object(value: object, *names: str) -> Mapping[str, object]:
     if not isinstance(value, dict) or not set(value) <= set(names):
-        raise _invalid(f"expected a JSON object of {', '.join(names)}")
+        raise _invalid_request_error(f"expected a JSON object of {', '.join(names)}")
     return value
 
 
-def _invalid(text: str) -> PeerError:
+def _invalid_request_error(text: str) -> PeerError:
     return PeerError(text, code=ErrorCode.INVALID_REQUEST)

@@ -178,7 +178,7 @@ class SocketHub:
             if isinstance(book, ModelBook) and _KIND.RESET_SEQUENCE in kinds:
                 book.reset_sequence(stream.position + 1)
             if isinstance(book, ModelBook) and _KIND.FINER_STEP in kinds:
-                book.refine(stream.position + 1)
+                book.add_price_decimal_from(stream.position + 1)
             if _KIND.ALTER in kinds and (best := max(stream.state.bids, default=0)):
                 sent = step._replace(bids=step.bids | {best: stream.state.bids[best] + 1})
             if self.faults.holds(_KIND.MUTE, self.name, symbol=symbol, channel="books"):
@@ -186,7 +186,7 @@ class SocketHub:
             spoiling = min(kinds & {_KIND.DROP, _KIND.TRUNCATED, _KIND.BAD_JSON}, default=None)
             for session in list(stream.sessions):
                 client = self._clients[session]
-                texts = _corrupted(session.booked(stream, sent, moment), spoiling)
+                texts = _corrupt_messages(session.booked(stream, sent, moment), spoiling)
                 is_slow = client.unsent_bytes > self.limits.unsent_bytes_max
                 repeats = 2 if _KIND.DOUBLE in kinds else 1
                 self._send(client, [CloseSession(ABRUPT, "slow consumer")] if is_slow else [*texts * repeats])
@@ -204,7 +204,7 @@ class SocketHub:
         items: list[ToSend] = []
         for batch in batches:
             if batch.trades:
-                items += _corrupted(client.session.traded(feed, batch.trades, moment), batch.spoiled)
+                items += _corrupt_messages(client.session.traded(feed, batch.trades, moment), batch.spoiled)
             if batch.ends_with is not None:
                 items.append(CloseSession(batch.ends_with))
                 break
@@ -232,7 +232,7 @@ class SocketHub:
         while (fault := self.faults.take(_KIND.SNAPSHOT, self.name)) is not None:
             self._resend_snapshot(fault.symbol, moment)
         if self._scheduled_closes or self.faults.holds(_KIND.SHUTDOWN, self.name):
-            self._shut_down(moment)
+            self._apply_shutdown_fault(moment)
         system = "maintenance" if self.faults.holds(_KIND.MAINTENANCE, self.name) else "online"
         if system != self._system_status:
             self._system_status = system
@@ -248,7 +248,7 @@ class SocketHub:
                 for session in list(feed.sessions):
                     self.say(self._clients[session], list(session.snapshot(feed, newest, moment)))
 
-    def _shut_down(self, moment: Moment) -> None:
+    def _apply_shutdown_fault(self, moment: Moment) -> None:
         fault = self.faults.take(_KIND.SHUTDOWN, self.name)
         if fault is not None:
             for client in list(self._clients.values()):
@@ -262,17 +262,17 @@ class SocketHub:
         ]
 
 
-def _corrupted(texts: Sequence[bytes], kind: SocketFaultKind | None) -> list[bytes]:
+def _corrupt_messages(texts: Sequence[bytes], kind: SocketFaultKind | None) -> list[bytes]:
     if kind is None:
         return list(texts)
     if kind == _KIND.DROP:
         return []
     if kind == _KIND.TRUNCATED:
         return [type(text)(text[: len(text) // 2]) for text in texts]
-    return [_garbled(text) for text in texts]
+    return [_garble_message(text) for text in texts]
 
 
-def _garbled(text: bytes) -> bytes:
+def _garble_message(text: bytes) -> bytes:
     """Return an unreadable copy of a message: invalid JSON, or binary with an unknown schema."""
     if isinstance(text, Binary):
         return Binary(text[:4] + b"\xff\xff" + text[6:])

@@ -15,7 +15,7 @@ from ingestors.simulation.serving.socket_hub import SocketHub
 from ingestors.simulation.socket_faults import SocketFaultKind
 from ingestors.simulation.socket_values import ABRUPT, Binary, CloseSession, Moment, Ping, ToSend
 
-__all__ = ["MakeSession", "SocketSide"]
+__all__ = ["ExchangeSocketServer", "MakeSession"]
 
 MakeSession = Callable[[web.Request], SocketSession | web.Response]
 """Returns the session of a handshake, or the answer that refuses it."""
@@ -24,7 +24,7 @@ _MESSAGE_BYTES_MAX = 256 * 1024
 _CLOSE_SECONDS = 1
 
 
-class SocketSide:
+class ExchangeSocketServer:
     """Serves one exchange's sockets.
 
     Args:
@@ -58,7 +58,7 @@ class SocketSide:
         """Return the handler of a path, which is also its name in the request log."""
 
         async def serve(request: web.Request) -> web.StreamResponse:
-            refusal = self._refusal(request)
+            refusal = self._handshake_refusal(request)
             session = refusal or self._make_session(request)
             status = session.status if isinstance(session, web.Response) else 101
             kinds = () if refusal is None else (SocketFaultKind.REFUSE.value,)
@@ -77,7 +77,7 @@ class SocketSide:
         """Return the current exchange time and wall time."""
         return Moment(self._clock(), self._wall_clock())
 
-    def _refusal(self, request: web.Request) -> web.Response | None:
+    def _handshake_refusal(self, request: web.Request) -> web.Response | None:
         fault = self._hub.faults.take(SocketFaultKind.REFUSE, self._hub.name)
         if fault is None:
             if self._hub.admits(request.remote or "", wall_ns=self._wall_clock()):
@@ -163,7 +163,7 @@ class _OpenConnection:
         if frames:
             self.write(b"".join(frames))
         if end is not None:
-            self._end(end)
+            self._close_connection(end)
 
     def write(self, data: bytes) -> None:
         """Write whole frames, unless the connection is closing."""
@@ -175,7 +175,7 @@ class _OpenConnection:
         if self._closing is not None:
             await asyncio.wait([self._closing])
 
-    def _end(self, close: CloseSession) -> None:
+    def _close_connection(self, close: CloseSession) -> None:
         if self.is_closing:
             return
         self.is_closing = True

@@ -32,7 +32,7 @@ class OutgoingTrades:
 
 
 @dataclass(slots=True)
-class _Delayed:
+class _DelayedTrade:
     trade: SimulatedTrade
     after: int
     until_ns: int
@@ -49,7 +49,7 @@ class TradeFaultInjector:
         self._exchange = exchange
         self._feed = feed
         self._faults = faults
-        self._delayed: list[_Delayed] = []
+        self._delayed: list[_DelayedTrade] = []
 
     @property
     def is_holding(self) -> bool:
@@ -91,7 +91,7 @@ class TradeFaultInjector:
         elif _KIND.REORDER in kinds:
             fault = kinds[_KIND.REORDER]
             counts.reordered += 1
-            self._delayed.append(_Delayed(trade, fault.window, wall_ns + fault.delay_ms * 10**6))
+            self._delayed.append(_DelayedTrade(trade, fault.window, wall_ns + fault.delay_ms * 10**6))
             return
         else:
             whole.append(trade)

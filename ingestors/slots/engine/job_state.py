@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from google.protobuf.message import Message
 
-from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged
+from ingestors.slots.engine.log_watermark import NOT_LOGGED, LoggedPosition
 from relay.model.ranges import Range
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -120,7 +120,7 @@ class RunningJob:
     covered: tuple[Range, ...] = ()
     last_event_ns: int = 0
     is_realtime: bool = False
-    logged: Logged = NOT_LOGGED
+    logged: LoggedPosition = NOT_LOGGED
     notice: str = ""
     faults_reported: int = 0
     log_error: str = ""

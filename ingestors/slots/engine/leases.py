@@ -33,8 +33,8 @@ from ingestors.slots.engine.job_state import (
     TakeOver,
     WorkerSlot,
 )
-from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged
-from ingestors.slots.engine.reports import ReportSchedule, heartbeat_of, renewals_of
+from ingestors.slots.engine.log_watermark import NOT_LOGGED, LoggedPosition
+from ingestors.slots.engine.reports import ReportSchedule, build_heartbeat, build_lease_renewals
 from ingestors.slots.engine.table import SlotTable
 from relay.model.kinds.registry import TICK
 from relay.model.periods import MILLISECOND_NS, SECOND_NS
@@ -42,7 +42,7 @@ from relay.model.ranges import Range, to_wire
 from relay.model.scaled import INT64_MAX
 from relay.protocol.codes import ErrorCode
 from relay.protocol.deadlines import KEEPALIVE_NS, LEASE_NS, RELEASE_NS, WORK_HEARTBEAT_NS
-from relay.protocol.reasons import says_waiting
+from relay.protocol.reasons import is_startup_status
 from relay.protocol.recordings import FEED_STARTING
 from relay.protocol.topics import feed_name
 from relay.protocol.v1 import work_pb2
@@ -83,7 +83,7 @@ class _Shutdown:
 
 
 @dataclass(slots=True)
-class _Leaving:
+class _ShutdownHandover:
     """The first stage of a shutdown, in which feeds wait for their successors.
 
     Attributes:
@@ -130,7 +130,7 @@ class SlotEngine:
         self._ended_for_standby: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
         """The feeds that have ended for their standbys since the broker's last answer."""
         self._shutdown: _Shutdown | None = None
-        self._leaving: _Leaving | None = None
+        self._leaving: _ShutdownHandover | None = None
         self._pauses = PauseWatch()
         self._keepalive_ns = 0
         self.counts = SlotCounts()
@@ -168,7 +168,7 @@ class SlotEngine:
 
     def lease_end_ns(self, key: JobKey) -> int:
         """Return when an attempt ends unless the broker renews its lease; 0 if it has ended."""
-        return 0 if (job := self._jobs.get(key)) is None else self._end_ns(job)
+        return 0 if (job := self._jobs.get(key)) is None else self._write_deadline_ns(job)
 
     def is_confirmed(self, key: JobKey) -> bool:
         """Return whether the broker has confirmed an attempt's lease, so that it ends no sooner there than here."""
@@ -181,13 +181,13 @@ class SlotEngine:
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Expire leases, send the heartbeats and offers that are due, and advance a shutdown."""
         self._pauses.on_running(now_ns)
-        commands = self._lose_leases(now_ns)
+        commands = self._stop_jobs_without_lease(now_ns)
         if self._unanswered_since_ns is not None and now_ns - self._unanswered_since_ns >= _BROKER_SILENT_NS:
-            commands += self._without_standbys(now_ns)
-        commands += self._check_leaving(now_ns)
+            commands += self._drop_standbys(now_ns)
+        commands += self._check_shutdown_handover(now_ns)
         self._send_keepalive(now_ns)
         commands += self._due_reports(now_ns)
-        commands += self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
+        commands += self._due_offer_commands(now_ns, every_ns=OFFER_INTERVAL_NS)
         return commands + self._advance_shutdown(now_ns)
 
     def on_message(self, message: Message, now_ns: int) -> list[SlotCommand]:
@@ -210,16 +210,16 @@ class SlotEngine:
         # missing data.
         if job.is_realtime and job.notice != text and _is_urgent(job, text):
             job.faults_reported = job.faults_reported + 1 if text else 0
-            self._reports.hurry(job)
+            self._reports.mark_due_now(job)
         job.has_changed |= (job.notice, job.log_error) != (text, log_error)
         job.notice = text
         job.log_error = log_error
 
-    def on_holding(self, key: JobKey, from_ns: int | None) -> None:
+    def on_shadow_buffering(self, key: JobKey, from_ns: int | None) -> None:
         """Record from when a shadow holds messages; None if it is not ready."""
         if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
             job.holds_from = from_ns
-            self._reports.hurry(job)
+            self._reports.mark_due_now(job)
             self._update_standby_jobs(job)
 
     def on_standby(self, key: JobKey, attempt: int, mark: work_pb2.FeedCut | None) -> None:
@@ -227,13 +227,19 @@ class SlotEngine:
         if (job := self._jobs.get(key)) is None:
             return
         if job.standby != attempt or (job.mark is None and mark is not None):
-            self._reports.hurry(job)
+            self._reports.mark_due_now(job)
             job.standby = attempt
             self._update_standby_jobs(job)
         job.mark = mark
 
     def on_progress(
-        self, key: JobKey, *, rows: int, covered: Iterable[Range] = (), last_event_ns: int, logged: Logged = NOT_LOGGED
+        self,
+        key: JobKey,
+        *,
+        rows: int,
+        covered: Iterable[Range] = (),
+        last_event_ns: int,
+        logged: LoggedPosition = NOT_LOGGED,
     ) -> None:
         """Record a job's progress as acknowledged by the log. ``last_event_ns`` is the newest bar's or trade's time."""
         job = self._jobs.get(key)
@@ -244,7 +250,7 @@ class SlotEngine:
             job.last_event_ns = last_event_ns
             # Until the manager has a trade id, a successor would begin afresh and leave the time between unfilled.
             if logged.trade_id and not job.logged.trade_id:
-                self._reports.hurry(job)
+                self._reports.mark_due_now(job)
             job.logged = logged
 
     def on_finished(self, key: JobKey, result: JobResult, now_ns: int) -> list[SlotCommand]:
@@ -252,13 +258,13 @@ class SlotEngine:
         job = self._jobs.get(key)
         if (self._shutdown is not None or result.cut is not None) and job is not None and job.is_realtime:
             # Return the feed to the broker. It resumes elsewhere from the logged position in this last heartbeat.
-            heartbeat = self._heartbeats([job], now_ns)
-            reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
+            heartbeat = self._heartbeat_commands([job], now_ns)
+            reject = self._build_reject_message(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
             if result.cut is not None:
                 reject.cut.CopyFrom(result.cut)
                 self.counts.handed_over += 1
                 self._ended_for_standby[key] = job, result.cut
-            return [*heartbeat, *self._end(key, reject, now_ns)]
+            return [*heartbeat, *self._finish_job(key, reject, now_ns)]
         message = work_pb2.WorkComplete(
             job_id=key.job_id,
             attempt=key.attempt,
@@ -269,15 +275,15 @@ class SlotEngine:
             bar=result.bar,
             expected_at=result.expected_ns,
         )
-        return self._end(key, message, now_ns)
+        return self._finish_job(key, message, now_ns)
 
     def on_banned(self, key: JobKey, *, exchange: str, duration_ns: int, now_ns: int) -> list[SlotCommand]:
         """Give a job back because its exchange has banned this address; park all slots of that exchange."""
         self._slots.park(exchange, now_ns + duration_ns)
         job = self._jobs.get(key)
         covered = job.covered if job else ()
-        message = self._reject(key, work_pb2.WorkReject.RATE_LIMITED, covered, wait_ns=duration_ns)
-        return self._end(key, message, now_ns)
+        message = self._build_reject_message(key, work_pb2.WorkReject.RATE_LIMITED, covered, wait_ns=duration_ns)
+        return self._finish_job(key, message, now_ns)
 
     def leave(self, now_ns: int, *, handover_ns: int, within_ns: int, may_stay: bool = False) -> list[SlotCommand]:
         """Shut down, but keep each feed until another ingestor has it, for ``handover_ns`` at most."""
@@ -285,20 +291,20 @@ class SlotEngine:
         if not (kept and handover_ns and self._hands_over):
             return self.drain(now_ns, within_ns=within_ns)
         self._shutdown = _Shutdown(now_ns + within_ns)
-        self._leaving = _Leaving(now_ns + handover_ns, within_ns, may_stay, now_ns)
+        self._leaving = _ShutdownHandover(now_ns + handover_ns, within_ns, may_stay, now_ns)
         for job in kept:
             job.is_leaving = True
-            self._reports.hurry(job)
+            self._reports.mark_due_now(job)
         return [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_shadow]
 
     def drain(self, now_ns: int, *, within_ns: int | None) -> list[SlotCommand]:
         """Take no more jobs. Stop live jobs now, and give back any other that still runs after ``within_ns``."""
-        self._end_leaving()
+        self._end_shutdown_handover()
         self._shutdown = _Shutdown(None if within_ns is None else now_ns + within_ns)
         live = [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_realtime]
         return [*live, *self._advance_shutdown(now_ns)]
 
-    def _check_leaving(self, now_ns: int) -> list[SlotCommand]:
+    def _check_shutdown_handover(self, now_ns: int) -> list[SlotCommand]:
         leaving = self._leaving
         if leaving is None:
             return []
@@ -310,7 +316,7 @@ class SlotEngine:
         self.counts.handovers_given_up += 1
         self._shutdown = None
         self._slots.forget_offers()
-        return [Release(key) for key in self._end_leaving()]
+        return [Release(key) for key in self._end_shutdown_handover()]
 
     def _send_keepalive(self, now_ns: int) -> None:
         """While a standby is involved, send one job's heartbeat early as a keepalive for the whole process."""
@@ -318,7 +324,7 @@ class SlotEngine:
             return
         self._keepalive_ns = now_ns
         if self._standby_jobs:
-            self._reports.hurry(min(self._standby_jobs.values(), key=lambda job: job.heartbeat_ns))
+            self._reports.mark_due_now(min(self._standby_jobs.values(), key=lambda job: job.heartbeat_ns))
 
     def _update_standby_jobs(self, job: RunningJob) -> None:
         if job.standby or job.holds_from is not None:
@@ -326,26 +332,26 @@ class SlotEngine:
         else:
             self._standby_jobs.pop(job.key, None)
 
-    def _without_standbys(self, now_ns: int) -> list[SlotCommand]:
+    def _drop_standbys(self, now_ns: int) -> list[SlotCommand]:
         """Let feeds recover from interruptions by themselves, also those that have just ended for their standbys."""
         commands: list[SlotCommand] = [SetStandby(key) for key, job in self._standby_jobs.items() if job.standby]
         for key, (job, cut) in self._ended_for_standby.items():
             slot = self._slots.get(job.slot_id)
             if self._shutdown is None and job.request is not None and slot is not None and slot.job is None:
                 self._ended.pop(key, None)
-                commands += self._start(key, _resumed(job.request, job.logged, cut), slot, now_ns)
+                commands += self._start(key, _resume_request(job.request, job.logged, cut), slot, now_ns)
                 self._jobs[key].lease_until_ns = now_ns
                 self._jobs[key].is_confirmed = True
                 del self._expiring[key]
         self._ended_for_standby.clear()
         return commands
 
-    def _end_leaving(self) -> list[JobKey]:
+    def _end_shutdown_handover(self) -> list[JobKey]:
         self._leaving = None
         keys = [key for key, job in self._jobs.items() if job.is_leaving]
         for key in keys:
             self._jobs[key].is_leaving = False
-            self._reports.hurry(self._jobs[key])
+            self._reports.mark_due_now(self._jobs[key])
         return keys
 
     def _on_handover(self, control: work_pb2.IngestorControl) -> list[SlotCommand]:
@@ -365,7 +371,7 @@ class SlotEngine:
             return []
         job.is_shadow = False
         job.holds_from = None
-        self._reports.hurry(job)
+        self._reports.mark_due_now(job)
         self._update_standby_jobs(job)
         return [TakeOver(key, job.feed, control.cut)]
 
@@ -386,43 +392,43 @@ class SlotEngine:
         key = JobKey(request.job_id, request.attempt)
         if key in self._jobs:
             self.counts.repeated_requests += 1
-            return self._heartbeats([self._jobs[key]], now_ns)
+            return self._heartbeat_commands([self._jobs[key]], now_ns)
         if key in self._ended:
             # The broker has missed the job's result, or repeated the request before the result arrived.
             self.counts.repeated_requests += 1
             return [SendToBroker(self._ended[key])]
-        if (kept := self._kept_attempt(request, now_ns)) is not None:
+        if (kept := self._attempt_outliving_lease(request, now_ns)) is not None:
             # Starting again would leave a hole. The heartbeat makes the broker adopt the attempt, or stop it.
-            reject = self._reject(key, work_pb2.WorkReject.NO_CAPACITY, (), wait_ns=0)
-            return [*self._heartbeats([self._jobs[kept]], now_ns), SendToBroker(reject)]
-        slot = self._slots.takeable(request.slot_id, request.offer_sequence)
-        reason, wait_ns = self._refusal(request, slot, now_ns)
+            reject = self._build_reject_message(key, work_pb2.WorkReject.NO_CAPACITY, (), wait_ns=0)
+            return [*self._heartbeat_commands([self._jobs[kept]], now_ns), SendToBroker(reject)]
+        slot = self._slots.free_slot_for_offer(request.slot_id, request.offer_sequence)
+        reason, wait_ns = self._rejection_reason(request, slot, now_ns)
         if slot is None or reason is not None:
             self.counts.refused_requests += 1
             return [
                 SendToBroker(
-                    self._reject(
+                    self._build_reject_message(
                         key, work_pb2.WorkReject.NO_CAPACITY if reason is None else reason, (), wait_ns=wait_ns
                     )
                 )
             ]
         return self._start(key, request, slot, now_ns)
 
-    def _kept_attempt(self, request: work_pb2.DataRequest, now_ns: int) -> JobKey | None:
+    def _attempt_outliving_lease(self, request: work_pb2.DataRequest, now_ns: int) -> JobKey | None:
         """Return an earlier attempt at the same feed that works and has outlived its lease."""
         key = self._newest.get(request.job_id)
         if key is None or (job := self._jobs.get(key)) is None or job.is_shadow:
             return None
         if job.notice and not self._may_be_behind(now_ns):
             return None
-        return key if job.lease_until_ns <= now_ns < self._end_ns(job) else None
+        return key if job.lease_until_ns <= now_ns < self._write_deadline_ns(job) else None
 
     def _start(self, key: JobKey, request: work_pb2.DataRequest, slot: WorkerSlot, now_ns: int) -> list[SlotCommand]:
         self._slots.take(slot, key)
         lease_ns = request.lease_ms * MILLISECOND_NS or LEASE_NS
         since_ns = now_ns
         if slot.is_realtime:
-            since_ns = max(self._arrived_ns(now_ns), slot.first_offered_ns or 0)
+            since_ns = max(self._earliest_arrival_ns(now_ns), slot.first_offered_ns or 0)
         job = RunningJob(key, slot.slot_id, slot.offer_sequence, lease_ns, since_ns + lease_ns, since_ns, since_ns)
         self._reports.add(job)
         self._expiring[key] = job
@@ -433,22 +439,22 @@ class SlotEngine:
             job.notice = FEED_STARTING
             job.is_confirmed = not self._names_leases
             if self._names_leases:
-                self._reports.hurry(job)
+                self._reports.mark_due_now(job)
             job.request = request
             self._newest[key.job_id] = key
         asked = request.realtime
-        job.logged = Logged(asked.resume_after_trade_id, asked.resume_after_time, asked.resume_until_time)
+        job.logged = LoggedPosition(asked.resume_after_trade_id, asked.resume_after_time, asked.resume_until_time)
         self._jobs[key] = job
         self.counts.started += 1
         return [StartJob(key, request)]
 
-    def _arrived_ns(self, now_ns: int) -> int:
+    def _earliest_arrival_ns(self, now_ns: int) -> int:
         """Note that the process runs. Return the earliest time at which a message that is read now may have arrived."""
         self._pauses.on_running(now_ns)
         pause = self._pauses.recent(now_ns, PAUSE_NS)
         return now_ns if pause is None else pause.start_ns
 
-    def _refusal(
+    def _rejection_reason(
         self, request: work_pb2.DataRequest, slot: WorkerSlot | None, now_ns: int
     ) -> tuple[work_pb2.WorkReject.Reason | None, int]:
         if self._shutdown is not None:
@@ -458,7 +464,7 @@ class SlotEngine:
             return work_pb2.WorkReject.NO_CAPACITY, 0
         if _exchange_of(request.ticker) != slot.exchange:
             return work_pb2.WorkReject.UNSUPPORTED_EXCHANGE, 0
-        parked_ns = self._slots.parked_ns(slot.exchange, now_ns)
+        parked_ns = self._slots.suspension_remaining_ns(slot.exchange, now_ns)
         return (work_pb2.WorkReject.RATE_LIMITED, parked_ns) if parked_ns else (None, 0)
 
     def _on_ping(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
@@ -475,7 +481,7 @@ class SlotEngine:
         if ping.names_leases:
             self._unanswered.clear()
             if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
-                self._renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
+                self._renew_lease(job, min(ping.renewed.sent_at, now_ns), now_ns)
                 commands += _set_in_use(job, is_in_use=not ping.renewed.is_unawaited)
         if ping.HasField("renewal"):
             commands += self._on_renewal(ping, now_ns)
@@ -483,7 +489,7 @@ class SlotEngine:
             _, job = self._unanswered.popitem()
             # A manager before 0.4.0 does not name the message that it answers, so renew only from the previous
             # heartbeat.
-            self._renew(job, job.previous_heartbeat_ns, now_ns)
+            self._renew_lease(job, job.previous_heartbeat_ns, now_ns)
         if not is_restart:
             return commands
         self.counts.broker_restarts += 1
@@ -494,8 +500,8 @@ class SlotEngine:
         return [
             *commands,
             *kept,
-            *self._heartbeats(list(self._jobs.values()), now_ns),
-            *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS),
+            *self._heartbeat_commands(list(self._jobs.values()), now_ns),
+            *self._due_offer_commands(now_ns, every_ns=OFFER_INTERVAL_NS),
         ]
 
     def _on_renewal(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
@@ -504,23 +510,23 @@ class SlotEngine:
         renewal = ping.renewal
         sent_ns = min(renewal.sent_at, now_ns)
         for slot_id, offer_sequence in zip(renewal.slot_ids, renewal.offer_sequences, strict=False):
-            if (job := self._job_on(slot_id)) is not None and job.offer_sequence == offer_sequence:
-                self._renew(job, sent_ns, now_ns)
+            if (job := self._job_in_slot(slot_id)) is not None and job.offer_sequence == offer_sequence:
+                self._renew_lease(job, sent_ns, now_ns)
                 commands += _set_in_use(job, is_in_use=slot_id not in unused)
-        for job in filter(None, map(self._job_on, ping.declined_slots)):
-            self._reports.hurry(job)
+        for job in filter(None, map(self._job_in_slot, ping.declined_slots)):
+            self._reports.mark_due_now(job)
         return commands
 
-    def _job_on(self, slot_id: int) -> RunningJob | None:
+    def _job_in_slot(self, slot_id: int) -> RunningJob | None:
         slot = self._slots.get(slot_id)
         return None if slot is None or slot.job is None else self._jobs.get(slot.job)
 
-    def _renew(self, job: RunningJob, sent_ns: int, now_ns: int) -> None:
-        if now_ns < self._end_ns(job):
+    def _renew_lease(self, job: RunningJob, sent_ns: int, now_ns: int) -> None:
+        if now_ns < self._write_deadline_ns(job):
             job.lease_until_ns = max(job.lease_until_ns, sent_ns + job.lease_ns)
             job.is_confirmed = True
 
-    def _end_ns(self, job: RunningJob) -> int:
+    def _write_deadline_ns(self, job: RunningJob) -> int:
         """Return when writing stops. A feed outlives its lease, so that it does not depend on the manager."""
         return job.lease_until_ns if job.key in self._expiring else INT64_MAX
 
@@ -537,26 +543,26 @@ class SlotEngine:
             return self.drain(now_ns, within_ns=None)
         if action == work_pb2.IngestorControl.HEARTBEAT:
             self._slots.forget_offers()
-            return self._heartbeats(list(self._jobs.values()), now_ns) + self._offers(
+            return self._heartbeat_commands(list(self._jobs.values()), now_ns) + self._due_offer_commands(
                 now_ns, every_ns=OFFER_INTERVAL_NS
             )
         for wanted in control.config.slots:
             self._slots.resize(ExchangeSlots(wanted.exchange, wanted.historical_slots, wanted.realtime_slots))
         limits = [SetRateLimit(limit.host, limit.weight_per_minute) for limit in control.config.rate_limits]
-        return [*limits, *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)]
+        return [*limits, *self._due_offer_commands(now_ns, every_ns=OFFER_INTERVAL_NS)]
 
     def _cancel(self, job_id: str, *, attempt_max: int = 0) -> list[SlotCommand]:
         keys = [key for key in self._jobs if key.job_id == job_id and key.attempt <= (attempt_max or key.attempt)]
         return [CancelJob(key, ErrorCode.CANCELLED) for key in keys]
 
-    def _end(self, key: JobKey, message: Message, now_ns: int) -> list[SlotCommand]:
+    def _finish_job(self, key: JobKey, message: Message, now_ns: int) -> list[SlotCommand]:
         if key not in self._jobs:
             return []
-        self._remember(key, message)
+        self._remember_ended_job(key, message)
         self._remove(key)
         return [
             SendToBroker(message),
-            *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS),
+            *self._due_offer_commands(now_ns, every_ns=OFFER_INTERVAL_NS),
             *self._advance_shutdown(now_ns),
         ]
 
@@ -570,12 +576,12 @@ class SlotEngine:
         if self._newest.get(key.job_id) == key:
             del self._newest[key.job_id]
 
-    def _remember(self, key: JobKey, message: Message) -> None:
+    def _remember_ended_job(self, key: JobKey, message: Message) -> None:
         self._ended[key] = message
         if len(self._ended) > _ENDED_JOBS_MAX:
             del self._ended[next(iter(self._ended))]
 
-    def _lose_leases(self, now_ns: int) -> list[SlotCommand]:
+    def _stop_jobs_without_lease(self, now_ns: int) -> list[SlotCommand]:
         """Stop the fetches whose lease could not be renewed, and the feeds whose lease was never confirmed."""
         lost = [key for key, job in self._expiring.items() if now_ns >= job.lease_until_ns]
         self._expiring = {key: job for key, job in self._expiring.items() if not (job.is_realtime and job.is_confirmed)}
@@ -589,33 +595,33 @@ class SlotEngine:
         others: list[RunningJob] = []
         for job in self._reports.due(now_ns - WORK_HEARTBEAT_NS):
             (steady if self._renews_many and job.is_steady else others).append(job)
-        commands = self._heartbeats(others, now_ns)
+        commands = self._heartbeat_commands(others, now_ns)
         if steady:
             sender = work_pb2.LeaseRenewal(
                 ingestor_id=self._ingestor_id, ingestor_epoch=self._ingestor_epoch, sent_at=now_ns
             )
-            commands += map(SendToBroker, renewals_of(steady, sender))
-            self._await_answer(steady, now_ns)
+            commands += map(SendToBroker, build_lease_renewals(steady, sender))
+            self._mark_awaiting_answer(steady, now_ns)
         return commands
 
-    def _heartbeats(self, jobs: Sequence[RunningJob], now_ns: int) -> list[SlotCommand]:
+    def _heartbeat_commands(self, jobs: Sequence[RunningJob], now_ns: int) -> list[SlotCommand]:
         commands: list[SlotCommand] = []
         for job in jobs:
-            heartbeat = heartbeat_of(job, now_ns)
+            heartbeat = build_heartbeat(job, now_ns)
             heartbeat.may_stay = job.is_leaving and self._leaving is not None and self._leaving.may_stay
             if job.is_realtime and (slot := self._slots.get(job.slot_id)) is not None:
                 heartbeat.slot.CopyFrom(self._offer(slot))
             self._unanswered[job.key] = job
             commands.append(SendToBroker(heartbeat))
-        self._await_answer(jobs, now_ns)
+        self._mark_awaiting_answer(jobs, now_ns)
         return commands
 
-    def _await_answer(self, jobs: Sequence[RunningJob], now_ns: int) -> None:
+    def _mark_awaiting_answer(self, jobs: Sequence[RunningJob], now_ns: int) -> None:
         self._reports.sent(jobs, now_ns)
         if jobs and self._unanswered_since_ns is None:
             self._unanswered_since_ns = now_ns
 
-    def _offers(self, now_ns: int, *, every_ns: int) -> list[SlotCommand]:
+    def _due_offer_commands(self, now_ns: int, *, every_ns: int) -> list[SlotCommand]:
         if self._shutdown is not None:
             return []
         return [SendToBroker(self._offer(slot)) for slot in self._slots.due_offers(now_ns, every_ns=every_ns)]
@@ -629,10 +635,10 @@ class SlotEngine:
             ingestor_epoch=self._ingestor_epoch,
             slot_id=slot.slot_id,
             offer_sequence=slot.offer_sequence,
-            slot_count=self._slots.count_like(slot),
+            slot_count=self._slots.count_slots_in_group(slot),
         )
 
-    def _reject(
+    def _build_reject_message(
         self, key: JobKey, reason: work_pb2.WorkReject.Reason, covered: Iterable[Range], *, wait_ns: int
     ) -> work_pb2.WorkReject:
         return work_pb2.WorkReject(
@@ -652,7 +658,7 @@ class SlotEngine:
             drain.until_ns = None
             for key, job in [one for one in self._jobs.items() if not one[1].is_leaving]:
                 self._remove(key)
-                reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
+                reject = self._build_reject_message(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
                 commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
         return commands if self._jobs else [*commands, Exit()]
 
@@ -664,7 +670,9 @@ def _set_in_use(job: RunningJob, *, is_in_use: bool) -> list[SlotCommand]:
     return [SetInUse(job.key, is_in_use)]
 
 
-def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCut) -> work_pb2.DataRequest:
+def _resume_request(
+    request: work_pb2.DataRequest, logged: LoggedPosition, cut: work_pb2.FeedCut
+) -> work_pb2.DataRequest:
     """Return the request with which an attempt restarts from its own cut."""
     again = copy(request)
     again.realtime.CopyFrom(work_pb2.RealtimeParams(kind=request.realtime.kind, cut=cut))
@@ -684,4 +692,4 @@ def _is_urgent(job: RunningJob, notice: str) -> bool:
     """Return whether a feed's new notice says that it works again, or is among the first to name a fault."""
     if not notice:
         return True
-    return not says_waiting(notice) and (job.faults_reported < _URGENT_FAULTS or says_waiting(job.notice))
+    return not is_startup_status(notice) and (job.faults_reported < _URGENT_FAULTS or is_startup_status(job.notice))

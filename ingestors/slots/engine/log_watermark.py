@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 from relay.model.intervals import IntervalSet
 
-__all__ = ["NOT_LOGGED", "LogWatermark", "Logged"]
+__all__ = ["NOT_LOGGED", "LogWatermark", "LoggedPosition"]
 
 _TIMES_MAX = 65_536
 
 
-class Logged(NamedTuple):
+class LoggedPosition(NamedTuple):
     """The watermark that the next attempt resumes from.
 
     Attributes:
@@ -26,7 +26,7 @@ class Logged(NamedTuple):
     until_ns: int = 0
 
 
-NOT_LOGGED = Logged()
+NOT_LOGGED = LoggedPosition()
 
 
 class LogWatermark:
@@ -35,7 +35,7 @@ class LogWatermark:
     Args:
         base: the initial watermark; None to set it at the first trade.
         time_ns: exchange time of that trade; 0 where it is not known.
-        until_ns: as in :class:`Logged`.
+        until_ns: as in :class:`LoggedPosition`.
     """
 
     def __init__(self, base: int | None = None, time_ns: int = 0, until_ns: int = 0) -> None:
@@ -51,7 +51,7 @@ class LogWatermark:
         return self._base
 
     @property
-    def logged(self) -> Logged:
+    def logged(self) -> LoggedPosition:
         """The watermark and its time."""
         if self._base is None:
             return NOT_LOGGED
@@ -63,13 +63,13 @@ class LogWatermark:
         if number < self._base and until_ns and not self._times:
             # Nothing bounds the time of these ids: they were given up, or an earlier attempt has logged them. Without
             # a bound, the next attempt would drop the trades of a relisted market as repeats.
-            return Logged(str(number), self._time_ns, until_ns)
+            return LoggedPosition(str(number), self._time_ns, until_ns)
         if number < self._base:
             # The watermark lies in a gap, or inside a batch. The next trade that was seen is no earlier.
             until_ns = max(self._time_ns, self._times[0][1]) if self._times else 0
-        return Logged(str(self._base), self._time_ns, until_ns)
+        return LoggedPosition(str(self._base), self._time_ns, until_ns)
 
-    def saw(self, number: int, time_ns: int) -> None:
+    def record_trade_time(self, number: int, time_ns: int) -> None:
         """Remember the time of a trade. Call it in ascending order of ids."""
         self._times.append((number, time_ns))
 

@@ -9,7 +9,7 @@ from ingestors.slots.engine.job_state import JobKey, RunningJob
 from relay.model.ranges import to_wire
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["ReportSchedule", "heartbeat_of", "renewals_of"]
+__all__ = ["ReportSchedule", "build_heartbeat", "build_lease_renewals"]
 
 _RENEWED_MAX = 2_000
 """The most feeds in one lease renewal, which keeps it below 150 kB."""
@@ -31,7 +31,7 @@ class ReportSchedule:
         del self._by_age[job.key]
         self._urgent.pop(job.key, None)
 
-    def hurry(self, job: RunningJob) -> None:
+    def mark_due_now(self, job: RunningJob) -> None:
         """Make a job's heartbeat due at once."""
         job.has_changed = True
         self._urgent[job.key] = job
@@ -52,7 +52,7 @@ class ReportSchedule:
             self._by_age[job.key] = self._by_age.pop(job.key)
 
 
-def heartbeat_of(job: RunningJob, now_ns: int) -> work_pb2.WorkHeartbeat:
+def build_heartbeat(job: RunningJob, now_ns: int) -> work_pb2.WorkHeartbeat:
     """Return all that a job has to report."""
     return work_pb2.WorkHeartbeat(
         job_id=job.key.job_id,
@@ -74,7 +74,7 @@ def heartbeat_of(job: RunningJob, now_ns: int) -> work_pb2.WorkHeartbeat:
     )
 
 
-def renewals_of(jobs: list[RunningJob], sender: work_pb2.LeaseRenewal) -> Iterator[work_pb2.LeaseRenewal]:
+def build_lease_renewals(jobs: list[RunningJob], sender: work_pb2.LeaseRenewal) -> Iterator[work_pb2.LeaseRenewal]:
     """Yield the messages that renew the leases of steady feeds. ``sender`` has the fields that all of them share."""
     for start in range(0, len(jobs), _RENEWED_MAX):
         part = jobs[start : start + _RENEWED_MAX]

@@ -47,7 +47,7 @@ class SlotTable:
         """The number of slots without a job."""
         return sum(group.wanted - len(group.busy) for group in self._kinds.values())
 
-    def count_like(self, slot: WorkerSlot) -> int:
+    def count_slots_in_group(self, slot: WorkerSlot) -> int:
         """Return how many slots of this one's exchange and type there are, busy or free."""
         return self._group_of(slot).wanted
 
@@ -55,7 +55,7 @@ class SlotTable:
         """Return a slot by its number."""
         return self._slots.get(slot_id)
 
-    def takeable(self, slot_id: int, offer_sequence: int) -> WorkerSlot | None:
+    def free_slot_for_offer(self, slot_id: int, offer_sequence: int) -> WorkerSlot | None:
         """Return the free slot that made this very offer, or None."""
         slot = self._slots.get(slot_id)
         if slot is None or slot.job is not None or slot.offer_sequence != offer_sequence:
@@ -87,7 +87,7 @@ class SlotTable:
         """Offer no slot of an exchange before this time."""
         self._parked_until_ns[exchange] = max(self._parked_until_ns.get(exchange, 0), until_ns)
 
-    def parked_ns(self, exchange: str, now_ns: int) -> int:
+    def suspension_remaining_ns(self, exchange: str, now_ns: int) -> int:
         """Return how long an exchange stays parked, 0 when it is not."""
         return max(0, self._parked_until_ns.get(exchange, 0) - now_ns)
 
@@ -102,7 +102,7 @@ class SlotTable:
         At most ``OFFERS_MAX`` at once, historical slots before live ones; the rest is due at the next call. A released
         slot is always offered once, which tells the broker that its job has ended.
         """
-        for exchange in [name for name in self._parked_until_ns if not self.parked_ns(name, now_ns)]:
+        for exchange in [name for name in self._parked_until_ns if not self.suspension_remaining_ns(name, now_ns)]:
             del self._parked_until_ns[exchange]
             for slot in self._slots.values():
                 if slot.exchange == exchange and slot.job is None:

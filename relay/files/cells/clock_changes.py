@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from relay.model.periods import DAY_NS
 
-__all__ = ["ClockChanges", "earliest_and_latest", "find_clock_changes"]
+__all__ = ["ClockChanges", "earliest_and_latest_utc", "find_clock_changes"]
 
 _DISORDER_NS = 5 * 10**9
 """Trades may be listed this much out of order."""
@@ -34,7 +34,7 @@ class ClockChanges:
         return (rows >= change_rows) != self.is_descending, change_rows > 0
 
 
-def earliest_and_latest(local_ns: pa.Array, zone: str) -> tuple[pa.Array, pa.Array]:
+def earliest_and_latest_utc(local_ns: pa.Array, zone: str) -> tuple[pa.Array, pa.Array]:
     """Return the earliest and latest UTC time of each local time. They are 1 ns apart if it does not exist."""
     early, late = (
         pc.assume_timezone(local_ns.cast(pa.timestamp("ns")), zone, ambiguous=choice, nonexistent=choice)
@@ -51,7 +51,7 @@ def find_clock_changes(batches: Iterable[tuple[pa.Array, pa.Array]], zone: str, 
         if len(local):
             first = first or local[0].as_py()
             last = local[-1].as_py()
-            early, late = earliest_and_latest(local, zone)
+            early, late = earliest_and_latest_utc(local, zone)
             is_repeated = pc.greater(pc.subtract(late, early), 1)
             repeated.append(np.array([one.filter(is_repeated).to_numpy() for one in (local, rows)]))
     times, numbers = np.concatenate(repeated, axis=1)

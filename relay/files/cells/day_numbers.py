@@ -8,10 +8,10 @@ from decimal import Decimal
 
 import pyarrow as pa
 
-from relay.files.cells.numbers import cleaned
+from relay.files.cells.numbers import clean_text_cells
 from relay.model.periods import DAY_US
 
-__all__ = ["clock_of_fractions", "dates_of_day_numbers", "is_day_number"]
+__all__ = ["dates_of_day_numbers", "day_fractions_to_times", "is_day_number"]
 
 _DAY_ZERO = datetime(1899, 12, 30)  # noqa: DTZ001 - a spreadsheet has no zones
 _DAY_NUMBER = re.compile(r"([3-7]\d{4})([.,]\d{1,30})?", re.ASCII)
@@ -29,17 +29,17 @@ def dates_of_day_numbers(cells: pa.Array) -> pa.Array | None:
     """Return ISO text without a zone, or None if the cells are not day numbers."""
     if pa.types.is_temporal(cells.type):
         return None
-    first = cleaned(cells[:_FIRST_CELLS]).drop_null().to_pylist()
+    first = clean_text_cells(cells[:_FIRST_CELLS]).drop_null().to_pylist()
     if 2 * sum(map(is_day_number, first)) <= len(first):
         return None
     dates = [
         _to_datetime(cell).isoformat(" ").removesuffix(" 00:00:00") if cell and is_day_number(cell) else cell
-        for cell in cleaned(cells).to_pylist()
+        for cell in clean_text_cells(cells).to_pylist()
     ]
     return pa.array(dates, pa.string())
 
 
-def clock_of_fractions(cells: pa.Array) -> pa.Array:
+def day_fractions_to_times(cells: pa.Array) -> pa.Array:
     """Return times of day as text where they are fractions of a day."""
     if not any(map(_FRACTION.fullmatch, cells[:_FIRST_CELLS].drop_null().to_pylist())):
         return cells

@@ -15,15 +15,15 @@ from relay.model.scaled import plain_text
 
 __all__ = [
     "NUMBER",
-    "cleaned",
+    "clean_text_cells",
     "decimal_mark",
     "expand_suffixes",
     "refuse",
-    "to_digits",
     "to_flags",
     "to_integers",
     "to_lists",
     "to_numbers",
+    "to_plain_number_text",
     "to_rates",
     "without_formula_escape",
 ]
@@ -42,7 +42,7 @@ _FULL_WIDTH = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
 """Maps the full-width characters of East Asian keyboards to ASCII."""
 
 
-def cleaned(cells: pa.Array) -> pa.Array:
+def clean_text_cells(cells: pa.Array) -> pa.Array:
     """Return cells as trimmed text, with null for the usual spellings of a missing value."""
     text = cells.cast(pa.string())
     if b"\xef\xbc" in (data := bytes(text.buffers()[2] or b"")) or b"\xef\xbd" in data:
@@ -53,7 +53,7 @@ def cleaned(cells: pa.Array) -> pa.Array:
 
 def without_formula_escape(cells: pa.Array) -> pa.Array:
     """Return cleaned text without the leading apostrophe with which our CSV exports escape spreadsheet formulas."""
-    return pc.replace_substring_regex(cleaned(cells), r"^'(\s*[=+\-@])", r"\1")
+    return pc.replace_substring_regex(clean_text_cells(cells), r"^'(\s*[=+\-@])", r"\1")
 
 
 def refuse(is_bad: pa.Array, cells: pa.Array, expected: str, advice: str = "", *, needs_option: bool = False) -> None:
@@ -73,7 +73,7 @@ def expand_suffixes(cells: pa.Array) -> pa.Array | None:
     data = bytes(cells.buffers()[2] or b"")
     if not any(letter in data for letter in b"kKMB"):
         return None
-    text = plain = cleaned(cells)
+    text = plain = clean_text_cells(cells)
     for letters, exponent in (("kK", 3), ("M", 6), ("B", 9)):
         text = pc.replace_substring_regex(text, rf"(\d) ?[{letters}]$", rf"\1e{exponent}")
     return None if text.equals(plain) else text
@@ -114,7 +114,7 @@ def to_numbers(cells: pa.Array, mark: str) -> tuple[pa.Array, int]:
             return text.cast(NUMBER), 0
         except pa.ArrowInvalid:
             pass
-    text = _normalized(cleaned(text), mark)
+    text = _normalize_number_text(clean_text_cells(text), mark)
     is_other = pc.invert(pc.match_substring_regex(text, _SAFE_TO_CAST)).fill_null(False)
     numbers = pc.if_else(is_other, None, text).cast(NUMBER)
     fitted = [_fit_to_column(cell) for cell in text.filter(is_other).to_pylist()]
@@ -123,7 +123,7 @@ def to_numbers(cells: pa.Array, mark: str) -> tuple[pa.Array, int]:
     return numbers, sum(is_rounded for _, is_rounded in fitted)
 
 
-def to_digits(cells: pa.Array, mark: str) -> pa.Array:
+def to_plain_number_text(cells: pa.Array, mark: str) -> pa.Array:
     """Return numbers of zero or more as plain text, which a book's parser reads faster than decimals."""
     text = cells.cast(pa.string())
     is_text = cells.type in (pa.string(), pa.large_string())
@@ -143,7 +143,7 @@ def to_rates(cells: pa.Array, mark: str, *, is_percent: bool) -> pa.Array:
     """Return fractions as exact text. ``0.01%`` is a percentage, also if the column's name does not say so."""
     text = without_formula_escape(cells)
     percents = pc.or_(pc.ends_with(text, "%"), is_percent).to_pylist()
-    plain = _normalized(
+    plain = _normalize_number_text(
         pc.utf8_rtrim(text, "% \u00a0"), mark if cells.type in (pa.string(), pa.large_string()) else "."
     )
     rates = [
@@ -160,7 +160,7 @@ def to_lists(cells: pa.Array) -> pa.Array:
     lists = pa.list_(pa.int64())
     if pa.types.is_list(cells.type) or pa.types.is_large_list(cells.type):
         return cells.cast(lists)
-    text = cleaned(cells)
+    text = clean_text_cells(cells)
     refuse(pc.invert(pc.match_substring_regex(text, r"^\[(\d{1,18}(, ?\d{1,18})*)?\]$")), text, "a list of integers")
     inner = pc.replace_substring(pc.utf8_trim(text, "[]"), " ", "")
     is_empty = pc.equal(inner, "")
@@ -182,7 +182,7 @@ def to_integers(cells: pa.Array, mark: str) -> pa.Array:
 def to_flags(cells: pa.Array, yes: Sequence[str], no: Sequence[str], advice: str = "") -> pa.Array:
     """Return true for the values in ``yes``, false for those in ``no``, and null for missing ones."""
     encoded = cells.cast(pa.string()).dictionary_encode()
-    words = pc.ascii_lower(cleaned(encoded.dictionary)).to_pylist()
+    words = pc.ascii_lower(clean_text_cells(encoded.dictionary)).to_pylist()
     is_bad = [word not in (*yes, *no, None, "unknown", "no_aggressor") for word in words]
     if any(is_bad):
         refuse(pa.array(is_bad).take(encoded.indices), cells, " or ".join(sorted((yes[0], no[0]))), advice)
@@ -195,7 +195,7 @@ def _is_short_and_plain(text: pa.Array) -> bool:
     return (pc.max(pc.binary_length(text)).as_py() or 0) <= 20 and b"e" not in data and b"E" not in data
 
 
-def _normalized(text: pa.Array, mark: str) -> pa.Array:
+def _normalize_number_text(text: pa.Array, mark: str) -> pa.Array:
     """Remove currency signs and thousands separators, and make the decimal mark a point."""
     if mark != "," and pc.all(pc.match_substring_regex(text, _PLAIN), min_count=0).as_py():
         return text

@@ -9,10 +9,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.cells.numbers import NUMBER, cleaned
+from relay.files.cells.numbers import NUMBER, clean_text_cells
 from relay.files.layouts import SIDES
 
-__all__ = ["POSITIVE", "side_words", "without_signs"]
+__all__ = ["POSITIVE", "make_sale_amounts_positive", "side_words"]
 
 POSITIVE = "positive"
 _CODES = {"1": ("1", "+1", "1.0"), "-1": ("-1", "-1.0"), "2": ("2", "2.0"), "0": ("0", "0.0")}
@@ -35,7 +35,7 @@ def side_words(
         return SIDES[role]
     counts: dict[str, int] = {}
     for cells in columns:
-        for row in pc.ascii_lower(cleaned(cells)).drop_null().value_counts()[:_VALUES_MAX].to_pylist():
+        for row in pc.ascii_lower(clean_text_cells(cells)).drop_null().value_counts()[:_VALUES_MAX].to_pylist():
             value = next((code for code, forms in _CODES.items() if row["values"] in forms), row["values"])
             counts[value] = counts.get(value, 0) + row["counts"]
         if len(counts) > 1 or counts.keys() - _CODES.keys():
@@ -60,7 +60,7 @@ def side_words(
     return words if role == "side" else (words[1], words[0])
 
 
-def without_signs(rows: dict[str, pa.Array], *, gives_side: bool) -> dict[str, pa.Array]:
+def make_sale_amounts_positive(rows: dict[str, pa.Array], *, gives_side: bool) -> dict[str, pa.Array]:
     """Make the negative amounts of sales positive. A negative purchase is left as it is, and becomes a bad row."""
     sign = pc.sign(rows["amount"])
     if gives_side:

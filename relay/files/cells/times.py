@@ -14,9 +14,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.cells.clock_changes import ClockChanges, earliest_and_latest
-from relay.files.cells.day_numbers import clock_of_fractions, dates_of_day_numbers
-from relay.files.cells.numbers import cleaned, refuse
+from relay.files.cells.clock_changes import ClockChanges, earliest_and_latest_utc
+from relay.files.cells.day_numbers import dates_of_day_numbers, day_fractions_to_times
+from relay.files.cells.numbers import clean_text_cells, refuse
 from relay.files.source import BadCellError
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
@@ -52,7 +52,7 @@ def check_zone(zone: str) -> str:
 def find_date_order(columns: Iterable[pa.Array]) -> str:
     """Return ``dmy`` or ``mdy`` as soon as a day above 12 proves it; empty if none does."""
     for cells in columns:
-        parts = pc.extract_regex(cleaned(cells), r"^(?P<dmy>\d\d?)[-/. ](?P<mdy>\d\d?)[-/. ]").drop_null()
+        parts = pc.extract_regex(clean_text_cells(cells), r"^(?P<dmy>\d\d?)[-/. ](?P<mdy>\d\d?)[-/. ]").drop_null()
         for order in ("dmy", "mdy"):
             if (pc.max(parts.field(order).cast(pa.int8())).as_py() or 0) > 12:
                 return order
@@ -63,7 +63,7 @@ def find_clock_digits(columns: Iterable[pa.Array]) -> int:
     """Return 6 for HHMMSS, 4 for HHMM or 2 for HH. Rows just after midnight do not show which it is."""
     longest = 0
     for cells in columns:
-        longest = max(longest, pc.max(pc.binary_length(cleaned(cells))).as_py() or 0)
+        longest = max(longest, pc.max(pc.binary_length(clean_text_cells(cells))).as_py() or 0)
         if longest > 4:
             return 6
     return 4 if longest > 2 else 2
@@ -104,18 +104,20 @@ class TimeParser:
             self._note("times are read as a spreadsheet's day numbers, which count from 1900")
             cells = dates
         if clock is not None:
-            days = pc.replace_substring_regex(cleaned(cells), r"[ T]00:00:00(\.0+)?$", "")
-            cells = pc.binary_join_element_wise(days, self._clock_text(clock_of_fractions(cleaned(clock))), " ")
+            days = pc.replace_substring_regex(clean_text_cells(cells), r"[ T]00:00:00(\.0+)?$", "")
+            cells = pc.binary_join_element_wise(
+                days, self._zero_pad_time_of_day(day_fractions_to_times(clean_text_cells(clock))), " "
+            )
         times = self._parse_column(cells, rows)
         if times is None:
-            cells = cleaned(cells)
+            cells = clean_text_cells(cells)
             times = self._parse_column(cells, rows)
         if times is None:
             times = self._parse_cells(cells, rows)
         refuse(pc.or_(pc.less(times, TIME_NS_MIN), pc.greater(times, TIME_NS_MAX)), cells, _EXPECTED)
         return times
 
-    def _clock_text(self, clock: pa.Array) -> pa.Array:
+    def _zero_pad_time_of_day(self, clock: pa.Array) -> pa.Array:
         """Restore the leading zeros that a time of day loses as a number."""
         if not pc.all(pc.ascii_is_decimal(clock)).as_py():
             return clock
@@ -128,7 +130,7 @@ class TimeParser:
         """Parse the common formats by column, without a Python object for each row; return None for others."""
         if pa.types.is_timestamp(cells.type):
             times = cells.cast(pa.timestamp("ns", cells.type.tz)).cast(pa.int64())
-            return times if cells.type.tz else self._localized(times, cells, rows)
+            return times if cells.type.tz else self._local_to_utc(times, cells, rows)
         if pa.types.is_date(cells.type):
             return None
         for kind in (pa.int64(), pa.timestamp("ns", "UTC"), pa.timestamp("ns")):
@@ -138,7 +140,7 @@ class TimeParser:
                 values = cells.cast(kind)
                 if kind == pa.int64():
                     return _epoch_numbers_to_ns(values)
-                return values.cast(pa.int64()) if kind.tz else self._localized(values.cast(pa.int64()), cells, rows)
+                return values.cast(pa.int64()) if kind.tz else self._local_to_utc(values.cast(pa.int64()), cells, rows)
         return None
 
     def _parse_cells(self, cells: pa.Array, rows: pa.Array) -> pa.Array:
@@ -155,7 +157,7 @@ class TimeParser:
                     (exact if has_zone else local)[index] = max(0, min(time_ns, 2 * TIME_NS_MAX))
         if bad:
             raise BadCellError(bad, lambda index: _unreadable_message(cells[index].as_py()))
-        return pc.coalesce(pa.array(exact, pa.int64()), self._localized(pa.array(local, pa.int64()), cells, rows))
+        return pc.coalesce(pa.array(exact, pa.int64()), self._local_to_utc(pa.array(local, pa.int64()), cells, rows))
 
     def _parse_text(self, text: str) -> tuple[int, bool]:
         if re.fullmatch(r"\d{1,3}([,. '\u00a0\u202f]\d{3}){3,}", text):
@@ -166,7 +168,7 @@ class TimeParser:
                 if (
                     TIME_NS_MIN
                     <= number * unit
-                    <= (_latest_ns(unit) if _DATE_AND_HOUR.fullmatch(text) else TIME_NS_MAX)
+                    <= (_latest_plausible_ns(unit) if _DATE_AND_HOUR.fullmatch(text) else TIME_NS_MAX)
                 ):
                     return int(number * unit), True
         found = _DATE_TIME.fullmatch(text)
@@ -178,10 +180,12 @@ class TimeParser:
         if found["half"]:
             hour = hour % 12 + 12 * (found["half"] == "p")
         east = (int(found["east"] or 0) * 60 + int(found["east_minute"] or 0)) * (-1 if found["sign"] == "-" else 1)
-        seconds = (self._date(found).toordinal() - _EPOCH_DAY) * 86_400 + (hour * 60 + minute - east) * 60 + second
+        seconds = (
+            (self._date_from_match(found).toordinal() - _EPOCH_DAY) * 86_400 + (hour * 60 + minute - east) * 60 + second
+        )
         return seconds * SECOND_NS + int((found["part"] or "").ljust(9, "0")), bool(found["utc"] or found["sign"])
 
-    def _date(self, found: re.Match[str]) -> date:
+    def _date_from_match(self, found: re.Match[str]) -> date:
         if found["compact"]:
             return date.fromisoformat(found["compact"])
         a = found["a"]
@@ -206,7 +210,7 @@ class TimeParser:
         century = 0 if len(year) == 4 else 1900 if int(year) >= 85 else 2000
         return date(century + int(year), int(month) if month.isdigit() else _MONTHS.index(month[:3]) + 1, int(day))
 
-    def _localized(self, local: pa.Array, cells: pa.Array, rows: pa.Array) -> pa.Array:
+    def _local_to_utc(self, local: pa.Array, cells: pa.Array, rows: pa.Array) -> pa.Array:
         if local.null_count == len(local) or self._zone == "UTC":
             return local
         if not self._zone:
@@ -222,7 +226,7 @@ class TimeParser:
             )
             self._note("dates without a time are read as days in UTC; --timezone changes that")
             return local
-        early, late = earliest_and_latest(local, self._zone)
+        early, late = earliest_and_latest_utc(local, self._zone)
         if early.equals(late):
             return early
         is_skipped = pc.equal(pc.subtract(late, early), 1)
@@ -239,7 +243,7 @@ def _unreadable_message(cell: str) -> str:
     return f"expected {_EXPECTED}, found {cell[:80]!r}{advice}"
 
 
-def _latest_ns(unit: int) -> int:
+def _latest_plausible_ns(unit: int) -> int:
     """Return the latest plausible time. The bound for seconds is tight, so that 2024010109 is not read as seconds."""
     return time.time_ns() + 365 * DAY_NS if unit == SECOND_NS else TIME_NS_MAX
 
@@ -247,6 +251,8 @@ def _latest_ns(unit: int) -> int:
 def _epoch_numbers_to_ns(values: pa.Array) -> pa.Array | None:
     bounds = pc.min_max(values).as_py()
     for unit in _UNITS:
-        if bounds["min"] is None or TIME_NS_MIN <= bounds["min"] * unit <= bounds["max"] * unit <= _latest_ns(unit):
+        if bounds["min"] is None or TIME_NS_MIN <= bounds["min"] * unit <= bounds["max"] * unit <= _latest_plausible_ns(
+            unit
+        ):
             return pc.multiply(values, unit)
     return None

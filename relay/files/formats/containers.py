@@ -39,12 +39,12 @@ def open_raw_table(path: Path, sheet: str = "") -> RawTable:
 
 
 def _arrow_table(content: FileContent) -> RawTable:
-    unpacked = _unpacked(content) if content.compression else None
+    unpacked = _decompress_to_buffer(content) if content.compression else None
     is_parquet = content.head.startswith(b"PAR1")
     is_stream = content.head.startswith(b"\xff")
     open_ipc = pa.ipc.open_stream if is_stream else pa.ipc.open_file
 
-    def opened() -> pa.NativeFile:
+    def open_file() -> pa.NativeFile:
         return pa.OSFile(str(content.path)) if unpacked is None else pa.BufferReader(unpacked)
 
     def read(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple[pa.RecordBatch, float]]:
@@ -57,13 +57,13 @@ def _arrow_table(content: FileContent) -> RawTable:
             count = reader.num_record_batches
             yield from ((reader.get_batch(index), (index + 1) / count) for index in range(count))
 
-    with opened() as file:
+    with open_file() as file:
         schema = pq.read_schema(file) if is_parquet else open_ipc(file).schema
     header = tuple(schema.names)
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
         names = [header[at] for at in positions]
-        with opened() as file:
+        with open_file() as file:
             for batch, content.fraction_read in read(file, names):
                 for start in range(0, len(batch), BATCH_ROWS):
                     yield [without_long_text(batch[name].slice(start, BATCH_ROWS)) for name in names]
@@ -73,7 +73,7 @@ def _arrow_table(content: FileContent) -> RawTable:
     return nautilus_table(table, schema) if is_nautilus(schema) else table
 
 
-def _unpacked(content: FileContent) -> pa.Buffer:
+def _decompress_to_buffer(content: FileContent) -> pa.Buffer:
     """Return the decompressed file as a memory-mapped buffer, because Arrow formats need random access."""
     with content.open() as stream, tempfile.TemporaryFile() as file:
         shutil.copyfileobj(stream, file)

@@ -14,10 +14,10 @@ import pyarrow.csv as arrow_csv
 from relay.errors import SettingsError
 from relay.files.content import FileContent
 from relay.files.forms import LIST_NAMES
-from relay.files.layouts import count_known, name_of_extra
+from relay.files.layouts import count_known_column_names, unnamed_last_column_name
 from relay.files.source import LINE_BYTES_MAX, NoRowsError, RawTable, check_width
 
-__all__ = ["check_lines", "delimited_table"]
+__all__ = ["check_line_lengths", "delimited_table"]
 
 _SEPARATORS = {"\t": "tab", ";": "semicolon", "|": "bar", ",": "comma", " ": "space"}
 """The separators in order of preference. Comma and space are last, since they also occur in numbers and times."""
@@ -36,31 +36,31 @@ def delimited_table(content: FileContent) -> RawTable:
         if LIST_NAMES.intersection(re.findall(r"\w+", lines[0][:LINE_BYTES_MAX]))
         else LINE_BYTES_MAX
     )
-    check_lines("\n".join(lines).encode(), limit)
+    check_line_lengths("\n".join(lines).encode(), limit)
     if any("\0" in line for line in lines):
         raise SettingsError(
             "expected CSV, TSV, JSON, Parquet, Feather or .xlsx (plain, gzip or zip), found other binary data; "
             "save an .xls workbook as .xlsx"
         )
-    separator, least = _separator(lines)
-    rows = [_split(line, separator) for line in lines]
-    header_at, first = _find_start(rows, least)
+    separator, least = _detect_separator(lines)
+    rows = [_split_cells(line, separator) for line in lines]
+    header_at, first = _find_header_and_first_row(rows, least)
     width = check_width(len(rows[first]))
-    header = None if header_at is None else _header(rows[header_at], width)
+    header = None if header_at is None else _fit_header_to_width(rows[header_at], width)
     # yfinance names the market in a row between header and data.
     named = [row[1] for row in rows[(header_at or 0) + 1 : first] if row[:1] == ["Ticker"] and row[1:]]
     facts = {"symbol": named[0]} if named else {}
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
-        for block in _blocks(content, skip_lines=first, limit=limit):
-            table = _parse(block, separator, width, positions)
+        for block in _read_line_blocks(content, skip_lines=first, limit=limit):
+            table = _parse_block(block, separator, width, positions)
             yield from (batch.columns for batch in table.to_batches() if len(batch))
 
     container = f"{_SEPARATORS[separator]}-separated text"
     return RawTable(container, header, width, batches, lambda: content.fraction_read, facts, has_faults=True)
 
 
-def check_lines(block: bytes, limit: int = LINE_BYTES_MAX) -> None:
+def check_line_lengths(block: bytes, limit: int = LINE_BYTES_MAX) -> None:
     """Refuse a line over the limit, without splitting the block."""
     start = 0
     while len(block) - start > limit:
@@ -70,25 +70,27 @@ def check_lines(block: bytes, limit: int = LINE_BYTES_MAX) -> None:
             raise SettingsError(f"expected lines of at most {limit} bytes, found a longer one")
 
 
-def _split(line: str, separator: str) -> list[str]:
+def _split_cells(line: str, separator: str) -> list[str]:
     # With a wrong separator, the whole line is one cell, which may exceed the csv module's size limit.
     if len(line) > csv.field_size_limit() and separator not in line:
         return [line]
     return [cell.strip() for cell in next(csv.reader([line], delimiter=separator), [])]
 
 
-def _numbers_in(row: Sequence[str]) -> int:
+def _count_numeric_cells(row: Sequence[str]) -> int:
     return sum(bool(_NUMBER.fullmatch(cell)) for cell in row)
 
 
-def _separator(lines: Sequence[str]) -> tuple[str, int]:
+def _detect_separator(lines: Sequence[str]) -> tuple[str, int]:
     """Return the separator, and how many numbers mark a data row: three, or fewer in a narrow table."""
     declared = re.match(r'"?sep=(.)', lines[0], re.IGNORECASE)
     separators = [declared[1]] if declared and declared[1] in _SEPARATORS else list(_SEPARATORS)
-    numbers = {one: [_numbers_in(_split(line, one)) for line in lines] for one in separators}
+    numbers = {one: [_count_numeric_cells(_split_cells(line, one)) for line in lines] for one in separators}
     rows = {least: {one: sum(count >= least for count in numbers[one]) for one in separators} for least in (3, 2, 1)}
     # Spaces and decimal commas can split a narrow table into extra numbers, but do not split its header into names.
-    named = [one for one in separators if any(count_known(_split(line, one)) >= 2 for line in lines[:20])]
+    named = [
+        one for one in separators if any(count_known_column_names(_split_cells(line, one)) >= 2 for line in lines[:20])
+    ]
     if named and 2 * rows[3][named[0]] < rows[1][named[0]]:
         return named[0], 2 if 2 * rows[2][named[0]] >= rows[1][named[0]] else 1
     least = 3 if any(rows[3].values()) or not any(rows[2].values()) else 2
@@ -97,23 +99,30 @@ def _separator(lines: Sequence[str]) -> tuple[str, int]:
     return next((one for one, count in rows[least].items() if 2 * count > most), fallback), least
 
 
-def _find_start(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, int]:
+def _find_header_and_first_row(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, int]:
     """Return the positions of the header, if there is one, and of the first row of data."""
     names_min = max(2, least)
-    numeric = [at for at, row in enumerate(rows) if _numbers_in(row) >= least]
-    named = next((at for at, row in enumerate(rows) if count_known(row) >= names_min and not _numbers_in(row)), 0)
+    numeric = [at for at, row in enumerate(rows) if _count_numeric_cells(row) >= least]
+    named = next(
+        (
+            at
+            for at, row in enumerate(rows)
+            if count_known_column_names(row) >= names_min and not _count_numeric_cells(row)
+        ),
+        0,
+    )
     # A title may hold numbers, such as a range of dates, but fewer cells than the header below it.
-    titles = {at for at in numeric if at < named and sum(map(bool, rows[at])) < count_known(rows[named])}
+    titles = {at for at in numeric if at < named and sum(map(bool, rows[at])) < count_known_column_names(rows[named])}
     data = next((at for at in numeric if at not in titles), len(rows))
-    known = [(count_known(row), at) for at, row in enumerate(rows[:data])]
+    known = [(count_known_column_names(row), at) for at, row in enumerate(rows[:data])]
     count, header_at = max(known, default=(0, 0))
     if count < names_min:
         # No usual names: a row of words that is as wide as the data is a header, anything else a title.
-        words = [at for at, row in enumerate(rows[:data]) if sum(map(bool, row)) > 1 and not _numbers_in(row)]
+        words = [at for at, row in enumerate(rows[:data]) if sum(map(bool, row)) > 1 and not _count_numeric_cells(row)]
         header_at = next((at for at in reversed(words) if data == len(rows) or len(rows[at]) == len(rows[data])), -1)
     first = data if header_at < 0 and data < len(rows) else None
     if first is None:
-        first = next((at for at in range(header_at + 1, len(rows)) if _numbers_in(rows[at])), None)
+        first = next((at for at in range(header_at + 1, len(rows)) if _count_numeric_cells(rows[at])), None)
     if first is None:
         is_empty = count >= names_min and not any(map(any, rows[header_at + 1 :]))
         error = NoRowsError if is_empty else SettingsError
@@ -124,16 +133,16 @@ def _find_start(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, 
     return (header_at if header_at >= 0 else None), first
 
 
-def _header(names: Sequence[str], width: int) -> tuple[str, ...]:
+def _fit_header_to_width(names: Sequence[str], width: int) -> tuple[str, ...]:
     """Pad or trim the header to the rows' width. Trailing separators can make the two differ."""
     if any(names[width:]) or width > len(names) + 1:
         raise SettingsError(
             f"expected {len(names)} columns as in the header, but row 1 has {width}; no cell may hold a line break"
         )
-    return (*names, name_of_extra(names) or "\0")[:width]
+    return (*names, unnamed_last_column_name(names) or "\0")[:width]
 
 
-def _blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[bytes]:
+def _read_line_blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[bytes]:
     """Yield whole lines as UTF-8."""
     with content.open() as stream:
         text = None if content.encoding == "utf-8-sig" else io.TextIOWrapper(stream, content.encoding, newline="")
@@ -143,7 +152,7 @@ def _blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[by
             if skip_lines:
                 block = re.split(rb"\r\n?|\n", block, maxsplit=skip_lines)[-1]
                 skip_lines = 0
-            check_lines(block, limit)
+            check_line_lengths(block, limit)
             end = block.rfind(b"\n") + 1 or block.rfind(b"\r") + 1
             rest = block[end:]
             if end:
@@ -152,7 +161,7 @@ def _blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[by
             yield rest + b"\n"
 
 
-def _parse(block: bytes, separator: str, width: int, positions: Sequence[int]) -> pa.Table:
+def _parse_block(block: bytes, separator: str, width: int, positions: Sequence[int]) -> pa.Table:
     """Parse a block of lines. A row of the wrong width gets null cells, and its error text in column ``width``."""
     faults: dict[int, str] = {}
     blanks = 0

@@ -33,13 +33,13 @@ def json_table(content: FileContent) -> RawTable:
     facts: dict[str, str] = {}
     read: Callable[[], Iterable[Any]]
     if is_lines := _is_json_lines(content):
-        read = lambda: _lines(content, facts)  # noqa: E731
+        read = lambda: _read_json_line_rows(content, facts)  # noqa: E731
     else:
         with content.open() as stream:
             data = stream.read(DOCUMENT_BYTES_MAX + 1)
         if len(data) > DOCUMENT_BYTES_MAX:
             raise SettingsError(f"expected a JSON document of at most {DOCUMENT_BYTES_MAX >> 20} MiB; use JSON Lines")
-        read = _rows_of(_decode(data.decode(content.encoding)), facts).__iter__
+        read = _extract_rows(_decode(data.decode(content.encoding)), facts).__iter__
     sample = [row for row in islice(read(), BATCH_ROWS) if not isinstance(row, _RowFault)]
     if not sample:
         raise SettingsError("expected a file of trades or candles, found no rows")
@@ -48,7 +48,7 @@ def json_table(content: FileContent) -> RawTable:
     header = tuple(dict.fromkeys(name for row in sample for name in row)) if kind is dict else None
     width = check_width(len(sample[0] if header is None else header))
 
-    def checked(row: Any) -> Any:
+    def row_or_width_fault(row: Any) -> Any:
         if type(row) is kind and header is None and len(row) != width:
             return _RowFault(f": expected {width} values, found {len(row)}")
         return row
@@ -59,10 +59,10 @@ def json_table(content: FileContent) -> RawTable:
         return row[at] if header is None else row.get(header[at])
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
-        rows = map(checked, read())
+        rows = map(row_or_width_fault, read())
         while part := list(islice(rows, BATCH_ROWS)):
             _check_rows([row for row in part if type(row) is not _RowFault], kind)
-            yield [_column(cell(row, at) for row in part) for at in positions]
+            yield [_to_string_array(cell(row, at) for row in part) for at in positions]
 
     return RawTable(
         "JSON Lines" if is_lines else "JSON",
@@ -84,7 +84,7 @@ def _is_json_lines(content: FileContent) -> bool:
     return bool(rest)
 
 
-def _lines(content: FileContent, facts: dict[str, str]) -> Iterator[Any]:
+def _read_json_line_rows(content: FileContent, facts: dict[str, str]) -> Iterator[Any]:
     with content.open() as stream:
         text = io.TextIOWrapper(stream, content.encoding)
         for number, line in enumerate(iter(lambda: text.readline(LINE_BYTES_MAX + 1), ""), start=1):
@@ -95,10 +95,10 @@ def _lines(content: FileContent, facts: dict[str, str]) -> Iterator[Any]:
             except ValueError:
                 value = _RowFault(f": expected JSON in line {number}, found {line[:80]!r}")
             is_row = isinstance(value, list) and value and not isinstance(value[0], list | dict)
-            yield from [value] if is_row else _rows_of(value, facts)
+            yield from [value] if is_row else _extract_rows(value, facts)
 
 
-def _rows_of(value: Any, facts: dict[str, str]) -> list[Any]:
+def _extract_rows(value: Any, facts: dict[str, str]) -> list[Any]:
     """Return the rows inside a saved REST answer, a pandas export or one of our own."""
     if not isinstance(value, dict):
         return value if isinstance(value, list) else [value]
@@ -116,7 +116,7 @@ def _rows_of(value: Any, facts: dict[str, str]) -> list[Any]:
             {"index": at} | {name: cells.get(at) for name, cells in value.items()} for at in next(iter(value.values()))
         ]
     inner = next((value[name] for name in _ENVELOPES if isinstance(value.get(name), list | dict)), None)
-    return [value] if inner is None else _with_envelope_symbol(_rows_of(inner, facts), value, facts)
+    return [value] if inner is None else _with_envelope_symbol(_extract_rows(inner, facts), value, facts)
 
 
 def _with_envelope_symbol(rows: list[Any], envelope: dict[str, Any], facts: dict[str, str]) -> list[Any]:
@@ -144,5 +144,5 @@ def _check_rows(rows: Sequence[Any], kind: type) -> None:
         raise SettingsError("expected JSON objects or rows of values, one in each line or all in one list")
 
 
-def _column(cells: Iterable[Any]) -> pa.Array:
+def _to_string_array(cells: Iterable[Any]) -> pa.Array:
     return pa.array([cell if cell is None or type(cell) is str else str(cell)[:80] for cell in cells], pa.string())

@@ -20,7 +20,7 @@ from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, union
 from relay.model.times import TIME_NS_MAX
 
-__all__ = ["is_nautilus", "missing_metadata", "nautilus_table"]
+__all__ = ["is_nautilus", "missing_ranges_to_metadata", "nautilus_table"]
 
 _PRICE = re.compile(r"((bid|ask)_)?price(_\d)?|open|high|low|close|value")
 _SIZE = re.compile(r"((bid|ask)_)?size(_\d)?|volume")
@@ -47,40 +47,40 @@ def nautilus_table(table: RawTable, schema: pa.Schema) -> RawTable:
     metadata = {key.decode(): value.decode() for key, value in schema.metadata.items()}
     names = [name for name in schema.names if not _UNUSED.fullmatch(name)]
 
-    def raw() -> Iterator[Columns]:
+    def raw_batches() -> Iterator[Columns]:
         return (dict(zip(schema.names, cells, strict=True)) for cells in table.batches(range(table.width)))
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
-        parts = _level_changes(raw()) if "action" in names else raw()
-        return ([_column(rows, names[at], metadata) for at in positions] for rows in parts)
+        parts = _level_changes(raw_batches()) if "action" in names else raw_batches()
+        return ([_convert_column(rows, names[at], metadata) for at in positions] for rows in parts)
 
     facts = {"kind": next((kind for name, kind in _KIND_BY_COLUMN.items() if name in names), "")}
     if instrument := metadata.get("instrument_id") or metadata.get("bar_type", "").rsplit("-", 4)[0]:
         facts["instrument"] = instrument
         facts["symbol"] = re.sub("-(SPOT|LINEAR|INVERSE)$", "", instrument.rpartition(".")[0])
-    if "bar_type" in metadata and (first := next(raw(), None)):
+    if "bar_type" in metadata and (first := next(raw_batches(), None)):
         facts |= _bar_facts(metadata["bar_type"], first)
-    header = tuple(map(_usual_name, names))
+    header = tuple(map(_standard_column_name, names))
     container = f"NautilusTrader's {table.container}"
-    missing = union(map(_missing_range, metadata.get(_MISSING_KEY, "").split()))
+    missing = union(map(_parse_missing_range, metadata.get(_MISSING_KEY, "").split()))
     return replace(
         table, container=container, header=header, width=len(header), batches=batches, facts=facts, missing=missing
     )
 
 
-def missing_metadata(missing: Iterable[Range]) -> dict[str, str]:
+def missing_ranges_to_metadata(missing: Iterable[Range]) -> dict[str, str]:
     """Return the metadata in which an export states its missing time. NautilusTrader ignores them."""
     return {_MISSING_KEY: " ".join(f"{one.start_ns}/{one.end_ns}" for one in missing)}
 
 
-def _missing_range(text: str) -> Range:
+def _parse_missing_range(text: str) -> Range:
     found = re.fullmatch(r"(\d{1,19})/(\d{1,19})", text)
     if found is None or not int(found[1]) < int(found[2]) <= TIME_NS_MAX:
         raise SettingsError(f"expected START/END in the metadata {_MISSING_KEY}, found {text!r:.60}; export it again")
     return Range(int(found[1]), int(found[2]))
 
 
-def _usual_name(name: str) -> str:
+def _standard_column_name(name: str) -> str:
     if level := _LEVEL.fullmatch(name):
         return f"{level[1]}s[{level[3]}].{level[2].replace('size', 'amount')}"
     return _RENAMED.get(name, name)
@@ -100,7 +100,7 @@ def _bar_facts(bar_type: str, rows: Columns) -> dict[str, str]:
     return {"period": f"{seconds}s", "bar_time": "start" if is_start else "end"}
 
 
-def _column(rows: Columns, name: str, metadata: dict[str, str]) -> pa.Array:
+def _convert_column(rows: Columns, name: str, metadata: dict[str, str]) -> pa.Array:
     cells = rows[name]
     if name == "ts_init":
         # Files converted from other sources copy the exchange's time into ts_init, so it is no time of receipt.
@@ -110,17 +110,17 @@ def _column(rows: Columns, name: str, metadata: dict[str, str]) -> pa.Array:
     if not (_PRICE.fullmatch(name) or _SIZE.fullmatch(name)):
         return cells
     if level := _LEVEL.fullmatch(name):
-        is_absent = pc.equal(pc.sign(_decimals(rows[f"{level[1]}_size_{level[3]}"])), 0)
+        is_absent = pc.equal(pc.sign(_fixed_point_to_decimals(rows[f"{level[1]}_size_{level[3]}"])), 0)
         cells = pc.if_else(is_absent, None, cells)
     precision = metadata.get("price_precision" if _PRICE.fullmatch(name) else "size_precision", "16")
     # Round, because NautilusTrader's converters scale binary floats, which leaves noise below the precision.
-    numbers = pc.round(_decimals(cells), int(precision))
+    numbers = pc.round(_fixed_point_to_decimals(cells), int(precision))
     if name == "size" and "is_deleted" in rows:
         return pc.if_else(rows["is_deleted"], pa.scalar(0, numbers.type), numbers)
     return numbers
 
 
-def _decimals(cells: pa.Array) -> pa.Array:
+def _fixed_point_to_decimals(cells: pa.Array) -> pa.Array:
     if cells.type == pa.binary(16):
         return cells.view(pa.decimal128(38, 16))
     if cells.type == pa.binary(8):

@@ -50,7 +50,7 @@ def workbook_table(path: Path, sheet: str) -> RawTable:
     width = 0
     with ragged.open("w", encoding="utf-8", newline="") as file:
         writer = csv.writer(file)
-        for cells in _rows(path, sheet):
+        for cells in _read_sheet_rows(path, sheet):
             width = check_width(max(width, len(cells)))
             writer.writerow(cells)
     with ragged.open(encoding="utf-8", newline="") as source, text.open("w", encoding="utf-8", newline="") as file:
@@ -76,7 +76,7 @@ def _check_size(path: Path) -> None:
                 )
 
 
-def _rows(path: Path, sheet: str) -> Iterator[list[str]]:
+def _read_sheet_rows(path: Path, sheet: str) -> Iterator[list[str]]:
     try:
         import openpyxl
     except ImportError as error:

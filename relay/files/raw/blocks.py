@@ -29,7 +29,17 @@ import pyarrow as pa
 
 from relay.files.capture_lines import parse_line
 
-__all__ = ["FILE_NS_MAX", "BlockHead", "RawFile", "file_name", "heads_of", "packed", "raw_files", "sections", "text_of"]
+__all__ = [
+    "FILE_NS_MAX",
+    "BlockHead",
+    "RawFile",
+    "file_name",
+    "packed",
+    "raw_files",
+    "read_block_heads",
+    "read_block_text",
+    "sections",
+]
 
 FILE_NS_MAX: Final = 900 * 10**9
 """A file's blocks begin within this time after the time in its name."""
@@ -98,7 +108,7 @@ def packed(text: bytes, stream: str, number: int, first_ns: int, last_ns: int, *
     return b"".join((_FRAME.pack(_MAGIC, len(head)), head, body))
 
 
-def heads_of(file: BinaryIO) -> Iterator[BlockHead]:
+def read_block_heads(file: BinaryIO) -> Iterator[BlockHead]:
     """Yield the block headers until one is truncated or damaged. The caller may read the file between them."""
     offset = 0
     while True:
@@ -113,7 +123,7 @@ def heads_of(file: BinaryIO) -> Iterator[BlockHead]:
         offset = head.offset + head.packed_bytes
 
 
-def text_of(file: BinaryIO, head: BlockHead) -> bytes | None:
+def read_block_text(file: BinaryIO, head: BlockHead) -> bytes | None:
     """Return a block's text; None if it is cut short or damaged."""
     file.seek(head.offset)
     body = file.read(head.packed_bytes)

@@ -20,14 +20,22 @@ from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
 from relay.errors import SettingsError
-from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, CaptureLine, line_of, parse_line
-from relay.files.raw.blocks import FILE_NS_MAX, BlockHead, RawFile, heads_of, raw_files, sections, text_of
+from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, CaptureLine, format_capture_line, parse_line
+from relay.files.raw.blocks import (
+    FILE_NS_MAX,
+    BlockHead,
+    RawFile,
+    raw_files,
+    read_block_heads,
+    read_block_text,
+    sections,
+)
 from relay.model.books.levels import Bounds, PriceLevels
 from relay.model.kinds.registry import BOOK, KINDS
 from relay.model.ranges import Range, describe, union
 from relay.model.times import TIME_NS_MAX
 
-__all__ = ["Extract", "RawSelection", "StoredBook", "write_capture"]
+__all__ = ["CaptureSummary", "RawSelection", "StoredBook", "write_capture"]
 
 _MARGIN_NS = 30 * 10**9
 """Extra time read around the range, to prove that its edges are complete and to allow for clock offset."""
@@ -89,7 +97,7 @@ class RawSelection:
 
 
 @dataclass(slots=True)
-class Extract:
+class CaptureSummary:
     """A summary of a written capture.
 
     Attributes:
@@ -101,14 +109,14 @@ class Extract:
     origins: set[bool] = field(default_factory=set)
 
 
-def write_capture(folder: Path, selection: RawSelection, target: BinaryIO) -> Extract:
+def write_capture(folder: Path, selection: RawSelection, target: BinaryIO) -> CaptureSummary:
     """Write the capture with gzip.
 
     Raises:
         SettingsError: no raw messages match the selection.
     """
     files = sorted(raw_files(folder), key=lambda one: (one.writer, one.place))
-    extract = Extract()
+    extract = CaptureSummary()
     with tempfile.TemporaryDirectory(prefix="relay-raw-") as spool:
         pieces: list[_ConnectionRun] = []
         for kind in [selection.kind] if selection.kind else [name for name, one in KINDS.items() if not one.no_feed]:
@@ -181,7 +189,7 @@ class _ConnectionRun:
     def head(self, within: Range) -> bytes:
         fields = {"source": self.market.source, "listing": self.market.listing, "stream": self.stream}
         fields |= {"start_ns": within.start_ns, "end_ns": within.end_ns}
-        return line_of(self.url, NOTE, self.first_ns, json.dumps(fields).encode())
+        return format_capture_line(self.url, NOTE, self.first_ns, json.dumps(fields).encode())
 
     def add(self, lines: Sequence[CaptureLine], books: dict[int, StoredBook]) -> None:
         with self.path.open("ab") as file:
@@ -190,8 +198,8 @@ class _ConnectionRun:
                     self.messages += 1
                     self.last_ns = line.time_ns
                     if (book := books.pop(line.time_ns, None)) is not None:
-                        file.write(line_of(self.url, NOTE, line.time_ns, book.note()) + b"\n")
-                file.write(line_of(*line) + b"\n")
+                        file.write(format_capture_line(self.url, NOTE, line.time_ns, book.note()) + b"\n")
+                file.write(format_capture_line(*line) + b"\n")
 
 
 def _connection_runs(files: Sequence[RawFile], selection: RawSelection, kind: str, spool: Path) -> list[_ConnectionRun]:
@@ -200,8 +208,8 @@ def _connection_runs(files: Sequence[RawFile], selection: RawSelection, kind: st
     wanted = Range(_needed_from_ns(files, selection, kind) - _MARGIN_NS, selection.within.end_ns + _MARGIN_NS)
     pieces: list[_ConnectionRun] = []
     streams: dict[str, tuple[int, dict[int, _ConnectionRun]]] = {}
-    for stream, file, head, market in _blocks(files, selection.ticker, kind, wanted):
-        if (text := text_of(file, head)) is None:
+    for stream, file, head, market in _matching_blocks(files, selection.ticker, kind, wanted):
+        if (text := read_block_text(file, head)) is None:
             continue
         number, open_runs = streams.get(stream, (0, {}))
         if head.number != number + 1:
@@ -219,7 +227,7 @@ def _connection_runs(files: Sequence[RawFile], selection: RawSelection, kind: st
                 open_runs[section.connection] = _ConnectionRun(stream, section.url, market, path, lines[0].time_ns)
                 pieces.append(open_runs[section.connection])
             if section.connection in open_runs:
-                open_runs[section.connection].add(_merged(lines, answers), books)
+                open_runs[section.connection].add(_merge_answers_by_time(lines, answers), books)
                 if lines and lines[-1].text.startswith(b'{"ended"'):
                     del open_runs[section.connection]
         # Also add the REST answers to open connections that were silent, and so have no section in this block.
@@ -232,7 +240,7 @@ def _connection_runs(files: Sequence[RawFile], selection: RawSelection, kind: st
     return sorted(useful, key=lambda piece: (begun[piece.stream], piece.stream, piece.first_ns))
 
 
-def _merged(lines: list[CaptureLine], answers: list[CaptureLine]) -> list[CaptureLine]:
+def _merge_answers_by_time(lines: list[CaptureLine], answers: list[CaptureLine]) -> list[CaptureLine]:
     """Insert the answers by time. Sorting would reorder the lines if the clock was set back."""
     merged = list(lines)
     for answer in answers:
@@ -247,14 +255,16 @@ def _needed_from_ns(files: Sequence[RawFile], selection: RawSelection, kind: str
     if kind != BOOK.name and not KINDS[kind].has_state:
         return start_ns
     opened_ns = start_ns
-    for _, file, head, market in _blocks(files, selection.ticker, kind, Range(start_ns, start_ns + _MARGIN_NS)):
+    for _, file, head, market in _matching_blocks(
+        files, selection.ticker, kind, Range(start_ns, start_ns + _MARGIN_NS)
+    ):
         if market.source.get("is_cumulative", True):
-            found = sections(text_of(file, head) or b"")
+            found = sections(read_block_text(file, head) or b"")
             opened_ns = min([opened_ns, *(section.opened_ns for section in found if section.connection)])
     return max(opened_ns, min(start_ns, selection.book_from_ns)) if kind == BOOK.name else opened_ns
 
 
-def _blocks(
+def _matching_blocks(
     files: Sequence[RawFile], ticker: str, kind: str, wanted: Range
 ) -> Iterator[tuple[str, BinaryIO, BlockHead, _MarketFilter]]:
     """Yield the message blocks that overlap ``wanted`` and whose stream has the ticker."""
@@ -266,19 +276,21 @@ def _blocks(
         markets: dict[str, _MarketFilter | None] = {}
         # An ingestor may delete the file at any time.
         with suppress(FileNotFoundError), one.path.open("rb", buffering=0) as file:
-            for head in heads_of(file):
+            for head in read_block_heads(file):
                 if not head.stream.startswith(prefix):
                     continue
                 if head.has_markets:
                     lists[head.stream] = head
                 elif head.last_ns >= wanted.start_ns and head.first_ns < wanted.end_ns:
                     if head.stream in lists:
-                        markets[head.stream] = _market_in(text_of(file, lists.pop(head.stream)) or b"", ticker)
+                        markets[head.stream] = _find_market_filter(
+                            read_block_text(file, lists.pop(head.stream)) or b"", ticker
+                        )
                     if (market := markets.get(head.stream)) is not None:
                         yield f"{one.writer}|{head.stream}", file, head, market
 
 
-def _market_in(text: bytes, ticker: str) -> _MarketFilter | None:
+def _find_market_filter(text: bytes, ticker: str) -> _MarketFilter | None:
     at = text.find(b'{"market":%b,' % json.dumps(ticker, ensure_ascii=False).encode())
     if at < 0:
         return None
@@ -300,7 +312,7 @@ def _no_messages_text(folder: Path, files: Sequence[RawFile], selection: RawSele
             f"{expected}, but {folder} has none at all; check --data or --raw-folder. "
             "They are kept only with real exchanges, unless ingestor.raw_days says otherwise"
         )
-    heads = (head for _, _, head, _ in _blocks(files, selection.ticker, selection.kind, Range(0, TIME_NS_MAX)))
+    heads = (head for _, _, head, _ in _matching_blocks(files, selection.ticker, selection.kind, Range(0, TIME_NS_MAX)))
     wide = union(Range(head.first_ns, head.last_ns + _MARGIN_NS) for head in heads)
     if not wide:
         return f"{expected}, but {folder} has only {_describe_other_markets(files, selection)}"
@@ -316,9 +328,9 @@ def _describe_other_markets(files: Sequence[RawFile], selection: RawSelection) -
     tickers: set[str] = set()
     for one in near or [one for one in files if one.start_ns >= newest_ns - FILE_NS_MAX]:
         with suppress(FileNotFoundError), one.path.open("rb", buffering=0) as file:
-            for head in heads_of(file):
+            for head in read_block_heads(file):
                 if head.has_markets:
-                    tickers.update(map(json.loads, _MARKET.findall(text_of(file, head) or b"")))
+                    tickers.update(map(json.loads, _MARKET.findall(read_block_text(file, head) or b"")))
     if selection.ticker in tickers:
         return "other kinds of that market; check --kind"
     similar = get_close_matches(selection.ticker, tickers, n=_MARKETS_SHOWN, cutoff=0)

@@ -8,7 +8,7 @@ __all__ = [
     "Broadcast",
     "Command",
     "Publish",
-    "Recheck",
+    "RecheckSubscribers",
     "SendToClient",
     "SendToManager",
     "ServeUnicast",
@@ -62,7 +62,7 @@ class Broadcast:
 
 
 @dataclass(frozen=True, slots=True)
-class Recheck:
+class RecheckSubscribers:
     """Check whether a topic still has subscribers: over TCP, by broadcast (``@``) or by SBE broadcast (``@@``).
 
     The loop passes the answer to ``on_subscription_checked``.
@@ -79,4 +79,4 @@ class ServeUnicast:
     topics: tuple[bytes, ...]
 
 
-Command = ServeUnicast | SendToClient | SendToManager | Publish | UpstreamSubscription | Broadcast | Recheck
+Command = ServeUnicast | SendToClient | SendToManager | Publish | UpstreamSubscription | Broadcast | RecheckSubscribers

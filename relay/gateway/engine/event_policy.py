@@ -43,7 +43,11 @@ class EventPolicy:
         is_event = isinstance(request, UserEvent)
         rate = caller.user.limits.events_per_second if is_event else _QUERIES_PER_SECOND
         if not self._charge_rate_limit((caller.name, is_event), rate, now_ns):
-            text = caller.over_limit("events_per_second", "wait") if is_event else f"over {rate} queries a second; wait"
+            text = (
+                caller.over_limit_error("events_per_second", "wait")
+                if is_event
+                else f"over {rate} queries a second; wait"
+            )
             raise RetryableError(str(text), code=ErrorCode.OVERLOADED)
 
     def _charge_rate_limit(self, key: tuple[str, bool], rate: int, now_ns: int) -> bool:

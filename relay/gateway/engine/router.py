@@ -25,7 +25,7 @@ from relay.model.kinds.registry import KINDS
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import SBE_VERSION, VERSION, VERSION_FRAME, EnvelopeError, EnvelopeLimits, decode, encode
 from relay.protocol.registry import Channel, MessageType, channel_types
-from relay.protocol.replies import refusal, reply_routing, unavailable
+from relay.protocol.replies import refusal_frames, reply_routing, unavailable
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import (
     DEMAND_PREFIX,
@@ -175,18 +175,18 @@ class GatewayEngine:
             changed = check_request(message)
         except EnvelopeError as error:
             self._count(f"rejected.{error.reason}")
-            return [SendToClient((*reply_routing(frames), *refusal(error, None)))]
+            return [SendToClient((*reply_routing(frames), *refusal_frames(error, None)))]
         except PeerError as error:
             self._count(f"rejected.{RejectReason.INVALID_FIELD}")
-            return [SendToClient((*envelope.routing, *refusal(error, message)))]
+            return [SendToClient((*envelope.routing, *refusal_frames(error, message)))]
         if isinstance(message, request_pb2.Probe):
             self._count("probes.answered")
-            return self._probe(envelope.routing, message, now_ns)
+            return self._answer_probe(envelope.routing, message, now_ns)
         if authorize is not None:
             try:
                 authorize(message)
             except RelayError as error:
-                return [SendToClient((*envelope.routing, *refusal(error, message)))]
+                return [SendToClient((*envelope.routing, *refusal_frames(error, message)))]
             changed = True
         otherwise = SendToClient((*envelope.routing, *unavailable(message)))
         if not self.manager_available(now_ns):
@@ -202,8 +202,8 @@ class GatewayEngine:
         try:
             envelope = decode(frames, Channel.CLIENT_REQUEST, limits=self._limits)
         except EnvelopeError:
-            return SendToClient((*reply_routing(frames), *refusal(error, None)))
-        return SendToClient((*envelope.routing, *refusal(error, envelope.message)))
+            return SendToClient((*reply_routing(frames), *refusal_frames(error, None)))
+        return SendToClient((*envelope.routing, *refusal_frames(error, envelope.message)))
 
     def on_reply(self, frames: list[bytes]) -> list[Command]:
         """Handle one reply of the manager; its routing frames lead to the client."""
@@ -218,7 +218,7 @@ class GatewayEngine:
         """Return whether a message of the manager's publisher goes to subscribers, and note its heartbeats."""
         if topic in self._checked_topics and version == VERSION_FRAME and type_id in _MARKET_IDS:
             return True
-        reason = _published_fault(version, type_id, _MARKET_IDS)
+        reason = _published_reject_reason(version, type_id, _MARKET_IDS)
         if reason is None and topic == MANAGER_HEARTBEAT:
             self._manager_seen_ns = now_ns
             return False
@@ -236,7 +236,7 @@ class GatewayEngine:
         """Return whether an ingestor's message goes to subscribers. Only the data and heartbeats of feeds do."""
         if self._checked_fast_topics.get(topic) == type_id and version == VERSION_FRAME:
             return True
-        reason = _published_fault(version, type_id, _FAST_PATH_IDS)
+        reason = _published_reject_reason(version, type_id, _FAST_PATH_IDS)
         if reason is None:
             ticker, bar, kind = topic.rpartition(b"|")
             is_of_ticker = bar and b"." in ticker and (_TYPE_ID_BY_SUFFIX.get(kind) or feed_type_id(kind)) == type_id
@@ -291,11 +291,11 @@ class GatewayEngine:
     def on_subscription_checked(
         self, topic: bytes, *, is_subscribed: bool, is_demanded: bool = False, is_sbe: bool = False
     ) -> list[Command]:
-        """Apply the result of a :class:`Recheck`: whether a topic has subscribers at all, by broadcast, and in SBE."""
+        """Apply a result of ``RecheckSubscribers``: whether a topic is subscribed at all, by broadcast, and in SBE."""
         return self._upstream.answered(topic, is_subscribed=is_subscribed, is_demanded=is_demanded, is_sbe=is_sbe)
 
     @property
-    def topics_upstream(self) -> int:
+    def upstream_topic_count(self) -> int:
         """How many market topics are subscribed upstream."""
         return len(self._upstream)
 
@@ -314,9 +314,9 @@ class GatewayEngine:
         )
         version, body = encode(heartbeat)
         stamped = self._stamper.stamp(HEARTBEAT, body, now_ns=now_ns)
-        return [Publish((HEARTBEAT, version, stamped)), *self._upstream.recheck_held()]
+        return [Publish((HEARTBEAT, version, stamped)), *self._upstream.recheck_retained_topics()]
 
-    def _probe(self, routing: Sequence[bytes], probe: request_pb2.Probe, now_ns: int) -> list[Command]:
+    def _answer_probe(self, routing: Sequence[bytes], probe: request_pb2.Probe, now_ns: int) -> list[Command]:
         facts = self._facts
         reply = request_pb2.ProbeReply(
             nonce=probe.nonce,
@@ -343,7 +343,7 @@ class GatewayEngine:
         ]
 
 
-def _published_fault(version: bytes, type_id: int, allowed_ids: frozenset[int]) -> RejectReason | None:
+def _published_reject_reason(version: bytes, type_id: int, allowed_ids: frozenset[int]) -> RejectReason | None:
     if version != VERSION_FRAME:
         return RejectReason.WRONG_VERSION
     return None if type_id in allowed_ids else RejectReason.WRONG_CHANNEL

@@ -10,17 +10,22 @@ from relay.access.table import Caller
 from relay.errors import AccessError
 from relay.gateway.engine.commands import Command, Publish, UpstreamSubscription
 from relay.protocol.envelope import encode
-from relay.protocol.topics import holder_topic, is_refused_subscription, parse_demand, without_broadcast_prefix
+from relay.protocol.topics import (
+    holder_topic,
+    is_refused_subscription,
+    parse_feed_subscription,
+    without_broadcast_prefix,
+)
 from relay.protocol.v1 import request_pb2
 
-__all__ = ["Holders", "Subscriber"]
+__all__ = ["FeedSubscribers", "Subscriber"]
 
 _NOTICES_MAX = 1_000
 _REFUSED_BYTES_MAX = 512 * 1024
 _TOPIC_BYTES_MEAN = 64
 
 
-class Holders:
+class FeedSubscribers:
     """Which user subscribes to which feed. The manager needs that to share the slots."""
 
     def __init__(self) -> None:
@@ -29,7 +34,7 @@ class Holders:
 
     def count(self, mark: str, subscription: bytes, step: int) -> None:
         """Count a subscription (+1) or its end (-1) for the user with the tag ``mark``. An empty tag is ignored."""
-        demand = parse_demand(without_broadcast_prefix(subscription))
+        demand = parse_feed_subscription(without_broadcast_prefix(subscription))
         if demand is None or not mark:
             return
         topic = holder_topic(mark, demand.feed)
@@ -71,7 +76,7 @@ class Subscriber:
         if topic not in self._refused:
             self._bytes += len(topic)
         try:
-            self._ticker_by_topic[topic] = ticker = self._check(caller, topic)
+            self._ticker_by_topic[topic] = ticker = self._authorize_topic(caller, topic)
         except AccessError as error:
             self._refused.add(topic)
             self._notices.append(request_pb2.Refusal(topic=topic, error_code=error.code, error_message=str(error)))
@@ -102,7 +107,7 @@ class Subscriber:
         for topic in list(self._ticker_by_topic):
             self.unsubscribe(topic)
 
-    def is_hoarding(self, caller: Caller) -> bool:
+    def exceeds_topic_memory(self, caller: Caller) -> bool:
         """Return whether the connection's topics use too much memory; libzmq also keeps the refused ones."""
         return self._bytes > _REFUSED_BYTES_MAX + _TOPIC_BYTES_MEAN * caller.user.limits.subscriptions
 
@@ -114,7 +119,7 @@ class Subscriber:
         self._notices.clear()
         return commands
 
-    def _check(self, caller: Caller, topic: bytes) -> str:
+    def _authorize_topic(self, caller: Caller, topic: bytes) -> str:
         if is_refused_subscription(topic):
             raise AccessError(f"{topic[:80]!r} is too long, internal, or a prefix of private topics")
         ticker = authorize_subscription(caller, topic)
@@ -122,7 +127,7 @@ class Subscriber:
         # A client at its limit must still be able to subscribe to probes, responses and heartbeats.
         is_essential = topic.startswith((b"PROBE:", b"RESPONSE:", b"HEARTBEAT"))
         if len(self._ticker_by_topic) >= limits.subscriptions + (8 if is_essential else 0):
-            raise caller.over_limit("subscriptions", "unsubscribe from some topics")
+            raise caller.over_limit_error("subscriptions", "unsubscribe from some topics")
         if ticker and ticker not in self._tickers and len(self._tickers) >= limits.live_tickers:
-            raise caller.over_limit("live_tickers", "unsubscribe from some tickers")
+            raise caller.over_limit_error("live_tickers", "unsubscribe from some tickers")
         return ticker

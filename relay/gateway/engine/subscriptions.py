@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from relay.gateway.engine.commands import Broadcast, Command, Recheck, UpstreamSubscription
+from relay.gateway.engine.commands import Broadcast, Command, RecheckSubscribers, UpstreamSubscription
 from relay.protocol.topics import (
     DEMAND_PREFIX,
     SBE_DEMAND_PREFIX,
@@ -29,8 +29,8 @@ class UpstreamTopics:
     A subscription to ``@X`` subscribes ``X`` upstream and has its messages broadcast. ``@@X`` does the same in SBE.
 
     Attributes:
-        is_socket_asked: whether the loop answers :class:`Recheck`; otherwise subscribers are counted. Set it before the
-            first use.
+        is_socket_asked: whether the loop answers :class:`RecheckSubscribers`; otherwise subscribers are counted. Set it
+            before the first use.
     """
 
     def __init__(self, *, is_socket_asked: bool = False) -> None:
@@ -68,17 +68,17 @@ class UpstreamTopics:
         if wanted not in self._forwarded:
             return []
         if self.is_socket_asked:
-            return [Recheck(wanted)]
+            return [RecheckSubscribers(wanted)]
         self._counts[topic] = max(0, self._counts.get(topic, 0) - 1)
         plain, by_demand, by_sbe = (self._counts.get(name, 0) > 0 for name in _subscription_forms(wanted))
         return self.answered(wanted, is_subscribed=plain or by_demand or by_sbe, is_demanded=by_demand, is_sbe=by_sbe)
 
-    def recheck_held(self) -> list[Command]:
+    def recheck_retained_topics(self) -> list[Command]:
         """Recheck topics that still had subscribers after a client left, least recently checked first.
 
         libzmq can give the queued subscription of a vanished peer to a new one, and does not report when that ends.
         """
-        return [Recheck(topic) for topic in islice(self._still_subscribed, _RECHECKS_MAX)]
+        return [RecheckSubscribers(topic) for topic in islice(self._still_subscribed, _RECHECKS_MAX)]
 
     def answered(
         self, topic: bytes, *, is_subscribed: bool, is_demanded: bool = False, is_sbe: bool = False

@@ -40,7 +40,7 @@ def write_self_signed(certificate: Path, key: Path, names: tuple[str, ...]) -> N
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    def alternative(name: str) -> x509.GeneralName:
+    def to_subject_alt_name(name: str) -> x509.GeneralName:
         try:
             return x509.IPAddress(ip_address(name))
         except ValueError:
@@ -52,7 +52,7 @@ def write_self_signed(certificate: Path, key: Path, names: tuple[str, ...]) -> N
     validity = (now - timedelta(1), now + timedelta(824))
     signed = (
         x509.CertificateBuilder(subject, subject, private.public_key(), x509.random_serial_number(), *validity)
-        .add_extension(x509.SubjectAlternativeName(list(map(alternative, names))), critical=False)
+        .add_extension(x509.SubjectAlternativeName(list(map(to_subject_alt_name, names))), critical=False)
         .sign(private, hashes.SHA256())
     )
     write_private(key, private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode())

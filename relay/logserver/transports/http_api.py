@@ -91,25 +91,25 @@ def _topic_json(topic: TopicInfo) -> object:
     return {"name": topic.name, "id": str(topic.id), "settings": topic.settings, "partitions": partitions}
 
 
-def _bytes(text: str | None, encoding: Encoding) -> bytes | None:
+def _text_to_bytes(text: str | None, encoding: Encoding) -> bytes | None:
     try:
         return None if text is None else text.encode() if encoding == "utf8" else b64decode(text, validate=True)
     except ValueError as error:
         raise invalid(f"expected keys and values in {encoding}: {error}") from error
 
 
-def _create(log: RemoteLog, _: str, topic: _NewTopic) -> object:
+def _create_topic(log: RemoteLog, _: str, topic: _NewTopic) -> object:
     log.create_topic(topic.name, partitions=topic.partitions, settings=topic.settings)
     return _topic_json(log.topic(topic.name))
 
 
-def _send(log: RemoteLog, topic: str, request: _Send) -> object:
+def _append_messages(log: RemoteLog, topic: str, request: _Send) -> object:
     count = log.partition_count(topic)
     batches = defaultdict[int, BatchBuilder](BatchBuilder)
     unkeyed = random.randrange(count)
     for message in request.messages:
-        key = _bytes(message.key, request.encoding)
-        value = _bytes(message.value, request.encoding)
+        key = _text_to_bytes(message.key, request.encoding)
+        value = _text_to_bytes(message.value, request.encoding)
         time_ns = message.timestamp_ns
         chosen = unkeyed if key is None else crc32(key) % count
         batches[chosen if request.partition is None else request.partition].push(
@@ -127,7 +127,7 @@ def _send(log: RemoteLog, topic: str, request: _Send) -> object:
     return {"stored": stored}
 
 
-def _poll(log: RemoteLog, topic: str, request: _Poll) -> object:
+def _poll_messages(log: RemoteLog, topic: str, request: _Poll) -> object:
     place = (topic, request.partition)
     offset = request.offset
     if sum(given is not None for given in (offset, request.timestamp_ms, request.group)) > 1:
@@ -149,21 +149,21 @@ def _poll(log: RemoteLog, topic: str, request: _Poll) -> object:
     }
 
 
-def _offsets(log: RemoteLog, group: str, _: _Request) -> object:
+def _committed_offsets(log: RemoteLog, group: str, _: _Request) -> object:
     return [{"topic": t, "partition": p, "offset": offset} for (t, p), offset in sorted(log.committed(group).items())]
 
 
-def _commit(log: RemoteLog, group: str, request: _Commit) -> None:
+def _commit_offset(log: RemoteLog, group: str, request: _Commit) -> None:
     log.commit(group, {(request.topic, request.partition): request.offset})
 
 
 ENDPOINTS: list[tuple[str, str, type[BaseModel], Callable[[RemoteLog, str, Any], object]]] = [
     ("GET", "/topics", _Request, lambda log, *_: list(map(_topic_json, log.topics()))),
-    ("POST", "/topics", _NewTopic, _create),
+    ("POST", "/topics", _NewTopic, _create_topic),
     ("GET", "/topics/{name}", _Request, lambda log, name, _: _topic_json(log.topic(name))),
     ("DELETE", "/topics/{name}", _Request, lambda log, name, _: log.delete_topic(name)),
-    ("POST", "/topics/{name}/messages", _Send, _send),
-    ("GET", "/topics/{name}/messages", _Poll, _poll),
-    ("GET", "/groups/{name}/offsets", _Request, _offsets),
-    ("PUT", "/groups/{name}/offsets", _Commit, _commit),
+    ("POST", "/topics/{name}/messages", _Send, _append_messages),
+    ("GET", "/topics/{name}/messages", _Poll, _poll_messages),
+    ("GET", "/groups/{name}/offsets", _Request, _committed_offsets),
+    ("PUT", "/groups/{name}/offsets", _Commit, _commit_offset),
 ]

@@ -37,16 +37,16 @@ class Listener:
         # A TLS transport forgets its socket when it starts to close.
         own = transport.get_extra_info("socket") if transport and not transport.is_closing() else None
 
-        def allow(seconds: float) -> None:
+        def reset_timeout(seconds: float) -> None:
             if own is not None and (number := own.fileno()) in self._open:
                 self._open[number] = (self._open[number][0], self._clock() + seconds)
 
-        return allow
+        return reset_timeout
 
     async def serve(self, factory: Callable[[], asyncio.Protocol]) -> None:
         """Accept connections until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._expire())
+            tasks.create_task(self._close_expired_connections())
             while True:
                 try:
                     accepted, _ = await asyncio.get_running_loop().sock_accept(self._socket)
@@ -57,19 +57,19 @@ class Listener:
                 if len(self._open) < self._limit:
                     self._open[accepted.fileno()] = (accepted, self._clock() + STALL_S)
                     self.accepted += 1
-                    tasks.create_task(self._attach(factory, accepted))
+                    tasks.create_task(self._attach_protocol(factory, accepted))
                 else:
                     self.refused += 1
                     accepted.close()
                 await asyncio.sleep(0)
 
-    async def _attach(self, factory: Callable[[], asyncio.Protocol], accepted: socket.socket) -> None:
+    async def _attach_protocol(self, factory: Callable[[], asyncio.Protocol], accepted: socket.socket) -> None:
         with suppress(OSError):
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             await asyncio.get_running_loop().connect_accepted_socket(factory, accepted, ssl=self._tls)
 
-    async def _expire(self) -> None:
+    async def _close_expired_connections(self) -> None:
         while True:
             await asyncio.sleep(1)
             for held, deadline in self._open.values():

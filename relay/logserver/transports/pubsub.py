@@ -8,7 +8,7 @@ import struct
 from contextlib import suppress
 
 from relay.logserver.transports.listener import STALL_S, Listener
-from relay.logserver.transports.upstream import RefusedError, Upstream, code_of
+from relay.logserver.transports.upstream import RefusedError, Upstream, client_error_code
 from relay_accel import AccelError, BusyError
 from relay_accel._log import BatchBuilder
 from relay_accel.log import Kind, Message, RemoteLog, Subscriber, Typed
@@ -30,7 +30,7 @@ _END = (1 << 64) - 1
 _FAILURES = (AccelError, WireError, OSError)
 
 
-def _split(payload: bytes) -> tuple[str, bytes]:
+def _split_name_prefix(payload: bytes) -> tuple[str, bytes]:
     end = 2 + int.from_bytes(payload[:2], "little")
     with suppress(UnicodeDecodeError):
         if end <= min(len(payload), 257):
@@ -44,15 +44,15 @@ def _unpack(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
     return layout.unpack(data)
 
 
-def _frame(kind: TcpType, topic: str, rest: bytes) -> bytes:
+def _encode_frame(kind: TcpType, topic: str, rest: bytes) -> bytes:
     name = topic.encode()
     return TcpFrame(kind, len(name).to_bytes(2, "little") + name + rest).to_bytes()
 
 
-def _data(message: Message) -> bytes:
+def _encode_data_frame(message: Message) -> bytes:
     flags = (dict(message.raw_headers).get(_FLAGS) or b"\0")[0] & 15
     fields = (message.offset + 1, max(0, message.timestamp_ns), message.partition, flags, message.value or b"")
-    return _frame(TcpType.DATA, message.topic, nanomq.Message(*fields).to_bytes())
+    return _encode_frame(TcpType.DATA, message.topic, nanomq.Message(*fields).to_bytes())
 
 
 class _Subscription:
@@ -74,7 +74,7 @@ class _Subscription:
         self._commit()
         if batch := self._subscriber.poll_batch(timeout=0.1):
             self.delivered[batch.partition] = max(self.delivered.get(batch.partition, 0), batch[-1].offset + 1)
-        return b"".join(map(_data, batch))
+        return b"".join(map(_encode_data_frame, batch))
 
     def close(self) -> None:
         with self._subscriber:
@@ -118,14 +118,14 @@ class _Session:
             while True:
                 kind, topic, rest = await self._read(_FRAME_BYTES_MAX)
                 try:
-                    await self._handle(log, kind, topic, rest)
+                    await self._handle_frame(log, kind, topic, rest)
                 except _FAILURES as error:
-                    if code_of(error) == "LOGIN_FAILED":
+                    if client_error_code(error) == "LOGIN_FAILED":
                         raise
-                    self._refuse(topic, error)
+                    self._send_error(topic, error)
                 await self._drain()
         except _FAILURES as error:
-            self._refuse("", error)
+            self._send_error("", error)
         except (EOFError, asyncio.CancelledError):
             pass
         finally:
@@ -139,7 +139,7 @@ class _Session:
         if header.length > limit:
             raise RefusedError("TOO_LARGE", f"expected a frame of at most {limit} bytes, got {header.length}")
         async with asyncio.timeout(STALL_S):
-            return header.frame_type, *_split(await self._reader.readexactly(header.length))
+            return header.frame_type, *_split_name_prefix(await self._reader.readexactly(header.length))
 
     async def _log_in(self) -> RemoteLog:
         address = (self._writer.get_extra_info("peername") or [""])[0]
@@ -149,14 +149,14 @@ class _Session:
         if (kind, topic) != (TcpType.PUBLISH, _LOGIN):
             raise RefusedError("LOGIN_FAILED", f"publish a personal token to {_LOGIN} first")
         log = await self._server.upstream.log_in(address, token=nanomq.Message.decode(rest).payload.decode("latin-1"))
-        self._confirm(topic)
+        self._send_ack(topic)
         return log
 
-    async def _handle(self, log: RemoteLog, kind: int, topic: str, rest: bytes) -> None:
+    async def _handle_frame(self, log: RemoteLog, kind: int, topic: str, rest: bytes) -> None:
         if kind == TcpType.PUBLISH:
             await self._publish(log, topic, rest)
         elif kind == TcpType.SUBSCRIBE:
-            await self._subscribe(log, topic, *_split(rest))
+            await self._subscribe(log, topic, *_split_name_prefix(rest))
         elif kind not in (TcpType.UNSUBSCRIBE, TcpType.ACK):
             raise invalid(f"only the server sends {TcpType(kind).name}")
         elif topic not in self._subscriptions:
@@ -171,7 +171,7 @@ class _Session:
             subscription, delivering = self._subscriptions[topic]
             subscription.is_ending = True
             await delivering
-            self._confirm(topic)
+            self._send_ack(topic)
 
     async def _publish(self, log: RemoteLog, topic: str, data: bytes) -> None:
         message = nanomq.Message.decode(data)
@@ -182,7 +182,7 @@ class _Session:
         headers = encode({_FLAGS: Typed(Kind.UINT8, message.flags)} if message.flags else {}, message.id, time_ns)
         batch.push(message.payload, None, time_ns and time_ns // 1_000_000, headers, 0)
         _, end = await asyncio.to_thread(log.append, topic, message.topic_id, batch, "none")
-        self._confirm(topic, message.topic_id, end)
+        self._send_ack(topic, message.topic_id, end)
 
     async def _subscribe(self, log: RemoteLog, topic: str, group: str, rest: bytes) -> None:
         if topic in self._subscriptions:
@@ -195,7 +195,7 @@ class _Session:
         except BaseException:
             self._server.slots.release()
             raise
-        self._confirm(topic)
+        self._send_ack(topic)
         self._subscriptions[topic] = (subscription, asyncio.create_task(self._deliver(subscription)))
 
     async def _deliver(self, subscription: _Subscription) -> None:
@@ -207,7 +207,7 @@ class _Session:
             finally:
                 await asyncio.to_thread(subscription.close)
         except _FAILURES as error:
-            self._refuse(subscription.topic, error)
+            self._send_error(subscription.topic, error)
         finally:
             del self._subscriptions[subscription.topic]
             self._server.slots.release()
@@ -220,11 +220,11 @@ class _Session:
             self._writer.transport.abort()
             raise
 
-    def _confirm(self, topic: str, partition: int = 0, message_id: int = 0) -> None:
-        self._write(_frame(TcpType.ACK, topic, _ACK.pack(partition, message_id)))
+    def _send_ack(self, topic: str, partition: int = 0, message_id: int = 0) -> None:
+        self._write(_encode_frame(TcpType.ACK, topic, _ACK.pack(partition, message_id)))
 
-    def _refuse(self, topic: str, error: Exception) -> None:
-        self._write(_frame(TcpType.ERROR, topic, f"{code_of(error)}: {error}".encode()))
+    def _send_error(self, topic: str, error: Exception) -> None:
+        self._write(_encode_frame(TcpType.ERROR, topic, f"{client_error_code(error)}: {error}".encode()))
 
     def _write(self, data: bytes) -> None:
         if not self._writer.is_closing():

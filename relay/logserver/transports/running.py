@@ -30,8 +30,8 @@ class Transports:
         self._tunnels: list[Tunnel] = []
         self._listeners: dict[str, Listener] = {}
         try:
-            self._bind(opened)
-            services = [self._service(name, listener) for name, listener in self._listeners.items()]
+            self._bind_listeners(opened)
+            services = [self._create_service(name, listener) for name, listener in self._listeners.items()]
         except ImportError as error:
             raise SettingsError(f"{error}; install market-relay[eventlog]", code="MISSING_EXTRA") from error
         self._stopping = threading.Event()
@@ -53,7 +53,7 @@ class Transports:
             for what, count in (("accepted", listener.accepted), ("refused", listener.refused))
         }
 
-    def _bind(self, opened: ExitStack) -> None:
+    def _bind_listeners(self, opened: ExitStack) -> None:
         settings = self._settings
         target = f"127.0.0.1:{self._upstream.port}"
         tls = load_certificate(settings)
@@ -69,7 +69,7 @@ class Transports:
             except OSError as error:
                 raise SettingsError(f"cannot serve {name}_port {port} on {host}: {error}") from error
 
-    def _service(self, name: str, listener: Listener) -> Callable[[], Coroutine[None, None, None]]:
+    def _create_service(self, name: str, listener: Listener) -> Callable[[], Coroutine[None, None, None]]:
         if name == "pubsub":
             limit = self._settings.transport_connections_max
             return PubSubServer(self._upstream, listener, limit, needs_login=self._needs_login).serve

@@ -12,7 +12,7 @@ from relay.access.rates import TokenBucket
 from relay_accel import AccelError, AccessError
 from relay_accel.log import RemoteLog
 
-__all__ = ["RefusedError", "Upstream", "code_of"]
+__all__ = ["RefusedError", "Upstream", "client_error_code"]
 
 _LOGINS_KEPT = 64
 _NAME_MAX = 50
@@ -27,7 +27,7 @@ class RefusedError(AccelError):
         self.code = code
 
 
-def code_of(error: Exception) -> str:
+def client_error_code(error: Exception) -> str:
     """Return the error code that is reported to the client."""
     return getattr(error, "code", "UNAVAILABLE")
 

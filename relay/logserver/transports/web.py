@@ -17,7 +17,7 @@ from pydantic import BaseModel, ValidationError
 from relay.logserver.settings import EventLogSettings
 from relay.logserver.transports.http_api import ENDPOINTS
 from relay.logserver.transports.listener import STALL_S, Listener
-from relay.logserver.transports.upstream import RefusedError, Upstream, code_of
+from relay.logserver.transports.upstream import RefusedError, Upstream, client_error_code
 from relay.observability.hosts import host_name
 from relay_accel import AccelError
 from relay_accel.log import RemoteLog
@@ -87,7 +87,7 @@ class WebServer:
             code = {404: "NOT_FOUND", 413: "TOO_LARGE"}.get(error.status, "INVALID_ARGUMENT")
             response = web.json_response({"code": code, "message": error.text}, status=error.status)
         except (AccelError, OSError) as error:
-            code = code_of(error)
+            code = client_error_code(error)
             text = "; ".join([str(error), *getattr(error, "__notes__", ())])
             response = web.json_response({"code": code, "message": text}, status=_STATUS.get(code, 503))
             if code == "LOGIN_FAILED":
@@ -98,7 +98,9 @@ class WebServer:
     async def _call(
         self, model: type[BaseModel], endpoint: Callable[[RemoteLog, str, Any], object], request: web.Request
     ) -> web.Response:
-        log = await self._upstream.log_in(request.remote or "", **_login(request.headers.get("Authorization", "")))
+        log = await self._upstream.log_in(
+            request.remote or "", **_parse_authorization(request.headers.get("Authorization", ""))
+        )
         allow = self._listener.timer(request.transport)
         allow(STALL_S)
         try:
@@ -123,7 +125,7 @@ class WebServer:
         allow = self._listener.timer(request.transport)
         # From here on the Kafka server's timeouts apply.
         allow(math.inf)
-        responding = asyncio.create_task(_respond(reader, websocket))
+        responding = asyncio.create_task(_forward_responses(reader, websocket))
         responding.add_done_callback(lambda _: allow(0))
         try:
             with suppress(OSError):
@@ -136,7 +138,7 @@ class WebServer:
         return websocket
 
 
-async def _respond(reader: asyncio.StreamReader, websocket: web.WebSocketResponse) -> None:
+async def _forward_responses(reader: asyncio.StreamReader, websocket: web.WebSocketResponse) -> None:
     """Send each response as one message, or as several if it is large."""
     with suppress(OSError, EOFError):
         while head := await reader.readexactly(4):
@@ -150,7 +152,7 @@ async def _respond(reader: asyncio.StreamReader, websocket: web.WebSocketRespons
         await asyncio.wait_for(websocket.close(), STALL_S)
 
 
-def _login(authorization: str) -> dict[str, str]:
+def _parse_authorization(authorization: str) -> dict[str, str]:
     scheme, _, secret = authorization.partition(" ")
     if scheme.lower() == "basic":
         with suppress(ValueError):

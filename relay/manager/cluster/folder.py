@@ -54,7 +54,7 @@ def open_replica(settings: ManagerSettings) -> Iterator[Replica]:
     """Lock the manager's files. The replica starts as a copy of a single manager's table, if there is one."""
     path = settings.store_path
     content = b""
-    with _locked(settings):
+    with _hold_store_lock(settings):
         if path.exists() and not settings.is_member:
             if not settings.cluster:
                 raise SettingsError(
@@ -96,7 +96,7 @@ def start_node(settings: ManagerSettings, replica: Replica, is_stopping: Callabl
             is_reported = True
             time.sleep(_JOIN_RETRY_S)
         else:
-            _set_aside(settings.store_path)
+            _rename_as_old(settings.store_path)
             return node
     return None
 
@@ -106,8 +106,8 @@ def set_aside_for_rejoin(settings: ManagerSettings) -> None:
     if not set(settings.cluster_join) - {settings.cluster_address}:
         raise SettingsError("--rejoin needs another manager to copy from; add --join HOST:PORT")
     _read_secret(settings.cluster_secret_file)
-    with translated_errors(settings), _locked(settings):
-        _set_aside(settings.raft_folder)
+    with translated_errors(settings), _hold_store_lock(settings):
+        _rename_as_old(settings.raft_folder)
 
 
 def leave_cluster(settings: ManagerSettings) -> None:
@@ -116,12 +116,12 @@ def leave_cluster(settings: ManagerSettings) -> None:
         raise SettingsError(f"expected a cluster member's files in {settings.raft_folder}, found none; check --store")
     with translated_errors(settings), open_replica(settings) as replica:
         recover(replica, settings.raft_folder)
-        _set_aside(settings.store_path)
+        _rename_as_old(settings.store_path)
         # The job table is used only once the Raft folder is gone, so an interrupted run can be repeated.
         settings.store_path.write_bytes(replica.table.dump())
-        _sync(settings.store_path)
-        _sync(settings.store_path.parent)
-        _set_aside(settings.raft_folder)
+        _fsync_path(settings.store_path)
+        _fsync_path(settings.store_path.parent)
+        _rename_as_old(settings.raft_folder)
 
 
 def _read_secret(path: Path | None) -> bytes:
@@ -135,7 +135,7 @@ def _read_secret(path: Path | None) -> bytes:
 
 
 @contextmanager
-def _locked(settings: ManagerSettings) -> Iterator[None]:
+def _hold_store_lock(settings: ManagerSettings) -> Iterator[None]:
     settings.store_path.parent.mkdir(parents=True, exist_ok=True)
     with settings.store_path.with_suffix(".lock").open("w") as file:
         try:
@@ -145,14 +145,14 @@ def _locked(settings: ManagerSettings) -> Iterator[None]:
         yield
 
 
-def _set_aside(path: Path) -> None:
+def _rename_as_old(path: Path) -> None:
     if path.exists():
         target = path.rename(f"{path}.old-{time.time_ns() // 10**6}")
-        _sync(path.parent)
+        _fsync_path(path.parent)
         _log.warning("set_aside", path=str(path), to=str(target))
 
 
-def _sync(path: Path) -> None:
+def _fsync_path(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

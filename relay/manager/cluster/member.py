@@ -63,11 +63,11 @@ class ClusterMember:
     def run(self, is_stopping: Callable[[], bool]) -> None:
         """Serve until told to stop."""
         while not is_stopping():
-            self._wait()
+            self._poll_and_tick()
             self._follower.turn()
             if self._node.leader_term is not None:
                 with suppress(NotLeaderError, LeadershipLostError):
-                    self._lead(is_stopping)
+                    self._serve_as_leader(is_stopping)
             else:
                 self._sockets_poller.wait(_APPLY_EVERY_MS)
 
@@ -82,7 +82,7 @@ class ClusterMember:
             "cluster": asdict(status),
         }
 
-    def _lead(self, is_stopping: Callable[[], bool]) -> None:
+    def _serve_as_leader(self, is_stopping: Callable[[], bool]) -> None:
         resources = self._resources
         store = ReplicatedJobStore(self._node, self._replica)
         pool = resources.new_pool()
@@ -98,7 +98,7 @@ class ClusterMember:
                 if time.monotonic_ns() - store.confirmed_ns > resources.settings.election_timeout_ms * 10**6:
                     store.confirm()
                 turn(service, resources.sockets, ready)
-                ready = self._wait()
+                ready = self._poll_and_tick()
         finally:
             self._service_status = dict
             if service is not None:
@@ -107,17 +107,17 @@ class ClusterMember:
             # Closing waits for reads in progress, which must not keep this node from following.
             threading.Thread(target=pool.close, name="pool-close", daemon=not is_stopping()).start()
 
-    def _wait(self) -> Container[object]:
+    def _poll_and_tick(self) -> Container[object]:
         ready = self._poller.wait(TICK_MS)
         self._resources.waker.drain()
         self._node.tick()
         if time.monotonic_ns() >= self._report_due_ns:
             self._report_due_ns = time.monotonic_ns() + _REPORT_NS
             serve_removal(self._resources.settings.raft_folder, self._node)
-            self._report()
+            self._report_cluster_status()
         return ready
 
-    def _report(self) -> None:
+    def _report_cluster_status(self) -> None:
         status = self._node.status()
         counters = self._resources.counters
         counters.set("manager.leader", int(status.role == "leader"))

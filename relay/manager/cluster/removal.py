@@ -23,10 +23,10 @@ def request_removal(folder: Path, address: str) -> None:
     if not folder.is_dir():
         raise SettingsError(f"expected the leader's files in {folder}, found none; check --store")
     (folder / _REPLY).unlink(missing_ok=True)
-    _write(folder / _REQUEST, address)
+    _write_atomically(folder / _REQUEST, address)
     deadline = time.monotonic() + _WAIT_S
     try:
-        while (refusal := _take(folder / _REPLY)) is None:
+        while (refusal := _read_and_delete(folder / _REPLY)) is None:
             if time.monotonic() > deadline:
                 raise RetryableError(f"no manager answered on {folder}; run this beside the running leader")
             time.sleep(0.05)
@@ -38,13 +38,13 @@ def request_removal(folder: Path, address: str) -> None:
 
 def serve_removal(folder: Path, node: Node[Any]) -> None:
     """Remove the member that a request file names, if there is such a file."""
-    if (address := _take(folder / _REQUEST)) is not None:
-        _write(folder / _REPLY, _remove(node, address))
+    if (address := _read_and_delete(folder / _REQUEST)) is not None:
+        _write_atomically(folder / _REPLY, _remove_member(node, address))
 
 
-def _remove(node: Node[Any], address: str) -> str:
+def _remove_member(node: Node[Any], address: str) -> str:
     status = node.status()
-    if refusal := _refusal(status, address):
+    if refusal := _removal_refusal_reason(status, address):
         return refusal
     try:
         node.remove(next(member.id for member in status.members if member.address == address))
@@ -53,7 +53,7 @@ def _remove(node: Node[Any], address: str) -> str:
     return ""
 
 
-def _refusal(status: Status, address: str) -> str:
+def _removal_refusal_reason(status: Status, address: str) -> str:
     if status.leader is None:
         return (
             "no manager leads, so the members cannot change; start a majority of them, "
@@ -70,13 +70,13 @@ def _refusal(status: Status, address: str) -> str:
     return ""
 
 
-def _write(path: Path, text: str) -> None:
+def _write_atomically(path: Path, text: str) -> None:
     temporary = Path(f"{path}.tmp")
     temporary.write_text(text)
     temporary.rename(path)
 
 
-def _take(path: Path) -> str | None:
+def _read_and_delete(path: Path) -> str | None:
     with suppress(FileNotFoundError):
         text = path.read_text()
         path.unlink()

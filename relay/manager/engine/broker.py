@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from relay.manager.engine.fair_queue import FairQueue
 from relay.manager.engine.model import Assignment, Route
 from relay.manager.engine.placement import LiveFeed, Placement
-from relay.manager.engine.slots import Slot, SlotBoard, SlotKey, SlotState
+from relay.manager.engine.slots import Slot, SlotKey, SlotRegistry, SlotState
 from relay.protocol.deadlines import LEASE_NS
 from relay.protocol.v1 import work_pb2
 
@@ -84,7 +84,7 @@ class Broker:
 
     def __init__(self, limits: BrokerLimits) -> None:
         self._limits = limits
-        self._slots = SlotBoard()
+        self._slots = SlotRegistry()
         self._leases: dict[str, Lease] = {}
         self._queues: dict[tuple[str, int], FairQueue] = {}
         self._queue_of: dict[str, tuple[str, int]] = {}
@@ -100,7 +100,7 @@ class Broker:
         self.offers_over_bound = 0
 
     @property
-    def slots(self) -> SlotBoard:
+    def slots(self) -> SlotRegistry:
         """All known slots."""
         return self._slots
 
@@ -150,14 +150,18 @@ class Broker:
         if key is not None:
             self._queues[key].forget(job_id)
         lease = self._leases.get(job_id)
-        return self._lapse(lease, now_ns=now_ns) if lease is not None else None
+        return self._end_lease_as_lapsed(lease, now_ns=now_ns) if lease is not None else None
 
     def offered(self, offer: Assignment, route: Route, *, now_ns: int, takes_over: bool = False) -> OfferResult:
         """Handle an ingestor's offer of a slot (WorkerReady)."""
         if self._is_refused(offer):
             return OfferResult(accepted=False)
         self._placement.absent.discard(offer.ingestor_id)
-        lost = self._supersede(offer) if offer.ingestor_epoch != self._epochs.get(offer.ingestor_id) else ()
+        lost = (
+            self._supersede_ingestor_process(offer)
+            if offer.ingestor_epoch != self._epochs.get(offer.ingestor_id)
+            else ()
+        )
         slot = self._slots.get((offer.ingestor_id, offer.slot_id))
         fresh = Slot(offer, route, SlotState.FREE, now_ns, now_ns, takes_over=takes_over)
         if slot is None:
@@ -166,7 +170,7 @@ class Broker:
         if offer.offer_sequence < slot.assignment.offer_sequence:
             return OfferResult(accepted=False)
         if slot.state is SlotState.BUSY:
-            return self._offered_while_busy(slot, fresh)
+            return self._on_busy_slot_offered(slot, fresh)
         if offer.offer_sequence == slot.assignment.offer_sequence:
             if slot.state is SlotState.SPENT or (
                 slot.state is SlotState.LAPSED and now_ns - slot.dispatched_ns < self._limits.repeat_ns
@@ -187,27 +191,27 @@ class Broker:
             return True
         return False
 
-    def _offered_while_busy(self, slot: Slot, fresh: Slot) -> OfferResult:
+    def _on_busy_slot_offered(self, slot: Slot, fresh: Slot) -> OfferResult:
         if fresh.assignment.offer_sequence > slot.assignment.offer_sequence:
-            self._release(slot.job_id)
+            self._release_lease(slot.job_id)
             self._slots.put(fresh)
             return OfferResult(lost=((slot.job_id, slot.attempt),))
         if fresh.last_seen_ns - slot.dispatched_ns < self._limits.repeat_ns:
             return OfferResult()
         if slot.resends >= self._limits.resends_max:
             # The ingestor does not receive the requests or cannot answer. Endless resends would block the job.
-            self._lapse(self._leases[slot.job_id], now_ns=fresh.last_seen_ns)
+            self._end_lease_as_lapsed(self._leases[slot.job_id], now_ns=fresh.last_seen_ns)
             self._slots.park_slot(slot.key, until_ns=fresh.last_seen_ns + self._limits.unresponsive_park_ns)
             return OfferResult(lost=((slot.job_id, slot.attempt),))
         lease = replace(
             self._leases[slot.job_id], route=fresh.route, expires_ns=fresh.last_seen_ns + self._limits.lease_ns
         )
-        self._keep(lease)
+        self._store_lease(lease)
         again = replace(slot, route=fresh.route, dispatched_ns=fresh.last_seen_ns, last_seen_ns=fresh.last_seen_ns)
         self._slots.put(replace(again, resends=slot.resends + 1))
         return OfferResult(resend=lease)
 
-    def _supersede(self, offer: Assignment) -> tuple[Attempt, ...]:
+    def _supersede_ingestor_process(self, offer: Assignment) -> tuple[Attempt, ...]:
         """Register an ingestor's new process, drop the old one's slots, and return the attempts that are lost.
 
         Epochs are random and cannot be compared: the last new one to appear is the running process. Offers from a
@@ -226,7 +230,7 @@ class Broker:
         old = [s for s in self._slots if s.assignment.ingestor_id == offer.ingestor_id]
         lost = tuple((s.job_id, s.attempt) for s in old if s.state is SlotState.BUSY)
         for job_id, _ in lost:
-            self._note_revoked(self._release(job_id), before or 0)
+            self._record_revoked_lease(self._release_lease(job_id), before or 0)
         for slot in old:
             self._slots.drop(slot.key)
         return lost
@@ -235,11 +239,11 @@ class Broker:
         """Take a lease from a process that may still run the job, and return it."""
         lease = self._leases.get(job_id)
         if lease is not None:
-            self._note_revoked(lease, epoch)
-            self._lapse(lease, now_ns=now_ns)
+            self._record_revoked_lease(lease, epoch)
+            self._end_lease_as_lapsed(lease, now_ns=now_ns)
         return lease
 
-    def predecessor_of(self, lease: Lease) -> tuple[int, int]:
+    def predecessor_epoch_and_lease(self, lease: Lease) -> tuple[int, int]:
         """Return the epoch of a superseded process that may still run the job, and how long its lease lasts.
 
         The epoch is 0 if there are several such processes. The remaining time counts from the start of ``lease``.
@@ -252,41 +256,41 @@ class Broker:
         lease = self._leases.get(job_id)
         if lease is None or lease.attempt != attempt:
             return False
-        self._keep(Lease(job_id, attempt, lease.slot_key, route, now_ns + self._limits.lease_ns))
+        self._store_lease(Lease(job_id, attempt, lease.slot_key, route, now_ns + self._limits.lease_ns))
         slot = self._slots.get(lease.slot_key)
         if slot is not None and slot.route != route:
             self._slots.put(replace(slot, route=route))
         return True
 
-    def lease_of(self, job_id: str, attempt: int) -> Lease | None:
+    def lease_for_attempt(self, job_id: str, attempt: int) -> Lease | None:
         """Return the lease of an attempt, None when it is stale."""
         lease = self._leases.get(job_id)
         return lease if lease is not None and lease.attempt == attempt else None
 
-    def lease_on(self, ingestor_id: str, ingestor_epoch: int, slot_id: int, offer_sequence: int) -> Lease | None:
+    def lease_for_offer(self, ingestor_id: str, ingestor_epoch: int, slot_id: int, offer_sequence: int) -> Lease | None:
         """Return the lease of the attempt that has consumed an offer; None if it has ended."""
         slot = self._slots.get((ingestor_id, slot_id))
         if slot is None or slot.state is not SlotState.BUSY:
             return None
         offer = slot.assignment
         is_same = offer.ingestor_epoch == ingestor_epoch and offer.offer_sequence == offer_sequence
-        return self.lease_of(slot.job_id, slot.attempt) if is_same else None
+        return self.lease_for_attempt(slot.job_id, slot.attempt) if is_same else None
 
     def complete(self, job_id: str, attempt: int, *, now_ns: int) -> Lease | None:
         """Release and return the lease of an attempt that its ingestor has ended; None if the attempt is stale."""
-        lease = self.lease_of(job_id, attempt)
-        return self._end(lease, SlotState.SPENT, now_ns=now_ns) if lease is not None else None
+        lease = self.lease_for_attempt(job_id, attempt)
+        return self._end_lease(lease, SlotState.SPENT, now_ns=now_ns) if lease is not None else None
 
     def reject(self, job_id: str, attempt: int, *, now_ns: int) -> Lease | None:
         """Release and return the lease of a rejected attempt; None if it is stale. The same offer may be made again."""
-        lease = self.lease_of(job_id, attempt)
-        return self._lapse(lease, now_ns=now_ns) if lease is not None else None
+        lease = self.lease_for_attempt(job_id, attempt)
+        return self._end_lease_as_lapsed(lease, now_ns=now_ns) if lease is not None else None
 
     def unreachable(self, job_id: str, attempt: int, *, now_ns: int) -> Lease | None:
         """End an attempt whose DataRequest could not be sent, and drop its slot until that is offered again."""
-        lease = self.lease_of(job_id, attempt)
+        lease = self.lease_for_attempt(job_id, attempt)
         if lease is not None:
-            self._lapse(lease, now_ns=now_ns)
+            self._end_lease_as_lapsed(lease, now_ns=now_ns)
             self._slots.drop(lease.slot_key)
             self._placement.absent.add(lease.slot_key[0])
         return lease
@@ -299,7 +303,7 @@ class Broker:
         else:
             self._slots.park_slot(slot_key, until_ns=until_ns)
 
-    def drop_free(self, ingestor_id: str) -> None:
+    def drop_free_slots(self, ingestor_id: str) -> None:
         """Forget the free slots of an ingestor that shuts down."""
         self._placement.absent.add(ingestor_id)
         for slot in self._slots.free():
@@ -313,7 +317,7 @@ class Broker:
             ended = [lease for lease in self._leases.values() if lease.expires_ns <= now_ns]
             for lease in ended:
                 self._placement.absent.add(lease.slot_key[0])
-                self._lapse(lease, now_ns=now_ns)
+                self._end_lease_as_lapsed(lease, now_ns=now_ns)
             self._first_end_ns = min((lease.expires_ns for lease in self._leases.values()), default=0)
         self._revoked = {job_id: one for job_id, one in self._revoked.items() if one[1] > now_ns}
         self._slots.prune(now_ns=now_ns, free_ttl_ns=self._limits.offer_ttl_ns, spent_ttl_ns=self._limits.spent_ttl_ns)
@@ -326,34 +330,40 @@ class Broker:
             while (entry := queue.peek(now_ns)) is not None:
                 feed = self._feeds.get(entry.job_id)
                 if feed is None or feed.has_failed:
-                    slot = next(self._slots.usable(exchange, slot_type, now_ns=now_ns), None)
+                    slot = next(self._slots.usable_slots(exchange, slot_type, now_ns=now_ns), None)
                 else:
-                    slot = self._slot_for(feed, exchange, lambda _: True, now_ns=now_ns)
+                    slot = self._best_slot_for_feed(feed, exchange, lambda _: True, now_ns=now_ns)
                 if slot is None:
                     break
                 queue.pop(now_ns)
                 self._feeds.pop(entry.job_id, None)
-                made.append((self._lease(entry.job_id, entry.attempt, slot, feed, now_ns=now_ns), slot.assignment))
+                made.append(
+                    (self._grant_lease(entry.job_id, entry.attempt, slot, feed, now_ns=now_ns), slot.assignment)
+                )
         return made
 
     def lease_shadow(
         self, name: str, attempt: int, feed: LiveFeed, exchange: str, fits: Callable[[str], bool], *, now_ns: int
     ) -> tuple[Lease, Assignment] | None:
         """Lease a live slot for a shadow, bypassing the queue. ``fits`` says which ingestor ids are acceptable."""
-        slot = self._slot_for(feed, exchange, fits, now_ns=now_ns)
-        return None if slot is None else (self._lease(name, attempt, slot, feed, now_ns=now_ns), slot.assignment)
+        slot = self._best_slot_for_feed(feed, exchange, fits, now_ns=now_ns)
+        return None if slot is None else (self._grant_lease(name, attempt, slot, feed, now_ns=now_ns), slot.assignment)
 
     def expects_offer(self, exchange: str, now_ns: int) -> bool:
         """Return whether an ingestor is about to offer another live slot."""
-        return bool(self._placement.about_to_offer(exchange, now_ns))
+        return bool(self._placement.ingestors_about_to_offer(exchange, now_ns))
 
-    def _slot_for(self, feed: LiveFeed, exchange: str, fits: Callable[[str], bool], *, now_ns: int) -> Slot | None:
+    def _best_slot_for_feed(
+        self, feed: LiveFeed, exchange: str, fits: Callable[[str], bool], *, now_ns: int
+    ) -> Slot | None:
         """Return a slot of the best ingestor; None if there is none, or if its next offer is still to come."""
         offers: dict[str, Slot] = {}
-        for slot in self._slots.usable(exchange, work_pb2.WorkerReady.REALTIME, now_ns=now_ns):
+        for slot in self._slots.usable_slots(exchange, work_pb2.WorkerReady.REALTIME, now_ns=now_ns):
             if slot.takes_over or not feed.is_shadow:
                 offers.setdefault(slot.assignment.ingestor_id, slot)
-        candidates = [one for one in (*offers, *self._placement.about_to_offer(exchange, now_ns)) if fits(one)]
+        candidates = [
+            one for one in (*offers, *self._placement.ingestors_about_to_offer(exchange, now_ns)) if fits(one)
+        ]
         return offers.get(self._placement.choose(feed, candidates)) if candidates else None
 
     def rename(self, name: str, job_id: str) -> Lease:
@@ -369,7 +379,7 @@ class Broker:
     ) -> None:
         """Give a stored attempt a new lease after the manager's restart, so that its ingestor has time to report."""
         self._epochs[assignment.ingestor_id] = assignment.ingestor_epoch
-        self._lease(job_id, attempt, Slot(assignment, (), SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
+        self._grant_lease(job_id, attempt, Slot(assignment, (), SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
 
     def adopt(
         self, job_id: str, attempt: int, offer: Assignment, route: Route, *, now_ns: int, feed: LiveFeed | None = None
@@ -381,7 +391,7 @@ class Broker:
             return False
         self.withdraw(job_id, now_ns=now_ns)
         self._epochs[offer.ingestor_id] = offer.ingestor_epoch
-        self._lease(job_id, attempt, Slot(offer, route, SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
+        self._grant_lease(job_id, attempt, Slot(offer, route, SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
         return True
 
     def extend_leases(self, pause_ns: int) -> None:
@@ -389,13 +399,13 @@ class Broker:
         for lease in self._leases.values():
             self._leases[lease.job_id] = replace(lease, expires_ns=lease.expires_ns + pause_ns)
 
-    def _lease(self, job_id: str, attempt: int, slot: Slot, feed: LiveFeed | None, *, now_ns: int) -> Lease:
+    def _grant_lease(self, job_id: str, attempt: int, slot: Slot, feed: LiveFeed | None, *, now_ns: int) -> Lease:
         if feed is not None:
             offer = slot.assignment
             self._placement.add(job_id, feed, offer)
             self._placement.on_taken(offer, slot_count=self._slots.reported_count(offer), now_ns=now_ns)
         lease = Lease(job_id, attempt, slot.key, slot.route, now_ns + self._limits.lease_ns)
-        self._keep(lease)
+        self._store_lease(lease)
         self._slots.put(
             replace(
                 slot,
@@ -409,22 +419,22 @@ class Broker:
         )
         return lease
 
-    def _note_revoked(self, lease: Lease, epoch: int) -> None:
+    def _record_revoked_lease(self, lease: Lease, epoch: int) -> None:
         has_several = lease.job_id in self._revoked
         self._revoked[lease.job_id] = (0 if has_several else epoch, lease.expires_ns)
 
-    def _keep(self, lease: Lease) -> None:
+    def _store_lease(self, lease: Lease) -> None:
         self._leases[lease.job_id] = lease
         self._first_end_ns = min(self._first_end_ns, lease.expires_ns)
 
-    def _release(self, job_id: str) -> Lease:
+    def _release_lease(self, job_id: str) -> Lease:
         self._placement.remove(job_id)
         return self._leases.pop(job_id)
 
-    def _lapse(self, lease: Lease, *, now_ns: int) -> Lease:
-        return self._end(lease, SlotState.LAPSED, now_ns=now_ns)
+    def _end_lease_as_lapsed(self, lease: Lease, *, now_ns: int) -> Lease:
+        return self._end_lease(lease, SlotState.LAPSED, now_ns=now_ns)
 
-    def _end(self, lease: Lease, state: SlotState, *, now_ns: int) -> Lease:
-        self._release(lease.job_id)
+    def _end_lease(self, lease: Lease, state: SlotState, *, now_ns: int) -> Lease:
+        self._release_lease(lease.job_id)
         self._slots.spend(lease.slot_key, job_id=lease.job_id, attempt=lease.attempt, state=state, now_ns=now_ns)
         return lease

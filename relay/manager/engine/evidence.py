@@ -17,13 +17,13 @@ __all__ = [
     "JobDecision",
     "JobEvidence",
     "beginning",
-    "conclude",
-    "covered_by",
+    "covered_ranges",
+    "decide_job_action",
+    "final_job_status",
     "is_miscounted",
     "is_transient",
-    "judge",
-    "last_row",
-    "missing_of",
+    "last_coverage_row",
+    "missing_ranges",
     "needs_bar_count",
 ]
 
@@ -127,14 +127,14 @@ def is_transient(error_code: str) -> bool:
     return error_code in _TRANSIENT_CODES
 
 
-def covered_by(job: Job, rows: Iterable[CoverageRow]) -> tuple[Range, ...]:
+def covered_ranges(job: Job, rows: Iterable[CoverageRow]) -> tuple[Range, ...]:
     """Return what of the job's range is covered, or was fetched as provisional by one of its attempts."""
     return tuple(
         intersect(job.fetch, union((*job.stored, *(r for row in rows for r in (*row.covered, *row.provisional)))))
     )
 
 
-def last_row(job: Job, rows: Iterable[CoverageRow]) -> CoverageRow | None:
+def last_coverage_row(job: Job, rows: Iterable[CoverageRow]) -> CoverageRow | None:
     """Return the last coverage row of the latest attempt. Once it is stored, all of the job's rows are."""
     return next((row for row in rows if row.is_last and row.attempt == job.attempt), None)
 
@@ -167,7 +167,7 @@ def is_complete(job: Job, evidence: JobEvidence) -> bool:
     return evidence.nth_bar_ns is not None or is_whole(job, evidence.covered)
 
 
-def judge(job: Job, evidence: JobEvidence, *, attempts_max: int) -> JobDecision:
+def decide_job_action(job: Job, evidence: JobEvidence, *, attempts_max: int) -> JobDecision:
     """Decide what to do with a job, given the evidence from the tables."""
     if is_complete(job, evidence) or job.closing:
         return JobDecision.END
@@ -177,10 +177,12 @@ def judge(job: Job, evidence: JobEvidence, *, attempts_max: int) -> JobDecision:
         return JobDecision.WAIT
     if evidence.last is None:
         return JobDecision.LOST if is_delivery_lost(job, evidence) else JobDecision.WAIT
-    return _judge_closed(job, evidence, evidence.last, is_last_attempt=job.attempts_counted >= attempts_max)
+    return _decide_finished_attempt(job, evidence, evidence.last, is_last_attempt=job.attempts_counted >= attempts_max)
 
 
-def _judge_closed(job: Job, evidence: JobEvidence, last: CoverageRow, *, is_last_attempt: bool) -> JobDecision:
+def _decide_finished_attempt(
+    job: Job, evidence: JobEvidence, last: CoverageRow, *, is_last_attempt: bool
+) -> JobDecision:
     """Decide on an attempt that has finished without covering the whole range, by its last coverage row."""
     if job.state is JobState.QUEUED and (job.error_code or is_transient(last.error_code)):
         return JobDecision.WAIT
@@ -206,14 +208,14 @@ def is_progress_lost(job: Job, evidence: JobEvidence) -> bool:
     return any(subtract(piece, evidence.covered) for piece in job.logged)
 
 
-def missing_of(job: Job, evidence: JobEvidence, wanted: Range) -> list[Range]:
+def missing_ranges(job: Job, evidence: JobEvidence, wanted: Range) -> list[Range]:
     """Return what of a request's range is not covered; after the bar that fills the limit nothing is missing."""
     if evidence.nth_bar_ns is not None:
         wanted = Range(wanted.start_ns, min(wanted.end_ns, evidence.nth_bar_ns + job.period_seconds * SECOND_NS))
     return subtract(wanted, evidence.covered)
 
 
-def conclude(job: Job, evidence: JobEvidence) -> tuple[_STATUS.Status, str, str]:
+def final_job_status(job: Job, evidence: JobEvidence) -> tuple[_STATUS.Status, str, str]:
     """Return status, error code and error text of a job that ends."""
     last = evidence.last
     if job.ends_on_completion and not job.error_code:

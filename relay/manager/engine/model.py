@@ -173,7 +173,7 @@ class Job:
         return self.kind not in (JobKind.HISTORICAL, JobKind.PAST)
 
     @property
-    def join_key(self) -> tuple[object, ...]:
+    def deduplication_key(self) -> tuple[object, ...]:
         """The key by which identical running fetches share one job."""
         asked = self.kind, self.ticker, self.period_seconds, self.fetch, self.limit, self.trade_number
         return *asked, self.data_kind, self.refresh, self.is_refetch

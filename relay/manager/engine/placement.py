@@ -89,7 +89,7 @@ class Placement:
         if self._counts[slot.ingestor_id, slot.exchange] >= slot_count:
             del taken[slot.ingestor_id]
 
-    def about_to_offer(self, exchange: str, now_ns: int) -> list[str]:
+    def ingestors_about_to_offer(self, exchange: str, now_ns: int) -> list[str]:
         """Return the ingestors whose next offer is worth waiting for."""
         taken = self._taken_ns.get(exchange, {})
         recent = {name: at_ns for name, at_ns in taken.items() if 0 <= now_ns - at_ns < _NEXT_OFFER_NS}

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from relay.access.owners import mark_of
+from relay.access.owners import extract_owner_tag
 from relay.access.rates import TokenBucket
 from relay.access.table import AccessTable, Caller
 from relay.errors import AccessError, RetryableError
@@ -44,8 +44,8 @@ class Quotas:
             return
         mark = owner.user.mark
         limits = owner.user.limits
-        if sum(mark_of(one) == mark for one in running_ids) >= limits.running:
-            error = self._refusal(owner, "running", "wait for a history request to end")
+        if sum(extract_owner_tag(one) == mark for one in running_ids) >= limits.running:
+            error = self._report_quota_error(owner, "running", "wait for a history request to end")
             raise RetryableError(str(error), code=error.code)
         if _fetches_trades(request) and (refusal := self.trades_refusal(owner, now_ns=now_ns)):
             self._on_refused(owner, refusal)
@@ -53,7 +53,7 @@ class Quotas:
         rows = charged_rows(request, now_ns=now_ns)
         if wait_ns := self.take_rows(owner, rows, now_ns=now_ns):
             advice = "ask for fewer rows" if rows > limits.rows_per_day else f"retry in {wait_ns // 10**9 + 1} s"
-            raise self._refusal(owner, "rows_per_day", advice)
+            raise self._report_quota_error(owner, "rows_per_day", advice)
 
     def take_rows(self, owner: Caller, rows: int, *, now_ns: int) -> int:
         """Charge bars to a user's daily limit; return 0, or how many nanoseconds to wait for them."""
@@ -77,22 +77,22 @@ class Quotas:
             return None
         payers = [owner for owner in owners if owner is not None]
         payer = next((owner for owner in payers if not self.trades_refusal(owner, now_ns=now_ns)), payers[0])
-        self._trades_of(payer).spend(now_ns, trades)
+        self._trade_quota_bucket(payer).spend(now_ns, trades)
         refusals = [self.trades_refusal(owner, now_ns=now_ns) for owner in payers]
         return refusals[0] if all(refusals) else None
 
     def trades_refusal(self, owner: Caller, *, now_ns: int) -> AccessError | None:
         """Return the refusal for a user who has used up the fetched trades of a day."""
-        wait_ns = self._trades_of(owner).wait_ns(now_ns, 1)
-        return owner.over_limit("trades_per_day", f"retry in {wait_ns // 10**9 + 1} s") if wait_ns else None
+        wait_ns = self._trade_quota_bucket(owner).wait_ns(now_ns, 1)
+        return owner.over_limit_error("trades_per_day", f"retry in {wait_ns // 10**9 + 1} s") if wait_ns else None
 
-    def _trades_of(self, owner: Caller) -> TokenBucket:
+    def _trade_quota_bucket(self, owner: Caller) -> TokenBucket:
         limit = owner.user.limits.trades_per_day
         if owner.user.mark not in self._trades or self._trades[owner.user.mark].burst != limit:
             self._trades[owner.user.mark] = TokenBucket(limit, limit, seconds=86_400)
         return self._trades[owner.user.mark]
 
-    def user_with(self, mark: str) -> Caller | None:
+    def user_by_mark(self, mark: str) -> Caller | None:
         """Return the user whose ids carry the tag ``mark``."""
         return next((Caller(name, user) for name, user in self._table().users.items() if user.mark == mark), None)
 
@@ -104,15 +104,15 @@ class Quotas:
         ``tickers_of`` lists the tickers of a user's active triggers.
         """
         # A gateway with an outdated access table may still accept a removed user.
-        if mark_of(trigger_id) in self.former_marks:
+        if extract_owner_tag(trigger_id) in self.removed_user_marks:
             raise AccessError("the owner of this trigger was removed; ask an operator for a new key")
         if (owner := self._owner(trigger_id)) is None:
             return
         active = tickers_of(owner.user.mark)
         if len(active) >= owner.user.limits.triggers:
-            raise self._refusal(owner, "triggers", "cancel a trigger")
+            raise self._report_quota_error(owner, "triggers", "cancel a trigger")
         if len(set(tickers).union(*active)) > owner.user.limits.live_tickers:
-            raise self._refusal(owner, "live_tickers", "cancel triggers on other tickers")
+            raise self._report_quota_error(owner, "live_tickers", "cancel triggers on other tickers")
 
     @property
     def table(self) -> AccessTable:
@@ -120,15 +120,15 @@ class Quotas:
         return self._table()
 
     @property
-    def former_marks(self) -> frozenset[str]:
+    def removed_user_marks(self) -> frozenset[str]:
         """The id tags of removed users."""
-        return self._table().former_marks
+        return self._table().removed_user_marks
 
     def _owner(self, private_id: str) -> Caller | None:
-        return self._table().owner_of(private_id) if mark_of(private_id) else None
+        return self._table().owner_of(private_id) if extract_owner_tag(private_id) else None
 
-    def _refusal(self, owner: Caller, limit: str, advice: str) -> AccessError:
-        error = owner.over_limit(limit, advice)
+    def _report_quota_error(self, owner: Caller, limit: str, advice: str) -> AccessError:
+        error = owner.over_limit_error(limit, advice)
         self._on_refused(owner, error)
         return error
 

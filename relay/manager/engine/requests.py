@@ -13,7 +13,7 @@ from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.model.times import check_time_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.released import current_request
+from relay.protocol.released import request_type_and_kind
 from relay.protocol.topics import is_uuid_text, request_topic, response_topic
 from relay.protocol.v1 import request_pb2
 
@@ -77,7 +77,7 @@ def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, n
             f"expected client_id as a lower-case UUID of 36 characters, got {client_id[:80]!r}; or leave it out",
             code=ErrorCode.INVALID_CLIENT_ID,
         )
-    request_type, data_kind = current_request(message)
+    request_type, data_kind = request_type_and_kind(message)
     if (kind := _KINDS.get(request_type)) is None:
         raise PeerError(f"expected a request type from 0 to {max(_KINDS)}, got {message.type}")
     if kind is not JobKind.HISTORICAL and message.HasField("limit"):

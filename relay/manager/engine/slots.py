@@ -29,7 +29,7 @@ from enum import Enum
 from relay.manager.engine.model import Assignment, Route
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["Slot", "SlotBoard", "SlotKey", "SlotState", "offer_of"]
+__all__ = ["Slot", "SlotKey", "SlotRegistry", "SlotState", "parse_offer"]
 
 SlotKey = tuple[str, int]
 """(ingestor_id, slot_id)."""
@@ -44,7 +44,7 @@ class SlotState(Enum):
     LAPSED = "lapsed"
 
 
-def offer_of(message: work_pb2.WorkerReady) -> Assignment:
+def parse_offer(message: work_pb2.WorkerReady) -> Assignment:
     """Read the slot and the sequence of an offer from its wire message."""
     return Assignment(
         message.ingestor_id,
@@ -97,7 +97,7 @@ class Slot:
         return max(self.last_seen_ns, self.since_ns)
 
 
-class SlotBoard:
+class SlotRegistry:
     """All slots, and which ingestors' exchanges are parked."""
 
     def __init__(self) -> None:
@@ -141,7 +141,7 @@ class SlotBoard:
         """Add or replace a slot."""
         listed = self._free.get(slot.kind, {}).get(slot.key)
         if listed is None or slot.state is not SlotState.FREE or slot.since_ns != listed.since_ns:
-            self._unlist(slot.key)
+            self._remove_from_free_list(slot.key)
         self._slots[slot.key] = slot
         self._quiet_since_ns = min(self._quiet_since_ns, slot.active_ns)
         if slot.state is SlotState.FREE:
@@ -149,10 +149,10 @@ class SlotBoard:
 
     def drop(self, key: SlotKey) -> None:
         """Forget a slot until it is offered again."""
-        self._unlist(key)
+        self._remove_from_free_list(key)
         self._slots.pop(key, None)
 
-    def _unlist(self, key: SlotKey) -> None:
+    def _remove_from_free_list(self, key: SlotKey) -> None:
         if (slot := self._slots.get(key)) is not None and slot.state is SlotState.FREE:
             del self._free[slot.kind][key]
             if not self._free[slot.kind]:
@@ -182,7 +182,7 @@ class SlotBoard:
         """Return the slots that are on offer."""
         return [slot for slots in self._free.values() for slot in slots.values()]
 
-    def usable(self, exchange: str, slot_type: int, *, now_ns: int) -> Iterator[Slot]:
+    def usable_slots(self, exchange: str, slot_type: int, *, now_ns: int) -> Iterator[Slot]:
         """Yield the slots that a job may take: its exact type before ANY, then the longest free."""
         for wanted in (slot_type, work_pb2.WorkerReady.ANY):
             free = self._free.get((exchange, wanted), {}).values()

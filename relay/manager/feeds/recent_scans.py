@@ -42,7 +42,7 @@ class RecentScans:
                 self._bytes -= sum(map(len, self._batches.pop(next(iter(self._batches))).values()))
             self._used_s = time.monotonic()
             if self._bytes and self._timer is None:
-                self._wait()
+                self._start_expiry_timer()
 
     def answer(self, wanted: RepairQuery) -> request_pb2.ReplayResponse | None:
         """Return the reply if the cache has its whole page. Otherwise the log must be scanned."""
@@ -57,15 +57,15 @@ class RecentScans:
         self._used_s = time.monotonic()
         return collector.answer()
 
-    def _wait(self) -> None:
-        self._timer = threading.Timer(_KEEP_S, self._forget)
+    def _start_expiry_timer(self) -> None:
+        self._timer = threading.Timer(_KEEP_S, self._clear_if_idle)
         self._timer.daemon = True
         self._timer.start()
 
-    def _forget(self) -> None:
+    def _clear_if_idle(self) -> None:
         with self._lock:
             if time.monotonic() - self._used_s < _KEEP_S:
-                self._wait()
+                self._start_expiry_timer()
             else:
                 self._batches = {}
                 self._bytes = 0

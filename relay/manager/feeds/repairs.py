@@ -101,15 +101,15 @@ class _RepairQueue:
         self._waiting[wanted] = routes
         routes[routing] = None
         if not self._task_queue.tasks:
-            self._start()
+            self._start_next_scan()
         return None
 
-    def _start(self) -> None:
+    def _start_next_scan(self) -> None:
         oldest = next(iter(self._waiting))
-        similar = [one for one in self._waiting if _scan_start(one) == _scan_start(oldest)]
-        self._step(self._serve(similar), similar)
+        similar = [one for one in self._waiting if _scan_grouping_key(one) == _scan_grouping_key(oldest)]
+        self._submit_scan_step(self._answer_similar_queries(similar), similar)
 
-    def _serve(self, similar: Sequence[RepairQuery]) -> Iterator[_Answers]:
+    def _answer_similar_queries(self, similar: Sequence[RepairQuery]) -> Iterator[_Answers]:
         recent = self._recent if similar[0].takes_batches else None
         if recent and (known := {one: found for one in similar if (found := recent.answer(one))}):
             yield dict(known)
@@ -124,7 +124,7 @@ class _RepairQueue:
         sharing = [one for one in similar if partition_of(one.key, partitions) == partition]
         yield from _replay_together(log, topic, partition, sharing[:_SHARING_MAX], self._windows_ns, recent)
 
-    def _step(self, scan: Iterator[_Answers], similar: Sequence[RepairQuery]) -> None:
+    def _submit_scan_step(self, scan: Iterator[_Answers], similar: Sequence[RepairQuery]) -> None:
         self._task_queue.submit(lambda: next(scan, None), partial(self._on_step, scan, similar))
 
     def _on_step(
@@ -135,9 +135,9 @@ class _RepairQueue:
             result = dict.fromkeys(failed, unavailable(str(result), result.code))
         if result is None:
             if self._waiting:
-                self._start()
+                self._start_next_scan()
             return []
-        self._step(scan, [one for one in similar if one not in result])
+        self._submit_scan_step(scan, [one for one in similar if one not in result])
         replies = []
         for wanted, answer in result.items():
             for route in self._waiting.pop(wanted):
@@ -165,7 +165,7 @@ def replay(log: EventLog, topic: str, wanted: RepairQuery) -> request_pb2.Replay
     return next(answer for answers in steps if (answer := answers.get(wanted)) is not None)
 
 
-def _scan_start(wanted: RepairQuery) -> tuple[object, ...]:
+def _scan_grouping_key(wanted: RepairQuery) -> tuple[object, ...]:
     """Return a key that is equal for requests whose scans start at about the same offset."""
     start = (wanted.cursor, wanted.first // _CLOCK_SLACK_NS) if wanted.by == "time" else None
     return _TOPIC_OF[wanted.topic.kind], start
@@ -192,7 +192,7 @@ def _replay_together(
         scan(from_offset=cursor // ROWS_MAX or None, from_time_ns=from_ns)
         yield {wanted: collector.answer() for wanted, collector in pending.items()}
         return
-    for from_ns in _starts_ns(replays, windows_ns):
+    for from_ns in _scan_start_times_ns(replays, windows_ns):
         scan(from_offset=None, from_time_ns=from_ns)
         yield {
             wanted: pending.pop(wanted).answer()
@@ -204,7 +204,7 @@ def _replay_together(
     yield dict.fromkeys(pending)
 
 
-def _starts_ns(replays: Sequence[RepairQuery], windows_ns: Sequence[int | None]) -> Iterator[int | None]:
+def _scan_start_times_ns(replays: Sequence[RepairQuery], windows_ns: Sequence[int | None]) -> Iterator[int | None]:
     """Yield each scan's start time. A loss with a known time needs no search, which takes seconds on a busy log."""
     now_ns = time.time_ns()
     longest_ns = _RECENT_WINDOWS_NS[-1] or 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from relay.manager.engine.commands import Command
 from relay.manager.fetches.engine.jobs import JobTable
-from relay.manager.fetches.log_watch import LogWatch
+from relay.manager.fetches.log_watch import LogEndsPoller
 from relay.manager.fetches.lookups import JobsFound, JobsLookup, TableLookups
 from relay.model.periods import SECOND_NS
 from relay.observability import Counters
@@ -20,7 +20,9 @@ class JobChecks:
     lost.
     """
 
-    def __init__(self, lookups: TableLookups, log_watch: LogWatch, counters: Counters, *, reconcile_ns: int) -> None:
+    def __init__(
+        self, lookups: TableLookups, log_watch: LogEndsPoller, counters: Counters, *, reconcile_ns: int
+    ) -> None:
         self._lookups = lookups
         self._log_watch = log_watch
         self._counters = counters
@@ -32,7 +34,7 @@ class JobChecks:
         """Start a read if one is due and none runs."""
         if now_ns >= self._reconcile_due_ns:
             self._reconcile_due_ns = now_ns + self._reconcile_ns
-            table.mark_all()
+            table.mark_all_for_lookup()
             if self._log_watch.has_failed or table.waits_for_coverage(delivered_before_ns=now_ns - _SLOW_COVERAGE_NS):
                 self._log_watch.ask()
         if not self._is_reading and (jobs := table.take_marked(now_ns=now_ns)):

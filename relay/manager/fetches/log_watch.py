@@ -13,14 +13,14 @@ from relay.manager.workers import WorkerPool
 from relay.model.periods import SECOND_NS
 from relay.model.times import format_ns
 
-__all__ = ["LogWatch"]
+__all__ = ["LogEndsPoller"]
 
 _log = structlog.get_logger(__name__)
 _REPORT_AFTER_NS = 60 * SECOND_NS
 """Failures are reported after this time, which exceeds a restart of the log or of its client."""
 
 
-class LogWatch:
+class LogEndsPoller:
     """Keeps the latest end offsets; asked while a delivered job waits for its coverage, and after a failure.
 
     Attributes:
@@ -43,7 +43,7 @@ class LogWatch:
     def ask(self) -> None:
         """Read the offsets again, unless a read is under way."""
         if self._pool.has_log and not self._task_queue.tasks:
-            self._task_queue.submit(lambda: _ends(self._pool.log(), self._topic), self._on_read)
+            self._task_queue.submit(lambda: _read_log_ends(self._pool.log(), self._topic), self._on_read)
 
     def _on_read(self, ends: LogEnds | RelayError, now_ns: int) -> None:
         if isinstance(ends, RelayError):
@@ -61,7 +61,7 @@ class LogWatch:
             self.failure = f"cannot read the event log since {format_ns(self._failing_since_ns)}: {error}"
 
 
-def _ends(log: EventLog, topic: str) -> LogEnds:
+def _read_log_ends(log: EventLog, topic: str) -> LogEnds:
     asked_ns = time.time_ns()
     identity = log.identity(topic)
     ends = LogEnds(
@@ -73,5 +73,5 @@ def _ends(log: EventLog, topic: str) -> LogEnds:
     )
     # Checked again: a topic that was recreated meanwhile would be reported under its old identity.
     if log.identity(topic) != identity:
-        return _ends(log, topic)
+        return _read_log_ends(log, topic)
     return ends

@@ -14,23 +14,31 @@ from relay.manager.engine.evidence import (
     JobEvidence,
     LogEnds,
     beginning,
-    covered_by,
+    covered_ranges,
     is_miscounted,
-    last_row,
+    last_coverage_row,
     needs_bar_count,
 )
 from relay.manager.engine.model import Job, JobKind, JobState, Route
-from relay.manager.fetches.engine.refetch import provisional_of
+from relay.manager.fetches.engine.refetch import provisional_ranges_and_settle_ns
 from relay.manager.workers import WorkerPool
 from relay.model.contracts import is_contract
-from relay.model.market_names import matches_search, suggestion
+from relay.model.market_names import did_you_mean_hint, matches_search
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.protocol.v1.market_pb2 import Market
 from relay.tables.port import CoverageRow, FeedRange, SeriesRange, TableReader
 
-__all__ = ["Failed", "JobsFound", "JobsLookup", "SymbolsFound", "SymbolsLookup", "TableLookups", "gather_evidence"]
+__all__ = [
+    "FailedLookup",
+    "JobsFound",
+    "JobsLookup",
+    "SymbolsFound",
+    "SymbolsLookup",
+    "TableLookups",
+    "gather_evidence",
+]
 
 _WAITING_MAX = 10_000
 _PAUSE_S_PER_JOB = 0.01
@@ -91,7 +99,7 @@ class SymbolsFound:
 
 
 @dataclass(frozen=True, slots=True)
-class Failed:
+class FailedLookup:
     """A failed table read. Its jobs are read again at the next periodic check."""
 
     question: JobsLookup | SymbolsLookup
@@ -100,7 +108,7 @@ class Failed:
 
 
 Question = JobsLookup | SymbolsLookup
-Result = JobsFound | SymbolsFound | Failed
+Result = JobsFound | SymbolsFound | FailedLookup
 
 
 class TableLookups:
@@ -130,7 +138,7 @@ class TableLookups:
     def ask(self, question: Question) -> None:
         """Start a read. Past the bound, a symbol query is dropped and its client retries."""
         if isinstance(question, JobsLookup):
-            self._jobs_queue.submit(partial(self._answer, question), partial(self._deliver, question))
+            self._jobs_queue.submit(partial(self._run_lookup, question), partial(self._deliver, question))
             return
         # Clients ask again within seconds. If each repeat were a scan, a slow table would never catch up.
         key = question.query.SerializeToString(deterministic=True)
@@ -138,13 +146,13 @@ class TableLookups:
             return
         if key not in self._asking:
             self._asking[key] = {}
-            self._symbols_queue.submit(partial(self._answer, question), partial(self._deliver_to_all, key))
+            self._symbols_queue.submit(partial(self._run_lookup, question), partial(self._deliver_to_all, key))
         self._asking[key][question.routing] = question
         self._asking_count += 1
 
     def _deliver(self, question: Question, result: Result | RelayError, now_ns: int) -> Iterable[Command]:
         if isinstance(result, RelayError):
-            result = Failed(question, result.code, str(result))
+            result = FailedLookup(question, result.code, str(result))
         elif isinstance(result, SymbolsFound) and isinstance(question, SymbolsLookup):
             result = replace(result, question=replace(result.question, routing=question.routing))
         return self._found(result, now_ns)
@@ -159,15 +167,15 @@ class TableLookups:
         """How often the catalog's file was found deleted or replaced."""
         return max((tables.catalog_changes for tables in self._tables.copy().values()), default=0)
 
-    def _answer(self, question: Question) -> Result:
+    def _run_lookup(self, question: Question) -> Result:
         if type(question) not in self._tables:
             self._tables[type(question)] = self._open_tables()
         tables = self._tables[type(question)]
         if isinstance(question, JobsLookup):
-            return self._evaluate(tables, question)
+            return self._read_job_evidence(tables, question)
         return _find_symbols(tables, question)
 
-    def _evaluate(self, tables: TableReader, question: JobsLookup) -> JobsFound:
+    def _read_job_evidence(self, tables: TableReader, question: JobsLookup) -> JobsFound:
         """Read the evidence for some jobs.
 
         Older end offsets of the log are kept until the tables reach them, because under steady load the tables never
@@ -192,13 +200,13 @@ def _find_symbols(tables: TableReader, question: SymbolsLookup) -> SymbolsFound:
     wanted = {"ticker": query.ticker, "exchange": question.exchange, "text": query.text}
     is_spot = not (query.with_contracts or query.ticker or is_contract(query.text))
 
-    def matching() -> tuple[Sequence[Market], int]:
+    def matching_markets() -> tuple[Sequence[Market], int]:
         found, snapshot_id = tables.markets(**wanted, limit=limit)
         if is_spot and len(found) == limit and any(is_contract(one.market_id) for one in found):
             found, snapshot_id = tables.markets(**wanted, limit=_MARKETS_MAX)
         return [one for one in found if not (is_spot and is_contract(one.market_id))][:limit], snapshot_id
 
-    markets, snapshot_id = matching()
+    markets, snapshot_id = matching_markets()
     stored = Counter(market.exchange_id for market in markets)
     advice = ""
     wants_contracts = query.with_contracts or is_contract(query.ticker + query.text)
@@ -207,16 +215,18 @@ def _find_symbols(tables: TableReader, question: SymbolsLookup) -> SymbolsFound:
         everything, _ = tables.markets(exchange=question.exchange, limit=_MARKETS_MAX)
         stored = Counter(market.exchange_id for market in everything)
         lacks_contracts = lacks_contracts and not any(is_contract(one.market_id) for one in everything)
-        advice = suggestion(query.ticker or query.text, (market.market_id for market in everything))
+        advice = did_you_mean_hint(query.ticker or query.text, (market.market_id for market in everything))
         # Search again after counting, so that a market that was stored meanwhile is not reported as unknown.
-        markets, snapshot_id = matching()
+        markets, snapshot_id = matching_markets()
     # Imported markets are added only to searches. A query by ticker asks whether an exchange serves the market.
     if not query.ticker and len(markets) < limit:
-        markets = [*markets, *_imported(tables, question, markets)][:limit]
+        markets = [*markets, *_unlisted_imported_markets(tables, question, markets)][:limit]
     return SymbolsFound(question, tuple(markets), snapshot_id, stored, advice, lacks_contracts)
 
 
-def _imported(tables: TableReader, question: SymbolsLookup, listed: Sequence[Market]) -> Iterable[Market]:
+def _unlisted_imported_markets(
+    tables: TableReader, question: SymbolsLookup, listed: Sequence[Market]
+) -> Iterable[Market]:
     for name in sorted(tables.imported_markets() - {market.market_id for market in listed}):
         ticker = parse_ticker(name)
         if (
@@ -254,8 +264,8 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
         for row in tables.job_coverage(started):
             rows[row.job_id].append(row)
     checked = [job for job in jobs if job.kind is not JobKind.PAST and (job.state is JobState.CHECKING or job.closing)]
-    stored = _stored_coverage(tables, checked) | _proved(tables, jobs, rows)
-    deleted = _deleted(tables, [job for job in jobs if job.is_refetch])
+    stored = _stored_coverage(tables, checked) | _proved_ranges(tables, jobs, rows)
+    deleted = _deleted_ranges(tables, [job for job in jobs if job.is_refetch])
     jobs = [
         replace(job, stored=(*job.stored, *stored.get(job.job_id, ()), *deleted.get(job.job_id, ()))) for job in jobs
     ]
@@ -264,10 +274,10 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
         for j in jobs
         if j.period_seconds
         and j.limit is None
-        and needs_bar_count(j, covered_by(j, rows[j.job_id]), last_row(j, rows[j.job_id]))
+        and needs_bar_count(j, covered_ranges(j, rows[j.job_id]), last_coverage_row(j, rows[j.job_id]))
     ]
     bars = _BarCounts(tables, [SeriesRange(job.ticker, job.period_seconds, job.fetch) for job in ending if job.fetch])
-    return [replace(_evaluate(bars, job, rows[job.job_id]), log_read_ns=log_read_ns) for job in jobs]
+    return [replace(_build_job_evidence(bars, job, rows[job.job_id]), log_read_ns=log_read_ns) for job in jobs]
 
 
 def _log_read_ns(tables: TableReader, log_ends: Sequence[LogEnds]) -> int:
@@ -283,7 +293,7 @@ def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequ
     return dict(zip(wanted, tables.coverage_of(list(wanted.values())), strict=True)) if wanted else {}
 
 
-def _proved(
+def _proved_ranges(
     tables: TableReader, jobs: Iterable[Job], receipts: Mapping[str, Sequence[CoverageRow]]
 ) -> dict[str, Sequence[Range]]:
     """Return the ranges that are proved to be stored, for PAST jobs that are about to start or have ended an attempt.
@@ -293,13 +303,13 @@ def _proved(
     """
     wanted = {}
     for job in jobs:
-        is_due = job.closing or last_row(job, receipts.get(job.job_id, ())) is not None
+        is_due = job.closing or last_coverage_row(job, receipts.get(job.job_id, ())) is not None
         if job.kind is JobKind.PAST and (is_due or (job.state is JobState.CHECKING and not job.refresh)):
             wanted[job.job_id] = FeedRange(job.ticker, job.data_kind, job.fetch)
     return dict(zip(wanted, tables.proved_of(list(wanted.values())), strict=True)) if wanted else {}
 
 
-def _deleted(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Range]]:
+def _deleted_ranges(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Range]]:
     """Return the deleted ranges, which the manager's own jobs must not fetch again."""
     wanted = [
         FeedRange(job.ticker, job.data_kind, job.fetch)
@@ -311,10 +321,10 @@ def _deleted(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Ran
     return {job.job_id: ranges for job, ranges in zip(jobs, found, strict=True)}
 
 
-def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> JobEvidence:
-    covered = covered_by(job, rows)
-    last = last_row(job, rows)
-    provisional, settles_ns = provisional_of(rows)
+def _build_job_evidence(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> JobEvidence:
+    covered = covered_ranges(job, rows)
+    last = last_coverage_row(job, rows)
+    provisional, settles_ns = provisional_ranges_and_settle_ns(rows)
     evidence = JobEvidence(
         job.job_id,
         job.attempt,

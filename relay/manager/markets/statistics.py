@@ -48,13 +48,13 @@ class StatisticsRules:
 
 
 @dataclass(frozen=True, slots=True)
-class _Newest:
+class _LatestStatistics:
     parts: tuple[market_pb2.Ticker24h, ...]
     as_of_ns: int
 
 
 @dataclass(frozen=True, slots=True)
-class _Waiting:
+class _WaitingQuery:
     exchange: str
     routing: Route
     until_ns: int
@@ -86,8 +86,8 @@ class StatisticsService:
         self._new_id = new_id
         self._read = read
         self._schedule = ExchangeSchedule(rules.every_ns if read is not None else 0, now_ns=now_ns)
-        self._newest: dict[str, _Newest] = {}
-        self._waiting: list[_Waiting] = []
+        self._newest: dict[str, _LatestStatistics] = {}
+        self._waiting: list[_WaitingQuery] = []
         self._asked_log: set[str] = set()
         self._unread: dict[str, int] = {}
         self._fetched: set[str] = set()
@@ -103,18 +103,18 @@ class StatisticsService:
         exchange = query.exchange
         if exchange not in self._exchanges:
             text = f"unknown exchange {exchange[:80]!r}; known are {', '.join(sorted(self._exchanges)) or 'none yet'}"
-            return [_refusal(routing, _Response.INVALID, ErrorCode.UNKNOWN_EXCHANGE, f"{text}; {ADD_EXCHANGE}")]
+            return [_refusal_reply(routing, _Response.INVALID, ErrorCode.UNKNOWN_EXCHANGE, f"{text}; {ADD_EXCHANGE}")]
         newest = self._newest.get(exchange)
         # A request for a later part continues the statistics that the client began to read, however old they are.
         if newest is not None and (query.part_index or 0 <= now_ns - newest.as_of_ns < self._rules.fresh_ns):
-            return [self._part(newest, query.part_index, routing)]
+            return [self._part_reply(newest, query.part_index, routing)]
         if query.part_index:
             text = f"expected part_index 0 first, got {query.part_index}; no statistics of {exchange} are known yet"
-            return [_refusal(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)]
+            return [_refusal_reply(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)]
         away = self._why_unavailable(exchange, now_ns=now_ns)
         if away is not None:
-            return [_refusal(routing, _Response.UNAVAILABLE, *away)]
-        self._waiting.append(_Waiting(exchange, routing, now_ns + self._rules.wait_ns))
+            return [_refusal_reply(routing, _Response.UNAVAILABLE, *away)]
+        self._waiting.append(_WaitingQuery(exchange, routing, now_ns + self._rules.wait_ns))
         return self._fetch(exchange, now_ns=now_ns)
 
     def ended(self, job: Job, *, now_ns: int) -> list[Command]:
@@ -123,11 +123,11 @@ class StatisticsService:
             return []
         if not job.error_code:
             self._fetched.add(job.exchange)
-            self._look_up(job.exchange)
+            self._request_log_read(job.exchange)
             return []
         self._schedule.failed(job.exchange, now_ns=now_ns)
         text = f"the 24 h statistics of {job.exchange} could not be fetched: {job.error_message or job.error_code}"
-        return self._refuse(job.exchange, _Response.ERROR, job.error_code, text)
+        return self._refuse_waiting_queries(job.exchange, _Response.ERROR, job.error_code, text)
 
     def found(self, found: StatisticsFound, *, now_ns: int) -> list[Command]:
         """Handle statistics read from the log: publish them if they are new, and answer the waiting queries."""
@@ -141,27 +141,29 @@ class StatisticsService:
         before = self._newest.get(exchange)
         if not found.parts or (before and before.parts[0].generated_at == found.parts[0].generated_at):
             lost = f"the 24 h statistics of {exchange} were acknowledged, but the event log does not hold them"
-            return self._refuse(exchange, _Response.ERROR, ErrorCode.INTERNAL, lost) if is_fetched else []
+            return (
+                self._refuse_waiting_queries(exchange, _Response.ERROR, ErrorCode.INTERNAL, lost) if is_fetched else []
+            )
         generated_ns = found.parts[0].generated_at
         # Clocks differ, so date a fresh fetch by our clock instead of the ingestor's.
-        newest = _Newest(found.parts, now_ns if is_fetched else min(generated_ns, now_ns))
+        newest = _LatestStatistics(found.parts, now_ns if is_fetched else min(generated_ns, now_ns))
         self._newest[exchange] = newest
         if not is_fetched:
             self._schedule.asked(exchange, at_ns=newest.as_of_ns)
         topic = statistics_topic(exchange)
-        answers = [self._part(newest, 0, waiting.routing) for waiting in self._take_waiting(exchange)]
+        answers = [self._part_reply(newest, 0, waiting.routing) for waiting in self._take_waiting(exchange)]
         return [*(PublishMarket(topic, self._without_imported(part)) for part in found.parts), *answers]
 
     def tick(self, now_ns: int) -> list[Command]:
         """Do what is due: queries that waited for long enough, reads that failed, scheduled fetches."""
         before = self._waiting
         self._waiting = []
-        late: list[_Waiting] = []
+        late: list[_WaitingQuery] = []
         for waiting in before:
             is_late = is_due(waiting.until_ns, now_ns=now_ns, most_ns=self._rules.wait_ns)
             (late if is_late else self._waiting).append(waiting)
         commands: list[Command] = [
-            _refusal(
+            _refusal_reply(
                 w.routing,
                 _Response.UNAVAILABLE,
                 ErrorCode.UNAVAILABLE,
@@ -173,10 +175,10 @@ class StatisticsService:
             return commands
         self._next_poll_ns = now_ns + _POLL_NS
         for exchange in [name for name, t in self._unread.items() if is_due(t, now_ns=now_ns, most_ns=_POLL_NS)]:
-            self._look_up(exchange)
+            self._request_log_read(exchange)
         served = served_exchanges(self._broker.slots, now_ns=now_ns)
         for exchange in served - self._asked_log:
-            self._look_up(exchange)
+            self._request_log_read(exchange)
         for exchange in self._schedule.due(served - self._unread.keys(), now_ns=now_ns):
             commands += self._fetch(exchange, now_ns=now_ns)
         return commands
@@ -187,7 +189,7 @@ class StatisticsService:
         self._schedule.asked(exchange, at_ns=now_ns)
         return self._table.start_exchange_fetch(JobKind.STATISTICS, exchange, job_id=self._new_id(), now_ns=now_ns)
 
-    def _look_up(self, exchange: str) -> None:
+    def _request_log_read(self, exchange: str) -> None:
         self._asked_log.add(exchange)
         self._unread.pop(exchange, None)
         if self._read is not None:
@@ -204,19 +206,19 @@ class StatisticsService:
             return ErrorCode.OVERLOADED, "too many queries wait for statistics; ask again later"
         return None
 
-    def _take_waiting(self, exchange: str) -> list[_Waiting]:
+    def _take_waiting(self, exchange: str) -> list[_WaitingQuery]:
         taken = [w for w in self._waiting if w.exchange == exchange]
         self._waiting = [w for w in self._waiting if w.exchange != exchange]
         return taken
 
-    def _refuse(self, exchange: str, status: _Response.Status, code: str, text: str) -> list[Command]:
-        return [_refusal(waiting.routing, status, code, text) for waiting in self._take_waiting(exchange)]
+    def _refuse_waiting_queries(self, exchange: str, status: _Response.Status, code: str, text: str) -> list[Command]:
+        return [_refusal_reply(waiting.routing, status, code, text) for waiting in self._take_waiting(exchange)]
 
-    def _part(self, newest: _Newest, index: int, routing: Route) -> SendReply:
+    def _part_reply(self, newest: _LatestStatistics, index: int, routing: Route) -> SendReply:
         if index < len(newest.parts):
             return SendReply(routing, self._without_imported(newest.parts[index]))
         text = f"expected part_index below {len(newest.parts)}, got {index}"
-        return _refusal(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)
+        return _refusal_reply(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)
 
     def _without_imported(self, part: market_pb2.Ticker24h) -> market_pb2.Ticker24h:
         if not (imported := self._imported()):
@@ -230,5 +232,5 @@ class StatisticsService:
         return kept
 
 
-def _refusal(routing: Route, status: _Response.Status, code: str, text: str) -> SendReply:
+def _refusal_reply(routing: Route, status: _Response.Status, code: str, text: str) -> SendReply:
     return SendReply(routing, _Response(status=status, error_code=code, error_message=text[:500]))

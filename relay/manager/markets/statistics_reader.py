@@ -54,7 +54,7 @@ class StatisticsReader:
         self._task_queue = pool.new_queue("statistics_read_failed")
         self._found = found
         self._topic = topic_prefix + TICKER_STATS_TOPIC
-        self._folds: dict[str, _Assembler] = {}
+        self._folds: dict[str, _StatisticsAssembler] = {}
         self._is_failing = False
 
     def ask(self, exchange: str, is_after_fetch: bool) -> None:
@@ -69,19 +69,19 @@ class StatisticsReader:
                 _LOG.warning("statistics_not_read", exchange=exchange, error_code=result.code, error=str(result))
             return self._found(StatisticsFound(exchange, is_after_fetch, error_code=result.code), now_ns)
 
-        self._task_queue.submit(lambda: self._newest(self._pool.log(), exchange), done)
+        self._task_queue.submit(lambda: self._read_newest_statistics(self._pool.log(), exchange), done)
 
-    def _newest(self, log: EventLog, exchange: str) -> tuple[market_pb2.Ticker24h, ...]:
+    def _read_newest_statistics(self, log: EventLog, exchange: str) -> tuple[market_pb2.Ticker24h, ...]:
         fold = self._folds.get(exchange)
         if fold is None:
             fold = _first_read(log, self._topic, exchange)
         else:
-            _read_on(log, self._topic, exchange, fold)
+            _read_remaining_records(log, self._topic, exchange, fold)
         self._folds[exchange] = fold
         return fold.newest
 
 
-class _Assembler:
+class _StatisticsAssembler:
     """Assembles statistics from their log records, and keeps the newest complete set."""
 
     def __init__(self) -> None:
@@ -106,18 +106,20 @@ class _Assembler:
         return at_ns > newest_ns or newest_ns - at_ns > _JUMP_NS
 
 
-def _first_read(log: EventLog, topic: str, exchange: str) -> _Assembler:
+def _first_read(log: EventLog, topic: str, exchange: str) -> _StatisticsAssembler:
     now_ns = time.time_ns()
     for window_ns in _WINDOWS_NS:
-        fold = _Assembler()
+        fold = _StatisticsAssembler()
         from_ns = None if window_ns is None else now_ns - window_ns
-        _read_on(log, topic, exchange, fold, from_time_ns=from_ns)
+        _read_remaining_records(log, topic, exchange, fold, from_time_ns=from_ns)
         if fold.newest:
             break
     return fold
 
 
-def _read_on(log: EventLog, topic: str, exchange: str, fold: _Assembler, *, from_time_ns: int | None = None) -> None:
+def _read_remaining_records(
+    log: EventLog, topic: str, exchange: str, fold: _StatisticsAssembler, *, from_time_ns: int | None = None
+) -> None:
     while True:
         records = log.read(
             topic,
@@ -127,12 +129,12 @@ def _read_on(log: EventLog, topic: str, exchange: str, fold: _Assembler, *, from
             limit=_STEP_RECORDS,
         )
         for record in records:
-            _take(fold, record, exchange)
+            _add_record(fold, record, exchange)
         if len(records) < _STEP_RECORDS:
             return
 
 
-def _take(fold: _Assembler, record: LogRecord, exchange: str) -> None:
+def _add_record(fold: _StatisticsAssembler, record: LogRecord, exchange: str) -> None:
     fold.next_offset = record.position.offset + 1
     try:
         _, message = decode_record(record.value)

@@ -10,7 +10,7 @@ from relay.manager.engine.exchange_schedule import ExchangeSchedule
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.manager.fetches.engine.jobs import JobTable
-from relay.manager.fetches.lookups import Failed, SymbolsFound, SymbolsLookup
+from relay.manager.fetches.lookups import FailedLookup, SymbolsFound, SymbolsLookup
 from relay.model.contracts import is_contract
 from relay.model.periods import SECOND_NS
 from relay.model.tickers import parse_ticker
@@ -105,7 +105,7 @@ class SymbolService:
         if exchange and exchange not in self._exchanges:
             text = f"unknown exchange {exchange[:80]}; known are {', '.join(sorted(self._exchanges)) or 'none yet'}"
             return _reply(routing, _Reply.NOT_FOUND, ErrorCode.UNKNOWN_EXCHANGE, f"{text}; {ADD_EXCHANGE}")
-        may_be_in_parts = bool(self._first_lists([exchange] if exchange else self._exchanges))
+        may_be_in_parts = bool(self._exchanges_in_first_fetch([exchange] if exchange else self._exchanges))
         return SymbolsLookup(asked, exchange, routing, counts_all=may_be_in_parts and not query.ticker)
 
     def answer(self, found: SymbolsFound, *, now_ns: int) -> list[Command]:
@@ -120,11 +120,11 @@ class SymbolService:
             due = due or any(self._is_due(e, now_ns=now_ns) for e in exchanges)
         if question.query.refresh:
             self._requested.update(exchanges)
-        is_arriving = self._is_arriving(found, exchanges, now_ns=now_ns)
+        is_arriving = self._may_be_stored_soon(found, exchanges, now_ns=now_ns)
         if found.stored_count and not due and not is_arriving:
-            return [self._found(found, exchanges)]
+            return [self._markets_reply(found, exchanges)]
         last = self._last_jobs.get(question.exchange)
-        is_fetching = self._is_running(question.exchange) or self._is_due(question.exchange, now_ns=now_ns)
+        is_fetching = self._is_fetch_running(question.exchange) or self._is_due(question.exchange, now_ns=now_ns)
         if last is not None and last.error_code == ErrorCode.BLOCKED and not is_fetching:
             return [_reply(question.routing, _Reply.ERROR, last.error_code, last.error_message)]
         commands: list[Command] = []
@@ -136,13 +136,13 @@ class SymbolService:
         text = f"symbols of {', '.join(exchanges) or 'no exchange'} are being fetched; ask again in a few seconds"
         return [*commands, _reply(question.routing, _Reply.PENDING, "", text)]
 
-    def fail(self, failed: Failed) -> list[Command]:
+    def fail(self, failed: FailedLookup) -> list[Command]:
         """Answer when the table could not be read."""
         if not isinstance(failed.question, SymbolsLookup):
             return []
         return [_reply(failed.question.routing, _Reply.ERROR, failed.code, failed.text)]
 
-    def _found(self, found: SymbolsFound, exchanges: list[str]) -> SendReply:
+    def _markets_reply(self, found: SymbolsFound, exchanges: list[str]) -> SendReply:
         reply = _Reply(status=_Reply.OK, markets=found.markets, snapshot_id=found.snapshot_id)
         jobs = [self._last_jobs[exchange] for exchange in exchanges if exchange in self._last_jobs]
         reply.notices.extend(f"{job.exchange}: {job.error_message}" for job in jobs if job.error_message)
@@ -175,49 +175,49 @@ class SymbolService:
         jobs = (self._last_jobs.get(exchange) for exchange in exchanges)
         return next((job for job in jobs if wants_contracts and job is not None and job.partial_code), None)
 
-    def _is_arriving(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
+    def _may_be_stored_soon(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
         """Return whether what was not found may be among markets that are on their way into the table."""
         if found.markets and not found.lacks_contracts:
-            return found.question.counts_all and self._is_in_parts(found, exchanges, now_ns=now_ns)
+            return found.question.counts_all and self._is_partially_stored(found, exchanges, now_ns=now_ns)
         # Check every exchange, without short-circuiting: the check also marks an exchange as known.
-        waits = [self._is_pending(e, found.stored.get(e, 0), now_ns=now_ns) for e in exchanges]
+        waits = [self._has_unstored_markets(e, found.stored.get(e, 0), now_ns=now_ns) for e in exchanges]
         return any(waits)
 
-    def _first_lists(self, exchanges: Collection[str]) -> list[str]:
+    def _exchanges_in_first_fetch(self, exchanges: Collection[str]) -> list[str]:
         """Return the exchanges whose first market list is being fetched, or was incomplete at the last search."""
         return [one for one in exchanges if one in self._started_ns and one not in self._searchable]
 
-    def _is_in_parts(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
+    def _is_partially_stored(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
         """Return whether the table has fewer markets than a first fetch has logged, so a search may miss some."""
-        fetched = [one for one in self._first_lists(exchanges) if one in self._fetched]
+        fetched = [one for one in self._exchanges_in_first_fetch(exchanges) if one in self._fetched]
         for exchange in fetched:
             due_ns = self._rest_due_ns.setdefault(exchange, now_ns + _FULL_LIST_WAIT_NS)
             if found.stored.get(exchange, 0) >= self._fetched[exchange] or now_ns >= due_ns:
                 self._searchable.add(exchange)
         return not self._searchable.issuperset(fetched)
 
-    def _is_pending(self, exchange: str, stored_count: int, *, now_ns: int) -> bool:
+    def _has_unstored_markets(self, exchange: str, stored_count: int, *, now_ns: int) -> bool:
         """Return whether a fetch has found or will find markets of an exchange that are not in the table yet.
 
         Once an earlier fetch is fully stored, a scheduled fetch makes nobody wait, but a client's own fetch does.
         """
-        if exchange not in self._requested and self._is_known(exchange, now_ns=now_ns):
+        if exchange not in self._requested and self._is_fetch_fully_stored(exchange, now_ns=now_ns):
             return False
         started_ns = self._started_ns.get(exchange)
         if started_ns is not None and now_ns - started_ns < _ARRIVAL_NS:
-            if self._is_running(exchange) or stored_count < self._fetched.get(exchange, 0):
+            if self._is_fetch_running(exchange) or stored_count < self._fetched.get(exchange, 0):
                 return True
             if exchange in self._fetched:
                 self._known_ns[exchange] = started_ns
         self._requested.discard(exchange)
         return False
 
-    def _is_known(self, exchange: str, *, now_ns: int) -> bool:
+    def _is_fetch_fully_stored(self, exchange: str, *, now_ns: int) -> bool:
         """Return whether the current or the previous scheduled fetch was found completely stored."""
         known_ns = self._known_ns.get(exchange)
         return known_ns is not None and now_ns - known_ns < self._schedule.every_ns + _ARRIVAL_NS
 
-    def _is_running(self, exchange: str) -> bool:
+    def _is_fetch_running(self, exchange: str) -> bool:
         return any(j.kind is JobKind.SYMBOLS and j.exchange == exchange for j in self._table.jobs.values())
 
     def _fetch(self, exchange: str, *, now_ns: int) -> list[Command]:
@@ -232,7 +232,7 @@ class SymbolService:
 
         Fetches are spaced out, because the markets of one that has just ended are not in the table yet.
         """
-        if self._is_running(exchange):
+        if self._is_fetch_running(exchange):
             return False
         started_ns = self._started_ns.get(exchange)
         return started_ns is None or now_ns - started_ns >= _REFETCH_NS

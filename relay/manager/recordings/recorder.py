@@ -11,9 +11,9 @@ import structlog
 from relay.errors import PeerError, RelayError
 from relay.manager.engine.commands import Command, EndJob, SaveRecording, SendReply
 from relay.manager.engine.model import JobKind, Route
-from relay.manager.recordings.engine.lost_time import LostTime
+from relay.manager.recordings.engine.lost_time import LostTimeNotifier
 from relay.manager.recordings.engine.reconciler import Reconciler
-from relay.manager.recordings.engine.recording_events import restart_events
+from relay.manager.recordings.engine.recording_events import id_restart_events
 from relay.manager.recordings.engine.recording_health import FeedStates, RecordingHealth
 from relay.manager.recordings.engine.recordings import ActiveMarkets, EndedMarkets, RecordingEntry, RecordingList
 from relay.manager.recordings.engine.required_ranges import RecordedSeries, RequiredRange, required_ranges_of
@@ -60,7 +60,7 @@ class RecorderReads:
 
     def markets(self) -> tuple[ActiveMarkets, EndedMarkets]:
         # An alias would record the same trades a second time.
-        markets = [one for one in self._opened().markets(limit=_MARKETS_MAX)[0] if not one.alias_of]
+        markets = [one for one in self._table_reader().markets(limit=_MARKETS_MAX)[0] if not one.alias_of]
         active = {
             market.market_id: {one.kind: one.reason for one in market.unserved}
             for market in markets
@@ -74,7 +74,7 @@ class RecorderReads:
 
         Deleted and expired time counts, so that it is not fetched again.
         """
-        tables = self._opened()
+        tables = self._table_reader()
         wanted = [
             SeriesRange(ticker, period, within) if period else FeedRange(ticker, kind, within)
             for (ticker, kind, period), within in questions.items()
@@ -82,15 +82,15 @@ class RecorderReads:
         bars = [one for one in wanted if isinstance(one, SeriesRange)]
         feeds = [one for one in wanted if isinstance(one, FeedRange)]
         stored: dict[SeriesRange | FeedRange, Sequence[Range]] = {}
-        stored.update(zip(feeds, tables.follow_proved(feeds), strict=True))
+        stored.update(zip(feeds, tables.cached_complete_parts(feeds), strict=True))
         stored.update(zip(bars, tables.coverage_of(bars) if bars else (), strict=True))
         deleted = tables.deleted_of(wanted)
         return [RangeArray.of(stored[one], own) for one, own in zip(wanted, deleted, strict=True)]
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:
-        return self._opened().having_rows(wanted)
+        return self._table_reader().having_rows(wanted)
 
-    def _opened(self) -> TableReader:
+    def _table_reader(self) -> TableReader:
         self._tables = self._tables or self._open_tables()
         return self._tables
 
@@ -125,7 +125,7 @@ class Recorder:
         self._stalls = StallAlarms()
         self._maybe_delisted: set[str] = set()
         self._looked_up: set[str] = set()
-        self._lost_time = LostTime(reconciler.interruptions)
+        self._lost_time = LostTimeNotifier(reconciler.interruptions)
         self._losses_due_ns = 0
         self._unsaved: set[str] = set()
         self._fetch_symbols = fetch_symbols
@@ -167,7 +167,7 @@ class Recorder:
             self.recordings.resolve(self._markets, self._ended)
             added = entries if request.action == RecordingRequest.ADD else []
             self._reconciler.changed(added, has_entries=bool(self.recordings.entries))
-        return [*commands, SendReply(routing, self._page(request, entries, now_ns))]
+        return [*commands, SendReply(routing, self._build_reply_page(request, entries, now_ns))]
 
     def tick(self, now_ns: int) -> list[Command]:
         """Start the reads and the jobs that are due."""
@@ -178,7 +178,7 @@ class Recorder:
             self._reads.task_queue.submit(self._reads.markets, self._on_markets)
         if now_ns >= self._compare_due_ns:
             self._compare_due_ns = now_ns + _COMPARE_EVERY_NS
-            self._compare(now_ns)
+            self._check_samples_stored(now_ns)
         commands = self._reconciler.start(now_ns)
         for exchange in sorted(self._take_due_listings(now_ns)):
             commands += self._fetch_symbols(exchange, now_ns)
@@ -190,7 +190,7 @@ class Recorder:
             return []
         self._check_due_ns = now_ns + _CHECK_EVERY_NS
         entries = self.recordings.entries
-        before = {key: _notified(entry) for key, entry in entries.items()}
+        before = {key: _notification_state(entry) for key, entry in entries.items()}
         self.health.check(entries.values(), now_ns)
         problems = [one for own in self.health.problems.values() for one in own]
         self._maybe_delisted = {one.place.ticker for one in problems if one.suggests_delisting}
@@ -200,7 +200,7 @@ class Recorder:
         if not now_ns < self._losses_due_ns <= now_ns + _COMPARE_EVERY_NS:
             self._losses_due_ns = now_ns + _COMPARE_EVERY_NS
             events += self._lost_time.check(entries, now_ns, compared_ns=self._reconciler.compared_ns)
-        self._unsaved |= {key for key, entry in entries.items() if _notified(entry) != before[key]}
+        self._unsaved |= {key for key, entry in entries.items() if _notification_state(entry) != before[key]}
         for event in events:
             details = event.payload.decode()
             name = next(name for key, name in _LOGGED_AS.items() if key in json.loads(details))
@@ -217,7 +217,9 @@ class Recorder:
     def restarts(self, new_series: Mapping[str, str], now_ns: int) -> list[UserEvent]:
         """Return an event for each recording of a ticker whose trade ids have started again."""
         entries = self.recordings.entries.values()
-        return [one for ticker, number in new_series.items() for one in restart_events(entries, ticker, number, now_ns)]
+        return [
+            one for ticker, number in new_series.items() for one in id_restart_events(entries, ticker, number, now_ns)
+        ]
 
     def ended(self, end: EndJob, *, now_ns: int) -> None:
         """Handle the end of any job."""
@@ -238,7 +240,9 @@ class Recorder:
             names |= {one.recording.name for one in entries if "*" in one.recording.name or one.ended}
         return {exchange for name in names for exchange in self.recordings.exchanges_of(name)}
 
-    def _page(self, request: RecordingRequest, entries: Iterable[RecordingEntry], now_ns: int) -> RecordingReply:
+    def _build_reply_page(
+        self, request: RecordingRequest, entries: Iterable[RecordingEntry], now_ns: int
+    ) -> RecordingReply:
         reply = RecordingReply(action=request.action)
         size = 0
         for index, entry in enumerate(entries):
@@ -250,7 +254,7 @@ class Recorder:
             size += reply.states[-1].ByteSize()
         return reply
 
-    def _compare(self, now_ns: int) -> None:
+    def _check_samples_stored(self, now_ns: int) -> None:
         """Look for the sampled messages in the tables, and take new samples, which age even while a read hangs."""
         wanted = self._sink.wanted()
         self._sink.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
@@ -301,5 +305,5 @@ class Recorder:
             self._reconciler.compare(requirements, questions, result, now_ns=now_ns)
 
 
-def _notified(entry: RecordingEntry) -> tuple[int, int]:
+def _notification_state(entry: RecordingEntry) -> tuple[int, int]:
     return entry.recording.stalled_since, entry.recording.losses_told_until

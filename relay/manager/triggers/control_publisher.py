@@ -68,7 +68,7 @@ class ControlPublisher:
     def publish_trigger(self, trigger_id: str, definition: bytes | None) -> None:
         """Queue a registration (a serialised REGISTER) or a cancellation (None)."""
         if self._pool.has_log:
-            self._pending[trigger_id] = _merged(self._pending.get(trigger_id, ()), (definition,))
+            self._pending[trigger_id] = _merge_changes(self._pending.get(trigger_id, ()), (definition,))
 
     def tick(self, now_ns: int) -> None:
         """Start the appends that are due."""
@@ -78,14 +78,16 @@ class ControlPublisher:
             self._periods_due_ns = now_ns + _RENEW_NS
             self._leased |= set(self._demand)
             periods = {ticker: [_periods_record(ticker, self._demand)] for ticker in sorted(self._leased)}
-            self._task_queue.submit(partial(self._append, periods), partial(self._on_periods, set(self._demand)))
+            self._task_queue.submit(
+                partial(self._append, periods), partial(self._on_periods_appended, set(self._demand))
+            )
         if self._pending and _is_due(self._triggers_due_ns, now_ns):
             self._in_flight = {key: self._pending.pop(key) for key in list(islice(self._pending, _BATCH))}
             records = {
                 key: [_trigger_record(key, one) + self._term_field for one in changes]
                 for key, changes in self._in_flight.items()
             }
-            self._task_queue.submit(partial(self._append, records), self._on_triggers)
+            self._task_queue.submit(partial(self._append, records), self._on_triggers_appended)
 
     def _append(self, records: Mapping[str, Sequence[bytes]]) -> dict[str, StorageError | None]:
         """Runs on a worker. Return the keys that are not acknowledged, with the error if the log refused one."""
@@ -104,7 +106,9 @@ class ControlPublisher:
         )
         return failed | dict.fromkeys(unacknowledged)
 
-    def _on_periods(self, wanted: set[str], result: dict[str, StorageError | None] | RelayError, now_ns: int) -> None:
+    def _on_periods_appended(
+        self, wanted: set[str], result: dict[str, StorageError | None] | RelayError, now_ns: int
+    ) -> None:
         if isinstance(result, RelayError):
             _log.warning("control_not_told", error_code=result.code, error=str(result))
             self._periods_due_ns = now_ns + _RETRY_NS
@@ -115,7 +119,7 @@ class ControlPublisher:
         self._leased = wanted | set(result)
         self._refused = set(refused)
 
-    def _on_triggers(self, result: dict[str, StorageError | None] | RelayError, now_ns: int) -> None:
+    def _on_triggers_appended(self, result: dict[str, StorageError | None] | RelayError, now_ns: int) -> None:
         batch = self._in_flight
         self._in_flight = {}
         if isinstance(result, RelayError):
@@ -124,7 +128,7 @@ class ControlPublisher:
         for key, error in result.items():
             if error is not None:
                 _log.error("trigger_not_told", trigger_id=key, error_code=error.code, error=str(error))
-            self._pending[key] = _merged(batch[key], self._pending.get(key, ()))
+            self._pending[key] = _merge_changes(batch[key], self._pending.get(key, ()))
             self._triggers_due_ns = now_ns + _RETRY_NS
 
 
@@ -133,7 +137,7 @@ def _is_due(due_ns: int, now_ns: int) -> bool:
     return not now_ns < due_ns <= now_ns + _RENEW_NS
 
 
-def _merged(earlier: _Changes, later: _Changes) -> _Changes:
+def _merge_changes(earlier: _Changes, later: _Changes) -> _Changes:
     """Merge two lists of changes. A cancellation makes the changes before it obsolete."""
     for change in later:
         if change is None:

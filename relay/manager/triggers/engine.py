@@ -20,7 +20,7 @@ from itertools import islice, takewhile
 
 from google.protobuf.message import DecodeError
 
-from relay.access.owners import mark_of, user_id
+from relay.access.owners import extract_owner_tag, user_id
 from relay.errors import AccessError, PeerError
 from relay.manager.engine.commands import Command, DropTrigger, PublishTrigger, SaveTrigger, SendReply
 from relay.manager.engine.exchange_schedule import is_due
@@ -36,7 +36,7 @@ from relay.protocol.topics import is_uuid_text, split_feed, trigger_topic
 from relay.protocol.user_events import check_user
 from relay.protocol.v1 import trigger_pb2
 
-__all__ = ["LIST_MAX", "TRIGGERS_MAX", "Notified", "TriggerRegistry", "TriggerRules"]
+__all__ = ["LIST_MAX", "TRIGGERS_MAX", "NotificationTarget", "TriggerRegistry", "TriggerRules"]
 
 TRIGGERS_MAX = 20_000
 LIST_MAX = 1_000
@@ -67,7 +67,7 @@ class TriggerRules:
 
 
 @dataclass(frozen=True, slots=True)
-class Notified:
+class NotificationTarget:
     """Who gets a trigger's firings as user events, since when, and its pattern in words."""
 
     user: str
@@ -76,7 +76,7 @@ class Notified:
 
 
 @dataclass(frozen=True, slots=True)
-class _Active:
+class _ActiveTrigger:
     """An active trigger, with its frequently used fields decoded."""
 
     stored: StoredTrigger
@@ -97,14 +97,14 @@ class TriggerRegistry:
         self._quotas = quotas or Quotas()
         self._rules = rules
         self._exchanges = exchanges
-        self._active: dict[str, _Active] = {}
+        self._active: dict[str, _ActiveTrigger] = {}
         self._ids: list[str] = []
         self._ended: dict[str, StoredTrigger] = {}
         self._users: dict[str, int] = {}
         self._tickers: frozenset[str] | None = frozenset()
         self._expiries: list[tuple[int, str]] = []
         self._fired: set[str] = set()
-        self.notified: dict[str, Notified] = {}
+        self.notified: dict[str, NotificationTarget] = {}
         """By trigger id. Firings may arrive after a trigger's end."""
         self._former_marks: frozenset[str] = frozenset()
         self._republish_due_ns = 0
@@ -124,7 +124,7 @@ class TriggerRegistry:
         """Yield each feed of each active trigger, with the id tag of the trigger's owner."""
         for trigger_id, trigger in self._active.items():
             for feed in trigger.tickers:
-                yield feed, mark_of(trigger_id)
+                yield feed, extract_owner_tag(trigger_id)
 
     def take_demand_change(self) -> bool:
         """Return whether the tickers may have changed since the last call."""
@@ -139,7 +139,7 @@ class TriggerRegistry:
                 self._activate(trigger, _Request.FromString(trigger.definition))
             else:
                 self._ended[trigger.trigger_id] = trigger
-                self._note_user(trigger, _Request.FromString(trigger.definition))
+                self._set_notification_target(trigger, _Request.FromString(trigger.definition))
 
     def handle(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
         """Return the commands for one request, which always include one CEPTriggerAck."""
@@ -176,9 +176,9 @@ class TriggerRegistry:
     def on_timer(self, now_ns: int) -> list[Command]:
         """End triggers that have fired, expired or lost their owner, and republish all when that is due."""
         commands: list[Command] = []
-        if (marks := self._quotas.former_marks) != self._former_marks:
+        if (marks := self._quotas.removed_user_marks) != self._former_marks:
             self._former_marks = marks
-            for trigger_id in [one for one in self._ids if mark_of(one) in marks]:
+            for trigger_id in [one for one in self._ids if extract_owner_tag(one) in marks]:
                 commands += self._end(trigger_id, _State.CANCELLED, now_ns=now_ns)
         fired = self._fired
         self._fired = set()
@@ -191,7 +191,7 @@ class TriggerRegistry:
                 commands += self._end(trigger_id, _State.EXPIRED, now_ns=now_ns)
         if is_due(self._republish_due_ns, now_ns=now_ns, most_ns=self._rules.republish_ns):
             self._republish_due_ns = now_ns + self._rules.republish_ns
-            commands += self._forget(now_ns)
+            commands += self._prune_ended_triggers(now_ns)
             commands += [PublishTrigger(t, None) for t, ended in self._ended.items() if ended.state is _State.CANCELLED]
             commands += [PublishTrigger(t, active.stored.definition) for t, active in self._active.items()]
         return commands
@@ -202,7 +202,7 @@ class TriggerRegistry:
             _checked_id("client_id", message.client_id, ErrorCode.INVALID_CLIENT_ID)
         if message.notify_user:
             check_user(message.notify_user)
-        definition = _definition(message)
+        definition = _serialize_definition(message)
         registered = SendReply(
             routing, _Ack(trigger_id=trigger_id, status=_Ack.REGISTERED, topic=trigger_topic(trigger_id))
         )
@@ -210,7 +210,7 @@ class TriggerRegistry:
         ended = self._ended.get(trigger_id)
         known = active.stored if active is not None else ended
         if known is not None and known.state in (_State.ACTIVE, _State.FIRED):
-            _check_same(message, definition, known)
+            _check_same_definition(message, definition, known)
             return [registered]
         trigger = StoredTrigger(trigger_id, definition, now_ns)
         self._check_admission(message, now_ns=now_ns)
@@ -220,7 +220,7 @@ class TriggerRegistry:
 
     def _check_admission(self, message: trigger_pb2.CEPTriggerRequest, *, now_ns: int) -> None:
         tickers = check_registration(message).tickers
-        self._quotas.admit_trigger(message.trigger_id, tickers, self._tickers_of)
+        self._quotas.admit_trigger(message.trigger_id, tickers, self._user_trigger_tickers)
         for ticker in tickers:
             if parse_ticker(ticker).exchange not in self._exchanges:
                 known = ", ".join(sorted(self._exchanges))
@@ -236,13 +236,13 @@ class TriggerRegistry:
                 code=ErrorCode.OVERLOADED,
             )
 
-    def _tickers_of(self, mark: str) -> list[tuple[str, ...]]:
+    def _user_trigger_tickers(self, mark: str) -> list[tuple[str, ...]]:
         """Return the tickers of each of a user's triggers.
 
         Their ids start with the user's tag, so they sort together.
         """
         later = islice(self._ids, bisect_right(self._ids, user_id(mark).rsplit("-", 2)[0]), None)
-        own = takewhile(lambda one: mark_of(one) == mark, later)
+        own = takewhile(lambda one: extract_owner_tag(one) == mark, later)
         return [tuple(dict.fromkeys(split_feed(feed)[0] for feed in self._active[one].tickers)) for one in own]
 
     def _cancel(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
@@ -268,7 +268,7 @@ class TriggerRegistry:
             active = self._active[trigger_id]
             if message.client_id and active.client_id != message.client_id:
                 continue
-            if message.owner_mark and mark_of(trigger_id) != message.owner_mark:
+            if message.owner_mark and extract_owner_tag(trigger_id) != message.owner_mark:
                 continue
             size += len(active.stored.definition) + 2 * len(trigger_id)
             if found.active and (len(found.active) >= LIST_MAX or size > _LIST_BYTES_MAX):
@@ -284,18 +284,20 @@ class TriggerRegistry:
         except PatternError:
             # A release with other limits stored this pattern. It is still listed and published, but starts no feed.
             tickers = ()
-        self._active[trigger_id] = _Active(trigger, message.client_id, message.one_shot, message.expires_at, tickers)
+        self._active[trigger_id] = _ActiveTrigger(
+            trigger, message.client_id, message.one_shot, message.expires_at, tickers
+        )
         insort(self._ids, trigger_id)
-        self._note_user(trigger, message)
+        self._set_notification_target(trigger, message)
         if message.expires_at:
             heapq.heappush(self._expiries, (message.expires_at + self._rules.grace_ns, trigger_id))
             self._drop_expiries()
-        self._hold(tickers, +1)
+        self._adjust_ticker_refcounts(tickers, +1)
 
-    def _note_user(self, trigger: StoredTrigger, message: trigger_pb2.CEPTriggerRequest) -> None:
+    def _set_notification_target(self, trigger: StoredTrigger, message: trigger_pb2.CEPTriggerRequest) -> None:
         if message.notify_user:
             pattern = pattern_text(message.pattern)
-            self.notified[trigger.trigger_id] = Notified(message.notify_user, trigger.registered_ns, pattern)
+            self.notified[trigger.trigger_id] = NotificationTarget(message.notify_user, trigger.registered_ns, pattern)
         else:
             self.notified.pop(trigger.trigger_id, None)
 
@@ -310,7 +312,7 @@ class TriggerRegistry:
         active = self._active.pop(trigger_id, None)
         if active is not None:
             del self._ids[bisect_right(self._ids, trigger_id) - 1]
-            self._hold(active.tickers, -1)
+            self._adjust_ticker_refcounts(active.tickers, -1)
         stored = active.stored if active is not None else self._ended.pop(trigger_id)
         # Only a one-shot that fired is compared with later registrations; of the others the id is enough.
         kept = stored.definition if state is _State.FIRED else _Request(trigger_id=trigger_id).SerializeToString()
@@ -328,14 +330,14 @@ class TriggerRegistry:
             commands.append(DropTrigger(oldest))
         return commands
 
-    def _forget(self, now_ns: int) -> list[Command]:
+    def _prune_ended_triggers(self, now_ns: int) -> list[Command]:
         old = [t for t, trigger in self._ended.items() if now_ns - trigger.ended_ns > self._rules.keep_ns]
         for trigger_id in old:
             del self._ended[trigger_id]
             self.notified.pop(trigger_id, None)
         return [DropTrigger(trigger_id) for trigger_id in old]
 
-    def _hold(self, tickers: Iterable[str], count: int) -> None:
+    def _adjust_ticker_refcounts(self, tickers: Iterable[str], count: int) -> None:
         for ticker in tickers:
             held = self._users.get(ticker, 0) + count
             if held > 0:
@@ -355,7 +357,7 @@ def _checked_id(name: str, text: str, code: ErrorCode) -> str:
     return text
 
 
-def _definition(message: trigger_pb2.CEPTriggerRequest) -> bytes:
+def _serialize_definition(message: trigger_pb2.CEPTriggerRequest) -> bytes:
     """Return the bytes that are kept and published; what this version does not understand is left out."""
     kept = _Request()
     kept.CopyFrom(message)
@@ -363,7 +365,7 @@ def _definition(message: trigger_pb2.CEPTriggerRequest) -> bytes:
     return kept.SerializeToString(deterministic=True)
 
 
-def _check_same(message: trigger_pb2.CEPTriggerRequest, definition: bytes, known: StoredTrigger) -> None:
+def _check_same_definition(message: trigger_pb2.CEPTriggerRequest, definition: bytes, known: StoredTrigger) -> None:
     if definition == known.definition:
         return
     try:

@@ -9,8 +9,8 @@ from typing import Any
 import pyarrow as pa
 
 from relay.model.books.confirmation import StoredQuotes
-from relay.model.books.levels import is_within
-from relay.model.books.stored import BookCursor, ReadPage, stretches_of
+from relay.model.books.levels import is_best_within_bounds
+from relay.model.books.stored import BookCursor, ReadPage, read_stretches
 from relay.model.kinds.storage import STORED_NUMBER, STORED_TIME, required
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
@@ -72,7 +72,7 @@ def bar_table(
     """Return the bars of a range that begins on the period's grid. A period without a two-sided book has none."""
     bars = dict[int, _Bar]()
     period_ns = period_seconds * SECOND_NS
-    for state, since_ns, until_ns in _states(read, span, quotes):
+    for state, since_ns, until_ns in _two_sided_book_states(read, span, quotes):
         start_ns = max(since_ns, span.start_ns)
         end_ns = min(until_ns, span.end_ns)
         while start_ns < end_ns:
@@ -85,12 +85,14 @@ def bar_table(
     return pa.Table.from_pylist(rows, BOOK_BAR_COLUMNS)
 
 
-def _states(read: ReadPage, span: Range, quotes: StoredQuotes | None) -> Iterator[tuple[_State, int, int]]:
+def _two_sided_book_states(
+    read: ReadPage, span: Range, quotes: StoredQuotes | None
+) -> Iterator[tuple[_State, int, int]]:
     """Yield each complete, two-sided state of the book, and from when to when it held."""
     cursor = BookCursor(quotes)
     since_ns = 0
     state: _State | None = None
-    for stretch in stretches_of(read, Range(span.start_ns, span.end_ns + 1)):
+    for stretch in read_stretches(read, Range(span.start_ns, span.end_ns + 1)):
         start = stretch.index_at(span.start_ns)
         state = state if stretch.is_continued else None
         if start > stretch.start:
@@ -110,7 +112,7 @@ def _mid_spread_and_depths(cursor: BookCursor) -> _State | None:
     levels = cursor.levels
     low, high = cursor.bounds
     bid, bid_amount, ask, ask_amount = best = levels.best()
-    if not (bid_amount and ask_amount and is_within(best, (low, high))):
+    if not (bid_amount and ask_amount and is_best_within_bounds(best, (low, high))):
         return None
     price, amount = (10 ** (STORED_DECIMALS - decimals) for decimals in levels.decimals)
     depths: list[int | None] = []

@@ -9,7 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.books.levels import Bounds, PriceLevels
-from relay.model.books.withdrawals import ReadPage, tables_of
+from relay.model.books.withdrawals import ReadPage, read_nonempty_pages
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import QUOTE
 from relay.model.periods import MINUTE_NS
@@ -80,4 +80,4 @@ class StoredQuotes:
 
     def _read_minute(self, minute: int) -> pa.Table:
         span = Range(minute * MINUTE_NS, (minute + 1) * MINUTE_NS)
-        return pa.concat_tables([_COLUMNS.empty_table(), *tables_of(self._read, span, _COLUMNS)])
+        return pa.concat_tables([_COLUMNS.empty_table(), *read_nonempty_pages(self._read, span, _COLUMNS)])

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from decimal import Context, Decimal, localcontext
 from typing import Literal
 
-from relay.model.books.levels import Bounds, PriceLevels, is_within
+from relay.model.books.levels import Bounds, PriceLevels, is_best_within_bounds
 from relay.model.contracts import AmountUnit
 from relay.model.scaled import STORED_DECIMALS, from_scaled, plain_text
 
@@ -68,11 +68,13 @@ def order_cost(levels: PriceLevels, bounds: Bounds, unit: AmountUnit, size: Orde
         price = value / base
         slippage = None
         bid, bid_amount, ask, ask_amount = levels.best()
-        if bid_amount and ask_amount and bid + ask and is_within(levels.best(), bounds):
+        if bid_amount and ask_amount and bid + ask and is_best_within_bounds(levels.best(), bounds):
             excess = price / ((bid + ask) * price_step / 2) - 1
-            slippage = _rounded(excess if is_buy else -excess)
+            slippage = _round_to_step(excess if is_buy else -excess)
         worst_price = from_scaled(worst, levels.decimals[0])
-        return Cost(_rounded(price), worst_price, _rounded(amounts * amount_step), _rounded(value), slippage)
+        return Cost(
+            _round_to_step(price), worst_price, _round_to_step(amounts * amount_step), _round_to_step(value), slippage
+        )
 
 
 def _fill_order(
@@ -109,5 +111,5 @@ def _levels_within_bound(levels: PriceLevels, bound: int | None, *, is_ask: bool
         start += len(some)
 
 
-def _rounded(number: Decimal) -> Decimal:
+def _round_to_step(number: Decimal) -> Decimal:
     return Decimal(plain_text(number.quantize(_STEP)))

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 
 import pyarrow as pa
 
-from relay.model.books.stored import BookCursor, ReadPage, stretches_of
+from relay.model.books.stored import BookCursor, ReadPage, read_stretches
 from relay.model.books.updates import snapshot_row
 from relay.model.kinds.book.storage import LEVEL_COLUMNS
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
 
-__all__ = ["reader_of", "runs_within"]
+__all__ = ["in_memory_page_reader", "runs_within"]
 
 
-def reader_of(rows: pa.Table) -> ReadPage:
+def in_memory_page_reader(rows: pa.Table) -> ReadPage:
     """Return a reader of rows in memory, which are ordered by time and number."""
     times = rows["time_ns"].to_numpy()
 
@@ -35,7 +35,7 @@ def runs_within(read: ReadPage, hole: Range) -> Iterator[pa.Table]:
     cursor = BookCursor()
     run: list[pa.Table] = []
     until_ns = 0
-    for stretch in stretches_of(read, hole):
+    for stretch in read_stretches(read, hole):
         if run and not stretch.is_continued:
             yield _with_closing_delta(run, until_ns)
             run = []

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrowed
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrow_bounds_to_depth
 from relay.model.books.validity import CROSSED, CROSSED_NS, MISDATED, STEP_NS, TimestampCheck, is_crossed
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.scaled import INT64_MAX
@@ -182,7 +182,7 @@ class BookJournal:
             self.time_ns = max(time_ns, self._row_ns)
             # In protobuf, a later field replaces an earlier one.
             dated = BookUpdate(timestamp=self.time_ns).SerializeToString()
-            self._store_whole([body + dated for body in bodies], self.time_ns)
+            self._store_whole_book([body + dated for body in bodies], self.time_ns)
         elif time_ns - self._whole_ns >= CHECKPOINT_NS:
             if time_ns - self._row_ns > _SILENCE_MAX_NS:
                 self._number += 1
@@ -234,7 +234,7 @@ class BookJournal:
             # No message has confirmed the suspect timestamp. Start a new run once that update is certainly in the past.
             if time_ns >= max(self._row_ns, self._timestamps.latest_ns(self.received_ns)):
                 self._unconfirmed_rows = None
-                self._restart(time_ns)
+                self._restart_run(time_ns)
             return
         is_due = age_ns >= QUIET_NS if self._undated_snapshot else time_ns - self._row_ns >= QUIET_NS
         if not is_due or time_ns < self._row_ns:
@@ -250,7 +250,7 @@ class BookJournal:
         )
         self._store(body)
 
-    def on_lead(self, lead_ns: int | None) -> None:
+    def set_clock_lead(self, lead_ns: int | None) -> None:
         """Set how far the connection's timestamps are ahead of the local clock; None if unknown."""
         self._timestamps.shown_lead_ns = lead_ns
 
@@ -285,7 +285,7 @@ class BookJournal:
         """Store the whole book, by default at the time of the last row."""
         if self.levels is not None and not self._undated_snapshot:
             time_ns = time_ns or self._row_ns
-            self._store_whole(self._whole_rows(BookUpdate.CHECKPOINT, time_ns), time_ns)
+            self._store_whole_book(self._serialize_whole_book(BookUpdate.CHECKPOINT, time_ns), time_ns)
 
     def invalidate(self, reason: str, received_ns: int) -> None:
         """End the run. The gap starts at the last row, or at the last update if the reason shows a loss."""
@@ -314,9 +314,9 @@ class BookJournal:
             head.reason = self.reason or self.stale_reason
             return list(_serialize_parts(head, [b""], step=0))
         if depth:
-            low, high = narrowed(levels, self.bounds, self.depth)
+            low, high = narrow_bounds_to_depth(levels, self.bounds, self.depth)
             levels = cut(levels, (low, high), depth)
-            low, high = narrowed(levels, (low, high), depth)
+            low, high = narrow_bounds_to_depth(levels, (low, high), depth)
             head.MergeFrom(BookUpdate(complete_from=low, complete_to=high))
         return list(_serialize_parts(head, levels.encode(0), step=0))
 
@@ -336,12 +336,12 @@ class BookJournal:
         self.time_ns = max(time_ns, self._row_ns) if time_ns else received_ns
         self.received_ns = received_ns
         self.sequence = sequence
-        bodies = self._whole_rows(BookUpdate.SNAPSHOT, self.time_ns)
+        bodies = self._serialize_whole_book(BookUpdate.SNAPSHOT, self.time_ns)
         self.published = self._number
         for body in bodies:
             self._publish(body)
         if time_ns:
-            self._store_whole(bodies, self.time_ns)
+            self._store_whole_book(bodies, self.time_ns)
         else:
             self._undated_snapshot = bodies
 
@@ -386,9 +386,9 @@ class BookJournal:
         if self._is_misdated or self._timestamps.is_suspect:
             self._unconfirmed_rows = []
         if is_lost:
-            self._restart(time_ns)
+            self._restart_run(time_ns)
 
-    def _restart(self, time_ns: int) -> None:
+    def _restart_run(self, time_ns: int) -> None:
         self.misdated += 1
         self._number += 1
         self._undated_snapshot = []
@@ -420,7 +420,7 @@ class BookJournal:
             head.MergeFrom(BookUpdate(complete_from=self.bounds[0], complete_to=self.bounds[1], depth=self.depth))
         return head
 
-    def _whole_rows(self, kind: BookUpdate.Kind, time_ns: int) -> list[bytes]:
+    def _serialize_whole_book(self, kind: BookUpdate.Kind, time_ns: int) -> list[bytes]:
         return self._number_and_serialize(self._header(kind, time_ns), self.levels.encode(0) if self.levels else [])
 
     def _number_and_serialize(self, head: BookUpdate, parts: Sequence[bytes]) -> list[bytes]:
@@ -428,7 +428,7 @@ class BookJournal:
         self._number += len(parts)
         return list(_serialize_parts(head, parts, step=1))
 
-    def _store_whole(self, bodies: Sequence[bytes], time_ns: int) -> None:
+    def _store_whole_book(self, bodies: Sequence[bytes], time_ns: int) -> None:
         self._whole_ns = self._row_ns = time_ns
         self._room_bytes = _CHECKPOINT_RATIO * max(_CHECKPOINT_BYTES_MIN, sum(map(len, bodies)))
         for body in bodies:

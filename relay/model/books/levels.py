@@ -26,10 +26,10 @@ __all__ = [
     "PriceLevels",
     "cut",
     "guessed_depth",
-    "is_within",
+    "is_best_within_bounds",
     "known_counts",
-    "narrowed",
-    "widened",
+    "narrow_bounds_to_depth",
+    "widen_bounds_to_best",
 ]
 
 Bounds = tuple[int | None, int | None]
@@ -38,14 +38,14 @@ UNBOUNDED: Bounds = (None, None)
 _USUAL_DEPTHS = (5, 10, 20, 25, 50, 100, 200, 400, 500, 1_000)
 
 
-def is_within(best: tuple[int, int, int, int], bounds: Bounds) -> bool:
+def is_best_within_bounds(best: tuple[int, int, int, int], bounds: Bounds) -> bool:
     """Return whether the best bid and ask lie within the known price range, so that no better level can be missing."""
     (bid, bid_amount, ask, ask_amount) = best
     (low, high) = bounds
     return (low is None or (bid_amount > 0 and bid >= low)) and (high is None or (ask_amount > 0 and ask <= high))
 
 
-def narrowed(levels: PriceLevels, bounds: Bounds, depth: int) -> Bounds:
+def narrow_bounds_to_depth(levels: PriceLevels, bounds: Bounds, depth: int) -> Bounds:
     """Return the bounds of a book that is cut to a depth: a side with so many levels is known down to the last."""
     if not depth:
         return bounds
@@ -57,7 +57,7 @@ def narrowed(levels: PriceLevels, bounds: Bounds, depth: int) -> Bounds:
     return low, high
 
 
-def widened(best: tuple[int, int, int, int], bounds: Bounds) -> Bounds:
+def widen_bounds_to_best(best: tuple[int, int, int, int], bounds: Bounds) -> Bounds:
     """Return the known price range, extended by these best levels. The feed's deltas must cover all prices.
 
     No unseen bid can rest at or above an ask, so the bids are known from that price up, and the asks likewise.

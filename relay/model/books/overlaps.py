@@ -12,15 +12,15 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.books.journal import QUIET_NS
-from relay.model.books.withdrawals import ReadPage, is_update, tables_of
+from relay.model.books.withdrawals import ReadPage, is_update, read_nonempty_pages
 from relay.model.evidence import Run
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range, intersect, union
 
-__all__ = ["overlapping", "repeated_numbers", "without_numbers"]
+__all__ = ["overlapping_run_pairs", "repeated_numbers", "without_numbers"]
 
 
-def overlapping(runs: Iterable[Run]) -> Iterator[tuple[Run, Run]]:
+def overlapping_run_pairs(runs: Iterable[Run]) -> Iterator[tuple[Run, Run]]:
     """Yield each pair of runs that overlap for more than an instant: the run to drop, then the run to keep."""
     running: list[Run] = []
     for run in sorted(runs, key=lambda run: run.first_ns):
@@ -33,11 +33,11 @@ def overlapping(runs: Iterable[Run]) -> Iterator[tuple[Run, Run]]:
 def repeated_numbers(read: ReadPage, runs: Iterable[Run], within: Range) -> list[Range]:
     """Return the numbers of the rows in a time range that an overlapping run duplicates."""
     found: list[Range] = []
-    for repeated, kept in overlapping(runs):
+    for repeated, kept in overlapping_run_pairs(runs):
         shared = Range(max(repeated.first_ns, kept.first_ns), repeated.last_ns + 1)
         for asked in intersect(within, [shared]):
-            for span in intersect(asked, [_updated_time(read, kept, asked)]):
-                found += _numbers_in(read, repeated, span)
+            for span in intersect(asked, [_range_until_last_update(read, kept, asked)]):
+                found += _run_number_ranges(read, repeated, span)
     return union(found)
 
 
@@ -49,15 +49,15 @@ def without_numbers(rows: pa.Table, numbers: Sequence[Range]) -> pa.Table:
     return rows.filter(np.searchsorted(edges, rows["number"].to_numpy(), "right") % 2 == 0)
 
 
-def _updated_time(read: ReadPage, run: Run, near: Range) -> Range:
+def _range_until_last_update(read: ReadPage, run: Run, near: Range) -> Range:
     """Return a run's time up to its last update near a range. Later time may be invalidated by lost updates.
 
     The first instant is included only if it has a delta, because a whole book does not repeat the preceding update.
     """
     start_ns = run.first_ns + 1
     end_ns = start_ns
-    for page in tables_of(read, Range(near.start_ns, near.end_ns + QUIET_NS), None):
-        updates = _rows_of(run, page.filter(is_update(page)))
+    for page in read_nonempty_pages(read, Range(near.start_ns, near.end_ns + QUIET_NS), None):
+        updates = _rows_in_run(run, page.filter(is_update(page)))
         times = updates["time_ns"].to_numpy()
         is_delta = pc.equal(updates["kind"], "DELTA").to_numpy().astype(bool)
         start_ns = int(times[is_delta].min(initial=start_ns))
@@ -65,13 +65,13 @@ def _updated_time(read: ReadPage, run: Run, near: Range) -> Range:
     return Range(start_ns, end_ns)
 
 
-def _numbers_in(read: ReadPage, run: Run, span: Range) -> Iterator[Range]:
-    for page in tables_of(read, span, BOOK.storage.number_columns):
-        numbers = _rows_of(run, page)["number"].to_numpy()
+def _run_number_ranges(read: ReadPage, run: Run, span: Range) -> Iterator[Range]:
+    for page in read_nonempty_pages(read, span, BOOK.storage.number_columns):
+        numbers = _rows_in_run(run, page)["number"].to_numpy()
         if len(numbers):
             yield Range(int(numbers.min()), int(numbers.max()) + 1)
 
 
-def _rows_of(run: Run, rows: pa.Table) -> pa.Table:
+def _rows_in_run(run: Run, rows: pa.Table) -> pa.Table:
     numbers = rows["number"].to_numpy()
     return rows.filter((numbers >= run.first) & (numbers <= run.last))

@@ -7,17 +7,17 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from relay.model.books.confirmation import StoredQuotes
-from relay.model.books.stored import BookCursor, ReadPage, stretches_of
+from relay.model.books.stored import BookCursor, ReadPage, read_stretches
 from relay.model.books.withdrawals import is_update
 from relay.model.ranges import Range
 
-__all__ = ["OFFSET_MAX_NS", "sampled_by_receipt"]
+__all__ = ["OFFSET_MAX_NS", "sample_books_by_receipt"]
 
 OFFSET_MAX_NS = 300 * 10**9
 """The largest difference between exchange time and time of receipt that is used to estimate other messages' delay."""
 
 
-def sampled_by_receipt(
+def sample_books_by_receipt(
     read: ReadPage, times: Sequence[int], quotes: StoredQuotes | None
 ) -> Iterator[BookCursor | None]:
     """Yield the book after the updates that had arrived by each ascending time. No update overtakes another.
@@ -31,7 +31,7 @@ def sampled_by_receipt(
     arrived_ns = 0
     delay_ns = 0
     proved_ns = -1
-    for stretch in stretches_of(read, span):
+    for stretch in read_stretches(read, span):
         rows = stretch.page.rows[stretch.start : stretch.end]
         stated = rows["time_ns"].to_numpy()
         received = rows["received_ns"].to_numpy()

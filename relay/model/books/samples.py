@@ -15,15 +15,23 @@ import pyarrow.compute as pc
 from relay.model.books.confirmation import StoredQuotes
 from relay.model.books.cost import OrderSize, order_cost
 from relay.model.books.journal import CHECKPOINT_NS
-from relay.model.books.levels import UNBOUNDED, known_counts, narrowed
-from relay.model.books.received import sampled_by_receipt
-from relay.model.books.stored import BookCursor, ReadPage, sampled, stretches_of
+from relay.model.books.levels import UNBOUNDED, known_counts, narrow_bounds_to_depth
+from relay.model.books.received import sample_books_by_receipt
+from relay.model.books.stored import BookCursor, ReadPage, read_stretches, sampled
 from relay.model.contracts import AmountUnit
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.storage import STORED_NUMBER, STORED_TIME, stored_numbers
 from relay.model.ranges import Range
 
-__all__ = ["PricedOrder", "best_levels", "grid_of", "in_base_asset", "levels_of", "sample_table", "sample_tables"]
+__all__ = [
+    "PricedOrder",
+    "amounts_to_base_asset",
+    "best_levels",
+    "best_levels_of_cursors",
+    "grid_of",
+    "sample_table",
+    "sample_tables",
+]
 
 _SEEK_DISTANCE_NS = 2 * CHECKPOINT_NS
 """Between sample times further apart than this, restarting at a checkpoint reads less than applying every row."""
@@ -64,8 +72,8 @@ def sample_table(
         beyond_range: also give the received levels beyond those prices, whether or not the row is valid.
         by_receipt: the times are on the host's clock.
     """
-    cursors = _cursors(read, times, quotes, by_receipt=by_receipt)
-    return _table(cursors, ticker, times, depth, order, beyond_range=beyond_range)
+    cursors = _cursors_at_times(read, times, quotes, by_receipt=by_receipt)
+    return _build_sample_table(cursors, ticker, times, depth, order, beyond_range=beyond_range)
 
 
 def sample_tables(
@@ -81,17 +89,17 @@ def sample_tables(
     by_receipt: bool = False,
 ) -> Iterator[pa.Table]:
     """Yield the result of :func:`sample_table` in tables of ``rows`` rows."""
-    cursors = _cursors(read, times, quotes, by_receipt=by_receipt)
+    cursors = _cursors_at_times(read, times, quotes, by_receipt=by_receipt)
     for start in range(0, len(times), rows):
-        yield _table(cursors, ticker, times[start : start + rows], depth, order, beyond_range=beyond_range)
+        yield _build_sample_table(cursors, ticker, times[start : start + rows], depth, order, beyond_range=beyond_range)
 
 
 def best_levels(read: ReadPage, times: Sequence[int]) -> pa.Table:
     """Return ``is_valid`` and the columns of a quote for each ascending time, faster than :func:`sample_table`."""
-    return levels_of(_cursors(read, times))
+    return best_levels_of_cursors(_cursors_at_times(read, times))
 
 
-def levels_of(cursors: Iterable[BookCursor | None]) -> pa.Table:
+def best_levels_of_cursors(cursors: Iterable[BookCursor | None]) -> pa.Table:
     """Return the columns of :func:`best_levels`, with one row for each cursor."""
     cells = array("q")
     unknown = (0,) * 7
@@ -106,7 +114,7 @@ def levels_of(cursors: Iterable[BookCursor | None]) -> pa.Table:
     return pa.table(columns)
 
 
-def in_base_asset(samples: pa.Table, unit: AmountUnit) -> pa.Table:
+def amounts_to_base_asset(samples: pa.Table, unit: AmountUnit) -> pa.Table:
     """Return samples with their amounts converted as :meth:`AmountUnit.base_amount` does."""
     if unit.is_base:
         return samples
@@ -115,20 +123,20 @@ def in_base_asset(samples: pa.Table, unit: AmountUnit) -> pa.Table:
     for name in samples.column_names:
         if not name.endswith(".amount"):
             continue
-        amounts = _rounded(pc.multiply(columns[name].cast(_WIDE_NUMBER), size))
+        amounts = _round_to_stored_scale(pc.multiply(columns[name].cast(_WIDE_NUMBER), size))
         if unit.is_inverse:
             prices = columns[name.replace(".amount", ".price")].cast(_WIDE_NUMBER)
             prices = pc.if_else(pc.equal(prices, pa.scalar(0, _WIDE_NUMBER)), None, prices)
-            amounts = _rounded(pc.divide(amounts, prices))
+            amounts = _round_to_stored_scale(pc.divide(amounts, prices))
         columns[name] = amounts.cast(STORED_NUMBER)
     return pa.table(columns)
 
 
-def _rounded(numbers: pa.ChunkedArray) -> pa.ChunkedArray:
+def _round_to_stored_scale(numbers: pa.ChunkedArray) -> pa.ChunkedArray:
     return pc.round(numbers, STORED_NUMBER.scale, "half_to_even").cast(_WIDE_NUMBER)
 
 
-def _cursors(
+def _cursors_at_times(
     read: ReadPage, times: Sequence[int], quotes: StoredQuotes | None = None, *, by_receipt: bool = False
 ) -> Iterator[BookCursor | None]:
     for start, end in pairwise(_group_boundaries(times)):
@@ -136,9 +144,9 @@ def _cursors(
             continue
         close = times[start:end]
         if by_receipt:
-            yield from sampled_by_receipt(read, close, quotes)
+            yield from sample_books_by_receipt(read, close, quotes)
         else:
-            yield from sampled(stretches_of(read, Range(close[0], close[-1] + 1)), close, quotes)
+            yield from sampled(read_stretches(read, Range(close[0], close[-1] + 1)), close, quotes)
 
 
 def _group_boundaries(times: Sequence[int]) -> Sequence[int]:
@@ -148,7 +156,7 @@ def _group_boundaries(times: Sequence[int]) -> Sequence[int]:
     return [0, *(np.flatnonzero(np.diff(times) > _SEEK_DISTANCE_NS) + 1).tolist(), len(times)]
 
 
-def _table(
+def _build_sample_table(
     cursors: Iterator[BookCursor | None],
     ticker: str,
     times: Sequence[int],
@@ -166,7 +174,7 @@ def _table(
     for _, cursor in zip(times, cursors, strict=False):
         known = cursor if cursor is not None and cursor.is_complete else None
         shown = cursor if beyond_range else known
-        bounds = narrowed(shown.levels, shown.bounds, depth) if shown else UNBOUNDED
+        bounds = narrow_bounds_to_depth(shown.levels, shown.bounds, depth) if shown else UNBOUNDED
         counts = known_counts(shown.levels.copy(depth), UNBOUNDED if beyond_range else bounds) if shown else (0, 0)
         edges += bounds
         for is_ask in (True, False):
@@ -197,12 +205,12 @@ def _table(
         is_null = np.array([edge is None for edge in edges[side::2]], bool)
         columns[name] = stored_numbers(prices, of_rows[:, 0], is_null)
     columns["time_ns"] = pa.array(times_ns)
-    mids = _mids(columns["bids[0].price"], columns["asks[0].price"])
+    mids = _mid_prices(columns["bids[0].price"], columns["asks[0].price"])
     columns["mid"] = pc.if_else(columns["is_valid"], mids, None)
     return pa.table(columns | {name: pa.array(prices, STORED_NUMBER) for name, prices in order_prices.items()})
 
 
-def _mids(bids: pa.Array, asks: pa.Array) -> pa.Array:
+def _mid_prices(bids: pa.Array, asks: pa.Array) -> pa.Array:
     """Return the mid prices. A 19th decimal is rounded down, as in markouts."""
     halves = pc.multiply(pc.add(bids.cast(_WIDE_NUMBER), asks.cast(_WIDE_NUMBER)), Decimal("0.5"))
     return pc.round(halves, STORED_NUMBER.scale, "down").cast(STORED_NUMBER)

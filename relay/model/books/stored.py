@@ -19,9 +19,17 @@ import pyarrow.compute as pc
 
 from relay.model.books.confirmation import StoredQuotes
 from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
-from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
+from relay.model.books.levels import (
+    UNBOUNDED,
+    Bounds,
+    LevelRows,
+    PriceLevels,
+    guessed_depth,
+    is_best_within_bounds,
+    narrow_bounds_to_depth,
+)
 from relay.model.books.validity import CROSSED_NS, is_crossed
-from relay.model.books.withdrawals import ReadPage, WithdrawnRowFilter, by_number, is_update, tables_of
+from relay.model.books.withdrawals import ReadPage, WithdrawnRowFilter, is_update, read_nonempty_pages, sort_by_number
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, intersect, subtract, union
@@ -32,15 +40,15 @@ __all__ = [
     "BookPage",
     "ReadPage",
     "Stretch",
-    "begins_whole",
-    "incomplete_of",
+    "incomplete_book_ranges",
+    "is_whole_book_start",
     "last_update_ns",
     "level_rows",
     "missing_of",
-    "pages_of",
+    "read_stretch_pages",
+    "read_stretches",
     "sampled",
-    "stretches_of",
-    "whole_starts",
+    "whole_book_start_indexes",
 ]
 
 HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
@@ -50,7 +58,7 @@ _STEPS_BACK_MAX = 4
 _WHOLE_BOOK_KINDS = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
 
-def whole_starts(rows: pa.Table) -> Any:
+def whole_book_start_indexes(rows: pa.Table) -> Any:
     """Return the indices at which a whole book begins."""
     return np.flatnonzero(pc.is_in(rows["kind"], _WHOLE_BOOK_KINDS).to_numpy() & (rows["part"].to_numpy() == 0))
 
@@ -74,9 +82,9 @@ class BookPage:
     """
 
     def __init__(self, rows: pa.Table) -> None:
-        self.rows = by_number(rows).combine_chunks()
+        self.rows = sort_by_number(rows).combine_chunks()
         self.numbers, self.times, self.more = (self.rows[name].to_numpy() for name in ("number", "time_ns", "more"))
-        self.starts = whole_starts(self.rows)
+        self.starts = whole_book_start_indexes(self.rows)
 
     @cached_property
     def levels(self) -> LevelRows:
@@ -136,13 +144,13 @@ class BookCursor:
     @property
     def bounds(self) -> Bounds:
         """The prices between which no level is missing now."""
-        return narrowed(self.levels, self._confirmed_bounds(), self.limits[1])
+        return narrow_bounds_to_depth(self.levels, self._confirmed_bounds(), self.limits[1])
 
     @property
     def is_complete(self) -> bool:
         """Whether the best bid and ask are certain: within the known price range, or confirmed by a quote."""
         best = self.levels.best()
-        return is_within(best, self.limits[0]) or is_within(best, self._confirmed_bounds())
+        return is_best_within_bounds(best, self.limits[0]) or is_best_within_bounds(best, self._confirmed_bounds())
 
     @property
     def is_at_update(self) -> bool:
@@ -182,12 +190,12 @@ class BookCursor:
 
     def _confirmed_bounds(self) -> Bounds:
         bounds = self.limits[0]
-        if self.quotes is None or is_within(self.levels.best(), bounds):
+        if self.quotes is None or is_best_within_bounds(self.levels.best(), bounds):
             return bounds
         return self.quotes.confirmed(self.levels, bounds, self.value("time_ns"), self.value("sequence"))
 
 
-def _seconds_of(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int]]:
+def _row_ranges_by_second(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int]]:
     """Yield the start and the end of each second's rows."""
     seconds = page.times[start:end] // SECOND_NS
     return pairwise([start, *(np.flatnonzero(np.diff(seconds)) + start + 1).tolist(), end])
@@ -204,14 +212,14 @@ class _CrossedBookFilter:
         self._since_ns: int | None = None
         self._is_cut = False
 
-    def uncrossed(self, stretch: Stretch) -> Iterator[Stretch]:
+    def uncrossed_parts(self, stretch: Stretch) -> Iterator[Stretch]:
         """Yield the parts of the next stretch in which the book does not stay crossed."""
         page = stretch.page
         if not stretch.is_continued:
             self._since_ns = None
             self._is_cut = _begins_in_a_crossing(stretch)
         kept = stretch
-        for start, end in _seconds_of(page, stretch.start, stretch.end):
+        for start, end in _row_ranges_by_second(page, stretch.start, stretch.end):
             if not self._is_cut and self._since_ns is not None and page.times[end - 1] >= self._since_ns + CROSSED_NS:
                 self._is_cut = True
                 if start > kept.start:
@@ -237,11 +245,11 @@ def _begins_in_a_crossing(stretch: Stretch) -> bool:
     if page.value("kind", stretch.start) != "CHECKPOINT":
         return False
     cursor = BookCursor()
-    cursor.play(page, *next(_seconds_of(page, stretch.start, stretch.end)))
+    cursor.play(page, *next(_row_ranges_by_second(page, stretch.start, stretch.end)))
     return is_crossed(cursor.levels.best())
 
 
-def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]:
+def read_stretch_pages(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]:
     """Yield each page's stretches of valid rows, and the time up to which the page was read.
 
     They begin at a whole book early enough to show whether the book has stayed crossed until the range's start, and
@@ -267,7 +275,7 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
             if stretches:
                 next_number = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
                 newest_ns = stretches[-1].until_ns
-            yield [part for stretch in stretches for part in crossings.uncrossed(stretch)], start_ns
+            yield [part for stretch in stretches for part in crossings.uncrossed_parts(stretch)], start_ns
 
 
 def _first_page(read: ReadPage, time_ns: int, limit_ns: int) -> tuple[int, list[tuple[pa.Table, int]]]:
@@ -302,7 +310,7 @@ def _whole_book_before(read: ReadPage, time_ns: int) -> int:
     wholes: list[tuple[int, int]] = []
     while heads:
         rows, end_ns = read(heads, HEAD_COLUMNS)
-        found = whole_starts(rows)
+        found = whole_book_start_indexes(rows)
         if len(found):
             wholes += zip(*(rows[name].to_numpy()[found].tolist() for name in ("number", "time_ns")), strict=True)
         heads = Range(end_ns, heads.end_ns)
@@ -311,42 +319,42 @@ def _whole_book_before(read: ReadPage, time_ns: int) -> int:
     return max(wholes)[1] if wholes else time_ns
 
 
-def begins_whole(read: ReadPage, number: int, time_ns: int) -> bool:
+def is_whole_book_start(read: ReadPage, number: int, time_ns: int) -> bool:
     """Return whether a whole book begins with the row of this number and time."""
     rows, _ = read(Range(time_ns, time_ns + 1), HEAD_COLUMNS)
-    return len(rows) > 0 and number in rows["number"].to_numpy()[whole_starts(rows)]
+    return len(rows) > 0 and number in rows["number"].to_numpy()[whole_book_start_indexes(rows)]
 
 
-def stretches_of(read: ReadPage, span: Range) -> Iterator[Stretch]:
-    """Yield the stretches of :func:`pages_of`."""
-    for stretches, _ in pages_of(read, span):
+def read_stretches(read: ReadPage, span: Range) -> Iterator[Stretch]:
+    """Yield the stretches of :func:`read_stretch_pages`."""
+    for stretches, _ in read_stretch_pages(read, span):
         yield from stretches
 
 
 def missing_of(read: ReadPage, span: Range) -> list[Range]:
     """Return the parts of a range in which the book is not known."""
     proved: list[Range] = []
-    for stretch in stretches_of(read, span):
+    for stretch in read_stretches(read, span):
         start_ns = proved.pop().start_ns if stretch.is_continued else stretch.first_ns
         proved.append(Range(start_ns, stretch.until_ns + 1))
     return list(subtract(span, union(proved)))
 
 
-def incomplete_of(read: ReadPage, span: Range, quotes: StoredQuotes | None = None) -> list[Range]:
+def incomplete_book_ranges(read: ReadPage, span: Range, quotes: StoredQuotes | None = None) -> list[Range]:
     """Return the parts of a range in which the book is known, but one of its best levels is not."""
-    heads = tables_of(read, Range(max(0, span.start_ns - CHECKPOINT_NS), span.end_ns), _BOUND_COLUMNS)
+    heads = read_nonempty_pages(read, Range(max(0, span.start_ns - CHECKPOINT_NS), span.end_ns), _BOUND_COLUMNS)
     if all(rows["complete_from"].null_count == rows["complete_to"].null_count == len(rows) for rows in heads):
         return []
     found: list[Range] = []
     # Ignore a row with invalid levels, because its time is reported as missing anyway.
     with suppress(ValueError):
-        found.extend(_incomplete(read, span, BookCursor(quotes)))
+        found.extend(_iter_incomplete_ranges(read, span, BookCursor(quotes)))
     return intersect(span, union(found))
 
 
-def _incomplete(read: ReadPage, span: Range, cursor: BookCursor) -> Iterator[Range]:
+def _iter_incomplete_ranges(read: ReadPage, span: Range, cursor: BookCursor) -> Iterator[Range]:
     since_ns: int | None = None
-    for stretch in stretches_of(read, span):
+    for stretch in read_stretches(read, span):
         if not stretch.is_continued:
             since_ns = None
         start = stretch.index_at(span.start_ns)
@@ -416,7 +424,7 @@ def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch
     """Return a page's stretches by time, without overlaps. ``next_number`` is the row number expected next."""
     ends = (np.diff(page.numbers) != 1) | pc.equal(page.rows["kind"], "INVALID").to_numpy()[:-1]
     cuts = [0, *(np.flatnonzero(ends) + 1).tolist(), len(page.numbers)]
-    runs = (_stretch(page, start, end, next_number) for start, end in pairwise(cuts))
+    runs = (_build_stretch(page, start, end, next_number) for start, end in pairwise(cuts))
     kept: list[Stretch] = []
     for run in sorted(filter(None, runs), key=lambda run: (not run.is_continued, run.first_ns)):
         if not kept or run.first_ns > kept[-1].until_ns:
@@ -429,12 +437,12 @@ def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch
             # With no row of its own left in this page, the older run still proves the time since the page before.
             is_continued = end == before.start and before.is_continued and page.value("kind", run.start) == "SNAPSHOT"
             kept.append(replace(run, is_continued=is_continued))
-        elif rest := _stretch(page, run.index_at(kept[-1].until_ns + 1), run.end, None):
+        elif rest := _build_stretch(page, run.index_at(kept[-1].until_ns + 1), run.end, None):
             kept.append(rest)
     return kept
 
 
-def _stretch(page: BookPage, start: int, end: int, next_number: int | None) -> Stretch | None:
+def _build_stretch(page: BookPage, start: int, end: int, next_number: int | None) -> Stretch | None:
     is_continued = start < end and page.numbers[start] == next_number
     if not is_continued:
         later = page.starts[page.starts.searchsorted(start) :]

@@ -95,7 +95,10 @@ class PriceLevels:
         prices, amounts = (max([self.decimals[at], *(-level[at][1] for level in both)]) for at in (0, 1))
         if max(prices, amounts) > STORED_DECIMALS:
             raise ValueError(_TOO_WIDE)
-        changes = [{_units(price, prices): _units(amount, amounts) for price, amount in side} for side in scanned]
+        changes = [
+            {_to_scaled_units(price, prices): _to_scaled_units(amount, amounts) for price, amount in side}
+            for side in scanned
+        ]
         self._check_level_limit(scanned)
         if is_rescaled := (prices, amounts) != self.decimals:
             self._rescale(prices, amounts)
@@ -123,7 +126,7 @@ class PriceLevels:
             for prices, amounts in sides
         ):
             raise fault
-        self._apply_both([list(zip(*side, strict=True)) for side in sides])
+        self._apply_both_sides([list(zip(*side, strict=True)) for side in sides])
 
     def apply_rows(self, rows: LevelRows, start: int, end: int) -> None:
         """Apply stored rows, which have this book's decimals."""
@@ -131,7 +134,7 @@ class PriceLevels:
             raise ValueError("expected rows that exist")
         for row in range(start, end):
             spans = [(slice(side[0][row], side[0][row + 1]), side[1], side[2]) for side in rows.sides]
-            self._apply_both([list(zip(prices[at], amounts[at], strict=True)) for at, prices, amounts in spans])
+            self._apply_both_sides([list(zip(prices[at], amounts[at], strict=True)) for at, prices, amounts in spans])
 
     def copy(self, depth: int) -> PriceLevels:
         """Return a copy of the best levels."""
@@ -141,13 +144,13 @@ class PriceLevels:
 
     def encode(self, depth: int) -> list[bytes]:
         """Return the best levels as fields 6 to 11 of a ``BookUpdate``, in parts that fit one message each."""
-        return self._encoded(*(self.side(is_ask, 0, depth or LEVELS_MAX) for is_ask in (False, True)))
+        return self._encode_levels(*(self.side(is_ask, 0, depth or LEVELS_MAX) for is_ask in (False, True)))
 
     def take_changes(self) -> list[bytes]:
         """Return and clear the last changes of :meth:`apply_json`, with cut levels, encoded as by :meth:`encode`."""
         (bids, asks) = self._changes
         self._changes = [{}, {}]
-        return self._encoded(sorted(bids.items(), reverse=True), sorted(asks.items()))
+        return self._encode_levels(sorted(bids.items(), reverse=True), sorted(asks.items()))
 
     def take_delta(
         self, start: bytes, time_ns: int, received_ns: int, sequence: int | None, number: int
@@ -176,7 +179,7 @@ class PriceLevels:
         """Return the sum of a side's amounts from its best price to ``price``, inclusive."""
         return sum(self._amounts[is_ask][bisect_left(self._ranks[is_ask], _SIGNS[is_ask] * price) :])
 
-    def _apply_both(self, sides: Sequence[Sequence[_Level]]) -> None:
+    def _apply_both_sides(self, sides: Sequence[Sequence[_Level]]) -> None:
         self._check_level_limit(sides)
         for side, levels in enumerate(sides):
             self._apply(side, dict(levels))
@@ -207,14 +210,17 @@ class PriceLevels:
                 del ranks[at], amounts[at]
 
     def _rescale(self, prices: int, amounts: int) -> None:
-        def scaled(sides: list[list[int]], decimals: int) -> list[list[int]]:
-            return [[_units((units, 0), decimals) for units in side] for side in sides]
+        def scale_sides(sides: list[list[int]], decimals: int) -> list[list[int]]:
+            return [[_to_scaled_units((units, 0), decimals) for units in side] for side in sides]
 
-        grown = scaled(self._ranks, prices - self.decimals[0]), scaled(self._amounts, amounts - self.decimals[1])
+        grown = (
+            scale_sides(self._ranks, prices - self.decimals[0]),
+            scale_sides(self._amounts, amounts - self.decimals[1]),
+        )
         (self._ranks, self._amounts) = grown
         self.decimals = (prices, amounts)
 
-    def _encoded(self, bids: list[_Level], asks: list[_Level]) -> list[bytes]:
+    def _encode_levels(self, bids: list[_Level], asks: list[_Level]) -> list[bytes]:
         parts = []
         for start in range(0, max(1, len(bids) + len(asks)), _PART_LEVELS_MAX):
             end = start + _PART_LEVELS_MAX
@@ -244,16 +250,16 @@ def _parse_levels(text: bytes, side: int | None, out: list[list[tuple[_Number, _
     if not isinstance(rows, list) or b"\\" in text:
         raise ValueError(_NO_LEVELS)
     for row in rows:
-        word, price, amount = _fields(row)
+        word, price, amount = _level_fields(row)
         is_action = word is None or (isinstance(row, list) and word in ("new", "change", "delete"))
         found = side if is_action else _SIDES.get(word)
         if found is None:
             raise ValueError("expected each level to have a known side")
-        level = _number(price), _number(amount)
+        level = _parse_number(price), _parse_number(amount)
         out[found].append((level[0], (0, 0)) if word == "delete" else level)
 
 
-def _fields(row: Any) -> tuple[Any, Any, Any]:
+def _level_fields(row: Any) -> tuple[Any, Any, Any]:
     """Return a level's side or action, its price and its amount."""
     values = row.values() if isinstance(row, dict) else row
     if not isinstance(row, list | dict) or any(isinstance(value, list | dict) for value in values):
@@ -265,7 +271,7 @@ def _fields(row: Any) -> tuple[Any, Any, Any]:
     return (str(cells[0]), cells[1], cells[2]) if str(cells[0])[:1].isalpha() else (None, cells[0], cells[1])
 
 
-def _number(text: object) -> _Number:
+def _parse_number(text: object) -> _Number:
     match = _NUMBER.fullmatch(text) if isinstance(text, str) and len(text) <= 64 else None
     if match is None:
         raise ValueError("expected a price and an amount that are decimal numbers, not below zero")
@@ -276,7 +282,7 @@ def _number(text: object) -> _Number:
     return (int(digits), len(whole) - len(digits) + int(power or 0)) if digits else (0, 0)
 
 
-def _units(number: _Number, decimals: int) -> int:
+def _to_scaled_units(number: _Number, decimals: int) -> int:
     units: int = number[0] * 10 ** (number[1] + decimals)
     if abs(units) > INT64_MAX:
         raise ValueError(_TOO_WIDE)

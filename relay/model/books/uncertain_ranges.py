@@ -20,8 +20,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.books.journal import CHECKPOINT_NS
-from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, is_within
-from relay.model.books.stored import level_rows, whole_starts
+from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, is_best_within_bounds
+from relay.model.books.stored import level_rows, whole_book_start_indexes
 from relay.model.books.validity import CROSSED_NS, is_crossed, shows_loss
 from relay.model.books.withdrawals import has_clamped_time, is_update
 from relay.model.periods import SECOND_NS
@@ -87,7 +87,7 @@ def find_uncertain_ranges(rows: pa.Table) -> dict[str, list[Range]]:
         return find_uncertain_ranges(rows.take(_sorted_unique_indices(codes, numbers)))
     is_linked = (np.diff(codes) == 0) & (np.diff(numbers) == 1)
     times = rows["time_ns"].to_numpy()
-    wholes = whole_starts(rows)
+    wholes = whole_book_start_indexes(rows)
     names = tickers.dictionary.to_pylist()
     runs = np.append(0, np.cumsum(~is_linked))
     losses = _time_invalidated_by_losses(rows, runs)
@@ -101,7 +101,7 @@ def find_uncertain_ranges(rows: pa.Table) -> dict[str, list[Range]]:
     is_playable = (last_wholes >= 0) & (runs[last_wholes] == runs)
     run_codes = codes[np.append(True, ~is_linked)]
     is_outside = np.zeros(len(rows), bool)
-    for run, uncertain in _crossings(_replay_by_second(rows, runs, is_playable, is_outside)):
+    for run, uncertain in _crossed_book_ranges(_replay_by_second(rows, runs, is_playable, is_outside)):
         found[names[run_codes[run]]].append(uncertain)
     for index, span in _out_of_bounds_ranges(times, is_linked, is_outside):
         found[names[codes[index]] + OUTSIDE].append(span)
@@ -222,7 +222,7 @@ def _apply_and_find_out_of_bounds(
     found = []
     for index in range(start, end):
         levels.apply_rows(rows, index, index + 1)
-        if not is_within(levels.best(), bounds):
+        if not is_best_within_bounds(levels.best(), bounds):
             found.append(index)
     return found
 
@@ -247,7 +247,7 @@ def _replay_by_second(rows: pa.Table, runs: Any, is_playable: Any, is_outside: A
         times = page["time_ns"].to_numpy()
         starts = np.append(0, np.flatnonzero(np.diff(times // SECOND_NS) | np.diff(page_runs)) + 1)
         ends = np.append(starts[1:], len(page))
-        wholes = whole_starts(page)
+        wholes = whole_book_start_indexes(page)
         edges = (page[name].take(wholes).to_pylist() for name in ("complete_from", "complete_to"))
         waiting = deque(zip(wholes.tolist(), *edges, strict=True))
         outside: list[int] = []
@@ -267,7 +267,7 @@ def _replay_by_second(rows: pa.Table, runs: Any, is_playable: Any, is_outside: A
         is_outside[part][np.flatnonzero(mask)[outside]] = True
 
 
-def _crossings(seconds: Iterable[_SecondSummary]) -> Iterator[tuple[int, Range]]:
+def _crossed_book_ranges(seconds: Iterable[_SecondSummary]) -> Iterator[tuple[int, Range]]:
     """Yield the run and time range of each crossed book that lasts long, or may continue beyond the file.
 
     The rows before a file's first whole book cannot be applied. The journal stores a whole book during each long

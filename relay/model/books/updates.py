@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.model.books.levels import LEVELS_MAX, UNBOUNDED, Bounds
-from relay.model.books.stored import BookCursor, ReadPage, Stretch, pages_of
+from relay.model.books.stored import BookCursor, ReadPage, Stretch, read_stretch_pages
 from relay.model.kinds.book.storage import LEVEL_COLUMNS
 from relay.model.kinds.registry import BOOK
 from relay.model.kinds.storage import stored_numbers
@@ -30,7 +30,7 @@ def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[R
     has_begun = False
     proved_ns = 0
     limits = UNBOUNDED, 0
-    for stretches, end_ns in pages_of(read, span):
+    for stretches, end_ns in read_stretch_pages(read, span):
         tables = [_COLUMNS.empty_table()]
         proved = []
         for stretch in stretches:
@@ -43,7 +43,7 @@ def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[R
                 if has_begun and (start > stretch.start or stretch.is_continued):
                     tables.append(snapshot_row(cursor, span.start_ns))
             rows, limits = _with_limits(stretch, limits)
-            tables += _updates(stretch, rows, start, stretch.index_at(span.end_ns))
+            tables += _update_rows(stretch, rows, start, stretch.index_at(span.end_ns))
         # Report no progress until the first snapshot is yielded, because it may be dated before this page's end.
         yield pa.concat_tables(tables), proved, end_ns if has_begun else min(end_ns, span.start_ns)
 
@@ -107,7 +107,7 @@ def _with_limits(stretch: Stretch, before: tuple[Bounds, int]) -> tuple[pa.Table
     return rows, limits[-1]
 
 
-def _updates(stretch: Stretch, rows: pa.Table, start: int, end: int) -> list[pa.Table]:
+def _update_rows(stretch: Stretch, rows: pa.Table, start: int, end: int) -> list[pa.Table]:
     if start >= end:
         return []
     rows = _merge_parts(rows.slice(start - stretch.start, end - start))

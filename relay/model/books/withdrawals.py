@@ -16,14 +16,14 @@ from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.model.books.validity import STEP_NS, shows_loss
 from relay.model.ranges import Range
 
-__all__ = ["ReadPage", "WithdrawnRowFilter", "by_number", "has_clamped_time", "is_update", "tables_of"]
+__all__ = ["ReadPage", "WithdrawnRowFilter", "has_clamped_time", "is_update", "read_nonempty_pages", "sort_by_number"]
 
 ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
 """A function that reads a range's first page, by time and number. It returns the rows and the page's end time."""
 _RECEIPT_SPREAD_MAX_NS = 2 * STEP_NS
 
 
-def tables_of(read: ReadPage, span: Range, columns: pa.Schema | None) -> Iterator[pa.Table]:
+def read_nonempty_pages(read: ReadPage, span: Range, columns: pa.Schema | None) -> Iterator[pa.Table]:
     """Yield the pages of a range that have rows."""
     while span:
         rows, end_ns = read(span, columns)
@@ -32,7 +32,7 @@ def tables_of(read: ReadPage, span: Range, columns: pa.Schema | None) -> Iterato
             yield rows
 
 
-def by_number(rows: pa.Table) -> pa.Table:
+def sort_by_number(rows: pa.Table) -> pa.Table:
     """Return rows in the order of their numbers."""
     numbers = rows["number"].to_numpy()
     return rows if (numbers[1:] > numbers[:-1]).all() else rows.sort_by("number")
@@ -59,7 +59,7 @@ class WithdrawnRowFilter:
         """Return a page's rows without the withdrawn ones. ``end_ns`` is the time that the page reaches."""
         page = _ClassifiedPage(rows)
         is_withdrawn = page.is_fault & ~_is_kind(page.rows, "INVALID")
-        for start, end in page.quiet_stretches():
+        for start, end in page.no_change_row_ranges():
             if page.has_successor(end - 1):
                 is_withdrawn[start:end] = page.is_fault[end]
             else:
@@ -83,7 +83,7 @@ class WithdrawnRowFilter:
             at = int(later.numbers.searchsorted(last + 1))
             if at == len(later.numbers) or later.numbers[at] != last + 1:
                 continue
-            end = later.quiet_end(at)
+            end = later.no_change_end_index(at)
             if end > at:
                 last = int(later.numbers[end - 1])
                 last_ns = int(later.times[end - 1])
@@ -102,7 +102,7 @@ class _ClassifiedPage:
     """
 
     def __init__(self, rows: pa.Table) -> None:
-        self.rows = by_number(rows)
+        self.rows = sort_by_number(rows)
         self.numbers = self.rows["number"].to_numpy()
         self.times = self.rows["time_ns"].to_numpy()
         self._is_linked = np.diff(self.numbers) == 1
@@ -116,15 +116,15 @@ class _ClassifiedPage:
     def has_successor(self, index: int) -> bool:
         return index < len(self._is_linked) and bool(self._is_linked[index])
 
-    def quiet_stretches(self) -> list[tuple[int, int]]:
+    def no_change_row_ranges(self) -> list[tuple[int, int]]:
         """Return the start and end of each series of quiet rows with consecutive numbers."""
         continues = self._is_quiet[:-1] & self._is_quiet[1:] & self._is_linked
         starts = np.flatnonzero(self._is_quiet & ~np.append(False, continues))
         ends = np.flatnonzero(self._is_quiet & ~np.append(continues, False)) + 1
         return list(zip(starts.tolist(), ends.tolist(), strict=True))
 
-    def quiet_end(self, index: int) -> int:
-        return next((end for start, end in self.quiet_stretches() if start <= index < end), index)
+    def no_change_end_index(self, index: int) -> int:
+        return next((end for start, end in self.no_change_row_ranges() if start <= index < end), index)
 
 
 def has_clamped_time(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from relay.model.candles.comparison import DIGITS, FLOAT_ERROR, Bar, BarPair, Mismatch
 from relay.model.periods import MINUTE_NS
 
-__all__ = ["Cancellation", "cancellation_of"]
+__all__ = ["Cancellation", "find_offsetting_differences"]
 
 _EQUAL_MINUTES_MAX = 2
 """The most matching minutes between two differences that cancel out.
@@ -43,12 +43,12 @@ class Cancellation(NamedTuple):
     is_proved: bool
 
 
-def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Cancellation | None:
+def find_offsetting_differences(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Cancellation | None:
     """Return how the mismatches of ascending minutes cancel out, or None if any of them cannot."""
     minutes = {pair.start_ns: pair for pair in pairs}
     unexplained = {one.start_ns for one in found}
     with localcontext(prec=DIGITS):
-        if not found or _is_shifted(minutes) or not all(_has_near_prices(minutes, at) for at in unexplained):
+        if not found or _is_time_shifted(minutes) or not all(_has_near_prices(minutes, at) for at in unexplained):
             return None
         moved = Decimal(0)
         is_proved = False
@@ -57,11 +57,11 @@ def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Canc
             starts = range(run[0].start_ns, run[-1].start_ns + 1, MINUTE_NS)
             if unexplained.isdisjoint(starts):
                 continue
-            is_cancelled = _is_cancelled(run)
+            is_cancelled = _do_differences_offset(run)
             if not is_cancelled and not _may_cross_an_edge(minutes, run):
                 return None
             if not is_cancelled and len(run) >= _TREND_MINUTES_MIN:
-                trends.append(_has_trend(run))
+                trends.append(_do_differences_accumulate(run))
             is_proved |= is_cancelled
             moved += sum(abs(_volume_difference(pair)) for pair in run) / Decimal(2)
             unexplained.difference_update(starts)
@@ -75,36 +75,36 @@ def _differing_runs(minutes: dict[int, BarPair]) -> Iterator[list[BarPair]]:
     """Yield groups of consecutive minutes whose volumes differ. Close groups are joined if they then cancel."""
     groups = deque[list[BarPair]]()
     for pair in minutes.values():
-        if _is_cancelled([pair]):
+        if _do_differences_offset([pair]):
             continue
         if not groups or groups[-1][-1].start_ns + MINUTE_NS != pair.start_ns:
             groups.append([])
         groups[-1].append(pair)
     while groups:
-        yield [pair for _ in range(_cancelling_count(groups)) for pair in groups.popleft()]
+        yield [pair for _ in range(_offsetting_group_count(groups)) for pair in groups.popleft()]
 
 
-def _cancelling_count(groups: Iterable[list[BarPair]]) -> int:
+def _offsetting_group_count(groups: Iterable[list[BarPair]]) -> int:
     """Return how many of the first groups cancel together; 1 if none do."""
     run: list[BarPair] = []
     for count, group in enumerate(islice(groups, _GROUPS_MAX), 1):
         if run and group[0].start_ns - run[-1].start_ns > (_EQUAL_MINUTES_MAX + 1) * MINUTE_NS:
             break
         run += group
-        if _is_cancelled(run):
+        if _do_differences_offset(run):
             return count
     return 1
 
 
-def _is_cancelled(run: Sequence[BarPair]) -> bool:
+def _do_differences_offset(run: Sequence[BarPair]) -> bool:
     tolerance = sum(_volume(pair.candle) for pair in run) * FLOAT_ERROR
     return all(
         abs(sum((_volume_difference(pair, name) for pair in run), Decimal(0))) <= tolerance
-        for name in _shared_volumes(run)
+        for name in _shared_volume_columns(run)
     )
 
 
-def _shared_volumes(run: Sequence[BarPair]) -> list[str]:
+def _shared_volume_columns(run: Sequence[BarPair]) -> list[str]:
     sides = [[pair.made for pair in run if pair.made], [pair.candle for pair in run if pair.candle]]
     has_sides = all(bars and all(bar.get("buy_volume") is not None for bar in bars) for bars in sides)
     return ["volume", "buy_volume"] if has_sides else ["volume"]
@@ -118,13 +118,13 @@ def _may_cross_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> b
     return abs(sum(map(_volume_difference, run), Decimal(0))) <= busiest
 
 
-def _has_trend(run: Sequence[BarPair]) -> bool:
+def _do_differences_accumulate(run: Sequence[BarPair]) -> bool:
     """Return whether the volume differences accumulate. This suits markets so busy that every minute differs.
 
     The running sum of moved volume stays about as large as one difference, while that of a loss keeps growing.
     """
     third = len(run) // 3
-    for name in _shared_volumes(run):
+    for name in _shared_volume_columns(run):
         excesses = [_volume_difference(pair, name) for pair in run]
         sizes = [abs(one) for one in excesses]
         sums = list(accumulate(excesses))
@@ -158,7 +158,7 @@ def _lies_within(bar: Bar | None, prices: Sequence[Decimal], slack: Decimal) -> 
     return bool(min(prices) * (1 - slack) <= bar["low"] and bar["high"] <= max(prices) * (1 + slack))
 
 
-def _is_shifted(minutes: dict[int, BarPair]) -> bool:
+def _is_time_shifted(minutes: dict[int, BarPair]) -> bool:
     """Return whether most minutes fit another candle far better. That cancels too, but it is a wrong clock."""
     traded = [pair for pair in minutes.values() if pair.made]
     differing = [pair for pair in traded if _volume_difference(pair)]

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from relay.model.candles.conventions import CandleConventions
 
-__all__ = ["DIGITS", "FLOAT_ERROR", "Bar", "BarPair", "ClosingTrade", "Mismatch", "TradeDetails", "mismatches"]
+__all__ = ["DIGITS", "FLOAT_ERROR", "Bar", "BarPair", "ClosingTrade", "Mismatch", "TradeDetails", "find_mismatches"]
 
 Bar = Mapping[str, Any]
 """A bar's values by column of ``market.ohlc``. A value that is absent or None is not compared."""
@@ -64,7 +64,7 @@ class Mismatch(NamedTuple):
     stated: Decimal
 
 
-def mismatches(
+def find_mismatches(
     pairs: Iterable[BarPair], period_ns: int, conventions: CandleConventions, details: TradeDetails
 ) -> list[Mismatch]:
     """Compare ascending periods of one market."""

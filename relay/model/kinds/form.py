@@ -122,7 +122,10 @@ def own_columns(kind: Kind) -> list[pa.Field]:
 
 def stored_roles(columns: Iterable[pa.Field]) -> tuple[ColumnRole, ...]:
     """Return the roles of a file that has a table's columns."""
-    return tuple(ColumnRole(column.name, _cell_of(column.type), is_needed=not column.nullable) for column in columns)
+    return tuple(
+        ColumnRole(column.name, _arrow_type_to_cell_type(column.type), is_needed=not column.nullable)
+        for column in columns
+    )
 
 
 @cache
@@ -136,7 +139,7 @@ def forms_of(kind: Kind) -> tuple[FileForm, ...]:
     return (FileForm(kind.storage.table.replace("_", " "), roles, marks),)
 
 
-def _cell_of(stored: pa.DataType) -> CellType:
+def _arrow_type_to_cell_type(stored: pa.DataType) -> CellType:
     cells = (
         (pa.types.is_decimal, CellType.SIGNED),
         (pa.types.is_integer, CellType.INTEGER),

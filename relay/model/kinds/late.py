@@ -11,9 +11,9 @@ from relay.model.ranges import Range
 __all__ = ["RULE"]
 
 
-def _no_time(_runs: Sequence[Run], _spans: Iterable[Span]) -> list[Range]:
+def _no_complete_ranges(_runs: Sequence[Run], _spans: Iterable[Span]) -> list[Range]:
     """Return no complete time, because late states have a known order but unknown times."""
     return []
 
 
-RULE = Rule(proved=_no_time)
+RULE = Rule(proved=_no_complete_ranges)

@@ -81,7 +81,7 @@ class Matching:
 
 def by_time_and(*names: str) -> MatchKey:
     """Return the key of a row's millisecond and some columns, which may be null."""
-    return MatchKey(partial(_text_of, names))
+    return MatchKey(partial(_text_match_keys, names))
 
 
 def every_row(rows: pa.Table) -> Any:
@@ -101,17 +101,17 @@ def matching_of(kind: Kind) -> Matching:
         number = MatchKey(lambda rows: rows["number"], is_id=True, is_unique=True)
         return Matching((number,), tuple(one.name for one in columns if pa.types.is_decimal(one.type)), near_ns=0)
     values = tuple(one.name for one in columns if not pa.types.is_nested(one.type))
-    keys = MatchKey(_sequences, is_id=True), by_time_and(*values)
+    keys = MatchKey(_time_and_sequence_keys, is_id=True), by_time_and(*values)
     return Matching(keys, values, is_exhaustive=None if kind.has_state else every_row)
 
 
-def _sequences(rows: pa.Table) -> pa.ChunkedArray | None:
+def _time_and_sequence_keys(rows: pa.Table) -> pa.ChunkedArray | None:
     """Return keys of time and sequence number. A new connection repeats the current state with its old number."""
     if "sequence" not in rows.column_names or rows["sequence"].null_count:
         return None
-    return _text_of(["sequence"], rows)
+    return _text_match_keys(["sequence"], rows)
 
 
-def _text_of(names: Sequence[str], rows: pa.Table) -> pa.ChunkedArray:
+def _text_match_keys(names: Sequence[str], rows: pa.Table) -> pa.ChunkedArray:
     columns = [pc.divide(rows["time_ns"], TIME_STEP_NS), *(rows[name] for name in names)]
     return pc.binary_join_element_wise(*(one.cast(pa.string()).fill_null("") for one in columns), " ")

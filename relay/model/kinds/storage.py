@@ -54,12 +54,12 @@ def stored_numbers(units: Any, decimals: Any, is_null: Any) -> pa.Array:
     # A decimal128 is two little-endian words. Arrow's own multiplication takes ten times as long.
     words = np.empty((len(whole), 2), np.int64)
     words[:, 0] = whole * factors
-    words[:, 1] = _high_words(whole, factors)
+    words[:, 1] = _product_high_64_bits(whole, factors)
     validity = None if is_null is None or not is_null.any() else pa.array(~is_null).buffers()[1]
     return pa.Array.from_buffers(STORED_NUMBER, len(whole), [validity, pa.py_buffer(words)])
 
 
-def _high_words(numbers: Any, factors: Any) -> Any:
+def _product_high_64_bits(numbers: Any, factors: Any) -> Any:
     """Return the upper 64 bits of products, by halves of 32 bits. The factors are from 1 to 10^18."""
     half = (1 << 32) - 1
     high = numbers >> 32

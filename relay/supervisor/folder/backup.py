@@ -23,12 +23,12 @@ from relay.disk.room import RESERVE_FILE
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.supervisor.folder.data_folder import read_state
 from relay.tables.folder_source import SOURCE_FILE
-from relay.tables.settings import TableSettings, folder_tables
+from relay.tables.settings import TableSettings, folder_table_settings
 
 if TYPE_CHECKING:
     from relay.tables.backup.copies import TableCopy
 
-__all__ = ["Server", "back_up", "job_tables", "remove_pins"]
+__all__ = ["Server", "back_up", "job_tables", "remove_leftover_hard_links"]
 
 _TRIES = 20
 _WAL_HEADER_BYTES = 32
@@ -68,17 +68,17 @@ def back_up(source: Path, target: Path, *, server: Server | None = None) -> int:
         raise SettingsError(f"expected a data folder at {source}, but it has no tables; choose another with --data")
     if target.is_relative_to(source):
         raise SettingsError(f"expected a folder outside {source}, got {target}")
-    remove_pins(source)
+    remove_leftover_hard_links(source)
     try:
         if target.exists() and any(target.iterdir()):
             with _locked_folder(target):
                 _check_existing_backup(source, server, target)
-                return _update(source, server, target)
+                return _update_backup(source, server, target)
         draft = target.with_name(f".{target.name}.unfinished")
         draft.mkdir(parents=True, exist_ok=True)
         with _locked_folder(draft):
             try:
-                copied = _update(source, server, draft)
+                copied = _update_backup(source, server, draft)
                 draft.replace(target)
             finally:
                 shutil.rmtree(draft, ignore_errors=True)
@@ -89,7 +89,7 @@ def back_up(source: Path, target: Path, *, server: Server | None = None) -> int:
     return copied
 
 
-def remove_pins(data_folder: Path) -> None:
+def remove_leftover_hard_links(data_folder: Path) -> None:
     """Remove the hard links that a killed backup of 0.3.0 has left. They keep deleted rows on the disk."""
     for folder in (data_folder / "lake").glob("backup-*"):
         if (folder / "catalog.db").is_file():
@@ -112,7 +112,7 @@ def _locked_folder(folder: Path) -> Iterator[None]:
 def _table_copy(source: Path, server: Server | None, target: Path) -> TableCopy:
     from relay.tables.backup.copies import TableCopy
 
-    return TableCopy(server.tables if server else folder_tables(source / "lake"), target / "lake")
+    return TableCopy(server.tables if server else folder_table_settings(source / "lake"), target / "lake")
 
 
 def _check_existing_backup(source: Path, server: Server | None, target: Path) -> None:
@@ -129,7 +129,7 @@ def _check_existing_backup(source: Path, server: Server | None, target: Path) ->
         raise SettingsError(f"{target} is a backup of other tables than these; choose another folder")
 
 
-def _update(source: Path, server: Server | None, target: Path) -> int:
+def _update_backup(source: Path, server: Server | None, target: Path) -> int:
     from relay.tables.iceberg.files import sync_path
 
     tables = _table_copy(source, server, target)
@@ -152,7 +152,7 @@ def _update(source: Path, server: Server | None, target: Path) -> int:
         if (stage / "keys").exists():
             target.chmod(0o700)
         copied += tables.make()
-        _put_in_place(stage, staged, target)
+        _install_staged_files(stage, staged, target)
     finally:
         shutil.rmtree(stage, ignore_errors=True)
     return copied
@@ -196,7 +196,7 @@ def _stage_server_files(source: Path, server: Server, stage: Path) -> None:
             shutil.copyfile(path, stage / path.name)
 
 
-def _put_in_place(stage: Path, staged: list[Path], target: Path) -> None:
+def _install_staged_files(stage: Path, staged: list[Path], target: Path) -> None:
     """Rename the staged files over the earlier ones, and remove those that the source no longer has."""
     from relay.tables.iceberg.files import sync_path
 
@@ -223,10 +223,10 @@ def _copy_job_table(source: Path, target: Path) -> None:
     # The manager locks the database exclusively, so copy its files. The copy is consistent unless the write-ahead log
     # restarts meanwhile, because that log has every page that a checkpoint may be writing.
     for _ in range(_TRIES):
-        before = _read(_wal(table), _WAL_HEADER_BYTES)
+        before = _read_bytes_or_empty(_wal_path(table), _WAL_HEADER_BYTES)
         shutil.copyfile(table, target)
-        _wal(target).write_bytes(_read(_wal(table)))
-        if before == _read(_wal(table), _WAL_HEADER_BYTES):
+        _wal_path(target).write_bytes(_read_bytes_or_empty(_wal_path(table)))
+        if before == _read_bytes_or_empty(_wal_path(table), _WAL_HEADER_BYTES):
             with closing(sqlite3.connect(target)) as copy:
                 if copy.execute("PRAGMA integrity_check").fetchone() == ("ok",):
                     return
@@ -234,14 +234,14 @@ def _copy_job_table(source: Path, target: Path) -> None:
 
 
 def _modified_at_s(table: Path) -> float:
-    return max(path.stat().st_mtime for path in (table, _wal(table)) if path.exists())
+    return max(path.stat().st_mtime for path in (table, _wal_path(table)) if path.exists())
 
 
-def _wal(path: Path) -> Path:
+def _wal_path(path: Path) -> Path:
     return path.with_name(f"{path.name}-wal")
 
 
-def _read(path: Path, size: int = -1) -> bytes:
+def _read_bytes_or_empty(path: Path, size: int = -1) -> bytes:
     try:
         with path.open("rb") as file:
             return file.read(size)

@@ -18,13 +18,13 @@ from relay.disk.usage import (
     SAMPLE_EVERY_S,
     disk_state,
     folder_sizes,
-    note_free_space,
     occupied_bytes,
+    save_free_space_sample,
     write_budget,
 )
 from relay.supervisor.settings import UpSettings
 
-__all__ = ["BudgetKeeper"]
+__all__ = ["DiskBudgetMonitor"]
 
 _EVERY_S = 10.0
 _PAUSE_PER_CPU_SECOND = 50
@@ -33,7 +33,7 @@ _RAW_RETENTION = "RELAY_INGESTOR_RAW_DAYS"
 _LOG_RETENTIONS = frozenset({"RELAY_JOB_TOPIC_RETENTION_HOURS", "RELAY_JOB_BOOK_TOPIC_RETENTION_HOURS"})
 
 
-class BudgetKeeper:
+class DiskBudgetMonitor:
     """Measures the data folder and publishes its disk budget, in a thread because measuring can take seconds.
 
     Args:
@@ -75,7 +75,7 @@ class BudgetKeeper:
         write_budget(self._folder, self._budget(sizes))
         if now_s - self._sampled_s >= SAMPLE_EVERY_S:
             self._sampled_s = now_s
-            note_free_space(self._folder, time.time(), sizes)
+            save_free_space_sample(self._folder, time.time(), sizes)
         state = disk_state(self._folder, time.time())
         self.warning = "" if state.is_full else state.warning
 

@@ -30,10 +30,10 @@ __all__ = [
     "RESTART_LEVEL",
     "DataFolder",
     "check_data_folder",
+    "default_tick_record_format",
     "killed_parts",
     "market_model_of",
     "read_state",
-    "tick_records_of",
 ]
 
 RESTART_LEVEL = 1
@@ -89,7 +89,7 @@ class DataFolder:
         try:
             for name in _FOLDERS:
                 (self.path / name).mkdir(parents=True, exist_ok=True)
-            self._lock = _lock(self.path)
+            self._lock = _acquire_folder_lock(self.path)
             if not any((self.path / name).exists() for name in ("lake/catalog.db", "kafka", _TICK_RECORDS_FILE)):
                 (self.path / _TICK_RECORDS_FILE).write_text("batched\n")
                 if not (self.path / _MODEL_FILE).exists():
@@ -102,7 +102,7 @@ class DataFolder:
         self.was_stopped_cleanly = not self._lock.read()
         self._lock.seek(0)
         self._lock.truncate()
-        self._lock.write(f"{os.getpid()} {_started_s(os.getpid())}")
+        self._lock.write(f"{os.getpid()} {_process_start_time_s(os.getpid())}")
         self._lock.flush()
         (self.path / STATE_FILE).unlink(missing_ok=True)
         remove_budget(self.path)
@@ -128,7 +128,7 @@ class DataFolder:
         self._lock.close()
 
 
-def tick_records_of(folder: Path) -> str:
+def default_tick_record_format(folder: Path) -> str:
     """Return the folder's default for ``ingestor.tick_records``: only a new folder starts with batches."""
     marker = folder / _TICK_RECORDS_FILE
     return (marker.read_text().strip() if marker.exists() else "") or "single"
@@ -175,7 +175,7 @@ def read_state(data_folder: Path) -> dict[str, Any] | None:
     return state
 
 
-def _lock(folder: Path) -> IO[str]:
+def _acquire_folder_lock(folder: Path) -> IO[str]:
     handle = (folder / _LOCK_FILE).open("a+")
     until_s = time.monotonic() + _LOCK_S
     while True:
@@ -201,11 +201,11 @@ def _live_lock_holder(text: str) -> int | None:
     pid, _, started = text.strip().partition(" ")
     if not (pid.isdigit() and started.isdigit()):
         return None
-    now = _started_s(int(pid))
+    now = _process_start_time_s(int(pid))
     return int(pid) if now is not None and abs(now - int(started)) <= _START_TIME_TOLERANCE_S else None
 
 
-def _started_s(pid: int) -> int | None:
+def _process_start_time_s(pid: int) -> int | None:
     try:
         return int(psutil.Process(pid).create_time())
     except psutil.Error:

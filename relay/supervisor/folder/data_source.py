@@ -7,20 +7,20 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from relay.config.public_data import VARIABLE, inherited_notice, inherited_public_data, keep_public_data
+from relay.config.public_data import VARIABLE, inherited_notice, inherited_public_data, save_public_data
 from relay.errors import SettingsError
 from relay.model.tickers import parse_ticker
 from relay.supervisor.settings import UpSettings
 from relay.tables.folder_source import MIXED_FILE, SOURCE_FILE, FolderSource
 from relay.tables.settings import TableSettings
 
-__all__ = ["claim_source"]
+__all__ = ["record_price_source"]
 
 _MARKED_FILE = "imports-marked"
 """The file that names the price source for which imported tickers were last excluded from the simulation."""
 
 
-def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _: None) -> None:
+def record_price_source(settings: UpSettings, report: Callable[[str], None] = lambda _: None) -> None:
     """Record where the data folder's prices come from, and keep its imported tickers out of the simulation.
 
     A simulated folder may replay a file for a ticker that it has no bars of; from then on it needs that replay.
@@ -46,7 +46,7 @@ def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _:
         if has_tables and not found.kind:
             (folder / MIXED_FILE).touch()
         (folder / SOURCE_FILE).write_text(f"{wanted}\n")
-    _pass_on_public_data(settings, is_used=has_tables, report=report)
+    _save_public_data_names(settings, is_used=has_tables, report=report)
     marked = folder / _MARKED_FILE
     if not (found.kind and marked.exists() and marked.read_text() == str(wanted)):
         if has_tables:
@@ -54,12 +54,12 @@ def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _:
         marked.write_text(str(wanted))
 
 
-def _pass_on_public_data(settings: UpSettings, *, is_used: bool, report: Callable[[str], None]) -> None:
+def _save_public_data_names(settings: UpSettings, *, is_used: bool, report: Callable[[str], None]) -> None:
     """Save the public data names in the ingestor's spill folder, and in the data folder: backups omit the spill."""
     folder = settings.data_folder.resolve()
     names = inherited_public_data(folder, is_used=is_used)
-    keep_public_data(folder, names)
-    keep_public_data(folder / "ingestor" / "spill", names)
+    save_public_data(folder, names)
+    save_public_data(folder / "ingestor" / "spill", names)
     if settings.live and VARIABLE not in os.environ and (notice := inherited_notice(names, settings.exchanges)):
         report(notice)
 
@@ -74,7 +74,7 @@ def _mark_imports(tables: TableSettings, source: FolderSource, report: Callable[
 
     rows = SimulatedRows(tables)
     marks = rows.marks()
-    rows.unmark(ticker for ticker in marks if not source.simulates(ticker))
+    rows.clear_import_marks(ticker for ticker in marks if not source.simulates(ticker))
     imported = rows.imported() if source.kind != "live" else {}
     fresh = {ticker: mark for ticker, mark in imported.items() if source.simulates(ticker) and ticker not in marks}
     rows.mark(fresh)

@@ -11,12 +11,12 @@ from relay.config import load_settings
 from relay.errors import SettingsError
 from relay.supervisor.settings import UpSettings
 
-__all__ = ["remember_exchanges", "with_folders_exchanges"]
+__all__ = ["remember_exchanges", "with_remembered_exchanges"]
 
 _FILE = "exchanges"
 
 
-def with_folders_exchanges(settings: UpSettings, overrides: Mapping[str, Any], config: Path | None) -> UpSettings:
+def with_remembered_exchanges(settings: UpSettings, overrides: Mapping[str, Any], config: Path | None) -> UpSettings:
     """Return the settings, with the data folder's last used exchanges if the settings name none.
 
     Args:

@@ -21,7 +21,7 @@ def adopt_moved_tables(tables: TableSettings, *, report: Callable[[str], None]) 
     """
     # Spark writes file:/path where PyIceberg writes file:///path.
     inside = (f"{tables.warehouse}/", f"{tables.warehouse}/".replace("file://", "file:", 1))
-    if all(location.startswith(inside) for location in _locations(tables)):
+    if all(location.startswith(inside) for location in _table_locations(tables)):
         return
     # Imported late: PyIceberg would add a second to every start.
     from relay.tables.backup.relocation import relocate_tables
@@ -30,7 +30,7 @@ def adopt_moved_tables(tables: TableSettings, *, report: Callable[[str], None]) 
     relocate_tables(tables)
 
 
-def _locations(tables: TableSettings) -> list[str]:
+def _table_locations(tables: TableSettings) -> list[str]:
     path = Path(tables.catalog_uri.removeprefix("sqlite:///"))
     if not path.exists():
         return []

@@ -11,7 +11,7 @@ import tomlkit
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from relay.supervisor.planning.class_archive import class_archive
 from relay.supervisor.planning.ingestors import local_ingestors
 from relay.supervisor.planning.keys import apply_keys, log_logins, open_keys
@@ -21,7 +21,7 @@ from relay.supervisor.planning.web_part import web_part
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
 
-__all__ = ["PlatformLayout", "config_file_of", "lay_out", "prepared_kafka"]
+__all__ = ["PlatformLayout", "config_file_of", "prepare_platform_layout", "prepared_kafka"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,8 +35,8 @@ class PlatformLayout:
             small.
     """
 
-    parts: list[Part]
-    spare: Part
+    parts: list[ProcessSpec]
+    spare: ProcessSpec
     config: str
     class_archive: str = ""
 
@@ -56,7 +56,7 @@ def prepared_kafka(settings: UpSettings, report: Callable[[str], None]) -> Kafka
     return kafka
 
 
-def lay_out(
+def prepare_platform_layout(
     settings: UpSettings, report: Callable[[str], None], *, parent_pid: int, running: Mapping[str, int]
 ) -> PlatformLayout:
     """Find Java, fetch jars, format Kafka's storage, and return the processes to run.
@@ -97,5 +97,5 @@ def lay_out(
         parts,
         spare,
         tomlkit.dumps(tables),
-        str(archive) if java.can_archive and settings.sizing().uses_class_archive else "",
+        str(archive) if java.has_base_class_archive and settings.sizing().uses_class_archive else "",
     )

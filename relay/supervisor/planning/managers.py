@@ -63,7 +63,7 @@ def cluster_environment(settings: UpSettings, manager: LocalManager) -> dict[str
         "status_port": manager.status,
         # Only the first manager creates the cluster, and only while no other has Raft files. If it has lost its own, it
         # must rejoin instead of creating a second cluster.
-        "cluster": manager.name == "manager" and set(_members(settings)) <= {"manager"},
+        "cluster": manager.name == "manager" and set(_cluster_member_names(settings)) <= {"manager"},
         "cluster_address": f"127.0.0.1:{manager.raft}",
         "cluster_join": json.dumps([f"127.0.0.1:{other.raft}" for other in local_managers(settings)]),
     } | {
@@ -75,7 +75,7 @@ def cluster_environment(settings: UpSettings, manager: LocalManager) -> dict[str
 
 def check_manager_count(settings: UpSettings) -> None:
     """Refuse to start fewer managers than the data folder's cluster has, or to revive a cluster that was left."""
-    members = _members(settings)
+    members = _cluster_member_names(settings)
     table = settings.data_folder / "manager" / "jobs.sqlite"
     if "manager" in members and len(members) > settings.managers:
         raise SettingsError(
@@ -88,5 +88,5 @@ def check_manager_count(settings: UpSettings) -> None:
         )
 
 
-def _members(settings: UpSettings) -> list[str]:
+def _cluster_member_names(settings: UpSettings) -> list[str]:
     return sorted(path.parents[1].name for path in settings.data_folder.glob("manager*/jobs.raft/node"))

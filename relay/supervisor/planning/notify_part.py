@@ -7,7 +7,7 @@ import socket
 from pathlib import Path
 
 from relay.access.folder import KeysFolder
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from relay.supervisor.planning.plan import RELAY
 from relay.supervisor.settings import UpSettings
 
@@ -18,7 +18,7 @@ _HOST = "127.0.0.1"
 
 def notify_part(
     settings: UpSettings, keys: KeysFolder | None, config_file: Path, *, parent_pid: int | None = None
-) -> Part | None:
+) -> ProcessSpec | None:
     """Return the notifier's process, or None without URLs. The URLs are secrets, so only its environment has them."""
     urls = settings.notify_urls.get_secret_value()
     if not urls.strip():
@@ -38,4 +38,4 @@ def notify_part(
     if settings.notify_key is not None:
         environment["RELAY_NOTIFY_KEY"] = str(settings.notify_key.resolve())
     command = (*RELAY, "notify", "--parent-pid", str(parent_pid or os.getpid()))
-    return Part("notify", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)
+    return ProcessSpec("notify", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from relay.model.tickers import parse_ticker
-from relay.supervisor.folder.data_folder import market_model_of, tick_records_of
+from relay.supervisor.folder.data_folder import default_tick_record_format, market_model_of
 from relay.supervisor.folder.event_log import log_folder, segment_bytes
 from relay.supervisor.java import Java
 from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, KafkaServer
-from relay.supervisor.part import Part, guarded
+from relay.supervisor.part import ProcessSpec, guarded
 from relay.supervisor.planning.managers import cluster_environment, local_managers
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
@@ -34,7 +34,7 @@ def platform_parts(
     cluster: LocalSparkCluster | None = None,
     config_file: Path,
     parent_pid: int | None = None,
-) -> list[Part]:
+) -> list[ProcessSpec]:
     """Return the processes in start order. Without ``kafka``, the embedded log runs."""
     host = settings.host
     ports = settings.ports
@@ -54,9 +54,11 @@ def platform_parts(
         exempt = os.environ.get("no_proxy") or os.environ.get("NO_PROXY")
         shared["no_proxy"] = exempt if exempt == "*" else ",".join(filter(None, (exempt, host)))
 
-    def process(name: str, *arguments: str, status_port: int, health: str = "/health", stop_rank: int = 0) -> Part:
+    def process(
+        name: str, *arguments: str, status_port: int, health: str = "/health", stop_rank: int = 0
+    ) -> ProcessSpec:
         url = f"http://{host}:{status_port}{health}"
-        return Part(name, (*RELAY, *arguments, *parent), ready_url=url, environment=shared, stop_rank=stop_rank)
+        return ProcessSpec(name, (*RELAY, *arguments, *parent), ready_url=url, environment=shared, stop_rank=stop_rank)
 
     jobs = (*settings.jobs, *(("maintenance",) if settings.maintenance else ()))
     # Pass the cluster's URL only to the stream jobs, not in the shared settings file: they use all of its cores, so
@@ -64,7 +66,7 @@ def platform_parts(
     master = ("--master", cluster.url) if cluster else ()
     level = () if settings.log_level == "INFO" else ("--log-level", settings.log_level)
     parts = [
-        Part(
+        ProcessSpec(
             "kafka",
             guarded(*kafka.command(sizing.kafka_heap), parent_pid=parent_pid, disk=log_folder(settings)),
             ready_port=ports.kafka,
@@ -101,11 +103,11 @@ def platform_parts(
     return parts
 
 
-def archive_part(config_file: Path) -> Part:
+def archive_part(config_file: Path) -> ProcessSpec:
     """Return the low-priority process that writes the JVM class archive."""
     environment = {"RELAY_CONFIG": str(config_file), **JAVA_ENVIRONMENT}
     command = (*RELAY, "job", "class-archive", "--parent-pid", str(os.getpid()))
-    return Part("archive", command, environment=environment)
+    return ProcessSpec("archive", command, environment=environment)
 
 
 def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[str, dict[str, Any]]:
@@ -168,7 +170,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "exchanges": list(settings.exchanges),
             "broker_endpoint": managers("work"),
             "relay_endpoints": [at(ports.fast_path)],
-            "tick_records": tick_records_of(data),
+            "tick_records": default_tick_record_format(data),
             "spill_path": str(data / "ingestor" / "spill"),
             "log_disk_path": str(log_folder(settings)),
             "address_folder": str(data / "run" / "address"),

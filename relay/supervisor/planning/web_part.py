@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from importlib.util import find_spec
 from pathlib import Path
 
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from relay.supervisor.planning.plan import RELAY
 from relay.supervisor.settings import UpSettings
 
@@ -20,13 +20,13 @@ _HOST = "127.0.0.1"
 
 def web_part(
     settings: UpSettings,
-    others: Sequence[Part],
+    others: Sequence[ProcessSpec],
     config_file: Path,
     report: Callable[[str], None],
     *,
     parent_pid: int | None = None,
     port: int | None = None,
-) -> Part | None:
+) -> ProcessSpec | None:
     """Return the web server's process, on a free port if its own is taken; None if disabled or not installed.
 
     Args:
@@ -39,9 +39,9 @@ def web_part(
         return None
     try:
         is_ours = settings.ports.web in settings.ports.model_dump(exclude={"web"}).values()
-        port = port or _bind(0 if is_ours else settings.ports.web)
+        port = port or _probe_port(0 if is_ours else settings.ports.web)
     except OSError:
-        port = _bind(0)
+        port = _probe_port(0)
         report(f"port {settings.ports.web} is taken, so the web page uses {port}; RELAY_UP_PORTS__WEB sets another")
     urls = {part.name: _status_url(part, settings.host) for part in others if part.ready_url or part.ready_port}
     environment = {
@@ -55,15 +55,15 @@ def web_part(
             f"Simulated, except {settings.replay_ticker}" if settings.replay_file else "Simulated exchanges"
         )
     command = (*RELAY, "web", "--address", _HOST, "--port", str(port), "--parent-pid", str(parent_pid or os.getpid()))
-    return Part("web", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)
+    return ProcessSpec("web", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)
 
 
-def _bind(port: int) -> int:
+def _probe_port(port: int) -> int:
     with socket.create_server((_HOST, port)) as listener:
         return int(listener.getsockname()[1])
 
 
-def _status_url(part: Part, host: str) -> str:
+def _status_url(part: ProcessSpec, host: str) -> str:
     if not part.ready_url:
         return f"tcp://{host}:{part.ready_port}"
     base, _, path = part.ready_url.rpartition("/")

@@ -25,12 +25,12 @@ from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_e
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedFileError
 from relay.tables.iceberg.checked_reads import check_file, unchecked
 from relay.tables.iceberg.files import SyncedFileIO, file_system, is_local, list_folder, plain_path, sync_path
-from relay.tables.iceberg.recovery import catalog_rows, files_of, set_tables
-from relay.tables.read.damage import set_aside_folder
+from relay.tables.iceberg.recovery import catalog_rows, set_tables, snapshot_files_with_sizes
+from relay.tables.read.damage import quarantine_folder
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
-from relay.tables.settings import TableSettings, folder_tables
+from relay.tables.settings import TableSettings, folder_table_settings
 
-__all__ = ["FILES_AT_ONCE", "TableCopy", "current_only", "folder_heads"]
+__all__ = ["FILES_AT_ONCE", "TableCopy", "current_metadata_files", "metadata_without_history"]
 
 FILES_AT_ONCE = 8
 _TRIES = 10
@@ -40,7 +40,7 @@ _T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
-class _Head:
+class _TableHead:
     """A table's current version: its row in the catalog, and its metadata file."""
 
     row: CatalogRow
@@ -73,7 +73,7 @@ class TableCopy:
         Raises:
             SettingsError: the catalog has no tables.
         """
-        for head in self._retried(self._heads):
+        for head in self._retry_if_file_vanishes(self._read_table_heads):
             if (head.row.table_namespace, head.row.table_name) == (NAMESPACE, OHLC_TABLE):
                 return str(head.metadata["table-uuid"])
         raise SettingsError(
@@ -90,8 +90,8 @@ class TableCopy:
         """
         self._target.mkdir(parents=True, exist_ok=True)
         try:
-            named = self._retried(self._copy_current_versions)
-            named |= self._keep_set_aside(named)
+            named = self._retry_if_file_vanishes(self._copy_current_versions)
+            named |= self._keep_quarantined_files(named)
             folders = {folder for file in named for folder in file.parents if folder.is_relative_to(self._target)}
             for path in (self._draft_catalog, *folders):
                 sync_path(path)
@@ -101,10 +101,10 @@ class TableCopy:
             raise
         self._draft_catalog.replace(self._target / _CATALOG)
         sync_path(self._target)
-        self._remove_others({*named, *folders, self._target / _CATALOG})
+        self._remove_all_except({*named, *folders, self._target / _CATALOG})
         return sum(self._added_sizes) + (self._target / _CATALOG).stat().st_size
 
-    def _retried(self, read: Callable[[], _T]) -> _T:
+    def _retry_if_file_vanishes(self, read: Callable[[], _T]) -> _T:
         """Retry a read if a file disappears. Each try has less to copy, so it soon outruns maintenance."""
         for _ in range(_TRIES):
             try:
@@ -118,24 +118,24 @@ class TableCopy:
         advice = f"if it is lost, {SET_ASIDE_ADVICE}" if str(missing).endswith(".parquet") else "see `relay status`"
         raise RetryableError(f"the tables name a file that is not there: {missing}; try again, or {advice}")
 
-    def _heads(self) -> list[_Head]:
+    def _read_table_heads(self) -> list[_TableHead]:
         """Read all tables' heads at one moment. Evidence is committed after its rows, so it is never ahead of them."""
         with open_sql_catalog(self._source, what="back up") as catalog, storage_errors("reading the catalog"):
             check_catalog_name(catalog)
             rows = catalog_rows(catalog)
         # Read the metadata files in parallel, because a busy table keeps them for only half a minute.
         with ThreadPoolExecutor(FILES_AT_ONCE) as pool:
-            return list(pool.map(self._head, rows))
+            return list(pool.map(self._read_table_head, rows))
 
-    def _head(self, row: CatalogRow) -> _Head:
+    def _read_table_head(self, row: CatalogRow) -> _TableHead:
         location = str(row.metadata_location)
         if is_local(self._source.warehouse):
-            location = str(_in_warehouse(Path(plain_path(self._source.warehouse)), location))
+            location = str(_path_in_warehouse(Path(plain_path(self._source.warehouse)), location))
         with self._io.new_input(location).open() as file:
-            return _Head(row, location, current_only(file.read()))
+            return _TableHead(row, location, metadata_without_history(file.read()))
 
     def _copy_current_versions(self) -> set[Path]:
-        heads = self._heads()
+        heads = self._read_table_heads()
         # Manifests come first: they expire sooner than data files.
         named: set[Path] = set()
         data_files = [file for head in heads for file in self._copy_metadata(head, named)]
@@ -144,15 +144,17 @@ class TableCopy:
         self._write_catalog(heads)
         return named
 
-    def _copy_metadata(self, head: _Head, named: set[Path]) -> list[tuple[str, Path, int]]:
+    def _copy_metadata(self, head: _TableHead, named: set[Path]) -> list[tuple[str, Path, int]]:
         """Add the copied files to ``named``; return location, place in the target and size of each data file."""
-        path = _in_warehouse(self._target / "warehouse", head.location)
+        path = _path_in_warehouse(self._target / "warehouse", head.location)
         folder = path.parents[1]
         self._originals[folder] = head.folder
         text = json.dumps(head.metadata).encode()
         named.add(self._write_if_missing(path, len(text), partial(Path.write_bytes, data=text)))
         data_files = []
-        for file, size in files_of(TableMetadataUtil.parse_obj(head.metadata), newest_only=False, folder=folder):
+        for file, size in snapshot_files_with_sizes(
+            TableMetadataUtil.parse_obj(head.metadata), newest_only=False, folder=folder
+        ):
             location = f"{head.folder}/{file.relative_to(folder)}"
             if size is None:
                 named.add(self._copy(location, file, len(self._io.new_input(location))))
@@ -177,16 +179,16 @@ class TableCopy:
             except DamagedFileError as error:
                 raise DamagedFileError(location, error.problem) from error
 
-    def _keep_set_aside(self, named: set[Path]) -> set[Path]:
+    def _keep_quarantined_files(self, named: set[Path]) -> set[Path]:
         """Keep the backup's copies of files that the original has set aside as damaged.
 
         They may be the only intact ones.
         """
         kept = set()
         for folder, original in self._originals.items():
-            aside = Path(set_aside_folder(str(folder)))
+            aside = Path(quarantine_folder(str(folder)))
             copies = [*aside.glob("*.parquet"), *(one for one in folder.glob("data/**/*.parquet") if one not in named)]
-            names = self._names_in(set_aside_folder(original)) if copies else set()
+            names = self._list_file_names(quarantine_folder(original)) if copies else set()
             for copy in copies:
                 target = aside / copy.name
                 if copy.name in names:
@@ -194,7 +196,7 @@ class TableCopy:
                     kept.add(self._write_if_missing(target, copy.stat().st_size, partial(shutil.copyfile, copy)))
         return kept
 
-    def _names_in(self, location: str) -> set[str]:
+    def _list_file_names(self, location: str) -> set[str]:
         files, folder = file_system(location, self._source.properties)
         return {one.base_name for one in list_folder(files, folder)}
 
@@ -220,16 +222,16 @@ class TableCopy:
         self._added_sizes.append(size)
         return path
 
-    def _write_catalog(self, heads: list[_Head]) -> None:
+    def _write_catalog(self, heads: list[_TableHead]) -> None:
         for path in self._target.glob(f"{self._draft_catalog.name}*"):
             path.unlink()
-        draft = TableSettings(f"sqlite:///{self._draft_catalog}", folder_tables(self._target).warehouse)
+        draft = TableSettings(f"sqlite:///{self._draft_catalog}", folder_table_settings(self._target).warehouse)
         with open_sql_catalog(draft, what="back up to") as catalog:
             for namespace in {head.row.table_namespace for head in heads}:
                 rows = [head.row for head in heads if head.row.table_namespace == namespace]
                 set_tables(catalog, namespace, {row.table_name: str(row.metadata_location) for row in rows})
 
-    def _remove_others(self, kept: set[Path]) -> None:
+    def _remove_all_except(self, kept: set[Path]) -> None:
         for path in sorted(self._target.rglob("*"), reverse=True):
             if path in kept:
                 continue
@@ -239,14 +241,14 @@ class TableCopy:
                 path.unlink()
 
 
-def folder_heads(lake: Path) -> list[Path]:
+def current_metadata_files(lake: Path) -> list[Path]:
     """Return the metadata file of each of our tables in a folder with ``catalog.db``."""
-    with open_sql_catalog(folder_tables(lake), what="read") as catalog:
+    with open_sql_catalog(folder_table_settings(lake), what="read") as catalog:
         rows = [row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE]
-    return [_in_warehouse(lake / "warehouse", str(row.metadata_location)) for row in rows]
+    return [_path_in_warehouse(lake / "warehouse", str(row.metadata_location)) for row in rows]
 
 
-def current_only(text: bytes) -> dict[str, Any]:
+def metadata_without_history(text: bytes) -> dict[str, Any]:
     """Return a table's metadata without its earlier snapshots and versions."""
     metadata: dict[str, Any] = json.loads(text)
     current = metadata.get("current-snapshot-id")
@@ -258,7 +260,7 @@ def current_only(text: bytes) -> dict[str, Any]:
     }
 
 
-def _in_warehouse(warehouse: Path, location: str) -> Path:
+def _path_in_warehouse(warehouse: Path, location: str) -> Path:
     """Return a metadata file's path within a warehouse folder. A copied catalog still has the original's paths."""
     path = Path(plain_path(location))
     return path if path.is_relative_to(warehouse) else warehouse.joinpath(*path.parts[-4:])  # namespace/table/…

@@ -11,7 +11,7 @@ from relay.errors import StorageError
 from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import ensure_tables, open_catalog, storage_errors
 from relay.tables.schema import NAMESPACE
-from relay.tables.settings import TableSettings, folder_tables
+from relay.tables.settings import TableSettings, folder_table_settings
 
 __all__ = ["mirror_tables"]
 
@@ -37,7 +37,7 @@ def mirror_tables(lake: Path, folder: Path) -> TableSettings:
         raise StorageError(
             f"cannot read the tables in {lake}: {error}; make a new backup, and copy all of it"
         ) from error
-    settings = folder_tables(folder)
+    settings = folder_table_settings(folder)
     relocate_tables(settings)
     with open_catalog(settings) as catalog, storage_errors("upgrading the mirrored tables"):
         ensure_tables(catalog)

@@ -20,7 +20,7 @@ from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_e
 from relay.tables.errors import DamagedTableError
 from relay.tables.iceberg.checked_scans import checked_entries, checked_manifests
 from relay.tables.iceberg.files import is_local, plain_path
-from relay.tables.iceberg.recovery import DAMAGE, add_table, catalog_rows, files_of, point_to
+from relay.tables.iceberg.recovery import DAMAGE, add_table, catalog_rows, point_to, snapshot_files_with_sizes
 from relay.tables.iceberg.versions import Version, stored_files, stored_tables, stored_versions, table_location
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings, catalog_timeout_s
@@ -65,7 +65,7 @@ def rebuild_catalog(
             wait(catalog_timeout_s(settings.properties))
         with suppress(NamespaceAlreadyExistsError):
             catalog.create_namespace(NAMESPACE)
-        return [repair for repair in repairs if _apply(catalog, repair, rows.get(repair.table))]
+        return [repair for repair in repairs if _apply_repair(catalog, repair, rows.get(repair.table))]
 
 
 def _plan_repair(settings: TableSettings, name: str, row: CatalogRow | None) -> Repair | None:
@@ -108,14 +108,14 @@ def _has_all_files(io: FileIO, version: Version, sizes: dict[str, int]) -> bool:
         metadata = FromInputFile.table_metadata(io.new_input(version.location))
         if is_local(version.location):
             folder = Path(plain_path(version.location)).parents[1]
-            files = files_of(metadata, newest_only=False, folder=folder)
+            files = snapshot_files_with_sizes(metadata, newest_only=False, folder=folder)
             return all(size in (None, sizes.get(str(file))) for file, size in files)
-        return _has_its_objects(io, metadata.current_snapshot(), sizes)
+        return _has_snapshot_files(io, metadata.current_snapshot(), sizes)
     except (*DAMAGE, DamagedTableError):
         return False
 
 
-def _has_its_objects(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int]) -> bool:
+def _has_snapshot_files(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int]) -> bool:
     if snapshot is None:
         return True
     for manifest in checked_manifests(snapshot, io):
@@ -127,7 +127,7 @@ def _has_its_objects(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int
     return True
 
 
-def _apply(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
+def _apply_repair(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
     """Point the catalog at a repair's version. Return False if a writer has moved the table's entry meanwhile."""
     found = repair.version.location
     metadata = FromInputFile.table_metadata(load_file_io(catalog.properties, found).new_input(found))

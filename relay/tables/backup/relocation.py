@@ -49,10 +49,10 @@ def relocate_tables(settings: TableSettings) -> None:
             head = warehouse.joinpath(*old.parts[-4:])  # namespace/table/metadata/file
             is_ours = row.table_namespace == NAMESPACE and (NAMESPACE, row.table_name) in on_this_machine
             if head != old and (is_ours or head.exists()):
-                point_to(catalog, row, _relocated(row, head))
+                point_to(catalog, row, _relocate_metadata(row, head))
 
 
-def _relocated(row: CatalogRow, head: Path) -> str:
+def _relocate_metadata(row: CatalogRow, head: Path) -> str:
     try:
         rewriter = MetadataRewriter(head, json.loads(head.read_bytes()), f"file://{head.parents[1]}", SyncedFileIO())
         rewriter.write_manifests()
@@ -105,18 +105,18 @@ class MetadataRewriter:
             output.write(json.dumps(metadata).encode())
         return target
 
-    def _relative(self, location: str) -> Path:
+    def _relative_path(self, location: str) -> Path:
         return Path(plain_path(location)).relative_to(self._old)
 
     def _new_location(self, location: str) -> str:
-        return f"{self._location}/{self._relative(location)}"
+        return f"{self._location}/{self._relative_path(location)}"
 
     def _rewrite_avro(
         self, location: str, move: Callable[[Record, StructType], None], size_min: int = 0
     ) -> tuple[str, int]:
         """Copy an Avro file once; return its new location and size."""
         if location not in self._rewritten:
-            path = self._head.parents[1] / self._relative(location)
+            path = self._head.parents[1] / self._relative_path(location)
             data = rewritten_avro(check_avro(path, size_min), move)
             target = f"{self._location}/metadata/{uuid.uuid4()}.avro"
             with self._io.new_output(target).create(overwrite=True) as output:
@@ -125,24 +125,24 @@ class MetadataRewriter:
         return self._rewritten[location]
 
     def _move_manifest(self, manifest: Record, fields: StructType) -> None:
-        path = _index(fields, "manifest_path")
-        length = _index(fields, "manifest_length")
+        path = _field_index(fields, "manifest_path")
+        length = _field_index(fields, "manifest_length")
         manifest[path], manifest[length] = self._rewrite_avro(manifest[path], self._move_entry, manifest[length])
 
     def _move_entry(self, entry: Record, fields: StructType) -> None:
-        file = entry[_index(fields, "data_file")]
-        file_fields = fields.fields[_index(fields, "data_file")].field_type
+        file = entry[_field_index(fields, "data_file")]
+        file_fields = fields.fields[_field_index(fields, "data_file")].field_type
         if not isinstance(file_fields, StructType):
             raise ValueError("a manifest has no data_file record")
-        if file_fields.field_by_name("content") and file[_index(file_fields, "content")] == _POSITION_DELETES:
+        if file_fields.field_by_name("content") and file[_field_index(file_fields, "content")] == _POSITION_DELETES:
             raise StorageError(
                 f"the table in {self._head.parents[1]} has position delete files, which name data files by absolute "
                 "path; run Iceberg's rewrite_data_files and expire_snapshots at the old location, then copy the "
                 "folder again"
             )
-        path = _index(file_fields, "file_path")
+        path = _field_index(file_fields, "file_path")
         file[path] = self._new_location(file[path])
 
 
-def _index(fields: StructType, name: str) -> int:
+def _field_index(fields: StructType, name: str) -> int:
     return [field.name for field in fields.fields].index(name)

@@ -10,13 +10,13 @@ from pyiceberg.serializers import FromInputFile
 from pyiceberg.table.metadata import TableMetadataUtil
 
 from relay.errors import SettingsError, StorageError
-from relay.tables.backup.copies import FILES_AT_ONCE, current_only, folder_heads
+from relay.tables.backup.copies import FILES_AT_ONCE, current_metadata_files, metadata_without_history
 from relay.tables.backup.relocation import MetadataRewriter
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
 from relay.tables.errors import DamagedFileError
 from relay.tables.iceberg.checked_reads import check_file
 from relay.tables.iceberg.files import SyncedFileIO, plain_path
-from relay.tables.iceberg.recovery import DAMAGE, files_of, set_tables
+from relay.tables.iceberg.recovery import DAMAGE, set_tables, snapshot_files_with_sizes
 from relay.tables.iceberg.versions import Version, stored_files, stored_tables, stored_versions, table_location
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings
@@ -34,7 +34,7 @@ def upload_tables(lake: Path, target: TableSettings, *, replace: bool) -> int:
         StorageError: the backup is damaged.
         RetryableError: the catalog or the warehouse does not answer.
     """
-    heads = {head.parents[1].name: head for head in folder_heads(lake)}
+    heads = {head.parents[1].name: head for head in current_metadata_files(lake)}
     # A damaged backup is refused before anything is written.
     files = {name: _data_files(head) for name, head in heads.items()}
     with open_sql_catalog(target, what="restore") as catalog, storage_errors("restoring the tables"):
@@ -51,7 +51,7 @@ def upload_tables(lake: Path, target: TableSettings, *, replace: bool) -> int:
         for name, head in heads.items():
             location = table_location(target.warehouse, name)
             copied += _upload(io, head.parents[1], files[name], location, stored_files(location, target.properties))
-            rewriters[name] = MetadataRewriter(head, current_only(head.read_bytes()), location, io)
+            rewriters[name] = MetadataRewriter(head, metadata_without_history(head.read_bytes()), location, io)
             rewriters[name].write_manifests()
         # Number the restored versions above those that they replace, so that a rebuilt catalog chooses them too.
         named = {
@@ -69,7 +69,7 @@ def _data_files(head: Path) -> dict[Path, int]:
     try:
         metadata = TableMetadataUtil.parse_raw(head.read_text())
         sizes = {}
-        for file, size in files_of(metadata, newest_only=False, folder=head.parents[1]):
+        for file, size in snapshot_files_with_sizes(metadata, newest_only=False, folder=head.parents[1]):
             if size is None:
                 continue
             if file.stat().st_size != size:

@@ -30,7 +30,7 @@ from relay.tables.commits.manifests import (
     FILE_SUMMARIES,
     WindowScheme,
     file_name,
-    live_count,
+    live_file_count,
     named,
     summaries_in,
     uncertain_ranges_in,
@@ -38,11 +38,16 @@ from relay.tables.commits.manifests import (
 )
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.checked_scans import checked_entries
-from relay.tables.iceberg.internals import LeanTransaction, ListWriter, fields_of
-from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.rows.summaries import FileUncertainRanges, SummarizedFile, rebuilt_kind, source_columns
+from relay.tables.iceberg.internals import LeanTransaction, ListWriter, manifest_field_values
+from relay.tables.iceberg.parallel import map_in_parallel
+from relay.tables.rows.summaries import (
+    FileUncertainRanges,
+    SummarizedFile,
+    incremental_kind_for_columns,
+    summary_input_columns,
+)
 
-__all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError", "last_removal"]
+__all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError", "last_removal_snapshot_id"]
 
 FULL_ENTRIES = 1_000
 """A manifest with at least this many files is not merged with others."""
@@ -116,7 +121,7 @@ class FileChange:
         except CommitFailedException:
             # A catalog client that retries a request may get a conflict with its own commit.
             if table.refresh().metadata.snapshot_by_id(self._snapshot_id) is None:
-                _delete(table, [self._manifest_list_path])
+                _delete_files(table, [self._manifest_list_path])
                 raise
 
     def stage(self, change: LeanTransaction, summary: Mapping[str, str]) -> None:
@@ -139,7 +144,7 @@ class FileChange:
         ) as out:
             # Pass copies, because the writer sets its sequence number on new manifests, which would be wrong in a
             # retry.
-            out.add_manifests([*(ManifestFile(*fields_of(one)) for one in self._written), *kept])
+            out.add_manifests([*(ManifestFile(*manifest_field_values(one)) for one in self._written), *kept])
         snapshot = Snapshot(
             snapshot_id=self._snapshot_id,
             parent_snapshot_id=parent_id,
@@ -158,7 +163,7 @@ class FileChange:
 
     def discard(self, table: Table) -> None:
         """Remove the manifests of tries that are known to have failed."""
-        _delete(table, [manifest.manifest_path for manifest in self._written])
+        _delete_files(table, [manifest.manifest_path for manifest in self._written])
         self._written = []
         self._replaced = None
 
@@ -175,15 +180,15 @@ class FileChange:
         sources = sorted(replaced, key=lambda one: one.manifest_path)
         self._read(table, sources)
         summaries = list(self._summaries)
-        if source_columns(table.schema().column_names):
-            summaries += in_parallel(lambda one: summaries_in(one, table.io), sources, location=table.location())
+        if summary_input_columns(table.schema().column_names):
+            summaries += map_in_parallel(lambda one: summaries_in(one, table.io), sources, location=table.location())
         known = pa.concat_tables(summaries)
         uncertain_ranges = self._existing_uncertain_ranges(table, sources) | self._uncertain_ranges
-        entries = [self._entry(file) for file in self._added]
+        entries = [self._added_entry(file) for file in self._added]
         entries += [self._rewritten_entry(entry) for one in sources for entry in self._entries[one.manifest_path]]
-        self._written = in_parallel(
+        self._written = map_in_parallel(
             lambda group: write_manifest(table, self._snapshot_id, group, known, uncertain_ranges),
-            _by_manifest(entries, calendars),
+            _group_entries_by_window(entries, calendars),
             location=table.location(),
         )
         self._replaced = {one.manifest_path for one in sources}
@@ -192,7 +197,7 @@ class FileChange:
         self, table: Table, manifests: Sequence[ManifestFile]
     ) -> dict[str, FileUncertainRanges | None]:
         found: dict[str, FileUncertainRanges | None] = {}
-        if not rebuilt_kind(table.schema().column_names):
+        if not incremental_kind_for_columns(table.schema().column_names):
             return found
         for manifest in manifests:
             if (note := uncertain_ranges_in(manifest, table.io)) is not None:
@@ -204,10 +209,10 @@ class FileChange:
         self, table: Table, manifests: Sequence[ManifestFile], calendars: Mapping[int, WindowScheme]
     ) -> set[ManifestFile]:
         """Return the manifests that list a removed file."""
-        units = {(file.spec_id, calendars[file.spec_id].unit_of(file)) for file in self._removed.values()}
+        units = {(file.spec_id, calendars[file.spec_id].file_day_or_month(file)) for file in self._removed.values()}
 
         def may_hold(manifest: ManifestFile) -> bool:
-            own = calendars[manifest.partition_spec_id].units_of(manifest)
+            own = calendars[manifest.partition_spec_id].manifest_days_or_months(manifest)
             return any(spec_id == manifest.partition_spec_id and unit in own for spec_id, unit in units)
 
         candidates = list(filter(may_hold, manifests)) if units else []
@@ -226,10 +231,10 @@ class FileChange:
 
     def _read(self, table: Table, manifests: Sequence[ManifestFile]) -> None:
         unread = [one for one in manifests if one.manifest_path not in self._entries]
-        found = in_parallel(lambda one: checked_entries(one, table.io), unread, location=table.location())
+        found = map_in_parallel(lambda one: checked_entries(one, table.io), unread, location=table.location())
         self._entries.update(zip((one.manifest_path for one in unread), found, strict=True))
 
-    def _entry(self, file: DataFile) -> ManifestEntry:
+    def _added_entry(self, file: DataFile) -> ManifestEntry:
         return ManifestEntry(ManifestEntryStatus.ADDED, self._snapshot_id, None, None, file)
 
     def _rewritten_entry(self, entry: ManifestEntry) -> ManifestEntry:
@@ -251,7 +256,7 @@ class FileChange:
         if self._removed:
             operation = Operation.OVERWRITE if self._added else Operation.DELETE
         head = table.current_snapshot()
-        removal = str(self._snapshot_id) if self._removed and not self._keeps_rows else last_removal(table)
+        removal = str(self._snapshot_id) if self._removed and not self._keeps_rows else last_removal_snapshot_id(table)
         if removal:
             properties = {**properties, _LAST_REMOVAL: removal}
         counted = update_snapshot_summaries(
@@ -261,7 +266,7 @@ class FileChange:
         return Summary(operation=Operation.REPLACE, **counted.additional_properties) if self._keeps_rows else counted
 
 
-def last_removal(table: Table) -> str:
+def last_removal_snapshot_id(table: Table) -> str:
     """Return the id of the last snapshot that may have removed rows, or "".
 
     Each commit copies the id into its own summary, because that snapshot will expire.
@@ -281,31 +286,33 @@ def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, 
     So an entry is rewritten at most three times.
     """
     tiers = {
-        one: (one.partition_spec_id, calendars[one.partition_spec_id].window_of(one), len(str(live_count(one))))
+        one: (one.partition_spec_id, calendars[one.partition_spec_id].window_of(one), len(str(live_file_count(one))))
         for one in manifests
-        if live_count(one) < FULL_ENTRIES
+        if live_file_count(one) < FULL_ENTRIES
     }
     counts = Counter(tiers.values())
     return {one for one, tier in tiers.items() if counts[tier] >= _MERGED_AT_ONCE and tier[1] is not None}
 
 
-def _by_manifest(entries: Iterable[ManifestEntry], calendars: Mapping[int, WindowScheme]) -> list[list[ManifestEntry]]:
+def _group_entries_by_window(
+    entries: Iterable[ManifestEntry], calendars: Mapping[int, WindowScheme]
+) -> list[list[ManifestEntry]]:
     """Group entries by window. Changed entries stay apart from existing ones, because they may change again."""
     groups = defaultdict[tuple[int, int, bool], list[ManifestEntry]](list)
     for entry in entries:
         file = entry.data_file
         calendar = calendars[file.spec_id]
         is_existing = entry.status == ManifestEntryStatus.EXISTING
-        groups[file.spec_id, calendar.unit_of(file) // calendar.width, is_existing].append(entry)
+        groups[file.spec_id, calendar.file_day_or_month(file) // calendar.width, is_existing].append(entry)
     found = []
     for (spec_id, _, _), group in groups.items():
         calendar = calendars[spec_id]
-        group.sort(key=lambda entry, calendar=calendar: calendar.unit_of(entry.data_file))  # type: ignore[misc]
+        group.sort(key=lambda entry, calendar=calendar: calendar.file_day_or_month(entry.data_file))  # type: ignore[misc]
         found += [group[at : at + FULL_ENTRIES] for at in range(0, len(group), FULL_ENTRIES)]
     return found
 
 
-def _delete(table: Table, locations: Iterable[str]) -> None:
+def _delete_files(table: Table, locations: Iterable[str]) -> None:
     for location in locations:
         # Ignore a failure, because maintenance later removes the file as an orphan.
         with suppress(OSError):

@@ -13,12 +13,12 @@ from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, Table
 
 from relay.tables.commits.scan_cache import plan_files
-from relay.tables.iceberg.checked_reads import forget_checks
+from relay.tables.iceberg.checked_reads import clear_verification_cache
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.files import plain_path
 from relay.tables.iceberg.internals import all_rows_match
-from relay.tables.iceberg.parallel import in_parallel, prefetch
-from relay.tables.schema import TABLE_COLUMNS, fitted
+from relay.tables.iceberg.parallel import map_in_parallel, prefetch
+from relay.tables.schema import TABLE_COLUMNS, conform_to_schema
 
 __all__ = ["file_rows", "read_verified_files", "rewritten", "without"]
 
@@ -33,12 +33,12 @@ def file_rows(table: Table, tasks: Sequence[FileScanTask], names: Sequence[str] 
     schema = table.schema()
     present = schema.select(*(field.name for field in schema.fields if field.name in columns.names))
 
-    return fitted(read_verified_files(table, tasks, present), columns)
+    return conform_to_schema(read_verified_files(table, tasks, present), columns)
 
 
 def read_verified_files(table: Table, tasks: Sequence[FileScanTask], schema: Schema) -> pa.Table:
     """Return all rows of some files, verifying their checksums even if that was done recently."""
-    forget_checks(plain_path(task.file.file_path) for task in tasks)
+    clear_verification_cache(plain_path(task.file.file_path) for task in tasks)
     prefetch(table.io, [task.file.file_path for task in tasks])
     return ArrowScan(table.metadata, table.io, schema, AlwaysTrue()).to_table(tasks)
 
@@ -64,7 +64,7 @@ def rewritten(
         return write_files(table.metadata, kept, table.io, sources=[task.file], may_share=True)
 
     if sum(task.file.record_count for task in tasks) <= _ROWS_AT_ONCE:
-        results = in_parallel(rewrite, tasks, location=table.location())
+        results = map_in_parallel(rewrite, tasks, location=table.location())
     else:
         results = [rewrite(task) for task in tasks]
     old = [task.file for task, files in zip(tasks, results, strict=True) if files is not None]

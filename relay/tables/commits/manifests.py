@@ -27,23 +27,23 @@ from pyiceberg.transforms import DayTransform, MonthTransform
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.tables.iceberg.avro_files import avro_header
-from relay.tables.iceberg.checked_scans import whole_avro
+from relay.tables.iceberg.checked_scans import read_complete_avro
 from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.internals import HeaderManifestWriter
 from relay.tables.rows.summaries import (
     SUMMARY_COLUMNS,
     FileUncertainRanges,
+    incremental_kind_for_columns,
     is_too_scattered,
-    rebuilt_kind,
-    source_columns,
-    totals_of,
+    summary_input_columns,
+    summary_to_totals,
 )
 
 __all__ = [
     "FILE_SUMMARIES",
     "WindowScheme",
     "file_name",
-    "live_count",
+    "live_file_count",
     "name_of_path",
     "named",
     "summaries_in",
@@ -90,11 +90,11 @@ class WindowScheme(NamedTuple):
                 return cls(place, 1, field.transform)
         return cls()
 
-    def unit_of(self, file: DataFile) -> int:
+    def file_day_or_month(self, file: DataFile) -> int:
         """Return a file's day or month since the epoch."""
         return 0 if self.place is None else file.partition[self.place] or 0
 
-    def units_of(self, manifest: ManifestFile) -> range:
+    def manifest_days_or_months(self, manifest: ManifestFile) -> range:
         """Return the days or months from a manifest's first to its last."""
         if self.place is None:
             return range(1)
@@ -106,7 +106,7 @@ class WindowScheme(NamedTuple):
 
     def window_of(self, manifest: ManifestFile) -> int | None:
         """Return a manifest's window; None if it reaches across several."""
-        units = self.units_of(manifest)
+        units = self.manifest_days_or_months(manifest)
         window = units[0] // self.width
         return window if window == units[-1] // self.width else None
 
@@ -118,7 +118,7 @@ class WindowScheme(NamedTuple):
         return units * DAY_NS
 
 
-def live_count(manifest: ManifestFile) -> int:
+def live_file_count(manifest: ManifestFile) -> int:
     """Return how many files of the table a manifest lists."""
     return (manifest.added_files_count or 0) + (manifest.existing_files_count or 0)
 
@@ -151,13 +151,13 @@ def write_manifest(
     location = table.location_provider().new_metadata_location(f"{uuid.uuid4()}-m0.avro")
     spec_id = entries[0].data_file.spec_id
     writer = HeaderManifestWriter(table.metadata, spec_id, table.io.new_output(location), snapshot_id)
-    if source_columns(table.schema().column_names):
+    if summary_input_columns(table.schema().column_names):
         names = {file_name(entry.data_file) for entry in entries if entry.status != ManifestEntryStatus.DELETED}
         own = summaries.filter(pc.is_in(summaries["file"], pa.array(names, pa.string())))
         header = {_FILES_KEY: _encode_table(own)}
         if not own["ticker"].null_count and len(pc.unique(own["file"])) == len(names):
-            header[_TOTALS_KEY] = _encode_table(totals_of(own))
-        if rebuilt_kind(table.schema().column_names):
+            header[_TOTALS_KEY] = _encode_table(summary_to_totals(own))
+        if incremental_kind_for_columns(table.schema().column_names):
             noted = {name: uncertain_ranges.get(name) for name in sorted(names) if uncertain_ranges.get(name) != {}}
             header[_UNCERTAIN_RANGES_KEY] = json.dumps(noted, default=lambda one: (one.start_ns, one.end_ns))
         writer.header = header
@@ -169,7 +169,7 @@ def write_manifest(
 
 def summaries_in(manifest: ManifestFile, io: FileIO) -> pa.Table:
     """Return the :data:`FILE_SUMMARIES` of a manifest. They may lack some of its files, or all."""
-    text = _header(manifest, io).get(_FILES_KEY)
+    text = _read_avro_header(manifest, io).get(_FILES_KEY)
     return FILE_SUMMARIES.empty_table() if text is None else _decode_table(text)
 
 
@@ -180,11 +180,11 @@ def summaries_in(manifest: ManifestFile, io: FileIO) -> pa.Table:
 )
 def totals_in(manifest: ManifestFile, io: FileIO) -> pa.Table | None:
     """Return the totals of all files of a manifest; None if one of them has no summary."""
-    text = _header(manifest, io).get(_TOTALS_KEY)
+    text = _read_avro_header(manifest, io).get(_TOTALS_KEY)
     return None if text is None else _decode_table(text)
 
 
-def _size_of(note: Mapping[str, FileUncertainRanges | None] | None) -> int:
+def _cache_entry_size(note: Mapping[str, FileUncertainRanges | None] | None) -> int:
     files = (note or {}).values()
     return (
         10
@@ -193,7 +193,11 @@ def _size_of(note: Mapping[str, FileUncertainRanges | None] | None) -> int:
     )
 
 
-@cached(FileCache(_CACHED_RANGES_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
+@cached(
+    FileCache(_CACHED_RANGES_MAX, _cache_entry_size),
+    key=lambda manifest, _: manifest.manifest_path,
+    lock=threading.Lock(),
+)
 def uncertain_ranges_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileUncertainRanges | None] | None:
     """Return a manifest's uncertain ranges by file name; None if none of its files was checked.
 
@@ -202,26 +206,26 @@ def uncertain_ranges_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, File
     note = uncertain_bounds_in(manifest, io)
     if note is None:
         return None
-    return {name: None if of_file is None else _with_ranges(of_file) for name, of_file in note.items()}
+    return {name: None if of_file is None else _edges_to_ranges(of_file) for name, of_file in note.items()}
 
 
-def _with_ranges(edges: Mapping[str, list[int]]) -> FileUncertainRanges:
+def _edges_to_ranges(edges: Mapping[str, list[int]]) -> FileUncertainRanges:
     return {ticker: list(map(Range, own[::2], own[1::2])) for ticker, own in edges.items()}
 
 
 def uncertain_bounds_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[int]] | None] | None:
     """Like :func:`uncertain_ranges_in`, but uncached, and with flat lists of alternating starts and ends."""
-    text = _header(manifest, io).get(_UNCERTAIN_RANGES_KEY)
-    return None if text is None else dict(json.loads(text, object_hook=_flattened))
+    text = _read_avro_header(manifest, io).get(_UNCERTAIN_RANGES_KEY)
+    return None if text is None else dict(json.loads(text, object_hook=_flatten_range_pairs))
 
 
-def _flattened(note: dict[str, Any]) -> dict[str, Any]:
+def _flatten_range_pairs(note: dict[str, Any]) -> dict[str, Any]:
     """Flatten a file's (start, end) pairs during parsing, because many small lists slow the garbage collector."""
     return {key: list(chain.from_iterable(own)) if isinstance(own, list) else own for key, own in note.items()}
 
 
-def _header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:
-    data = whole_avro(io, manifest.manifest_path, size_min=manifest.manifest_length)
+def _read_avro_header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:
+    data = read_complete_avro(io, manifest.manifest_path, size_min=manifest.manifest_length)
     return avro_header(data)
 
 

@@ -37,7 +37,7 @@ def hold_priority_lock(catalog: Catalog, name: str) -> Iterator[None]:
     """Hold a table's priority lock, so that other writers wait before they start a commit."""
     with ExitStack() as held:
         if name not in _HELD_LOCKS.get():
-            _wait_for(_lock(catalog, name, held, is_taking=True))
+            _poll_until_acquired(_make_lock_attempt(catalog, name, held, is_taking=True))
             held.callback(_HELD_LOCKS.reset, _HELD_LOCKS.set(_HELD_LOCKS.get() | {name}))
         yield
 
@@ -47,7 +47,7 @@ def wait_for_priority_lock(catalog: Catalog, name: str) -> None:
     if name in _HELD_LOCKS.get():
         return
     with ExitStack() as held:
-        _wait_for(_lock(catalog, name, held, is_taking=False))
+        _poll_until_acquired(_make_lock_attempt(catalog, name, held, is_taking=False))
 
 
 @contextmanager
@@ -60,13 +60,13 @@ def one_thread_at_a_time(name: str) -> Iterator[None]:
         yield
 
 
-def _wait_for(acquire: Callable[[], bool]) -> None:
+def _poll_until_acquired(acquire: Callable[[], bool]) -> None:
     deadline = time.monotonic() + _WAIT_S
     while not acquire() and time.monotonic() < deadline:
         time.sleep(_POLL_S)
 
 
-def _lock(catalog: Catalog, name: str, held: ExitStack, *, is_taking: bool) -> Callable[[], bool]:
+def _make_lock_attempt(catalog: Catalog, name: str, held: ExitStack, *, is_taking: bool) -> Callable[[], bool]:
     """Return a function that tries once to take the lock, which lasts until ``held`` is closed or the process ends."""
     if isinstance(catalog, SqlCatalog) and catalog.engine.dialect.name == "postgresql":
         connection = held.enter_context(catalog.engine.connect())
@@ -77,12 +77,12 @@ def _lock(catalog: Catalog, name: str, held: ExitStack, *, is_taking: bool) -> C
             flags = os.O_RDONLY | (os.O_CREAT if is_taking else 0)
             descriptor = os.open(f"{catalog.engine.url.database}.{name}.turn", flags, 0o644)
             held.callback(os.close, descriptor)
-            return partial(_flock, descriptor)
+            return partial(_try_flock, descriptor)
         return lambda: True
-    return partial(_acquire, _IN_PROCESS_LOCKS[name], held)
+    return partial(_try_acquire, _IN_PROCESS_LOCKS[name], held)
 
 
-def _flock(descriptor: int) -> bool:
+def _try_flock(descriptor: int) -> bool:
     try:
         lock_file(descriptor, waits=False)
     except BlockingIOError:
@@ -90,7 +90,7 @@ def _flock(descriptor: int) -> bool:
     return True
 
 
-def _acquire(lock: threading.Lock, held: ExitStack) -> bool:
+def _try_acquire(lock: threading.Lock, held: ExitStack) -> bool:
     if not lock.acquire(blocking=False):
         return False
     held.callback(lock.release)

@@ -24,9 +24,9 @@ from pyiceberg.table.snapshots import Snapshot
 from relay.tables.iceberg.checked_scans import checked_entries, checked_manifests
 from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.files import is_local
-from relay.tables.iceberg.internals import fields_of
-from relay.tables.iceberg.parallel import in_parallel, prefetch
-from relay.tables.schema import fitted
+from relay.tables.iceberg.internals import manifest_field_values
+from relay.tables.iceberg.parallel import map_in_parallel, prefetch
+from relay.tables.schema import conform_to_schema
 
 __all__ = [
     "files_in",
@@ -62,7 +62,7 @@ def _live_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
 @cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
 def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
     """Return the manifests of a snapshot."""
-    return [_CachedManifest(*fields_of(manifest)) for manifest in checked_manifests(snapshot, io)]
+    return [_CachedManifest(*manifest_field_values(manifest)) for manifest in checked_manifests(snapshot, io)]
 
 
 def head_manifests(table: Table) -> Sequence[ManifestFile]:
@@ -94,7 +94,7 @@ def plan_files(scan: DataScan, among: Sequence[ManifestFile] | None = None) -> l
     if not is_local(scan.table_metadata.location):
         # PyIceberg's own threads are too few to hide the latency of a store.
         manifests = matching_manifests(scan.table_metadata, manifests, scan.row_filter)
-        in_parallel(lambda one: one.fetch_manifest_entry(scan.io), manifests, location=scan.table_metadata.location)
+        map_in_parallel(lambda one: one.fetch_manifest_entry(scan.io), manifests, location=scan.table_metadata.location)
     groups = planner.plan_manifest_entries(manifests)
     return [FileScanTask(entry.data_file) for entries in groups for entry in entries]
 
@@ -104,7 +104,7 @@ def files_in(table: Table, manifests: Sequence[ManifestFile] | None = None) -> l
     head = head_manifests(table)
     chosen = head if manifests is None else manifests
     data = [one for one in chosen if one.content == ManifestContent.DATA]
-    groups = in_parallel(lambda one: checked_entries(one, table.io), data, location=table.location())
+    groups = map_in_parallel(lambda one: checked_entries(one, table.io), data, location=table.location())
     tasks = [FileScanTask(entry.data_file) for entries in groups for entry in entries]
     if all(one.content == ManifestContent.DATA for one in head):
         return tasks
@@ -129,7 +129,7 @@ def read_cached(table: Table, matching: BooleanExpression, columns: pa.Schema) -
         # Readers may start before the history job has added the columns of a newer format.
         present = schema.select(*(field.name for field in schema.fields if field.name in columns.names))
         parts.append(ArrowScan(table.metadata, table.io, present, matching).to_table(others))
-    return pa.concat_tables([fitted(part, columns) for part in parts]) if parts else columns.empty_table()
+    return pa.concat_tables([conform_to_schema(part, columns) for part in parts]) if parts else columns.empty_table()
 
 
 @cached(
@@ -139,7 +139,7 @@ def read_cached(table: Table, matching: BooleanExpression, columns: pa.Schema) -
 )
 def _file_rows(table: Table, task: FileScanTask) -> pa.Table:
     columns = _columns_of(table.schema())
-    rows = _plain_rows(table.io, task.file, columns)
+    rows = _read_without_projection(table.io, task.file, columns)
     if rows is None:
         rows = ArrowScan(table.metadata, table.io, table.schema(), AlwaysTrue()).to_table([task])
     # Cast to one schema, because only some writers use large strings and lists.
@@ -151,7 +151,7 @@ def _columns_of(schema: Schema) -> pa.Schema:
     return schema.as_arrow()
 
 
-def _plain_rows(io: FileIO, file: DataFile, columns: pa.Schema) -> pa.Table | None:
+def _read_without_projection(io: FileIO, file: DataFile, columns: pa.Schema) -> pa.Table | None:
     """Read a file that has the table's own columns; None for any other. PyIceberg's projection takes far longer."""
     if file.file_format is not FileFormat.PARQUET:
         return None

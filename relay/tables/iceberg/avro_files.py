@@ -52,10 +52,10 @@ class AvroDecoder:
     def __init__(
         self, schema: Schema, types: dict[int, Callable[..., Any]], enums: dict[int, Callable[..., Enum]]
     ) -> None:
-        def reader_of(text: str) -> Reader:
+        def reader_for_schema(text: str) -> Reader:
             return resolve_reader(AvroSchemaConversion().avro_to_iceberg(json.loads(text)), schema, types, enums)
 
-        self._reader_of = lru_cache(_SCHEMAS_MAX)(reader_of)
+        self._reader_of = lru_cache(_SCHEMAS_MAX)(reader_for_schema)
 
     def records(self, data: bytes) -> Iterator[Any]:
         """Yield a file's records.

@@ -20,18 +20,18 @@ from cachetools import TTLCache
 from pyiceberg.io import InputFile
 
 from relay.tables.errors import DamagedFileError
-from relay.tables.iceberg.checksums import TAIL_BYTES, Checksums, checksums_in, tail_size
-from relay.tables.iceberg.decimal_pages import PAGE_HEAD_BYTES, page_head
+from relay.tables.iceberg.checksums import TAIL_BYTES, Checksums, parse_checksums, tail_size
+from relay.tables.iceberg.decimal_pages import PAGE_HEAD_BYTES, parse_page_head
 
 __all__ = [
     "CheckedFile",
     "CheckedStream",
+    "ChecksumProtection",
     "FileTail",
-    "Protection",
     "check_file",
     "check_local_file",
+    "clear_verification_cache",
     "errors_naming_file",
-    "forget_checks",
     "read_extents",
     "read_tail",
     "unchecked",
@@ -48,7 +48,7 @@ _DECODER_WORDS = ("thrift", "page", "decompress", "corrupt", "parquet file", "un
 """Words that identify a decoding error. pyarrow raises an OSError without errno for failed requests too."""
 
 
-class Protection(StrEnum):
+class ChecksumProtection(StrEnum):
     """How much of a file's integrity its checksums guarantee."""
 
     FULL = "full"
@@ -98,13 +98,13 @@ def unchecked(file: InputFile) -> Any:
 def read_tail(source: pa.NativeFile, location: str) -> FileTail:
     """Return a file's end, after checking it."""
     file_size = source.size()
-    data = _read(source, max(0, file_size - TAIL_BYTES), file_size)
+    data = _read_byte_range(source, max(0, file_size - TAIL_BYTES), file_size)
     try:
-        while (size := tail_size(_bytes(data))) > len(data):
+        while (size := tail_size(_as_byte_view(data))) > len(data):
             if size > file_size:
                 raise ValueError("its footer is longer than the file")
-            data = _read(source, file_size - size, file_size)
-        return FileTail(data, file_size, checksums_in(_bytes(data)[-size:], file_size))
+            data = _read_byte_range(source, file_size - size, file_size)
+        return FileTail(data, file_size, parse_checksums(_as_byte_view(data)[-size:], file_size))
     except ValueError as error:
         raise DamagedFileError(location, str(error)) from error
 
@@ -116,31 +116,31 @@ def read_extents(
     bounds = checksums.bounds
     first = bisect_right(bounds, start) - 1
     last = min(bisect_left(bounds, end), len(bounds) - 1)
-    data = _read(source, bounds[first], bounds[last])
-    _compare(data, checksums, range(first, last), location)
+    data = _read_byte_range(source, bounds[first], bounds[last])
+    _verify_extent_checksums(data, checksums, range(first, last), location)
     return bounds[first], data
 
 
-def check_file(file: InputFile, *, is_thorough: bool = False) -> Protection:
+def check_file(file: InputFile, *, is_thorough: bool = False) -> ChecksumProtection:
     """Check all of a file. With ``is_thorough``, one without checksums is decoded, which finds some damage.
 
     Raises:
         DamagedFileError, FileNotFoundError: as :func:`errors_naming_file`.
     """
     with errors_naming_file(file.location), unchecked(file).open() as source:
-        protection = _check(source, read_tail(source, file.location), file.location)
-        if is_thorough and protection is Protection.NONE:
-            _decode(source)
+        protection = _verify_file(source, read_tail(source, file.location), file.location)
+        if is_thorough and protection is ChecksumProtection.NONE:
+            _verify_by_decoding(source)
         return protection
 
 
 def check_local_file(path: str) -> None:
     """Verify a file's checksums for a reader that does not. A large file is not verified again for ten minutes."""
     with errors_naming_file(path), pa.OSFile(path) as source:
-        _check_once(source, path)
+        _verify_unless_cached(source, path)
 
 
-def forget_checks(paths: Iterable[str]) -> None:
+def clear_verification_cache(paths: Iterable[str]) -> None:
     """Have these local files checked again when they are next opened."""
     with _CHECKED_LOCK:
         for path in paths:
@@ -191,14 +191,14 @@ class CheckedStream(io.RawIOBase):
             held_at = self._tail.file_size - len(self._tail.data)
             held = self._tail.data
         else:
-            held_at, held = self._extents(start, end)
+            held_at, held = self._verified_extents(start, end)
         if start < held_at:
             raise io.UnsupportedOperation(f"expected a read of column chunks or of the footer of {self._location}")
         found = held[start - held_at : end - held_at]
         self._position += len(found)
         return found
 
-    def _extents(self, start: int, end: int) -> tuple[int, pa.Buffer]:
+    def _verified_extents(self, start: int, end: int) -> tuple[int, pa.Buffer]:
         held_at, held = self._held
         if not held_at <= start <= end <= held_at + len(held):
             self._held = read_extents(self._source, self._location, self._checksums, start, end)
@@ -224,58 +224,58 @@ class CheckedFile(InputFile):
         return bool(self.unchecked.exists())
 
     def open(self, seekable: bool = True) -> AbstractContextManager[pa.NativeFile]:  # type: ignore[override]  # noqa: ARG002
-        return self._opened()
+        return self._open_verified()
 
     @contextmanager
-    def _opened(self) -> Iterator[pa.NativeFile]:
+    def _open_verified(self) -> Iterator[pa.NativeFile]:
         with errors_naming_file(self.location), self.unchecked.open() as source:
             if self._path is not None:
                 # Not a CheckedStream: pyarrow's threads can abort a process that ends while they hold a Python file.
-                _check_once(source, self._path)
+                _verify_unless_cached(source, self._path)
                 yield source
                 return
             tail = read_tail(source, self.location)
             if tail.checksums is None or isinstance(source, pa.BufferReader):
-                _check(source, tail, self.location)
+                _verify_file(source, tail, self.location)
                 yield source
             else:
                 yield pa.PythonFile(CheckedStream(source, self.location, tail.checksums, tail), "r")
 
 
-def _check_once(source: pa.NativeFile, path: str) -> None:
+def _verify_unless_cached(source: pa.NativeFile, path: str) -> None:
     status = Path(path).stat()
     state = status.st_size, status.st_ctime_ns
     with _CHECKED_LOCK:
         if _CHECKED.get(path) == state:
             return
-    _check(source, read_tail(source, path), path)
+    _verify_file(source, read_tail(source, path), path)
     if status.st_size > _CHECKED_AGAIN_BYTES_MAX:
         with _CHECKED_LOCK:
             _CHECKED[path] = state
 
 
-def _check(source: pa.NativeFile, tail: FileTail, location: str) -> Protection:
+def _verify_file(source: pa.NativeFile, tail: FileTail, location: str) -> ChecksumProtection:
     checksums = tail.checksums
     is_in_tail = len(tail.data) == tail.file_size
     if checksums is None:
-        start = tail.data if is_in_tail else _read(source, 0, _FIRST_PAGE_AT + PAGE_HEAD_BYTES)
-        head = page_head(start[_FIRST_PAGE_AT : _FIRST_PAGE_AT + PAGE_HEAD_BYTES].to_pybytes())
+        start = tail.data if is_in_tail else _read_byte_range(source, 0, _FIRST_PAGE_AT + PAGE_HEAD_BYTES)
+        head = parse_page_head(start[_FIRST_PAGE_AT : _FIRST_PAGE_AT + PAGE_HEAD_BYTES].to_pybytes())
         if head is None or head.crc is None:
-            return Protection.NONE
-        _decode(source)
-        return Protection.PAGES
+            return ChecksumProtection.NONE
+        _verify_by_decoding(source)
+        return ChecksumProtection.PAGES
     bounds = checksums.bounds
     first = 0
     while first < len(checksums.crcs):
         last = max(first + 1, bisect_right(bounds, bounds[first] + _BLOCK_BYTES) - 1)
-        data = tail.data if is_in_tail and not first else _read(source, bounds[first], bounds[last])
-        _compare(data, checksums, range(first, last), location)
+        data = tail.data if is_in_tail and not first else _read_byte_range(source, bounds[first], bounds[last])
+        _verify_extent_checksums(data, checksums, range(first, last), location)
         first = last
-    return Protection.SINCE_REWRITE if checksums.was_unchecked else Protection.FULL
+    return ChecksumProtection.SINCE_REWRITE if checksums.was_unchecked else ChecksumProtection.FULL
 
 
-def _compare(data: pa.Buffer, checksums: Checksums, extents: range, location: str) -> None:
-    view = _bytes(data)
+def _verify_extent_checksums(data: pa.Buffer, checksums: Checksums, extents: range, location: str) -> None:
+    view = _as_byte_view(data)
     offset = checksums.bounds[extents.start]
     for extent in extents:
         start, end = checksums.bounds[extent : extent + 2]
@@ -283,7 +283,7 @@ def _compare(data: pa.Buffer, checksums: Checksums, extents: range, location: st
             raise DamagedFileError(location, f"its bytes {start:,} to {end:,} differ from their checksum")
 
 
-def _decode(source: pa.NativeFile) -> None:
+def _verify_by_decoding(source: pa.NativeFile) -> None:
     file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=False)
     for index in range(file.num_row_groups):
         group = file.metadata.row_group(index)
@@ -293,10 +293,10 @@ def _decode(source: pa.NativeFile) -> None:
             pass
 
 
-def _read(source: pa.NativeFile, start: int, end: int) -> pa.Buffer:
+def _read_byte_range(source: pa.NativeFile, start: int, end: int) -> pa.Buffer:
     source.seek(start)
     return source.read_buffer(end - start)
 
 
-def _bytes(data: pa.Buffer) -> memoryview:
+def _as_byte_view(data: pa.Buffer) -> memoryview:
     return memoryview(data).cast("B")

@@ -12,7 +12,7 @@ from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.errors import DamagedTableError
 from relay.tables.iceberg.avro_files import is_whole_avro
-from relay.tables.iceberg.internals import fields_of, listed_manifests, live_entries
+from relay.tables.iceberg.internals import decode_live_entries, decode_manifest_list, manifest_field_values
 
 __all__ = [
     "CheckedScan",
@@ -20,8 +20,8 @@ __all__ = [
     "check_all_listed",
     "checked_entries",
     "checked_manifests",
-    "counted_files",
-    "whole_avro",
+    "read_complete_avro",
+    "summary_file_count",
 ]
 
 
@@ -46,7 +46,7 @@ class CheckedScan(DataScan):
         snapshot = self.snapshot()
         if snapshot is None:
             return []
-        manifests = [_CheckedManifest(*fields_of(one)) for one in checked_manifests(snapshot, self.io)]
+        manifests = [_CheckedManifest(*manifest_field_values(one)) for one in checked_manifests(snapshot, self.io)]
         planner = ManifestGroupPlanner(self.table_metadata, self.io, self.row_filter, self.case_sensitive, self.options)
         return planner.plan_files(manifests)
 
@@ -58,14 +58,16 @@ class _CheckedManifest(ManifestFile):
 
 def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
     """Return the live entries of a manifest that is not truncated."""
-    return live_entries(manifest, whole_avro(io, manifest.manifest_path, size_min=manifest.manifest_length))
+    return decode_live_entries(
+        manifest, read_complete_avro(io, manifest.manifest_path, size_min=manifest.manifest_length)
+    )
 
 
 def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
     """Return a snapshot's manifests without caching, after checking that the manifest list is not truncated."""
-    manifests = listed_manifests(whole_avro(io, snapshot.manifest_list))
-    if not manifests and counted_files(snapshot):
-        raise _truncated(snapshot.manifest_list)
+    manifests = decode_manifest_list(read_complete_avro(io, snapshot.manifest_list))
+    if not manifests and summary_file_count(snapshot):
+        raise _truncated_file_error(snapshot.manifest_list)
     return manifests
 
 
@@ -76,25 +78,25 @@ def check_all_listed(snapshot: Snapshot, manifests: Iterable[ManifestFile]) -> N
     """
     data = [one for one in manifests if one.content == ManifestContent.DATA]
     counts = [count for one in data for count in (one.added_files_count, one.existing_files_count)]
-    if None not in counts and sum(count or 0 for count in counts) < counted_files(snapshot):
-        raise _truncated(snapshot.manifest_list)
+    if None not in counts and sum(count or 0 for count in counts) < summary_file_count(snapshot):
+        raise _truncated_file_error(snapshot.manifest_list)
 
 
-def counted_files(snapshot: Snapshot) -> int:
+def summary_file_count(snapshot: Snapshot) -> int:
     """Return how many data files a snapshot has by its summary. Iceberg records no size for a manifest list."""
     if snapshot.summary is None:
         return 0
     return max(int(snapshot.summary[name] or 0) for name in ("added-data-files", "total-data-files"))
 
 
-def whole_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
+def read_complete_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
     """Return an Avro file's content, unless it is truncated."""
     with io.new_input(path).open() as source:
         data = source.read()
     if len(data) < size_min or not is_whole_avro(data):
-        raise _truncated(path)
+        raise _truncated_file_error(path)
     return data
 
 
-def _truncated(path: str) -> DamagedTableError:
+def _truncated_file_error(path: str) -> DamagedTableError:
     return DamagedTableError(f"a table is damaged: {path} is truncated; restore the table's folder from a backup")

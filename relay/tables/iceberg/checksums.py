@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import pyarrow.parquet as pq
 
-__all__ = ["TAIL_BYTES", "Checksums", "checksums_in", "chunk_start", "tail_size", "with_checksums"]
+__all__ = ["TAIL_BYTES", "Checksums", "chunk_start", "parse_checksums", "tail_size", "with_checksums"]
 
 TAIL_BYTES = 64 << 10
 """How much of a file's end is read at first, as pyarrow does. A file that is no larger is one extent."""
@@ -72,7 +72,7 @@ def tail_size(tail: memoryview) -> int:
     return size + count * _EXTENT.size
 
 
-def checksums_in(tail: memoryview, file_size: int) -> Checksums | None:
+def parse_checksums(tail: memoryview, file_size: int) -> Checksums | None:
     """Return the checksums in exactly the last :func:`tail_size` bytes of a file; None if it has none.
 
     Raises:

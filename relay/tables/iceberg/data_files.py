@@ -30,18 +30,18 @@ from relay.tables.iceberg.checked_reads import errors_naming_file, read_tail, un
 from relay.tables.iceberg.checksums import with_checksums
 from relay.tables.iceberg.encodings import (
     Candidates,
-    candidates_of,
+    candidate_encodings,
     encoding_options,
     smallest_encodings,
     usual_encodings,
 )
 from relay.tables.iceberg.files import is_local
-from relay.tables.iceberg.internals import parquet_options, partitions_of
-from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.rows.summaries import SummarizedFile, file_uncertain_ranges, source_columns, summarize
-from relay.tables.schema import SERIES_TABLES, STORED_TIME, fitted
+from relay.tables.iceberg.internals import parquet_options, split_by_partition
+from relay.tables.iceberg.parallel import map_in_parallel
+from relay.tables.rows.summaries import SummarizedFile, file_uncertain_ranges, summarize, summary_input_columns
+from relay.tables.schema import SERIES_TABLES, STORED_TIME, conform_to_schema
 
-__all__ = ["ORDERED_KEY", "SHARED_PARTS_MIN", "has_compact_name", "shared_spec", "write_file", "write_files"]
+__all__ = ["ORDERED_KEY", "SHARED_PARTS_MIN", "day_partition_spec", "has_compact_name", "write_file", "write_files"]
 
 ORDERED_KEY = b"market-relay.ordered"
 """A footer key. It says that each ticker's rows ascend by number, and that their times never go back."""
@@ -65,7 +65,7 @@ Fewer files save the writer time, but readers must decode other tickers' rows.
 _NUMBERS = {storage.number for storage in SERIES_TABLES.values()}
 
 
-def shared_spec(metadata: TableMetadata) -> PartitionSpec | None:
+def day_partition_spec(metadata: TableMetadata) -> PartitionSpec | None:
     """Return a series' second partitioning, by day alone.
 
     A table has this spec in an object store, where files cost money, or once a sink has stored many tickers at a time.
@@ -105,14 +105,14 @@ def write_files(
     indices = pa.arange(0, len(rows)) if order is None else order
     if not len(indices):
         return []
-    was_unchecked = any(in_parallel(partial(_was_unchecked, io), list(sources), location=metadata.location))
+    was_unchecked = any(map_in_parallel(partial(_was_unchecked, io), list(sources), location=metadata.location))
     write_one = partial(write_file, is_compact=is_compact, was_unchecked=was_unchecked)
     if spec.is_unpartitioned():
         return [write_one(metadata, rows if order is None else rows.take(order), io, None)]
     keys = rows.select(list({schema.find_column_name(field.source_id) for field in spec.fields}))
     keys = keys if order is None else _take_rows(keys, order)
     parts = _indices_by_partition(spec, schema, keys)
-    shared = shared_spec(metadata) if may_share and rows.nbytes <= _SHARED_BYTES_MAX else None
+    shared = day_partition_spec(metadata) if may_share and rows.nbytes <= _SHARED_BYTES_MAX else None
     is_worth_it = not is_local(metadata.location) or (len(parts) >= SHARED_PARTS_MIN and len(keys) <= _SHARED_ROWS_MAX)
     if shared is not None and is_worth_it:
         parts = min(parts, _indices_by_partition(shared, schema, keys), key=len)
@@ -121,7 +121,7 @@ def write_files(
         partition, places = part
         return write_one(metadata, _take_rows(rows, indices.take(places)), io, partition)
 
-    return in_parallel(write, parts, location=metadata.location)
+    return map_in_parallel(write, parts, location=metadata.location)
 
 
 def _was_unchecked(io: FileIO, file: DataFile) -> bool:
@@ -152,7 +152,7 @@ def _indices_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) -
     lengths = np.diff(starts, append=len(keys))
     heads = keys.take(starts).append_column("run", pa.arange(0, len(starts)))
     parts = []
-    for partition, own in partitions_of(spec, schema, heads):
+    for partition, own in split_by_partition(spec, schema, heads):
         runs = own["run"].to_numpy()
         ends = np.cumsum(lengths[runs])
         shifts = starts[runs] + lengths[runs] - ends
@@ -179,12 +179,12 @@ def write_file(
     name = f"{_COMPACT_PREFIX if is_compact else ''}{uuid.uuid4()}.parquet"
     output = io.new_output(locations.new_data_location(name, partition))
     plan = _plan_of(metadata)
-    rows = fitted(rows, plan.columns)
+    rows = conform_to_schema(rows, plan.columns)
     options = parquet_options(metadata.properties) | {"store_schema": False, "max_rows_per_page": 2 * _GROUP_ROWS}
     if is_compact and options["compression"] == "zstd" and options["compression_level"] is None:
         options["compression_level"] = _COMPACT_LEVEL
     encodings = smallest_encodings(rows, plan.candidates, options) if is_compact else usual_encodings(plan.candidates)
-    encoded, footer = _encoded(rows, options | encoding_options(encodings))
+    encoded, footer = _encode_parquet(rows, options | encoding_options(encodings))
     with output.create() as stream:
         for part in with_checksums(memoryview(encoded).cast("B"), footer, was_unchecked=was_unchecked):
             stream.write(part)  # type: ignore[arg-type]
@@ -197,14 +197,14 @@ def write_file(
         **iceberg.data_file_statistics_from_parquet_metadata(footer, plan.statistics, plan.paths).to_serialized_dict(),
     )
     file.spec_id = partition.partition_spec.spec_id if partition else metadata.default_spec_id
-    if isinstance(file, SummarizedFile) and source_columns(rows.column_names):
+    if isinstance(file, SummarizedFile) and summary_input_columns(rows.column_names):
         file.summary = summarize(rows, file.file_size_in_bytes)
         file.uncertain_ranges = file_uncertain_ranges(rows)
     return file
 
 
-def _encoded(rows: pa.Table, options: dict[str, Any]) -> tuple[pa.Buffer, pq.FileMetaData]:
-    cuts, is_ordered = _layout(rows)
+def _encode_parquet(rows: pa.Table, options: dict[str, Any]) -> tuple[pa.Buffer, pq.FileMetaData]:
+    cuts, is_ordered = _row_group_layout(rows)
     sink = pa.BufferOutputStream()
     footers: list[pq.FileMetaData] = []
     with pq.ParquetWriter(sink, rows.schema, write_page_checksum=True, metadata_collector=footers, **options) as writer:
@@ -237,13 +237,13 @@ def _plan_of(metadata: TableMetadata) -> _WritePlan:
     return _WritePlan(
         pa.schema(field.with_type(pa.string()) if field.type == pa.large_string() else field for field in fields),
         paths,
-        {path: candidates_of(schema.find_type(field_id)) for path, field_id in paths.items()},
+        {path: candidate_encodings(schema.find_type(field_id)) for path, field_id in paths.items()},
         iceberg.compute_statistics_plan(schema, metadata.properties),
     )
 
 
-def _layout(rows: pa.Table) -> tuple[list[int], bool]:
-    """Return the bounds of the row groups, and whether :data:`ORDERED_KEY` holds."""
+def _row_group_layout(rows: pa.Table) -> tuple[list[int], bool]:
+    """Return the bounds of the row groups, and whether each ticker's rows ascend by number and time."""
     number = next((name for name in rows.column_names if name in _NUMBERS), None)
     if number is None or "time_ns" not in rows.column_names:
         return [0, len(rows)], False
@@ -263,8 +263,8 @@ def _row_group_boundaries(starts: list[int], times: np.ndarray, sizes: RowBytes)
 
     Each row's own size is used, because by the mean size a busy book among quiet ones would get huge row groups.
     """
-    full_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS, bytes_max=_GROUP_BYTES))
-    overfull_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS * 5 // 4, bytes_max=_GROUP_BYTES * 5 // 4))
+    full_at = cache(partial(sizes.slice_end_index, rows_max=_GROUP_ROWS, bytes_max=_GROUP_BYTES))
+    overfull_at = cache(partial(sizes.slice_end_index, rows_max=_GROUP_ROWS * 5 // 4, bytes_max=_GROUP_BYTES * 5 // 4))
     cut = 0
     for start, end in pairwise(starts):
         if max(end - start, start - cut) >= _OWN_GROUP_ROWS or end > overfull_at(cut):

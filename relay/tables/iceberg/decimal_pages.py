@@ -17,7 +17,7 @@ from pyiceberg.io import InputStream
 
 from relay.model.kinds.storage import STORED_NUMBER
 
-__all__ = ["PAGE_HEAD_BYTES", "PageHead", "may_be_one_page", "page_head", "read_decimal_page"]
+__all__ = ["PAGE_HEAD_BYTES", "PageHead", "may_be_one_page", "parse_page_head", "read_decimal_page"]
 
 _VALUE = np.dtype("V16")
 _LENGTH_BYTES = 4
@@ -57,7 +57,7 @@ def read_decimal_page(
     """
     source.seek(chunk.data_page_offset)
     stored = memoryview(source.read(chunk.total_compressed_size))
-    head = page_head(bytes(stored[:PAGE_HEAD_BYTES]))
+    head = parse_page_head(bytes(stored[:PAGE_HEAD_BYTES]))
     if head is None or head.page_type != _DATA_PAGE_V1:
         return None
     plain_size = head.plain_size
@@ -95,7 +95,7 @@ def may_be_one_page(chunk: pq.ColumnChunkMetaData) -> bool:
     return statistics is not None and statistics.has_null_count and not statistics.null_count
 
 
-def page_head(head: bytes) -> PageHead | None:
+def parse_page_head(head: bytes) -> PageHead | None:
     """Parse the first :data:`PAGE_HEAD_BYTES` of a page; return None if they are not a page header."""
     fields: list[int] = []
     remaining = iter(head)

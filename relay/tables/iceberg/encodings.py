@@ -20,7 +20,7 @@ from pyiceberg.types import (
     TimestamptzType,
 )
 
-__all__ = ["Candidates", "candidates_of", "encoding_options", "smallest_encodings", "usual_encodings"]
+__all__ = ["Candidates", "candidate_encodings", "encoding_options", "smallest_encodings", "usual_encodings"]
 
 Candidates = Mapping[str, Mapping[str, float]]
 """The encodings to try for each column path, the default first. Each has a size penalty for its decoding cost."""
@@ -33,7 +33,7 @@ _SAMPLE_ROWS = 16_384
 _SAMPLE_BYTES = 4 << 20
 
 
-def candidates_of(kind: IcebergType) -> dict[str, float]:
+def candidate_encodings(kind: IcebergType) -> dict[str, float]:
     """Return the :data:`Candidates` of a column."""
     if isinstance(kind, LongType | TimestamptzType):
         return {_DELTA: 1.0, _PLAIN: 1.05, _DICTIONARY: 1.05}
@@ -54,12 +54,12 @@ def usual_encodings(candidates: Candidates) -> dict[str, str]:
 
 def smallest_encodings(rows: pa.Table, candidates: Candidates, options: Mapping[str, Any]) -> dict[str, str]:
     """Return the encodings that make a sample of the rows smallest, with these arguments of pyarrow's writer."""
-    sample = _sample(rows)
+    sample = _sample_rows(rows)
     costs: dict[str, dict[str, float]] = {path: {} for path in candidates}
     for trial in range(max(map(len, candidates.values()))):
         tried = {path: list(own)[trial] for path, own in candidates.items() if trial < len(own)}
         columns = list(dict.fromkeys(path.partition(".")[0] for path in tried))
-        sizes = _sizes(sample.select(columns), {**options, **encoding_options(tried)})
+        sizes = _compressed_column_sizes(sample.select(columns), {**options, **encoding_options(tried)})
         for path, encoding in tried.items():
             costs[path][encoding] = sizes[path] * candidates[path][encoding]
     return {path: min(own, key=own.__getitem__) for path, own in costs.items()}
@@ -73,7 +73,7 @@ def encoding_options(encodings: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
-def _sample(rows: pa.Table) -> pa.Table:
+def _sample_rows(rows: pa.Table) -> pa.Table:
     """Return a few blocks of consecutive rows, because all encodings exploit the similarity of adjacent values."""
     count = min(_SAMPLE_ROWS, _SAMPLE_BYTES * len(rows) // max(1, rows.nbytes))
     if len(rows) <= count:
@@ -82,7 +82,7 @@ def _sample(rows: pa.Table) -> pa.Table:
     return pa.concat_tables(rows.slice(part * len(rows) // _SAMPLE_PARTS, length) for part in range(_SAMPLE_PARTS))
 
 
-def _sizes(rows: pa.Table, options: Mapping[str, Any]) -> Counter[str]:
+def _compressed_column_sizes(rows: pa.Table, options: Mapping[str, Any]) -> Counter[str]:
     footers: list[pq.FileMetaData] = []
     pq.write_table(rows, pa.MockOutputStream(), metadata_collector=footers, write_statistics=False, **options)
     sizes = Counter[str]()

@@ -53,7 +53,7 @@ class FileCache(LRUCache[_Key, _Value]):
     def __setitem__(self, key: _Key, value: _Value) -> None:
         now_s = self._clock()
         if now_s - self._swept_s >= _SWEEP_EVERY_S:
-            self._sweep(now_s)
+            self._evict_idle_entries(now_s)
         super().__setitem__(key, value)
         if is_local(key if isinstance(key, str) else key[0]):
             self._used_s[key] = now_s
@@ -66,7 +66,7 @@ class FileCache(LRUCache[_Key, _Value]):
         super().clear()
         self._used_s.clear()
 
-    def _sweep(self, now_s: float) -> None:
+    def _evict_idle_entries(self, now_s: float) -> None:
         self._swept_s = now_s
         for key in [key for key, used_s in self._used_s.items() if now_s - used_s >= _IDLE_S]:
             del self[key]

@@ -47,12 +47,12 @@ __all__ = [
     "LeanTransaction",
     "ListWriter",
     "all_rows_match",
-    "fields_of",
+    "decode_live_entries",
+    "decode_manifest_list",
     "iceberg_schema",
-    "listed_manifests",
-    "live_entries",
+    "manifest_field_values",
     "parquet_options",
-    "partitions_of",
+    "split_by_partition",
 ]
 
 _LISTS = AvroDecoder(
@@ -167,18 +167,18 @@ class _SingleBlockAvroFile:
                 stream.write(self._encoder.encode(self._records, self._header))
 
 
-def listed_manifests(data: bytes) -> list[ManifestFile]:
+def decode_manifest_list(data: bytes) -> list[ManifestFile]:
     """Decode a manifest list from bytes, like PyIceberg's ``read_manifest_list``."""
     return list(_LISTS.records(data))
 
 
-def live_entries(manifest: ManifestFile, data: bytes) -> list[ManifestEntry]:
+def decode_live_entries(manifest: ManifestFile, data: bytes) -> list[ManifestEntry]:
     """Decode a manifest's live entries from bytes, like PyIceberg's ``fetch_manifest_entry``."""
     entries = (one for one in _MANIFESTS.records(data) if one.status != ManifestEntryStatus.DELETED)
     return [_inherit_from_manifest(one, manifest) for one in entries]
 
 
-def fields_of(manifest: ManifestFile) -> list[Any]:
+def manifest_field_values(manifest: ManifestFile) -> list[Any]:
     """Return the values from which a copy of a manifest's record is made; ``copy`` would share them."""
     return manifest._data
 
@@ -193,7 +193,7 @@ def parquet_options(properties: Mapping[str, str]) -> dict[str, Any]:
     return _get_parquet_writer_kwargs(dict(properties))
 
 
-def partitions_of(spec: PartitionSpec, schema: Schema, rows: pa.Table) -> Iterator[tuple[PartitionKey, pa.Table]]:
+def split_by_partition(spec: PartitionSpec, schema: Schema, rows: pa.Table) -> Iterator[tuple[PartitionKey, pa.Table]]:
     """Yield the rows of each partition, in their order."""
     for part in _determine_partitions(spec, schema, rows):
         yield part.partition_key, part.arrow_table_partition

@@ -30,7 +30,7 @@ _HANDLE_BYTES = 4 << 10
 _TABLE_PREFIXES = ("market-relay.", "write.", "commit.")
 
 
-class _Store:
+class _CachingBucket:
     """One bucket with one set of credentials: its connections, its small files, and handles of large ones."""
 
     def __init__(self, files: FileSystem) -> None:
@@ -38,7 +38,7 @@ class _Store:
             # Otherwise even an empty file is a multipart upload of three requests.
             files = S3FileSystem(**{**files.__reduce__()[1][0], "allow_delayed_open": True})
         self.files = files
-        self._cache = LRUCache[str, bytes | pa.NativeFile](_CACHE_BYTES_MAX, _weight)
+        self._cache = LRUCache[str, bytes | pa.NativeFile](_CACHE_BYTES_MAX, _cache_entry_bytes)
         self._lock = threading.Lock()
 
     def get_cached(self, path: str) -> bytes | pa.NativeFile | None:
@@ -56,14 +56,14 @@ class _Store:
             self._cache.pop(path, None)
 
 
-def _weight(content: bytes | pa.NativeFile) -> int:
+def _cache_entry_bytes(content: bytes | pa.NativeFile) -> int:
     return _HANDLE_BYTES + (len(content) if isinstance(content, bytes) else 0)
 
 
 @cached(LRUCache(16), lock=threading.Lock())
-def _store(_process: int, scheme: str, host: str | None, properties: tuple[tuple[str, str], ...]) -> _Store:
+def _store(_process: int, scheme: str, host: str | None, properties: tuple[tuple[str, str], ...]) -> _CachingBucket:
     """Return a shared store. PyIceberg would create a client, and new connections, for each table version."""
-    return _Store(PyArrowFileIO(dict(properties)).fs_by_scheme(scheme, host))
+    return _CachingBucket(PyArrowFileIO(dict(properties)).fs_by_scheme(scheme, host))
 
 
 class ObjectStoreIO(SyncedFileIO):
@@ -96,13 +96,13 @@ class ObjectStoreIO(SyncedFileIO):
         store.evict(path)
         store.files.delete_file(path)
 
-    def _store_and_path(self, location: str) -> tuple[_Store, str]:
+    def _store_and_path(self, location: str) -> tuple[_CachingBucket, str]:
         scheme, host, path = self.parse_location(location, self.properties)
         return _store(os.getpid(), scheme, host, self._access), path
 
 
 class _Object(PyArrowFile):
-    def __init__(self, location: str, store: _Store, path: str) -> None:
+    def __init__(self, location: str, store: _CachingBucket, path: str) -> None:
         super().__init__(location, path, store.files)
         self._store = store
         self._upload: _Upload | None = None
@@ -156,7 +156,7 @@ class _RangeReader(io.RawIOBase):
 class _Upload(io.RawIOBase):
     """An upload that counts its bytes, and caches a copy of a small file in the store."""
 
-    def __init__(self, store: _Store, path: str, stream: OutputStream) -> None:
+    def __init__(self, store: _CachingBucket, path: str, stream: OutputStream) -> None:
         self._store = store
         self._path = path
         self._stream = stream

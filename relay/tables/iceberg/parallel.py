@@ -15,9 +15,9 @@ from pyiceberg.io import FileIO
 from relay.tables.iceberg.checked_reads import errors_naming_file, unchecked
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.object_store import ObjectStoreIO
-from relay.tables.time_limits import check_time, under_this_limit
+from relay.tables.time_limits import bind_current_time_limit, check_time_limit
 
-__all__ = ["REQUESTS_MAX", "in_parallel", "prefetch", "read_each"]
+__all__ = ["REQUESTS_MAX", "decode_in_parallel", "map_in_parallel", "prefetch"]
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -28,7 +28,7 @@ _DEPTH_MAX = 4
 _THREAD = threading.local()
 
 
-def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+def map_in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
     """Map a function over items: in threads for an object store, serially for a local disk, where the GIL limits it.
 
     Every call has ended before an error is raised, so that the caller can clean up.
@@ -37,37 +37,40 @@ def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str
     if len(items) < 2 or is_local(location) or depth == _DEPTH_MAX:
         return [_call_within_time_limit(function, item) for item in items]
     futures = [
-        _pool(os.getpid(), depth).submit(under_this_limit(_call_within_time_limit), function, item) for item in items
+        _pool_for_depth(os.getpid(), depth).submit(bind_current_time_limit(_call_within_time_limit), function, item)
+        for item in items
     ]
     wait(futures)
     return [future.result() for future in futures]
 
 
-def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
-    """Like :func:`in_parallel`, for work that decodes Parquet, which also gains from several cores on a local disk."""
+def decode_in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+    """Like :func:`map_in_parallel`, for decoding Parquet, which also gains from several cores on a local disk."""
     if len(items) > 1 and is_local(location):
-        return list(_decoders(os.getpid()).map(under_this_limit(partial(_call_within_time_limit, function)), items))
-    return in_parallel(function, items, location=location)
+        return list(
+            _decoding_pool(os.getpid()).map(bind_current_time_limit(partial(_call_within_time_limit, function)), items)
+        )
+    return map_in_parallel(function, items, location=location)
 
 
 def prefetch(io: FileIO, locations: Sequence[str]) -> None:
     """Open files of an object store in parallel, which caches the small ones for a later serial reader."""
     if len(locations) > 1 and isinstance(io, ObjectStoreIO):
-        in_parallel(lambda one: _open(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
+        map_in_parallel(lambda one: _prefetch_file(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
 
 
 def _call_within_time_limit(function: Callable[[T], R], item: T) -> R:
-    check_time()
+    check_time_limit()
     return function(item)
 
 
-def _open(io: FileIO, location: str) -> None:
+def _prefetch_file(io: FileIO, location: str) -> None:
     with errors_naming_file(location):
         unchecked(io.new_input(location)).open().close()
 
 
 @cache
-def _decoders(_process: int) -> ThreadPoolExecutor:
+def _decoding_pool(_process: int) -> ThreadPoolExecutor:
     """Return the decoding pool.
 
     One thread more than cores covers waits for the GIL; more would thrash the CPU cache.
@@ -76,6 +79,6 @@ def _decoders(_process: int) -> ThreadPoolExecutor:
 
 
 @cache
-def _pool(_process: int, depth: int) -> ThreadPoolExecutor:
+def _pool_for_depth(_process: int, depth: int) -> ThreadPoolExecutor:
     """Return the pool for a nesting level. A task that waited for tasks of its own pool could deadlock it."""
     return ThreadPoolExecutor(2 * REQUESTS_MAX, "store", setattr, (_THREAD, "depth", depth + 1))

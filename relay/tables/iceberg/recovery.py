@@ -24,9 +24,9 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
 from relay.tables.iceberg.avro_files import is_whole_avro
-from relay.tables.iceberg.checked_scans import counted_files
+from relay.tables.iceberg.checked_scans import summary_file_count
 from relay.tables.iceberg.files import SyncedFileIO, is_local, plain_path, sync_path
-from relay.tables.iceberg.internals import listed_manifests, live_entries
+from relay.tables.iceberg.internals import decode_live_entries, decode_manifest_list
 from relay.tables.iceberg.metadata_files import read_metadata
 from relay.tables.iceberg.versions import version_number
 from relay.tables.offsets import has_offsets
@@ -38,12 +38,12 @@ __all__ = [
     "catalog_rows",
     "check_avro",
     "earlier_versions",
-    "files_of",
     "is_intact",
     "local_tables",
     "point_to",
     "roll_back",
     "set_tables",
+    "snapshot_files_with_sizes",
     "sync_newest_commit",
 ]
 
@@ -94,7 +94,7 @@ def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
         return
     intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
     if intact is None or (
-        row.table_name == OHLC_TABLE and not _roll_back_coverage(catalog, _metadata(intact).last_updated_ms)
+        row.table_name == OHLC_TABLE and not _roll_back_coverage(catalog, _read_local_metadata(intact).last_updated_ms)
     ):
         return
     if point_to(catalog, row, f"file://{intact}"):
@@ -106,8 +106,8 @@ def _has_rows_not_in_log(name: str, head: Path) -> bool:
     if name != OHLC_TABLE and name not in SERIES_TABLES:
         return False
     try:
-        metadata = _metadata(head)
-        list(files_of(metadata, newest_only=True))
+        metadata = _read_local_metadata(head)
+        list(snapshot_files_with_sizes(metadata, newest_only=True))
     except DAMAGE:
         return False
     snapshot = metadata.current_snapshot()
@@ -120,9 +120,9 @@ def _roll_back_coverage(catalog: SqlCatalog, after_ms: int) -> bool:
     """Roll back the coverage committed after a time, so that lost bars are fetched again if the log lacks them."""
     for row in local_tables(catalog):
         if (row.table_namespace, row.table_name) == (NAMESPACE, COVERAGE_TABLE):
-            head = _path(str(row.metadata_location))
+            head = _location_to_path(str(row.metadata_location))
             for version in filter(is_intact, (head, *earlier_versions(row, head.parent))):
-                metadata = _metadata(version)
+                metadata = _read_local_metadata(version)
                 if metadata.last_updated_ms <= after_ms or not metadata.snapshots:
                     return version == head or point_to(catalog, row, f"file://{version}")
     return False
@@ -151,10 +151,13 @@ def point_to(catalog: SqlCatalog, row: CatalogRow, metadata_location: str) -> bo
 def is_intact(path: Path, *, newest_only: bool = False) -> bool:
     """Return whether a table version is in its own folder with all its files, or those of its newest commit."""
     try:
-        metadata = _metadata(path)
+        metadata = _read_local_metadata(path)
         if not (newest_only or path.is_relative_to(plain_path(metadata.location))):
             return False
-        return all(size in (None, file.stat().st_size) for file, size in files_of(metadata, newest_only=newest_only))
+        return all(
+            size in (None, file.stat().st_size)
+            for file, size in snapshot_files_with_sizes(metadata, newest_only=newest_only)
+        )
     except DAMAGE:
         return False
 
@@ -171,13 +174,16 @@ def sync_newest_commit(table: Table) -> None:
     """Flush a commit that Spark made to disk; its writer syncs nothing."""
     if not is_local(table.metadata_location):
         return
-    files = [_path(table.metadata_location), *(file for file, _ in files_of(table.metadata, newest_only=True))]
-    root = _path(table.location())
+    files = [
+        _location_to_path(table.metadata_location),
+        *(file for file, _ in snapshot_files_with_sizes(table.metadata, newest_only=True)),
+    ]
+    root = _location_to_path(table.location())
     for path in (*files, *{folder for file in files for folder in file.parents if folder.is_relative_to(root)}):
         sync_path(path)
 
 
-def files_of(
+def snapshot_files_with_sizes(
     metadata: TableMetadata, *, newest_only: bool, folder: Path | None = None
 ) -> Iterator[tuple[Path, int | None]]:
     """Yield the files of the current snapshot with their recorded sizes, each before it is read.
@@ -186,31 +192,31 @@ def files_of(
         folder: where the table lies, if that is not where its metadata says.
     """
 
-    def placed(location: str) -> Path:
-        path = _path(location)
-        return path if folder is None else folder / path.relative_to(_path(metadata.location))
+    def relocated_path(location: str) -> Path:
+        path = _location_to_path(location)
+        return path if folder is None else folder / path.relative_to(_location_to_path(metadata.location))
 
     snapshot = metadata.current_snapshot()
     if snapshot is None:
         return
-    manifest_list = placed(snapshot.manifest_list)
+    manifest_list = relocated_path(snapshot.manifest_list)
     yield manifest_list, None
-    manifests = listed_manifests(check_avro(manifest_list))
-    if not manifests and counted_files(snapshot):
+    manifests = decode_manifest_list(check_avro(manifest_list))
+    if not manifests and summary_file_count(snapshot):
         raise ValueError(f"{manifest_list} is truncated")
     for manifest in manifests:
         if newest_only and manifest.added_snapshot_id != snapshot.snapshot_id:
             continue
-        path = placed(manifest.manifest_path)
+        path = relocated_path(manifest.manifest_path)
         yield path, None
-        for entry in live_entries(manifest, check_avro(path, manifest.manifest_length)):
+        for entry in decode_live_entries(manifest, check_avro(path, manifest.manifest_length)):
             if not newest_only or entry.snapshot_id == snapshot.snapshot_id:
-                yield placed(entry.data_file.file_path), entry.data_file.file_size_in_bytes
+                yield relocated_path(entry.data_file.file_path), entry.data_file.file_size_in_bytes
 
 
-def _metadata(path: Path) -> TableMetadata:
+def _read_local_metadata(path: Path) -> TableMetadata:
     return read_metadata(SyncedFileIO().new_input(str(path)))
 
 
-def _path(location: str) -> Path:
+def _location_to_path(location: str) -> Path:
     return Path(SyncedFileIO.parse_location(location)[2])

@@ -24,7 +24,7 @@ from relay.tables.iceberg.data_files import ORDERED_KEY
 from relay.tables.iceberg.decimal_pages import may_be_one_page, read_decimal_page
 from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.files import is_local
-from relay.tables.schema import fitted
+from relay.tables.schema import conform_to_schema
 
 __all__ = ["ColumnSizes", "RowGroup", "row_groups"]
 
@@ -103,7 +103,7 @@ class RowGroup:
                 source, metadata=self.footer, pre_buffer=False, page_checksum_verification=self.checksums is None
             )
             for batch in file.iter_batches(rows, [self.index], names, use_threads=False):
-                yield fitted(pa.table(batch), columns)
+                yield conform_to_schema(pa.table(batch), columns)
 
     def read(self, io: FileIO, columns: pa.Schema, choose: Choose | None = None) -> pa.Table:
         """Return all rows, or those that are chosen by their ``time_ns``. Columns of one value are not decoded."""
@@ -144,7 +144,7 @@ class RowGroup:
     def _plan(self, columns: pa.Schema) -> tuple[dict[str, pa.Array], dict[str, pq.ColumnChunkMetaData]]:
         """Return the constant columns, and the decimal column chunks that may be single pages."""
         places = self.places or {}
-        constants = {one.name: _repeated(None, one.type, self.rows) for one in columns if one.name not in places}
+        constants = {one.name: _constant_column(None, one.type, self.rows) for one in columns if one.name not in places}
         pages: dict[str, pq.ColumnChunkMetaData] = {}
         if self.footer is None or self.rows < _LARGE_ROWS_MIN:
             return constants, pages
@@ -157,7 +157,9 @@ class RowGroup:
             chunk = group.column(place)
             if name in numbers and may_be_one_page(chunk):
                 pages[name] = chunk
-            elif (constant := _constant(chunk.statistics, columns.field(name).type, self.rows)) is not None:
+            elif (
+                constant := _constant_from_statistics(chunk.statistics, columns.field(name).type, self.rows)
+            ) is not None:
                 constants[name] = constant
         return constants, pages
 
@@ -168,14 +170,14 @@ def _local_path(location: str) -> str:
     return PyArrowFileIO.parse_location(location)[2]
 
 
-def _constant(statistics: pq.Statistics | None, kind: pa.DataType, rows: int) -> pa.Array | None:
+def _constant_from_statistics(statistics: pq.Statistics | None, kind: pa.DataType, rows: int) -> pa.Array | None:
     if statistics is None or not statistics.has_null_count:
         return None
     if statistics.null_count == rows:
-        return _repeated(None, kind, rows)
+        return _constant_column(None, kind, rows)
     is_plain = statistics.has_min_max and not statistics.null_count and kind.id in _CONSTANT_TYPES
     if is_plain and statistics.min_raw == statistics.max_raw:
-        return _repeated(statistics.min, kind, rows)
+        return _constant_column(statistics.min, kind, rows)
     return None
 
 
@@ -187,7 +189,7 @@ def _take_rows(values: pa.Array, rows: Indices | None) -> pa.Array:
     return values.take(rows)
 
 
-def _repeated(value: object, kind: pa.DataType, count: int) -> pa.Array:
+def _constant_column(value: object, kind: pa.DataType, count: int) -> pa.Array:
     """Return a constant column. The row groups of a long read share its memory."""
     if not _LARGE_ROWS_MIN <= count <= _SHARED_ROWS:
         return pa.nulls(count, kind) if value is None else pa.repeat(pa.scalar(value, kind), count)

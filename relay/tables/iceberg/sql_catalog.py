@@ -41,7 +41,7 @@ class TimedSqlCatalog(SqlCatalog):
 
     def load_table(self, identifier: str | Identifier) -> Table:
         """Read a table's metadata once for each version; the cost grows with its snapshots."""
-        namespace, name = self._names(identifier)
+        namespace, name = self._namespace_and_table_name(identifier)
         query = _LOCATION_OF_TABLE if self._schema_version == "v1" else _LOCATION
         location = self._value(query, namespace=namespace, name=name)
         if not location:
@@ -62,7 +62,7 @@ class TimedSqlCatalog(SqlCatalog):
         with self.engine.connect() as connection:
             return connection.scalar(query, {"catalog": self.name, **names})
 
-    def _names(self, identifier: str | Identifier) -> tuple[str, str]:
+    def _namespace_and_table_name(self, identifier: str | Identifier) -> tuple[str, str]:
         return self.namespace_to_string(self.namespace_from(identifier)), self.table_name_from(identifier)
 
     def _read_table(self, namespace: str, name: str, location: str) -> Table:
@@ -76,7 +76,7 @@ class TimedSqlCatalog(SqlCatalog):
         """Commit, and keep the new version, which the next commit would otherwise read back."""
         response = super().commit_table(table, requirements, updates)
         committed = copy(table)
-        name = self._names(table.name())
+        name = self._namespace_and_table_name(table.name())
         # The staged table of a creation can be neither scanned nor refreshed.
         is_loaded = name in self._loaded and not isinstance(table, StagedTable)
         if is_loaded and response.metadata.properties == table.metadata.properties:
@@ -106,31 +106,31 @@ class TimedSqlCatalog(SqlCatalog):
         if dialect.driver.startswith("psycopg"):
             options.setdefault("connect_timeout", timeout_s)
         if dialect.driver == "psycopg2":
-            options.update(_timed_factories(dialect.loaded_dbapi.extensions, timeout_s))
+            options.update(_psycopg_timeout_factories(dialect.loaded_dbapi.extensions, timeout_s))
 
 
-def _timed_factories(psycopg: Any, timeout_s: float) -> dict[str, type]:
+def _psycopg_timeout_factories(psycopg: Any, timeout_s: float) -> dict[str, type]:
     """Return psycopg classes with a read timeout. libpq has none, and a hung server still answers TCP keepalives."""
 
     class TimedCursor(psycopg.cursor):  # type: ignore[misc]
         def execute(self, *arguments: Any) -> None:
-            with _deadline(self.connection.fileno(), timeout_s):
+            with _socket_deadline(self.connection.fileno(), timeout_s):
                 super().execute(*arguments)
 
     class TimedConnection(psycopg.connection):  # type: ignore[misc]
         def commit(self) -> None:
-            with _deadline(self.fileno(), timeout_s):
+            with _socket_deadline(self.fileno(), timeout_s):
                 super().commit()
 
         def rollback(self) -> None:
-            with _deadline(self.fileno(), timeout_s):
+            with _socket_deadline(self.fileno(), timeout_s):
                 super().rollback()
 
     return {"cursor_factory": TimedCursor, "connection_factory": TimedConnection}
 
 
 @contextmanager
-def _deadline(descriptor: int, timeout_s: float) -> Iterator[None]:
+def _socket_deadline(descriptor: int, timeout_s: float) -> Iterator[None]:
     """Shut a socket down if the block takes too long, which wakes the call that waits on it."""
     with socket.socket(fileno=os.dup(descriptor)) as connection:
 

@@ -37,7 +37,7 @@ def version_number(location: str) -> int:
 
 def stored_tables(warehouse: str, properties: Mapping[str, str]) -> list[str]:
     """Return the names of the table folders in a warehouse."""
-    found = _listing(f"{warehouse.rstrip('/')}/{NAMESPACE}", properties, is_recursive=False)
+    found = _list_location(f"{warehouse.rstrip('/')}/{NAMESPACE}", properties, is_recursive=False)
     return sorted(one.base_name for one in found if one.type == FileType.Directory)
 
 
@@ -45,7 +45,7 @@ def stored_versions(location: str, properties: Mapping[str, str]) -> list[Versio
     """Return the versions in a table's folder: the highest number first, and of equal ones the first written."""
     versions = [
         Version(version_number(one.base_name), one.mtime_ns or 0, f"{location}/metadata/{one.base_name}")
-        for one in _listing(f"{location}/metadata", properties, is_recursive=False)
+        for one in _list_location(f"{location}/metadata", properties, is_recursive=False)
         if one.base_name.endswith(_SUFFIX) and version_number(one.base_name) >= 0
     ]
     return sorted(versions, key=lambda one: (-one.number, one.written_ns))
@@ -53,9 +53,9 @@ def stored_versions(location: str, properties: Mapping[str, str]) -> list[Versio
 
 def stored_files(location: str, properties: Mapping[str, str]) -> dict[str, int]:
     """Return the size of each file below a folder, by its plain path."""
-    return {one.path: one.size for one in _listing(location, properties, is_recursive=True) if one.is_file}
+    return {one.path: one.size for one in _list_location(location, properties, is_recursive=True) if one.is_file}
 
 
-def _listing(location: str, properties: Mapping[str, str], *, is_recursive: bool) -> list[FileInfo]:
+def _list_location(location: str, properties: Mapping[str, str], *, is_recursive: bool) -> list[FileInfo]:
     files, path = file_system(location, properties)
     return list_folder(files, path, is_recursive=is_recursive)

@@ -13,12 +13,12 @@ import numpy as np
 
 from relay.model.books.confirmation import QUOTE_REACH_NS, StoredQuotes
 from relay.model.books.journal import CHECKPOINT_NS
-from relay.model.books.overlaps import overlapping
-from relay.model.books.stored import incomplete_of
+from relay.model.books.overlaps import overlapping_run_pairs
+from relay.model.books.stored import incomplete_book_ranges
 from relay.model.evidence import Run, joined
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, intersect, union
-from relay.tables.read.book_proofs import rebuilt_once
+from relay.tables.read.book_proofs import cached_rebuild
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.uncertain_ranges import UncertainRanges
 
@@ -44,7 +44,7 @@ def incomplete_time(
         list_runs: returns the ticker's runs in and around the range.
     """
     outside = uncertain_ranges.outside(ticker)
-    maybe = uncertain_ranges.maybe_outside(ticker)
+    maybe = uncertain_ranges.possibly_out_of_bounds(ticker)
     if not RangeArray.of(outside, maybe, others).inside(uncertain_ranges.within):
         return []
     quotes = open_quotes()
@@ -52,21 +52,21 @@ def incomplete_time(
     # Drop the ranges just before a run's start. One file alone does not show whether its first snapshot begins a run.
     maybe = maybe[~np.isin(maybe.ends, [run.first_ns for run in runs])]
     suspects = RangeArray.of(outside, maybe, others).inside(uncertain_ranges.within)
-    shared = [Range(max(one.first_ns, kept.first_ns), one.last_ns + 1) for one, kept in overlapping(runs)]
+    shared = [Range(max(one.first_ns, kept.first_ns), one.last_ns + 1) for one, kept in overlapping_run_pairs(runs)]
     unsure = RangeArray.of(maybe, others, shared).united()
     found: list[Range] = []
     for padded in RangeArray(suspects.starts, suspects.ends + _MERGE_DISTANCE_NS).united():
         window = Range(padded.start_ns, padded.end_ns - _MERGE_DISTANCE_NS)
-        quote_files = quotes.locations(ticker, _padded(window, QUOTE_REACH_NS))
+        quote_files = quotes.locations(ticker, _pad_range(window, QUOTE_REACH_NS))
         if not quote_files and not unsure.inside(window):
             found += outside.inside(window)
             continue
-        files = quote_files | books.locations(ticker, _padded(window, CHECKPOINT_NS))
+        files = quote_files | books.locations(ticker, _pad_range(window, CHECKPOINT_NS))
         key = books.table_id, ticker, window, hash(frozenset(files))
-        rebuild = partial(incomplete_of, books.pages_of(ticker), window, StoredQuotes(quotes.pages_of(ticker)))
-        found += rebuilt_once(key, rebuild)
+        rebuild = partial(incomplete_book_ranges, books.pages_of(ticker), window, StoredQuotes(quotes.pages_of(ticker)))
+        found += cached_rebuild(key, rebuild)
     return intersect(uncertain_ranges.within, union(found))
 
 
-def _padded(span: Range, by_ns: int) -> Range:
+def _pad_range(span: Range, by_ns: int) -> Range:
     return Range(max(0, span.start_ns - by_ns), span.end_ns + by_ns)

@@ -26,7 +26,7 @@ from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.uncertain_ranges import UncertainRanges
 
-__all__ = ["RUN_COLUMNS", "Runs", "proved_book", "rebuilt_once", "repeats_in"]
+__all__ = ["RUN_COLUMNS", "Runs", "cached_rebuild", "complete_book_ranges", "duplicate_row_numbers"]
 
 RUN_COLUMNS = (*Run._fields, "size_bytes")
 Runs = npt.NDArray[np.int64]
@@ -36,7 +36,7 @@ _REBUILD_CACHE = LRUCache[Hashable, list[Range]](50_000, lambda proved: len(prov
 _REBUILT_LOCK = threading.Lock()
 
 
-def proved_book(
+def complete_book_ranges(
     snapshot: SeriesSnapshot,
     ticker: str,
     runs: Runs,
@@ -54,7 +54,7 @@ def proved_book(
     firsts, _, first_ns, last_ns, _ = runs
     parts = RangeArray(first_ns, last_ns + 1).united()
     bounds = np.append(first_ns.searchsorted(parts.starts), len(firsts))
-    wholes = np.sort(uncertain_ranges.whole_numbers(ticker))
+    wholes = np.sort(uncertain_ranges.whole_book_row_numbers(ticker))
     has_head = may_begin_run(firsts, first_ns) | (wholes.searchsorted(firsts, "right") > wholes.searchsorted(firsts))
     unsettled = RangeArray.of(uncertain_ranges.unsettled(ticker, others))
     is_uncertain = parts.overlap(unsettled)
@@ -68,18 +68,18 @@ def proved_book(
         near = tuple(suspects.inside(part))
         key = snapshot.table_id, ticker, own.tobytes(), near, *intersect(within, [part])
         evidence = Evidence(list(map(Run, *own[:-1].tolist())), (), snapshot.pages_of(ticker), near)
-        rebuilt += rebuilt_once(key, partial(proved_time, BOOK, evidence, within))
+        rebuilt += cached_rebuild(key, partial(proved_time, BOOK, evidence, within))
     return RangeArray.of(parts[is_plain].without(withdrawn), rebuilt).united()
 
 
-def repeats_in(snapshot: SeriesSnapshot, ticker: str | None, within: Range) -> dict[str, list[Range]]:
+def duplicate_row_numbers(snapshot: SeriesSnapshot, ticker: str | None, within: Range) -> dict[str, list[Range]]:
     """Return the numbers of the rows that another run repeats, of one ticker or of each. Only overlaps are read."""
     around = Range(max(0, within.start_ns - CHECKPOINT_NS), min(within.end_ns + CHECKPOINT_NS, INT64_MAX))
     runs = snapshot.summarized_runs(ticker, around)
     return {name: repeated_numbers(snapshot.pages_of(name), own, within) for name, own in runs.items()}
 
 
-def rebuilt_once(key: Hashable, rebuild: Callable[[], list[Range]]) -> list[Range]:
+def cached_rebuild(key: Hashable, rebuild: Callable[[], list[Range]]) -> list[Range]:
     """Return the cached result of ``rebuild``. The key must change whenever the rows that it reads change."""
     with _REBUILT_LOCK:
         proved = _REBUILD_CACHE.get(key)

@@ -15,7 +15,7 @@ from sqlalchemy.exc import ArgumentError
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.tables.catalog import open_catalog
-from relay.tables.settings import TableSettings, check_address
+from relay.tables.settings import TableSettings, catalog_type_from_uri
 
 __all__ = ["FollowedCatalog", "catalog_file"]
 
@@ -46,7 +46,7 @@ class FollowedCatalog:
     """
 
     def __init__(self, settings: TableSettings) -> None:
-        check_address(settings.catalog_uri)
+        catalog_type_from_uri(settings.catalog_uri)
         self._settings = settings
         self._file = catalog_file(settings.catalog_uri)
         self._identity: _Identity | None = None

@@ -53,8 +53,8 @@ class CompletenessCache:
         if not any(map(_is_worth_caching, wanted)):
             return proved_of(catalog, wanted)
         # List the manifests first, so that a commit during the read is seen as a change next time.
-        manifests = _manifests_of(catalog)
-        parts = [self._split(one, manifests) for one in wanted]
+        manifests = _book_manifests(catalog)
+        parts = [self._split_cached_and_unread(one, manifests) for one in wanted]
         unknown = [rest for _, rest in parts if rest.within]
         read = dict(zip(unknown, proved_of(catalog, unknown), strict=True))
         found = []
@@ -65,7 +65,7 @@ class CompletenessCache:
             found.append(kept.proved)
         return found
 
-    def _split(self, wanted: FeedRange, manifests: _Manifests) -> tuple[RangeArray, FeedRange]:
+    def _split_cached_and_unread(self, wanted: FeedRange, manifests: _Manifests) -> tuple[RangeArray, FeedRange]:
         """Return the cached complete time that is still valid, and the remaining range that must be read."""
         within = wanted.within
         kept = self._cache.pop((wanted.ticker, within.start_ns), None) if _is_worth_caching(wanted) else None
@@ -80,7 +80,7 @@ def _is_worth_caching(wanted: FeedRange) -> bool:
     return wanted.kind == BOOK.name and wanted.within.end_ns - wanted.within.start_ns > REACH_NS
 
 
-def _manifests_of(catalog: Catalog | None) -> _Manifests:
+def _book_manifests(catalog: Catalog | None) -> _Manifests:
     with storage_errors(f"reading market.{BOOK.storage.table}"):
         table = open_table(catalog, BOOK.storage.table)
         if table is None:

@@ -14,22 +14,22 @@ from pyiceberg.table import Table
 from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
 from relay.tables.commits.scan_cache import plan_files
-from relay.tables.commits.windows import still_listed
+from relay.tables.commits.windows import files_still_in_table
 from relay.tables.errors import DamagedFileError
 from relay.tables.filters import before_filter, since_filter, tickers_filter
-from relay.tables.iceberg.checked_reads import Protection, check_file
+from relay.tables.iceberg.checked_reads import ChecksumProtection, check_file
 from relay.tables.iceberg.files import is_local, plain_path
-from relay.tables.iceberg.parallel import read_each
+from relay.tables.iceberg.parallel import decode_in_parallel
 
 __all__ = [
     "FileVerdict",
-    "check_range",
+    "check_files_in_range",
+    "file_time_range",
+    "quarantine_folder",
+    "recheck_damaged_files",
     "require_intact_files",
-    "set_aside_folder",
-    "still_damaged",
-    "time_of",
     "verdict_of",
-    "verdicts_of",
+    "verify_data_files",
     "was_set_aside_as_lost",
 ]
 
@@ -50,17 +50,17 @@ class FileVerdict:
     rows: int
     span: Range
     problem: str = ""
-    protection: Protection | None = None
+    protection: ChecksumProtection | None = None
 
 
-def check_range(table: Table, tickers: Sequence[str], within: Range) -> list[FileVerdict]:
+def check_files_in_range(table: Table, tickers: Sequence[str], within: Range) -> list[FileVerdict]:
     """Check each file that may hold rows of a range, and of some tickers or all; return the verdicts by time."""
-    verdicts = verdicts_of(table, _files_of(table, tickers, within))
+    verdicts = verify_data_files(table, _files_in_range(table, tickers, within))
     if any(one.problem for one in verdicts):
-        listed = {file.file_path for file in _files_of(table.refresh(), tickers, within)}
+        listed = {file.file_path for file in _files_in_range(table.refresh(), tickers, within)}
         if any(one.problem and one.location not in listed for one in verdicts):
             # Check again, because maintenance has replaced a failed file meanwhile.
-            return check_range(table, tickers, within)
+            return check_files_in_range(table, tickers, within)
     return sorted(verdicts, key=lambda one: (one.span.start_ns, one.location))
 
 
@@ -68,7 +68,7 @@ def was_set_aside_as_lost(table_location: str, location: str) -> bool:
     """Return whether a local file was set aside as lost. If it is there after all, it may be the only copy."""
     if not is_local(table_location):
         return False
-    kept = Path(plain_path(set_aside_folder(table_location)), location.rpartition("/")[2])
+    kept = Path(plain_path(quarantine_folder(table_location)), location.rpartition("/")[2])
     return kept.is_file() and not kept.stat().st_size
 
 
@@ -78,23 +78,25 @@ def require_intact_files(table: Table, tickers: Sequence[str], within: Range) ->
     Raises:
         DamagedFileError, FileNotFoundError: of the first that fails.
     """
-    locations = [file.file_path for file in _files_of(table, tickers, within) if file.file_format is FileFormat.PARQUET]
-    read_each(lambda location: check_file(table.io.new_input(location)), locations, location=table.location())
+    locations = [
+        file.file_path for file in _files_in_range(table, tickers, within) if file.file_format is FileFormat.PARQUET
+    ]
+    decode_in_parallel(lambda location: check_file(table.io.new_input(location)), locations, location=table.location())
 
 
-def set_aside_folder(table_location: str) -> str:
+def quarantine_folder(table_location: str) -> str:
     """Return where a table's damaged files are kept. Maintenance removes nothing there."""
     return f"{table_location.rstrip('/')}/set-aside"
 
 
-def still_damaged(table: Table, files: Collection[DataFile]) -> list[FileVerdict]:
+def recheck_damaged_files(table: Table, files: Collection[DataFile]) -> list[FileVerdict]:
     """Check files again, and return the results of those that are still in the table and damaged or lost."""
-    return [one for one in verdicts_of(table, still_listed(table, files)) if one.problem]
+    return [one for one in verify_data_files(table, files_still_in_table(table, files)) if one.problem]
 
 
-def verdicts_of(table: Table, files: Sequence[DataFile]) -> list[FileVerdict]:
+def verify_data_files(table: Table, files: Sequence[DataFile]) -> list[FileVerdict]:
     """Check files in parallel."""
-    return read_each(lambda file: verdict_of(table, file), files, location=table.location())
+    return decode_in_parallel(lambda file: verdict_of(table, file), files, location=table.location())
 
 
 def verdict_of(table: Table, file: DataFile) -> FileVerdict:
@@ -103,16 +105,16 @@ def verdict_of(table: Table, file: DataFile) -> FileVerdict:
     Raises:
         OSError: the store does not answer, or refuses access.
     """
-    facts = file.file_path, file.record_count, time_of(table, file)
+    facts = file.file_path, file.record_count, file_time_range(table, file)
     try:
-        return FileVerdict(*facts, protection=_check(table.io, file))
+        return FileVerdict(*facts, protection=_verify_file(table.io, file))
     except DamagedFileError as error:
         return FileVerdict(*facts, problem=error.problem)
     except FileNotFoundError:
         return FileVerdict(*facts, problem="it is lost")
 
 
-def time_of(table: Table, file: DataFile) -> Range:
+def file_time_range(table: Table, file: DataFile) -> Range:
     """Return a file's time range (for bars, of their starts) from its manifest entry; all time if it has no bounds."""
     schema = table.schema()
     for column, unit_ns in _UNITS_NS.items():
@@ -127,7 +129,7 @@ def time_of(table: Table, file: DataFile) -> Range:
     return Range(0, TIME_NS_MAX)
 
 
-def _files_of(table: Table, tickers: Sequence[str], within: Range) -> list[DataFile]:
+def _files_in_range(table: Table, tickers: Sequence[str], within: Range) -> list[DataFile]:
     matching = tickers_filter(tickers) if tickers else AlwaysTrue()
     for column in {"time", "start"}.intersection(table.schema().column_names):
         end_ns = min(within.end_ns + 999, TIME_NS_MAX)
@@ -135,8 +137,8 @@ def _files_of(table: Table, tickers: Sequence[str], within: Range) -> list[DataF
     return [task.file for task in plan_files(table.scan(matching))] if within else []
 
 
-def _check(io: FileIO, file: DataFile) -> Protection:
+def _verify_file(io: FileIO, file: DataFile) -> ChecksumProtection:
     stored = io.new_input(file.file_path)
     if (size := len(stored)) != file.file_size_in_bytes:
         raise DamagedFileError(file.file_path, f"expected {file.file_size_in_bytes:,} bytes, found {size:,}")
-    return check_file(stored, is_thorough=True) if file.file_format is FileFormat.PARQUET else Protection.NONE
+    return check_file(stored, is_thorough=True) if file.file_format is FileFormat.PARQUET else ChecksumProtection.NONE

@@ -25,7 +25,7 @@ from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.periods import HOUR_NS, MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range, union
 from relay.tables.read.rows_before import Times
-from relay.tables.read.shared_clocks import is_one_clock, price_matches
+from relay.tables.read.shared_clocks import are_clocks_aligned, count_price_matches
 from relay.tables.rows.receipts import RECEIPT_COLUMNS, has_receipt
 
 __all__ = ["ESTIMATED", "EXCHANGE", "OFFSET_MAX_NS", "UNKNOWN", "ExchangeClock", "is_undated"]
@@ -116,24 +116,24 @@ class ExchangeClock:
         # Drop consecutive duplicates first, which costs less than sorting them.
         minutes = np.unique(minutes[np.diff(minutes, prepend=-_NONE) != 0]) * MINUTE_NS
         hours = np.unique(np.concatenate([minutes - _REACH_NS, minutes + _REACH_NS]) // HOUR_NS)
-        self._measure({hour + step for hour in hours.tolist() for step in (-1, 0, 1)})
+        self._load_missing_hours({hour + step for hour in hours.tolist() for step in (-1, 0, 1)})
         starts = np.append(-_NONE, hours[:, None] * HOUR_NS + np.arange(60) * MINUTE_NS)
-        delays = np.concatenate([np.zeros(1, np.int64), *map(self._delays, hours.tolist())])
+        delays = np.concatenate([np.zeros(1, np.int64), *map(self._minute_delays, hours.tolist())])
         has_delay = delays != _NONE
         starts = starts[has_delay]
         delays = delays[has_delay]
         earliest = np.minimum.accumulate((starts + delays)[::-1])[::-1]
         return starts, delays, np.append(earliest[1:], _NONE)
 
-    def _delays(self, hour: int) -> Times:
+    def _minute_delays(self, hour: int) -> Times:
         """Return the delay for each minute of an hour, on the clock of the quotes that are nearest to the minute."""
         near = [self._measured[hour + step] for step in (-1, 0, 1)]
         quoted = [pair for one in near for pair in one.quoted.items()]
         senders = {source for one in near for source in one.delays}
         if not quoted:
-            return self._delays_of(near, {None} if None in senders else senders)
+            return self._min_delay_per_minute(near, {None} if None in senders else senders)
         by_source = {
-            source: self._delays_of(near, self._sources_with_same_clock(hour, source, senders))
+            source: self._min_delay_per_minute(near, self._sources_with_same_clock(hour, source, senders))
             for source in dict(quoted)
         }
         delays = np.stack([by_source[source] for source, _ in quoted])
@@ -155,30 +155,32 @@ class ExchangeClock:
                     self._matches[near, source] = self._count_price_matches(near, source)
             for sender, matches in self._matches[near, source].items():
                 sums[sender] = matches + sums.get(sender, 0)
-        return {sender for sender, matches in sums.items() if is_one_clock(matches)}
+        return {sender for sender, matches in sums.items() if are_clocks_aligned(matches)}
 
     def _count_price_matches(self, hour: int, source: _Source) -> dict[_Source, Times]:
         """Compare a source's first page of quotes in an hour with the trades of each source."""
         measured = self._measured[hour]
         if self._quotes is None or source not in measured.quoted:
             return {}
-        pages = _pages(self._quotes, QUOTE, (*_QUOTE_COLUMNS, "bid_price", "ask_price"), measured.quoted[source])
-        quotes = next((rows for page in pages for name, rows in _by_source(page) if name == source), None)
+        pages = _read_nonempty_pages(
+            self._quotes, QUOTE, (*_QUOTE_COLUMNS, "bid_price", "ask_price"), measured.quoted[source]
+        )
+        quotes = next((rows for page in pages for name, rows in _split_by_source(page) if name == source), None)
         if quotes is None:
             return {}
         start_ns = max(hour * HOUR_NS, quotes["time_ns"][0].as_py() - OFFSET_MAX_NS)
         end_ns = min((hour + 1) * HOUR_NS, quotes["time_ns"][-1].as_py() + OFFSET_MAX_NS)
         names = ("time_ns", "imported_from", "price", "taker_buy")
         found: dict[_Source, Times] = {}
-        for page in _pages(self._trades, TICK, names, Range(start_ns, end_ns)):
-            for sender, trades in _by_source(page):
+        for page in _read_nonempty_pages(self._trades, TICK, names, Range(start_ns, end_ns)):
+            for sender, trades in _split_by_source(page):
                 if sender in measured.delays:
                     delay_ns = int(measured.delays[sender][0].min()) - _QUIET_MARGIN_NS
-                    found[sender] = price_matches(trades, quotes, delay_ns) + found.get(sender, 0)
+                    found[sender] = count_price_matches(trades, quotes, delay_ns) + found.get(sender, 0)
         return found
 
     @staticmethod
-    def _delays_of(near: Sequence[_HourDelays], senders: set[_Source]) -> Times:
+    def _min_delay_per_minute(near: Sequence[_HourDelays], senders: set[_Source]) -> Times:
         """Return the smallest delay for each minute of the middle hour.
 
         It is taken from the adjacent minutes if they are busy, and otherwise from all three hours.
@@ -204,15 +206,15 @@ class ExchangeClock:
         delays: Times = np.where(is_busy, when_busy, smallest.min() - _QUIET_MARGIN_NS)
         return delays
 
-    def _measure(self, hours: set[int]) -> None:
+    def _load_missing_hours(self, hours: set[int]) -> None:
         """Read the hours that are not known yet. Neighbors are read together, because they share row groups."""
         with self._lock:
             for span in union(Range(hour, hour + 1) for hour in hours - self._measured.keys()):
                 for first in range(span.start_ns, span.end_ns, _HOURS_AT_ONCE):
                     count = min(_HOURS_AT_ONCE, span.end_ns - first)
-                    self._measured.update(enumerate(self._hours_of(first, count), first))
+                    self._measured.update(enumerate(self._read_hour_delays(first, count), first))
 
-    def _hours_of(self, hour: int, count: int) -> list[_HourDelays]:
+    def _read_hour_delays(self, hour: int, count: int) -> list[_HourDelays]:
         start_ns = hour * HOUR_NS
         within = Range(max(0, start_ns), max(0, start_ns + count * HOUR_NS))
         hours = [_HourDelays() for _ in range(count)]
@@ -232,8 +234,10 @@ class ExchangeClock:
     def _smallest_delays(self, within: Range, start_ns: int, hours: int) -> dict[_Source, Times]:
         """Return each source's smallest delay in each second of some hours."""
         smallest: dict[_Source, Times] = defaultdict(lambda: np.full(hours * 3_600, _NONE))
-        for page in chain(_pages(self._trades, TICK, _TRADE_COLUMNS, within), _updates(self._books, within)):
-            for source, rows in _by_source(page):
+        for page in chain(
+            _read_nonempty_pages(self._trades, TICK, _TRADE_COLUMNS, within), _exchange_book_deltas(self._books, within)
+        ):
+            for source, rows in _split_by_source(page):
                 times = rows["time_ns"].to_numpy()
                 delays = rows["received_ns"].to_numpy() - times
                 is_usable = has_receipt(rows) & (delays != 0) & (np.abs(delays) < OFFSET_MAX_NS - _QUIET_MARGIN_NS)
@@ -243,12 +247,12 @@ class ExchangeClock:
     def _undated_times(self, within: Range) -> Iterator[tuple[_Source, Times]]:
         if self._quotes is None:
             return
-        for page in _pages(self._quotes, QUOTE, _QUOTE_COLUMNS, within):
-            for source, rows in _by_source(page):
+        for page in _read_nonempty_pages(self._quotes, QUOTE, _QUOTE_COLUMNS, within):
+            for source, rows in _split_by_source(page):
                 yield source, rows["time_ns"].to_numpy()[is_undated(rows)]
 
 
-def _by_source(rows: pa.Table) -> Iterator[tuple[_Source, pa.Table]]:
+def _split_by_source(rows: pa.Table) -> Iterator[tuple[_Source, pa.Table]]:
     names = rows["imported_from"]
     sources = names.unique().to_pylist()
     if len(sources) == 1:
@@ -258,10 +262,10 @@ def _by_source(rows: pa.Table) -> Iterator[tuple[_Source, pa.Table]]:
         yield source, rows.filter(names.is_null() if source is None else pc.equal(names, source))
 
 
-def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:
+def _exchange_book_deltas(read: ReadPage, within: Range) -> Iterator[pa.Table]:
     """Yield a book's deltas that came from the exchange. Generated rows repeat the previous time of receipt."""
     last: list[pa.Table] = []
-    for page in _pages(read, BOOK, _BOOK_COLUMNS, within):
+    for page in _read_nonempty_pages(read, BOOK, _BOOK_COLUMNS, within):
         rows = pa.concat_tables([*last, page])
         last = [page[-1:]]
         is_new = (np.diff(rows["number"].to_numpy()) == 1) & (np.diff(rows["received_ns"].to_numpy()) != 0)
@@ -272,7 +276,7 @@ def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:
             yield updates
 
 
-def _pages(read: ReadPage, kind: Kind, names: Sequence[str], within: Range) -> Iterator[pa.Table]:
+def _read_nonempty_pages(read: ReadPage, kind: Kind, names: Sequence[str], within: Range) -> Iterator[pa.Table]:
     columns = pa.schema(map(kind.storage.columns.field, names))
     while within:
         rows, end_ns = read(within, columns)

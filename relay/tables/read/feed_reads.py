@@ -6,23 +6,23 @@ from collections.abc import Callable, Sequence
 
 import pyarrow as pa
 
-from relay.model.evidence import Run, Span, spans_of
+from relay.model.evidence import Run, Span, unrefuted_spans
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
 from relay.model.ranges import Range, subtract
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import read_cached
-from relay.tables.filters import spans_of_filter, tickers_filter
+from relay.tables.filters import multi_ticker_spans_filter, tickers_filter
 from relay.tables.iceberg.files import is_local
-from relay.tables.iceberg.parallel import in_parallel
+from relay.tables.iceberg.parallel import map_in_parallel
 from relay.tables.read.best_levels import incomplete_time
-from relay.tables.read.book_proofs import repeats_in
+from relay.tables.read.book_proofs import duplicate_row_numbers
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.completeness_cache import CompletenessCache
-from relay.tables.read.damage import FileVerdict, check_range
+from relay.tables.read.damage import FileVerdict, check_files_in_range
 from relay.tables.read.inventory import inventory, proved_of
-from relay.tables.read.missing import evidence_in, missing
+from relay.tables.read.missing import missing, read_evidence
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import holds_ticker
 from relay.tables.rows.deleted import deletions
@@ -75,7 +75,7 @@ class FeedReads:
         name = OHLC_TABLE if kind == BARS else KINDS[kind].storage.table
         with storage_errors(f"checking the files of market.{name}"):
             table = open_table(self._catalog.current(), name)
-            return [] if table is None else check_range(table, [ticker] if ticker else [], within)
+            return [] if table is None else check_files_in_range(table, [ticker] if ticker else [], within)
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> list[FeedRange]:
         """Return the ranges that hold a row, or whose first one was deleted on purpose."""
@@ -93,19 +93,19 @@ class FeedReads:
         """See :func:`relay.tables.read.inventory.proved_of`."""
         return [list(one) for one in proved_of(self._catalog.current(), wanted)]
 
-    def follow_proved(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
+    def cached_complete_parts(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
         """Like :meth:`proved_of`, but cached, for a caller that keeps asking about growing ranges."""
         return self._proofs.proved_of(self._catalog.current(), wanted)
 
     def missing(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
         """See :func:`relay.tables.read.missing.missing`."""
-        spans = self.claims(kind, ticker, within=within)
-        return missing(kind, evidence_in(self.snapshot(kind), kind, ticker, within, spans), within)
+        spans = self.unrefuted_spans(kind, ticker, within=within)
+        return missing(kind, read_evidence(self.snapshot(kind), kind, ticker, within, spans), within)
 
-    def claims(self, kind: Kind, ticker: str, *, within: Range) -> list[Span]:
+    def unrefuted_spans(self, kind: Kind, ticker: str, *, within: Range) -> list[Span]:
         """Return the spans that touch a range and that no gap refutes."""
         spans = self.read_spans(kind, ticker, within=within)
-        return spans_of(spans, self.read_gaps_of([ticker] if kind.rule.has_gaps else []))
+        return unrefuted_spans(spans, self.read_gaps_of([ticker] if kind.rule.has_gaps else []))
 
     def snapshot(self, kind: Kind) -> SeriesSnapshot:
         """Return the newest version of a kind's table."""
@@ -129,7 +129,7 @@ class FeedReads:
         ]
         if kind.rule.has_gaps:
             reads.append(lambda: self.read_gaps(ticker))
-        in_parallel(lambda read: read(), reads, location=warehouse)
+        map_in_parallel(lambda read: read(), reads, location=warehouse)
 
     def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
         return self.snapshot(kind).read_many(tickers, within)
@@ -167,7 +167,7 @@ class FeedReads:
         )
 
     def read_repeats(self, ticker: str, *, within: Range) -> list[Range]:
-        return repeats_in(self.snapshot(BOOK), ticker, within).get(ticker, [])
+        return duplicate_row_numbers(self.snapshot(BOOK), ticker, within).get(ticker, [])
 
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self.read_spans_of(kind, [ticker], within=within)
@@ -177,7 +177,7 @@ class FeedReads:
             table = open_table(self._catalog.current(), SPANS_TABLE)
             if table is None or not within:
                 return SPANS_COLUMNS.empty_table()
-            return read_cached(table, spans_of_filter(tickers, kind.name, within), SPANS_COLUMNS)
+            return read_cached(table, multi_ticker_spans_filter(tickers, kind.name, within), SPANS_COLUMNS)
 
     def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
         return self.read_records(TICK, [ticker], within=within).slice(0, limit)

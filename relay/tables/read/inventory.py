@@ -17,7 +17,7 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
-from relay.model.evidence import REACH_NS, Run, SpanSource, spans_of_rows
+from relay.model.evidence import REACH_NS, Run, SpanSource, unrefuted_spans_from_dicts
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, STORED_KINDS
 from relay.model.periods import DAY_NS, SECOND_NS
@@ -30,9 +30,9 @@ from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import head_manifests, read_cached
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
 from relay.tables.iceberg.files import is_local
-from relay.tables.iceberg.parallel import in_parallel
+from relay.tables.iceberg.parallel import map_in_parallel
 from relay.tables.read.best_levels import incomplete_time
-from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, proved_book
+from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, complete_book_ranges
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import SummaryQuery, summary_batches, summary_parts
@@ -65,7 +65,7 @@ _Columns = dict[str, np.ndarray]
 
 
 @dataclass(slots=True)
-class _Tally:
+class _SeriesTotals:
     rows: int = 0
     size_bytes: int = 0
     first_ns: int = 2**63
@@ -115,7 +115,7 @@ class _TickerCompleteness(NamedTuple):
     """
 
     ticker: str
-    tally: _Tally
+    tally: _SeriesTotals
     proved: RangeArray
     unchecked: Sequence[Range]
     end_ns: int
@@ -135,17 +135,17 @@ def inventory(
         allowed: a user's ticker list.
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
-    tables = _Tables(catalog, None if "*" in pattern else pattern, is_wanted)
+    tables = _InventoryReader(catalog, None if "*" in pattern else pattern, is_wanted)
     kinds = [one for one in (STORED_KINDS if kind else KINDS).values() if one.storage.number and kind in ("", one.name)]
     names = [SPANS_TABLE, GAPS_TABLE, *(one.storage.table for one in kinds)] if kinds else []
-    reads = [partial(_series, tables, one, since_ns) for one in kinds]
+    reads = [partial(_kind_inventory, tables, one, since_ns) for one in kinds]
     if kind in ("", BARS):
         names += [COVERAGE_TABLE, OHLC_TABLE]
-        reads.append(partial(_bars, tables, since_ns))
+        reads.append(partial(_bar_inventory, tables, since_ns))
     warehouse = catalog.properties.get("warehouse", "") if catalog else ""
     if not is_local(warehouse):
-        in_parallel(tables.open, names, location=warehouse)
-    found = chain.from_iterable(in_parallel(lambda read: list(read()), reads, location=warehouse))
+        map_in_parallel(tables.open, names, location=warehouse)
+    found = chain.from_iterable(map_in_parallel(lambda read: list(read()), reads, location=warehouse))
     return sorted(found, key=lambda one: (one.ticker, one.kind, one.period_seconds))
 
 
@@ -155,7 +155,7 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Rang
     for name in {one.kind for one in wanted}:
         own = [one for one in wanted if one.kind == name]
         tickers = {one.ticker for one in own}
-        tables = _Tables(
+        tables = _InventoryReader(
             catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__, with_sources=False
         )
         since_ns = max(0, min(one.within.start_ns for one in own) // DAY_NS * DAY_NS)
@@ -169,7 +169,7 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Rang
 
 
 @dataclass(frozen=True, slots=True)
-class _Tables:
+class _InventoryReader:
     catalog: Catalog | None
     ticker: str | None
     is_wanted: Callable[[str], bool]
@@ -195,7 +195,7 @@ class _Tables:
             own = tickers_filter([self.ticker]) if self.ticker else AlwaysTrue()
             return self.wanted(read_cached(table, And(own, matching), columns))
 
-    def by_ticker(self, name: str, matching: BooleanExpression, names: Sequence[str]) -> dict[str, list[Any]]:
+    def rows_by_ticker(self, name: str, matching: BooleanExpression, names: Sequence[str]) -> dict[str, list[Any]]:
         found: defaultdict[str, list[Any]] = defaultdict(list)
         for row in self.rows(name, matching, names).to_pylist():
             found[row["ticker"]].append(row)
@@ -206,19 +206,19 @@ class _Tables:
         tickers = pa.array(filter(self.is_wanted, present.drop_null().to_pylist()), pa.string())
         return rows if len(tickers) == len(present) else rows.filter(pc.is_in(rows["ticker"], tickers))
 
-    def tallies(
+    def totals_by_series(
         self, name: str, since_ns: int, lead_ns: int = 0, until_ns: int = TIME_NS_MAX
-    ) -> dict[tuple[str, int], _Tally]:
+    ) -> dict[tuple[str, int], _SeriesTotals]:
         """Return what a table holds of each ticker and period. The runs may begin before ``since_ns``."""
         with storage_errors(f"reading market.{name}"):
             table = open_table(self.catalog, name)
             if table is None:
                 return {}
             question = SummaryQuery(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns), until_ns)
-            found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
+            found: defaultdict[tuple[str, int], _SeriesTotals] = defaultdict(_SeriesTotals)
             read = summary_parts if self.with_sources else summary_batches
             for counted, earlier in read(table, question):
-                for ticker, period, source, totals in _by_series(counted):
+                for ticker, period, source, totals in _split_by_series(counted):
                     tally = found[ticker, period]
                     tally.count(totals)
                     tally.add_runs(totals)
@@ -226,12 +226,12 @@ class _Tables:
                         # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
                         is_fetched = source == FEED and name in ONLY_FETCHED
                         tally.add_source(API if is_fetched else source, totals, period * SECOND_NS or 1)
-                for ticker, period, _, totals in _by_series(earlier):
+                for ticker, period, _, totals in _split_by_series(earlier):
                     found[ticker, period].add_runs(totals)
         return found
 
 
-def _by_series(totals: pa.Table) -> Iterator[tuple[str, int, str, _Columns]]:
+def _split_by_series(totals: pa.Table) -> Iterator[tuple[str, int, str, _Columns]]:
     """Yield each ticker, period and source with its numeric columns. Its rows must be adjacent in ``totals``."""
     if not len(totals):
         return
@@ -244,11 +244,11 @@ def _by_series(totals: pa.Table) -> Iterator[tuple[str, int, str, _Columns]]:
         yield key["ticker"], key["period_seconds"], key["source"], own
 
 
-def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
+def _bar_inventory(tables: _InventoryReader, since_ns: int) -> Iterator[StoredSeries]:
     # Read coverage first, so that the bars of every covered range are visible to the read that follows.
     rows = tables.rows(COVERAGE_TABLE, since_filter("covered_to", since_ns), ("period_seconds", *SERIES_FIELDS))
     coverage = coverage_by_series(rows, Range(since_ns, 2**63 - 1))
-    for (ticker, period), tally in tables.tallies(OHLC_TABLE, since_ns).items():
+    for (ticker, period), tally in tables.totals_by_series(OHLC_TABLE, since_ns).items():
         found = coverage.get((ticker, period), SeriesCoverage())
         period_ns = period * SECOND_NS
         span = Range(tally.first_ns, tally.last_ns + period_ns)
@@ -259,7 +259,7 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
 
 
 def _completeness_by_ticker(
-    tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked_ns: int = 0
+    tables: _InventoryReader, kind: Kind, within: Range, lead_ns: int, *, checked_ns: int = 0
 ) -> Iterator[_TickerCompleteness]:
     """Yield each ticker's rows and proved time. Both may reach beyond the range's end.
 
@@ -268,9 +268,13 @@ def _completeness_by_ticker(
     """
     checked = Range(max(within.start_ns, checked_ns), within.end_ns)
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
-    spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
-    gaps = tables.by_ticker(GAPS_TABLE, _UNNOTICED_GAP_FILTER, ("first_number", "cause")) if kind.rule.has_gaps else {}
-    tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
+    spans = tables.rows_by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
+    gaps = (
+        tables.rows_by_ticker(GAPS_TABLE, _UNNOTICED_GAP_FILTER, ("first_number", "cause"))
+        if kind.rule.has_gaps
+        else {}
+    )
+    tallies = tables.totals_by_series(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
     snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
     uncertain_ranges = snapshot.uncertain_ranges(kind, within) if snapshot else UncertainRanges(within, within)
     unchecked_rows = min(
@@ -278,7 +282,7 @@ def _completeness_by_ticker(
     )
     quotes = cache(partial(tables.snapshot, QUOTE))
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
-        tally = tallies.pop((ticker, 0), _Tally())
+        tally = tallies.pop((ticker, 0), _SeriesTotals())
         others = uncertain_ranges.unchecked_time(ticker)
         unchecked: list[Range] = []
         if kind.rule.rebuilding and unchecked_rows > _UNCHECKED_ROWS_MAX:
@@ -290,9 +294,9 @@ def _completeness_by_ticker(
             incomplete = partial(
                 incomplete_time, snapshot, quotes, ticker, uncertain_ranges, others=unnoted, list_runs=tally.run_list
             )
-            proved = proved_book(snapshot, ticker, tally.runs, uncertain_ranges, others=others, within=checked)
+            proved = complete_book_ranges(snapshot, ticker, tally.runs, uncertain_ranges, others=others, within=checked)
         else:
-            claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
+            claims = unrefuted_spans_from_dicts(spans[ticker], gaps.get(ticker, ()))
             read = snapshot.pages_of(ticker) if snapshot else None
             evidence = Evidence(tally.run_list(), claims, read, uncertain_ranges.unsettled(ticker, others))
             proved = RangeArray.of(proved_time(kind, evidence, checked))
@@ -303,7 +307,7 @@ def _completeness_by_ticker(
         )
 
 
-def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
+def _kind_inventory(tables: _InventoryReader, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
     proofs = _completeness_by_ticker(tables, kind, Range(since_ns, TIME_NS_MAX), _LOOKBACK_NS)
     for ticker, tally, proved, unchecked, end_ns, incomplete in proofs:
         if not (tally.rows or tally.run_parts):

@@ -23,16 +23,16 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Matches",
-    "contents_of",
-    "contradicting",
+    "contradicting_row_mask",
     "count_differences",
     "differing",
-    "doubled_trades",
     "is_well_inside",
     "match_rows",
+    "possible_duplicate_mask",
     "range_indices",
+    "read_nearby_stored_rows",
     "rows_without_equal",
-    "stored_near",
+    "unambiguous_content_keys",
     "without_edge_matches",
 ]
 
@@ -72,8 +72,8 @@ def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table, *, among: Any = 
     for key in matching_of(kind).keys:
         if is_by_id or not len(theirs) or not len(ours):
             break
-        their_keys = _keys(key, offered, theirs)
-        our_keys = None if their_keys is None else _keys(key, stored, ours)
+        their_keys = _match_keys(key, offered, theirs)
+        our_keys = None if their_keys is None else _match_keys(key, stored, ours)
         if our_keys is None:
             continue
         places = pc.index_in(their_keys, our_keys).fill_null(-1).to_numpy()
@@ -100,7 +100,9 @@ def differing(kind: Kind, rows: pa.Table, others: pa.Table) -> Any:
     return found
 
 
-def stored_near(snapshot: SeriesSnapshot, kind: Kind, rows: pa.Table, columns: pa.Schema | None = None) -> pa.Table:
+def read_nearby_stored_rows(
+    snapshot: SeriesSnapshot, kind: Kind, rows: pa.Table, columns: pa.Schema | None = None
+) -> pa.Table:
     """Read the stored rows that are close enough in time to match the given rows of one ticker."""
     times = pc.min_max(rows["time_ns"]).as_py()
     near_ns = matching_of(kind).near_ns
@@ -108,7 +110,7 @@ def stored_near(snapshot: SeriesSnapshot, kind: Kind, rows: pa.Table, columns: p
     return snapshot.read(rows["ticker"][0].as_py(), near, columns)
 
 
-def contradicting(kind: Kind, offered: pa.Table, matches: Matches, proved: Sequence[Range]) -> Any:
+def contradicting_row_mask(kind: Kind, offered: pa.Table, matches: Matches, proved: Sequence[Range]) -> Any:
     """Return which offered rows are not stored, although they lie in time that is known to be complete."""
     is_exhaustive = matching_of(kind).is_exhaustive
     if is_exhaustive is None or not proved:
@@ -116,7 +118,7 @@ def contradicting(kind: Kind, offered: pa.Table, matches: Matches, proved: Seque
     return is_exhaustive(offered) & is_well_inside(proved, offered["time_ns"]) & ~matches.is_stored
 
 
-def doubled_trades(offered: pa.Table, stored: pa.Table, matches: Matches | None, *, disorder_ns: int) -> Any:
+def possible_duplicate_mask(offered: pa.Table, stored: pa.Table, matches: Matches | None, *, disorder_ns: int) -> Any:
     """Return which unmatched stored trades may be among the offered trades, under different ids or none.
 
     Args:
@@ -185,15 +187,15 @@ def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[
     Times of receipt are ignored, because they differ between connections. Of books only the deltas count, because
     two sources repeat the whole book at different times.
     """
-    theirs = _contents(kind, offered)
-    ours = _contents(kind, stored)
+    theirs = _content_keys(kind, offered)
+    ours = _content_keys(kind, stored)
     return pc.is_in(theirs, ours).false_count, pc.is_in(ours, theirs).false_count
 
 
 def rows_without_equal(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[pa.Table, pa.Table]:
     """Return the rows that :func:`count_differences` counts. Trades pair one for one, by their times and values."""
     sides = [_compared_rows(kind, rows) for rows in (offered, stored)]
-    texts = [_trade_contents(rows) if kind is TICK else _contents(kind, rows) for rows in sides]
+    texts = [_trade_content_keys(rows) if kind is TICK else _content_keys(kind, rows) for rows in sides]
     new, old = (
         rows.filter(pc.invert(pc.is_in(own, other)))
         for rows, own, other in zip(sides, texts, reversed(texts), strict=True)
@@ -201,7 +203,7 @@ def rows_without_equal(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple
     return new, old
 
 
-def _trade_contents(trades: pa.Table) -> pa.Array:
+def _trade_content_keys(trades: pa.Table) -> pa.Array:
     names = matching_of(TICK).values
     columns = pa.schema(map(TICK.storage.columns.field, ("time_ns", *names)))
     return _with_occurrence_index(by_time_and(*names).of(trades.select(columns.names).cast(columns)).combine_chunks())
@@ -213,7 +215,7 @@ def _compared_rows(kind: Kind, rows: pa.Table) -> pa.Table:
     return rows
 
 
-def contents_of(kind: Kind, rows: pa.Table) -> pa.Array:
+def unambiguous_content_keys(kind: Kind, rows: pa.Table) -> pa.Array:
     """Return a text that identifies each row's message, or null if two different messages could give the same text."""
     if kind is TICK:
         names = "time_ns", "exchange_trade_id", *matching_of(TICK).values
@@ -222,10 +224,10 @@ def contents_of(kind: Kind, rows: pa.Table) -> pa.Array:
     is_placed = pc.not_equal(rows["time_ns"], rows["received_ns"]).fill_null(True)
     if "sequence" in rows.column_names:
         is_placed = pc.or_(is_placed, rows["sequence"].is_valid())
-    return pc.if_else(is_placed.combine_chunks(), _contents(kind, rows), None)
+    return pc.if_else(is_placed.combine_chunks(), _content_keys(kind, rows), None)
 
 
-def _contents(kind: Kind, rows: pa.Table) -> pa.Array:
+def _content_keys(kind: Kind, rows: pa.Table) -> pa.Array:
     rows = _compared_rows(kind, rows)
     is_receipt = pc.equal(rows["time_ns"], rows["received_ns"])
     texts = [pc.if_else(is_receipt, 0, rows["time_ns"]).cast(pa.string())]
@@ -237,7 +239,7 @@ def _contents(kind: Kind, rows: pa.Table) -> pa.Array:
     return pc.binary_join_element_wise(*texts, " ", null_handling="replace").combine_chunks()
 
 
-def _keys(key: MatchKey, rows: pa.Table, places: Any) -> pa.Array | None:
+def _match_keys(key: MatchKey, rows: pa.Table, places: Any) -> pa.Array | None:
     found = key.of(rows if len(places) == len(rows) else rows.take(places))
     if found is None:
         return None

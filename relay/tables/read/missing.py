@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from relay.model.evidence import Run, Span, joined, runs_of
+from relay.model.evidence import Run, Span, find_consecutive_runs, joined
 from relay.model.kinds.kind import Kind
 from relay.model.ranges import ALL_TIME, Range, subtract
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from relay.model.books.withdrawals import ReadPage
     from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["Evidence", "evidence_in", "missing", "proved_time"]
+__all__ = ["Evidence", "missing", "proved_time", "read_evidence"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +55,10 @@ def proved_time(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
     return subtract(ALL_TIME, [*subtract(ALL_TIME, proved), *unknown])
 
 
-def evidence_in(snapshot: SeriesSnapshot, kind: Kind, ticker: str, within: Range, spans: Sequence[Span]) -> Evidence:
+def read_evidence(snapshot: SeriesSnapshot, kind: Kind, ticker: str, within: Range, spans: Sequence[Span]) -> Evidence:
     """Return the evidence about a range in one version of a kind's table."""
     runs, _ = snapshot.runs(ticker, within)
-    neighbors = runs_of(snapshot.neighbors(ticker, within), kind.storage.number)
+    neighbors = find_consecutive_runs(snapshot.neighbors(ticker, within), kind.storage.number)
     return Evidence(
         [*runs, *neighbors], spans, snapshot.pages_of(ticker), snapshot.uncertain_ranges(kind, within).of(ticker)
     )

@@ -26,7 +26,10 @@ def newest_live_ns(table: Table) -> int:
     calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     newest_ns = 0
     with storage_errors("reading market.ticks"):
-        ends = {one: calendars[one.partition_spec_id].units_of(one).stop * DAY_NS for one in head_manifests(table)}
+        ends = {
+            one: calendars[one.partition_spec_id].manifest_days_or_months(one).stop * DAY_NS
+            for one in head_manifests(table)
+        }
         for manifest in sorted(ends, key=ends.__getitem__, reverse=True):
             if ends[manifest] <= newest_ns:
                 break

@@ -108,7 +108,7 @@ class QuoteLookup:
         places[order] = np.arange(len(order))
         return found.take(places)
 
-    def received_by(self, times: Times, pages: _EachPage) -> pa.Table:
+    def last_quotes_received_by(self, times: Times, pages: _EachPage) -> pa.Table:
         """Return the last quote that had arrived by each time of the host's clock, or nulls."""
         order = np.argsort(times, kind="stable")
         ascending = times[order]
@@ -145,14 +145,14 @@ class QuoteLookup:
         """
         start_ns = int(times[0])
         last_ns = int(times[-1])
-        carried = self._last_before(start_ns, columns)
+        carried = self._last_quote_before(start_ns, columns)
         while start_ns < last_ns:
             found, start_ns = self._read(Range(start_ns, last_ns), times, columns)
             answered, times = np.split(times, [times.searchsorted(start_ns, "right")])
             early, later = np.split(answered, [len(answered) - max(0, len(found) - 1)])
             yield self._forward_fill(carried, early, columns)
             if len(found):
-                yield self._proved_only(found[:-1], later)
+                yield self._null_unproved_quotes(found[:-1], later)
                 carried = found[-1:]
         yield self._forward_fill(carried, times, columns)
 
@@ -160,9 +160,9 @@ class QuoteLookup:
         if quote is None:
             schema = _schema(columns)
             return pa.table([pa.nulls(len(times), field.type) for field in schema], schema)
-        return self._proved_only(quote.take(np.zeros(len(times), np.int64)), times)
+        return self._null_unproved_quotes(quote.take(np.zeros(len(times), np.int64)), times)
 
-    def _proved_only(self, quotes: pa.Table, times: Times) -> pa.Table:
+    def _null_unproved_quotes(self, quotes: pa.Table, times: Times) -> pa.Table:
         """Return each time's quote, or nulls where a later one may be missing."""
         quotes = pa.Table.from_arrays(quotes.columns, schema=_schema(quotes.column_names))
         if not len(times):
@@ -173,7 +173,7 @@ class QuoteLookup:
             is_unknown |= times > self._proved.end_after(since)
         return quotes.take(pa.array(np.arange(len(times)), mask=is_unknown)) if is_unknown.any() else quotes
 
-    def _last_before(self, time_ns: int, columns: Sequence[str]) -> pa.Table | None:
+    def _last_quote_before(self, time_ns: int, columns: Sequence[str]) -> pa.Table | None:
         earliest_ns = max(0, self._proved.start_before(time_ns), time_ns - QUOTE_REACH_NS)
         end_ns = time_ns
         step_ns = _FIRST_LOOK_BACK_NS
@@ -257,20 +257,22 @@ class QuoteJoin:
             mids: the sources of ``mid_of``.
         """
         if len(trades) <= _PART_ROWS:
-            return self._joined(trades, sources, mids)
+            return self._add_quote_columns(trades, sources, mids)
         parts = [trades.slice(start, _PART_ROWS) for start in range(0, len(trades), _PART_ROWS)]
         # While one part's quotes are checked, which takes one core, those of the next are decoded.
         with ThreadPoolExecutor(2, "join") as pool:
-            return pa.concat_tables(pool.map(partial(self._joined, sources=sources, mids=mids), parts))
+            return pa.concat_tables(pool.map(partial(self._add_quote_columns, sources=sources, mids=mids), parts))
 
-    def _joined(self, trades: pa.Table, sources: QuoteSources, mids: QuoteSources | None) -> pa.Table:
+    def _add_quote_columns(self, trades: pa.Table, sources: QuoteSources, mids: QuoteSources | None) -> pa.Table:
         times = trades["time_ns"].to_numpy()
-        later = [_from_quotes(times + offset_ns, mids or sources, _PRICES) for offset_ns in self.markouts.values()]
-        met = [_from_quotes(times, sources, QUOTE_NUMBERS)] if self.with_quote else []
+        later = [
+            _match_stored_quotes(times + offset_ns, mids or sources, _PRICES) for offset_ns in self.markouts.values()
+        ]
+        met = [_match_stored_quotes(times, sources, QUOTE_NUMBERS)] if self.with_quote else []
         if mids is None:
-            found = _with_book(later + met, sources.books)
+            found = _fill_from_book(later + met, sources.books)
         else:
-            found = _with_book(later, mids.books) + _with_book(met, sources.books)
+            found = _fill_from_book(later, mids.books) + _fill_from_book(met, sources.books)
         added = {name: found[-1].rows[name] for name in QUOTE_NUMBERS} if self.with_quote else {}
         for name, one in zip(self.markouts, found, strict=False):
             added[name] = mid_prices(one.rows["bid_price"], one.rows["ask_price"])
@@ -294,18 +296,18 @@ def mid_prices(bids: pa.ChunkedArray, asks: pa.ChunkedArray) -> pa.ChunkedArray:
 
 def quotes_before(times: Times, sources: QuoteSources) -> pa.Table:
     """Return the proved quote strictly before each exchange time, or nulls. The book is not asked."""
-    return _from_quotes(times, sources, QUOTE_NUMBERS).rows
+    return _match_stored_quotes(times, sources, QUOTE_NUMBERS).rows
 
 
 def quotes_at(times: Times, sources: QuoteSources) -> pa.Table:
     """Return the last proved quote up to and including each exchange time, with its stored times; or nulls."""
-    return _from_quotes(times + 1, sources, _SAMPLED).rows
+    return _match_stored_quotes(times + 1, sources, _SAMPLED).rows
 
 
-def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _MatchedQuotes:
+def _match_stored_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _MatchedQuotes:
     """Look up the quotes that have an exchange time, and then those that have only a time of receipt."""
     quotes = sources.quotes.before(times, names)
-    is_dated = _flags(pc.not_equal(*(quotes[name] for name in _TIMES)))
+    is_dated = _to_bool_array(pc.not_equal(*(quotes[name] for name in _TIMES)))
     rows = quotes.select(names)
     if quotes["time_ns"].null_count < np.count_nonzero(~is_dated):
         rows = rows.take(pa.array(np.arange(len(times)), mask=~is_dated))
@@ -315,13 +317,13 @@ def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _
     received = sources.clock.to_receipt(found.unresolved_times)
     asked = np.flatnonzero(received != UNKNOWN)
     again = sources.quotes.before(received[asked], names)
-    is_undated = _flags(pc.equal(*(again[name] for name in _TIMES)))
+    is_undated = _to_bool_array(pc.equal(*(again[name] for name in _TIMES)))
     places = np.full(len(received), -1)
     places[asked[is_undated]] = np.flatnonzero(is_undated)
     return found.filled(again, places, _BY_ESTIMATE)
 
 
-def _with_book(found: list[_MatchedQuotes], read: ReadPage) -> list[_MatchedQuotes]:
+def _fill_from_book(found: list[_MatchedQuotes], read: ReadPage) -> list[_MatchedQuotes]:
     """Fill the times that have no quote from the book strictly before them. The book is replayed only once."""
     times = np.unique(np.concatenate([_NO_TIMES, *(one.unresolved_times for one in found)]))
     times = times[times > 0]
@@ -343,16 +345,16 @@ def _clock_names(clocks: npt.NDArray[np.int8]) -> pa.Array | pa.ChunkedArray:
     """Return the column ``quote_clock``. If it names the exchange's clock in every row, its chunks share memory."""
     if not (clocks == _BY_EXCHANGE).all():
         return _CLOCKS.take(clocks)
-    chunk = _exchange_chunk()
+    chunk = _exchange_clock_name_chunk()
     return pa.chunked_array([chunk] * (len(clocks) // len(chunk)) + [chunk.slice(0, len(clocks) % len(chunk))])
 
 
 @cache
-def _exchange_chunk() -> pa.Array:
+def _exchange_clock_name_chunk() -> pa.Array:
     return pa.repeat(EXCHANGE, 2**17)
 
 
-def _flags(column: pa.ChunkedArray) -> npt.NDArray[np.bool_]:
+def _to_bool_array(column: pa.ChunkedArray) -> npt.NDArray[np.bool_]:
     return np.asarray(column.fill_null(fill_value=False).to_numpy(), np.bool_)
 
 

@@ -11,7 +11,7 @@ import pyarrow as pa
 from relay.model.ranges import Range
 from relay.tables.iceberg.row_groups import RowGroup
 
-__all__ = ["Times", "indices_before", "leading_disjoint_groups", "page_before", "times_until"]
+__all__ = ["Times", "indices_before", "last_rows_before", "leading_disjoint_groups", "times_until"]
 
 Times = npt.NDArray[np.int64]
 _GROUPS_MAX = 64
@@ -35,7 +35,7 @@ def indices_before(row_times: Times, *, times: Times, start_ns: int = 0) -> Time
     return places[places.searchsorted(row_times.searchsorted(start_ns)) :]
 
 
-def page_before(page: pa.Table, times: Times, end_ns: int) -> pa.Table:
+def last_rows_before(page: pa.Table, times: Times, end_ns: int) -> pa.Table:
     """Return a page's last row before each time, like :meth:`SeriesSnapshot.before`."""
     return page.take(indices_before(page["time_ns"].to_numpy(), times=times_until(times, end_ns)))
 

@@ -12,8 +12,8 @@ from pyiceberg.manifest import FileFormat
 from pyiceberg.table import DataScan, FileScanTask
 
 from relay.tables.commits.scan_cache import plan_files
-from relay.tables.iceberg.parallel import read_each
-from relay.tables.schema import fitted
+from relay.tables.iceberg.parallel import decode_in_parallel
+from relay.tables.schema import conform_to_schema
 
 __all__ = ["read_scan"]
 
@@ -37,9 +37,11 @@ def read_scan(scan: DataScan, columns: pa.Schema, *, order_by: str) -> pa.Table:
         with scan.io.new_input(task.file.file_path).open() as source:
             return _read_file(source, matching, ids, columns)
 
-    parts = [part for part in read_each(read, tasks, location=scan.table_metadata.location) if part is not None]
+    parts = [
+        part for part in decode_in_parallel(read, tasks, location=scan.table_metadata.location) if part is not None
+    ]
     if len(parts) < len(tasks):
-        return fitted(scan.to_arrow(), columns)
+        return conform_to_schema(scan.to_arrow(), columns)
     parts = sorted(filter(len, parts), key=lambda part: part[order_by][0].as_py())
     return pa.concat_tables(parts) if parts else columns.empty_table()
 
@@ -55,4 +57,4 @@ def _read_file(source: object, matching: pc.Expression, ids: dict[str, bytes], c
     rows = file.read_row_groups(groups, [name for name in ids if name in stored], use_threads=False)
     if overlapping.subset(filter=~matching).num_row_groups:
         rows = rows.filter(matching)
-    return pa.table(rows.columns, schema=columns) if rows.schema.equals(columns) else fitted(rows, columns)
+    return pa.table(rows.columns, schema=columns) if rows.schema.equals(columns) else conform_to_schema(rows, columns)

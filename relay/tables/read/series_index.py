@@ -19,14 +19,14 @@ from pyiceberg.types import StringType
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX, INT64_MIN
-from relay.tables.commits.manifests import WindowScheme, live_count
+from relay.tables.commits.manifests import WindowScheme, live_file_count
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.checked_scans import checked_entries
 from relay.tables.iceberg.file_cache import FileCache
 from relay.tables.iceberg.files import is_local
-from relay.tables.iceberg.parallel import in_parallel
+from relay.tables.iceberg.parallel import map_in_parallel
 
-__all__ = ["IndexedFile", "days_of", "files_in_time_order", "files_of", "indexed_files", "may_touch"]
+__all__ = ["IndexedFile", "days_of", "files_in_time_order", "files_of", "indexed_files", "manifest_may_overlap"]
 
 _FILES_MAX = 20_000
 """The most file entries to cache, which take about 12 MiB."""
@@ -52,7 +52,10 @@ class IndexedFile(NamedTuple):
             return False
         if not ticker:
             return True
-        return self.ticker_min <= ticker.encode() <= self.ticker_max and _bucket(ticker, self.buckets) == self.bucket
+        return (
+            self.ticker_min <= ticker.encode() <= self.ticker_max
+            and _ticker_bucket(ticker, self.buckets) == self.bucket
+        )
 
 
 def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
@@ -66,44 +69,44 @@ def files_in_time_order(table: Table, ticker: str | None, within: Range, sign: i
     Manifests are read lazily, so the first page of a year costs no more than that of a day.
     """
 
-    def distance(manifest: ManifestFile) -> int:
+    def time_sort_key(manifest: ManifestFile) -> int:
         days = days_of(table, manifest)
         return days.start_ns if sign > 0 else -days.end_ns
 
     head = head_manifests(table) if within else ()
-    unread = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, within)]
-    unread.sort(key=distance)
+    unread = [one for one in head if one.content == ManifestContent.DATA and manifest_may_overlap(table, one, within)]
+    unread.sort(key=time_sort_key)
     waiting: list[tuple[int, IndexedFile]] = []
     while unread:
         count = 1 if is_local(table.location()) else _fetch_batch_size(unread)
-        for files in in_parallel(partial(files_of, table), unread[:count], location=table.location()):
+        for files in map_in_parallel(partial(files_of, table), unread[:count], location=table.location()):
             for file in files:
                 if file.may_hold(ticker, within):
                     heapq.heappush(waiting, (file.first_ns if sign > 0 else -file.last_ns, file))
         del unread[:count]
-        next_distance = distance(unread[0]) if unread else inf
+        next_distance = time_sort_key(unread[0]) if unread else inf
         while waiting and waiting[0][0] < next_distance:
             yield heapq.heappop(waiting)[1]
 
 
 def _fetch_batch_size(manifests: Sequence[ManifestFile]) -> int:
     """Return how many of the next manifests to fetch together from an object store."""
-    return max(1, sum(total <= _FILES_AT_ONCE for total in accumulate(map(live_count, manifests))))
+    return max(1, sum(total <= _FILES_AT_ONCE for total in accumulate(map(live_file_count, manifests))))
 
 
 @lru_cache(4_096)
-def _bucket(ticker: str, buckets: int) -> int:
+def _ticker_bucket(ticker: str, buckets: int) -> int:
     return BucketTransform(buckets).transform(StringType())(ticker) or 0
 
 
-def _partitions(table: Table, manifest: ManifestFile, column: str, kind: type) -> Iterator[int]:
+def _partition_field_indexes(table: Table, manifest: ManifestFile, column: str, kind: type) -> Iterator[int]:
     source_id = table.schema().find_field(column).field_id
     for place, field in enumerate(table.specs()[manifest.partition_spec_id].fields):
         if field.source_id == source_id and isinstance(field.transform, kind):
             yield place
 
 
-def may_touch(table: Table, manifest: ManifestFile, within: Range) -> bool:
+def manifest_may_overlap(table: Table, manifest: ManifestFile, within: Range) -> bool:
     """Return whether the days of a manifest reach a range."""
     days = days_of(table, manifest)
     return days.start_ns < within.end_ns and days.end_ns > within.start_ns
@@ -116,7 +119,7 @@ def days_of(table: Table, manifest: ManifestFile) -> Range:
     )
     if not isinstance(calendar.transform, DayTransform):
         return Range(INT64_MIN, INT64_MAX + 1)
-    days = calendar.units_of(manifest)
+    days = calendar.manifest_days_or_months(manifest)
     return Range(days.start * DAY_NS, days.stop * DAY_NS)
 
 
@@ -128,7 +131,7 @@ def days_of(table: Table, manifest: ManifestFile) -> Range:
 def files_of(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
     """Return the live files of a manifest."""
     time_id, ticker_id = (table.schema().find_field(name).field_id for name in ("time_ns", "ticker"))
-    place = next(_partitions(table, manifest, "ticker", BucketTransform), None)
+    place = next(_partition_field_indexes(table, manifest, "ticker", BucketTransform), None)
     fields = table.specs()
     transform = None if place is None else fields[manifest.partition_spec_id].fields[place].transform
     found = []
@@ -138,8 +141,8 @@ def files_of(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
         upper = file.upper_bounds or {}
         found.append(
             IndexedFile(
-                _integer(lower.get(time_id), INT64_MIN),
-                _integer(upper.get(time_id), INT64_MAX),
+                _decode_int_bound(lower.get(time_id), INT64_MIN),
+                _decode_int_bound(upper.get(time_id), INT64_MAX),
                 file.file_path,
                 file.record_count,
                 file.file_size_in_bytes,
@@ -152,5 +155,5 @@ def files_of(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
     return found
 
 
-def _integer(bound: bytes | None, default: int) -> int:
+def _decode_int_bound(bound: bytes | None, default: int) -> int:
     return default if bound is None else int.from_bytes(bound, "little", signed=True)

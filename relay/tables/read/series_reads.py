@@ -14,7 +14,7 @@ from relay.model import ranges
 from relay.model.intervals import IntervalSet
 from relay.model.ranges import Range
 from relay.tables.commits.scan_cache import read_cached
-from relay.tables.filters import bars_of_filter, coverage_of_filter, union
+from relay.tables.filters import multi_ticker_bars_filter, multi_ticker_coverage_filter, union
 from relay.tables.read.scans import read_scan
 from relay.tables.rows.coverage import COVERED_FIELDS, covered_by_series
 from relay.tables.schema import COVERAGE_COLUMNS, OHLC_COLUMNS, OHLC_KEY
@@ -33,7 +33,7 @@ def coverage_of(table: Table | None, wanted: Sequence[SeriesRange]) -> list[list
     """Return the covered parts of each range."""
     covered: defaultdict[tuple[str, int], IntervalSet] = defaultdict(IntervalSet)
     if table is not None:
-        rows = read_cached(table, _matching(wanted, coverage_of_filter), _COVERED_COLUMNS)
+        rows = read_cached(table, _series_ranges_filter(wanted, multi_ticker_coverage_filter), _COVERED_COLUMNS)
         for key, spans in covered_by_series(rows).items():
             covered[key] = IntervalSet((span.start_ns, span.end_ns - 1) for span in spans)
     found = (covered[one[:2]].present(one.within.start_ns, one.within.end_ns - 1) for one in wanted)
@@ -44,18 +44,23 @@ def count_bars_of(table: Table | None, wanted: Sequence[SeriesRange]) -> list[in
     """Return how many bars start in each range."""
     starts: dict[tuple[str, int], pa.Array] = {}
     if table is not None:
-        scan = table.scan(row_filter=_matching(wanted, bars_of_filter), selected_fields=tuple(OHLC_KEY))
+        scan = table.scan(
+            row_filter=_series_ranges_filter(wanted, multi_ticker_bars_filter), selected_fields=tuple(OHLC_KEY)
+        )
         series = read_scan(scan, _KEY_COLUMNS, order_by="start").group_by(_SERIES).aggregate([("start", "list")])
         for ticker, period, times in zip(*series.select([*_SERIES, "start_list"]).columns, strict=True):
             starts[ticker.as_py(), period.as_py()] = times.values.sort()
 
-    def before(one: SeriesRange, time_ns: int) -> int:
+    def count_bars_before(one: SeriesRange, time_ns: int) -> int:
         return bisect_left(starts.get(one[:2], ()), time_ns, key=lambda start: start.value * 1000)
 
-    return [max(0, before(one, one.within.end_ns) - before(one, one.within.start_ns)) for one in wanted]
+    return [
+        max(0, count_bars_before(one, one.within.end_ns) - count_bars_before(one, one.within.start_ns))
+        for one in wanted
+    ]
 
 
-def _matching(
+def _series_ranges_filter(
     wanted: Sequence[SeriesRange], term: Callable[[Iterable[str], int, Range], BooleanExpression]
 ) -> BooleanExpression:
     terms = []

@@ -17,7 +17,7 @@ from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import FileScanTask, Table
 
-from relay.model.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
+from relay.model.evidence import REACH_NS, Run, count_rows_without_id, find_consecutive_runs, joined
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.storage import Storage
 from relay.model.ranges import Range, union
@@ -25,15 +25,15 @@ from relay.tables.catalog import storage_errors
 from relay.tables.commits.scan_cache import manifests_of
 from relay.tables.iceberg.checked_reads import check_local_file
 from relay.tables.iceberg.files import is_local, plain_path
-from relay.tables.iceberg.parallel import REQUESTS_MAX, in_parallel, read_each
+from relay.tables.iceberg.parallel import REQUESTS_MAX, decode_in_parallel, map_in_parallel
 from relay.tables.iceberg.row_groups import ColumnSizes, RowGroup, row_groups
-from relay.tables.read.rows_before import Times, indices_before, leading_disjoint_groups, page_before, times_until
+from relay.tables.read.rows_before import Times, indices_before, last_rows_before, leading_disjoint_groups, times_until
 from relay.tables.read.series_index import IndexedFile, files_in_time_order, indexed_files
 from relay.tables.read.summary_reads import SummaryQuery, summary_batches
 from relay.tables.read.uncertain_ranges import UncertainRanges, uncertain_ranges_near
 from relay.tables.rows.summaries import NO_RUN
-from relay.tables.schema import fitted
-from relay.tables.time_limits import check_time
+from relay.tables.schema import conform_to_schema
+from relay.tables.time_limits import check_time_limit
 
 __all__ = ["SeriesSnapshot"]
 
@@ -95,7 +95,7 @@ class SeriesSnapshot:
         is_plain = all(is_local(location) and location.endswith(".parquet") for location in found)
         paths = [plain_path(location) for location in found] if is_plain else []
         with storage_errors(self._error_context):
-            read_each(_check_if_present, paths, location=table.location())
+            decode_in_parallel(_check_if_present, paths, location=table.location())
         return paths
 
     def read(self, ticker: str, within: Range, columns: pa.Schema | None = None) -> pa.Table:
@@ -118,7 +118,7 @@ class SeriesSnapshot:
             return rows if group.ticker else rows.filter(pc.is_in(rows["ticker"], wanted))
 
         with storage_errors(self._error_context):
-            parts = self._map_groups(read, self._groups_of_any(names, within))
+            parts = self._map_groups(read, self._row_groups_for_tickers(names, within))
         rows = pa.concat_tables([columns.empty_table(), *parts]).combine_chunks()
         ranks = pc.index_in(rows["ticker"], wanted).to_numpy()
         return rows.take(np.lexsort((rows[self._storage.number].to_numpy(), rows["time_ns"].to_numpy(), ranks)))
@@ -166,7 +166,7 @@ class SeriesSnapshot:
             lone, end_ns = leading_disjoint_groups(self.groups(ticker, within), ticker, within)
             if self._table is None or not lone:
                 page, end_ns = self.page(ticker, within, rows, columns)
-                return page_before(page, times, end_ns), end_ns
+                return last_rows_before(page, times, end_ns), end_ns
             io = self._table.io
             asked = times_until(times, end_ns)
             cuts = asked.searchsorted([group.first_ns for group in lone[1:]], "right")
@@ -175,14 +175,14 @@ class SeriesSnapshot:
             def read(one: tuple[RowGroup, Times]) -> pa.Table:
                 return one[0].read(io, columns, partial(indices_before, times=one[1], start_ns=within.start_ns))
 
-            return pa.concat_tables(read_each(read, work, location=lone[0].path)), end_ns
+            return pa.concat_tables(decode_in_parallel(read, work, location=lone[0].path)), end_ns
 
     def runs(self, ticker: str, within: Range) -> tuple[list[Run], int]:
         """Return the runs in a range, and how many rows have no id. Rows are read only where statistics do not tell."""
 
         def measure(group: RowGroup) -> tuple[list[Run], int]:
             rows = self.rows_of(group, ticker, within, self._storage.number_columns)
-            return runs_of(rows, self._storage.number), unnumbered_in(rows, self._storage.number)
+            return find_consecutive_runs(rows, self._storage.number), count_rows_without_id(rows, self._storage.number)
 
         runs = list[Run]()
         unnumbered = 0
@@ -221,7 +221,7 @@ class SeriesSnapshot:
         before = Range(max(0, within.start_ns - REACH_NS), within.start_ns)
         after = Range(within.end_ns, min(2**63 - 1, within.end_ns + REACH_NS))
         with storage_errors(self._error_context):
-            return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
+            return pa.concat_tables([self._nearest_rows(ticker, before, -1), self._nearest_rows(ticker, after, 1)])
 
     def uncertain_ranges(self, kind: Kind, within: Range) -> UncertainRanges:
         """Return where a book must be rebuilt to find its holes.
@@ -243,7 +243,7 @@ class SeriesSnapshot:
             before = sorted((one for one in files if one.last_ns < within.start_ns), key=lambda one: one.last_ns)
             inside = [one for one in files if one.may_hold(None, within)]
             after = [one for one in files if one.first_ns >= within.end_ns]
-            self._open(self._table, [*before[-1:], *inside[: _open_batch_size(inside)], *after[:1]])
+            self._prefetch_footers(self._table, [*before[-1:], *inside[: _open_batch_size(inside)], *after[:1]])
 
     def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
         """Return the (ticker, range) pairs that hold a row. A file is opened only if it may match an undecided pair."""
@@ -256,7 +256,7 @@ class SeriesSnapshot:
                     if not waiting:
                         break
                     if asked := [one for one in waiting if file.may_hold(*one)]:
-                        waiting -= self._ranges_with_rows(self._groups_of(self._table, file), asked)
+                        waiting -= self._ranges_with_rows(self._file_row_groups(self._table, file), asked)
         return set(wanted) - waiting
 
     def groups(
@@ -276,16 +276,16 @@ class SeriesSnapshot:
         place = opened = 0
         while ahead:
             file = ahead[0]
-            while waiting and waiting[0][0] <= _distance(file, sign):
+            while waiting and waiting[0][0] <= _time_sort_key(file, sign):
                 yield heapq.heappop(waiting)[-1]
             if place == opened:
                 opened += _open_batch_size(ahead[: max(1, place)] if is_searching else ahead)
-                self._open(self._table, ahead[: opened - place])
+                self._prefetch_footers(self._table, ahead[: opened - place])
             ahead = [*ahead[1:], *islice(files, 1)]
             place += 1
-            for group in self._groups_of(self._table, file):
+            for group in self._file_row_groups(self._table, file):
                 if _may_hold(group, ticker, within):
-                    heapq.heappush(waiting, (_distance(group, sign), group.path, group.index, group))
+                    heapq.heappush(waiting, (_time_sort_key(group, sign), group.path, group.index, group))
         while waiting:
             yield heapq.heappop(waiting)[-1]
 
@@ -326,7 +326,7 @@ class SeriesSnapshot:
                 break
         return pa.concat_tables(parts)
 
-    def _groups_of_any(self, tickers: Sequence[str], within: Range) -> list[RowGroup]:
+    def _row_groups_for_tickers(self, tickers: Sequence[str], within: Range) -> list[RowGroup]:
         if (table := self._table) is None:
             return []
         files = indexed_files(table, None, within)
@@ -335,19 +335,19 @@ class SeriesSnapshot:
         found: list[RowGroup] = []
         while files:
             count = _open_batch_size(files)
-            self._open(table, files[:count])
+            self._prefetch_footers(table, files[:count])
             for file in files[:count]:
-                groups = self._groups_of(table, file)
+                groups = self._file_row_groups(table, file)
                 found += [one for one in groups if any(_may_hold(one, name, within) for name in asked[file])]
             files = files[count:]
         return found
 
-    def _open(self, table: Table, files: Sequence[IndexedFile]) -> None:
+    def _prefetch_footers(self, table: Table, files: Sequence[IndexedFile]) -> None:
         if not is_local(table.location()):
-            in_parallel(partial(self._groups_of, table), files, location=table.location())
+            map_in_parallel(partial(self._file_row_groups, table), files, location=table.location())
 
     def _map_groups(self, function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> list[T]:
-        return read_each(function, groups, location=groups[0].path) if groups else []
+        return decode_in_parallel(function, groups, location=groups[0].path) if groups else []
 
     def _ranges_with_rows(
         self, groups: Sequence[RowGroup], asked: Sequence[tuple[str, Range]]
@@ -376,11 +376,11 @@ class SeriesSnapshot:
             return group.read(table.io, columns)
         present = table.schema().select(*(name for name, _ in self._ids if name in columns.names))
         scan = ArrowScan(table.metadata, table.io, present, AlwaysTrue())
-        return fitted(scan.to_table([self._tasks[group.path]]), columns)
+        return conform_to_schema(scan.to_table([self._tasks[group.path]]), columns)
 
-    def _groups_of(self, table: Table, file: IndexedFile) -> list[RowGroup]:
+    def _file_row_groups(self, table: Table, file: IndexedFile) -> list[RowGroup]:
         """Return a file's row groups. Delete files, other formats and renamed columns need PyIceberg, as one group."""
-        check_time()
+        check_time_limit()
         is_plain = file.path.endswith(".parquet") and not (self._has_deletes and self._tasks[file.path].delete_files)
         groups = row_groups(table.io, file.path, self._storage.number, self._ids) if is_plain else []
         return groups or [RowGroup(file.path, file.rows, file.size_bytes, file.first_ns, file.last_ns)]
@@ -420,7 +420,7 @@ class SeriesSnapshot:
                 rows = self._read_in_batches(group, ticker, within, columns, count)
             else:
                 rows = self.rows_of(group, ticker, within, columns)
-            return rows if group.is_ordered or _ascends(rows, key) else rows.sort_by(order)
+            return rows if group.is_ordered or _is_ascending(rows, key) else rows.sort_by(order)
 
         def key_at(rows: pa.Table, index: int) -> tuple[int, ...]:
             return tuple(rows[name][index].as_py() for name in key)
@@ -437,12 +437,12 @@ class SeriesSnapshot:
             reach = max(reach, key_at(part, -1))
         return pa.concat_tables(one[0] if len(one) == 1 else pa.concat_tables(one).sort_by(order) for one in clusters)
 
-    def _nearest(self, ticker: str, window: Range, sign: int) -> pa.Table:
+    def _nearest_rows(self, ticker: str, window: Range, sign: int) -> pa.Table:
         columns = self._storage.number_columns
         order = [(name, "ascending" if sign > 0 else "descending") for name in reversed(columns.names)]
         best = columns.empty_table()
         for group in self.groups(ticker, window, sign, is_searching=True):
-            if len(best) and _distance(group, sign) > sign * best["time_ns"][0].as_py():
+            if len(best) and _time_sort_key(group, sign) > sign * best["time_ns"][0].as_py():
                 break
             rows = self.rows_of(group, ticker, window, columns)
             if group.is_ordered:
@@ -463,7 +463,7 @@ def _open_batch_size(files: Sequence[IndexedFile]) -> int:
     return max(1, sum(total <= _ROWS_AHEAD for total in totals))
 
 
-def _distance(bounds: IndexedFile | RowGroup, sign: int) -> int:
+def _time_sort_key(bounds: IndexedFile | RowGroup, sign: int) -> int:
     return bounds.first_ns if sign > 0 else -bounds.last_ns
 
 
@@ -484,6 +484,6 @@ def _times_by_ticker(rows: pa.Table) -> dict[str, Times]:
     return dict(zip(tickers.dictionary.to_pylist(), np.split(times, ends)[:-1], strict=True))
 
 
-def _ascends(rows: pa.Table, key: Sequence[str]) -> bool:
+def _is_ascending(rows: pa.Table, key: Sequence[str]) -> bool:
     times, numbers = (rows[name].to_numpy() for name in key)
     return bool(((times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])).all())

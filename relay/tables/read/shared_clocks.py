@@ -11,7 +11,7 @@ import pyarrow as pa
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.decimal_columns import as_floats
 
-__all__ = ["is_one_clock", "price_matches"]
+__all__ = ["are_clocks_aligned", "count_price_matches"]
 
 _EARLIER_MS = (-10, -20, -50, -100, -200, -500, -1_000, -2_000, -5_000, -20_000, -60_000, -300_000)
 _LATER_MS = (500, 1_000, 2_000, 5_000, 20_000, 60_000, 300_000)
@@ -21,7 +21,7 @@ _TOLERANCE = 0.02
 """How much better a shifted clock may fit by chance, as a share of the difference between best and worst shift."""
 
 
-def price_matches(trades: pa.Table, quotes: pa.Table, delay_ns: int) -> Times:
+def count_price_matches(trades: pa.Table, quotes: pa.Table, delay_ns: int) -> Times:
     """Return the number of compared trades, and then for each shift of the clock how many fit the quote before them."""
     received = quotes["time_ns"].to_numpy()
     times = trades["time_ns"].to_numpy() + delay_ns
@@ -38,8 +38,11 @@ def price_matches(trades: pa.Table, quotes: pa.Table, delay_ns: int) -> Times:
     return np.append(len(trades), fits.sum(axis=1))
 
 
-def is_one_clock(matches: Times) -> bool:
-    """Return whether summed :func:`price_matches` fit best without a shift. An equal fit at all shifts is no proof."""
+def are_clocks_aligned(matches: Times) -> bool:
+    """Return whether summed :func:`count_price_matches` fit best without a shift.
+
+    An equal fit at all shifts is no proof.
+    """
     count, unshifted, *shifted = matches.tolist()
     is_best = unshifted >= max(shifted) - _TOLERANCE * (max(shifted) - min(shifted))
     return bool(is_best and unshifted > min(shifted) and unshifted > count / 2)

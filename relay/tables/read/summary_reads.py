@@ -17,13 +17,13 @@ from pyiceberg.table import FileScanTask, Table
 
 from relay.model.times import TIME_NS_MAX
 from relay.tables.commits.file_rewrites import file_rows
-from relay.tables.commits.manifests import file_name, live_count, summaries_in, totals_in
+from relay.tables.commits.manifests import file_name, live_file_count, summaries_in, totals_in
 from relay.tables.commits.scan_cache import head_manifests, matching_manifests, plan_files
 from relay.tables.filters import before_filter, since_filter, tickers_filter
 from relay.tables.iceberg.files import is_local
-from relay.tables.iceberg.parallel import REQUESTS_MAX, in_parallel, prefetch
-from relay.tables.rows.summaries import SUMMARY_COLUMNS, source_columns, summarize, totals_of
-from relay.tables.time_limits import check_time
+from relay.tables.iceberg.parallel import REQUESTS_MAX, map_in_parallel, prefetch
+from relay.tables.rows.summaries import SUMMARY_COLUMNS, summarize, summary_input_columns, summary_to_totals
+from relay.tables.time_limits import check_time_limit
 
 __all__ = ["SummaryQuery", "holds_ticker", "read_summaries", "summary_batches", "summary_of", "summary_parts"]
 
@@ -72,34 +72,34 @@ def summary_of(table: Table, query: SummaryQuery) -> tuple[pa.Table, pa.Table]:
 
 def summary_parts(table: Table, query: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
     """Yield :func:`summary_of` for a few tickers at a time, because joining runs needs several times their memory."""
-    for part in _by_tickers(pa.concat_tables([SUMMARY_COLUMNS.empty_table(), *_summaries(table, query)])):
-        yield _totals(part, query)
+    for part in _batch_by_tickers(pa.concat_tables([SUMMARY_COLUMNS.empty_table(), *_iter_summaries(table, query)])):
+        yield _split_totals_at_since(part, query)
 
 
 def summary_batches(table: Table, query: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
     """Yield :func:`summary_of` for a few manifests at a time, to bound memory. A run may be split across batches."""
     batch = []
     runs = 0
-    for summary in _summaries(table, query):
+    for summary in _iter_summaries(table, query):
         batch.append(summary)
         runs += len(summary)
         if runs >= _BATCH_RUNS:
-            yield _totals(pa.concat_tables(batch), query)
+            yield _split_totals_at_since(pa.concat_tables(batch), query)
             batch = []
             runs = 0
     if batch:
-        yield _totals(pa.concat_tables(batch), query)
+        yield _split_totals_at_since(pa.concat_tables(batch), query)
 
 
-def _totals(part: pa.Table, query: SummaryQuery) -> tuple[pa.Table, pa.Table]:
+def _split_totals_at_since(part: pa.Table, query: SummaryQuery) -> tuple[pa.Table, pa.Table]:
     summary = query.wanted(part)
     times = summary["max_ns"].to_numpy()
     is_counted = times >= query.since_ns
     counted = summary if is_counted.all() else summary.filter(is_counted)
-    return totals_of(counted), totals_of(summary.filter(~is_counted & (times >= query.lead_ns)))
+    return summary_to_totals(counted), summary_to_totals(summary.filter(~is_counted & (times >= query.lead_ns)))
 
 
-def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
+def _batch_by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
     if len(summary) <= _RUNS_AT_ONCE:
         yield summary
         return
@@ -110,7 +110,7 @@ def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
         yield summary.filter(batch_of_rows == batch_index)
 
 
-def _summaries(table: Table, query: SummaryQuery) -> Iterator[pa.Table]:
+def _iter_summaries(table: Table, query: SummaryQuery) -> Iterator[pa.Table]:
     head = head_manifests(table)
     column = "time" if "time_ns" in table.schema().column_names else "start"
     matching = And(
@@ -119,8 +119,8 @@ def _summaries(table: Table, query: SummaryQuery) -> Iterator[pa.Table]:
         tickers_filter([query.ticker]) if query.ticker else AlwaysTrue(),
     )
     if all(one.content == ManifestContent.DATA for one in head):
-        manifests = [one for one in matching_manifests(table.metadata, head, matching) if live_count(one)]
-        found = _each_manifest(table, manifests, lambda one: _manifest_summary(table, one, query))
+        manifests = [one for one in matching_manifests(table.metadata, head, matching) if live_file_count(one)]
+        found = _map_manifests(table, manifests, lambda one: _manifest_summary(table, one, query))
         unread = []
         for manifest, one in zip(manifests, found, strict=True):
             yield one.summary
@@ -141,19 +141,19 @@ def holds_ticker(table: Table, ticker: str) -> bool:
         return len(scan.to_arrow()) > 0
     rows = ArrowScan(table.metadata, table.io, scan.projection(), scan.row_filter, limit=1)
 
-    def holds(manifest: ManifestFile) -> bool:
+    def manifest_has_ticker(manifest: ManifestFile) -> bool:
         if (totals := totals_in(manifest, table.io)) is not None:
             return bool(pc.any(pc.equal(totals["ticker"], ticker)).as_py())
         return len(rows.to_table(plan_files(scan, [manifest]))) > 0
 
-    manifests = [one for one in matching_manifests(table.metadata, head, scan.row_filter) if live_count(one)]
-    return any(_each_manifest(table, manifests, holds))
+    manifests = [one for one in matching_manifests(table.metadata, head, scan.row_filter) if live_file_count(one)]
+    return any(_map_manifests(table, manifests, manifest_has_ticker))
 
 
-def _each_manifest(table: Table, manifests: Sequence[ManifestFile], read: Callable[[ManifestFile], T]) -> Iterator[T]:
+def _map_manifests(table: Table, manifests: Sequence[ManifestFile], read: Callable[[ManifestFile], T]) -> Iterator[T]:
     step = 1 if is_local(table.location()) else REQUESTS_MAX
     for at in range(0, len(manifests), step):
-        yield from in_parallel(read, manifests[at : at + step], location=table.location())
+        yield from map_in_parallel(read, manifests[at : at + step], location=table.location())
 
 
 def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int = 0) -> Iterator[pa.Table]:
@@ -166,7 +166,7 @@ def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int =
         kept = [_cached_summary(task, cut_ns) for task in some]
         prefetch(table.io, [task.file.file_path for task, one in zip(some, kept, strict=True) if one is None])
         for task, summary in zip(some, kept, strict=True):
-            yield _from_rows(table, task, cut_ns) if summary is None else summary
+            yield _summarize_file_rows(table, task, cut_ns) if summary is None else summary
 
 
 def _cached_summary(task: FileScanTask, cut_ns: int) -> pa.Table | None:
@@ -181,9 +181,9 @@ def _cached_summary(task: FileScanTask, cut_ns: int) -> pa.Table | None:
     return summary if cut or not _has_run_across(summary, cut_ns) else None
 
 
-def _from_rows(table: Table, task: FileScanTask, cut_ns: int) -> pa.Table:
-    check_time()
-    rows = file_rows(table, [task], source_columns(table.schema().column_names))
+def _summarize_file_rows(table: Table, task: FileScanTask, cut_ns: int) -> pa.Table:
+    check_time_limit()
+    rows = file_rows(table, [task], summary_input_columns(table.schema().column_names))
     summary = summarize(rows, task.file.file_size_in_bytes)
     _cache_summary(task, 0, summary)
     if _has_run_across(summary, cut_ns):
@@ -209,17 +209,17 @@ def _has_run_across(summary: pa.Table, time_ns: int) -> bool:
 def _manifest_summary(table: Table, manifest: ManifestFile, query: SummaryQuery) -> _ManifestSummary:
     since_ns = query.since_ns
     totals = totals_in(manifest, table.io)
-    if totals is not None and not (since_ns and len(totals.filter(_reaches_across(since_ns)))):
+    if totals is not None and not (since_ns and len(totals.filter(_spans_time_filter(since_ns)))):
         return _ManifestSummary(query.wanted(totals) if query.ticker else totals)
     rows = summaries_in(manifest, table.io)
     # A file's rows on the two sides of a time within a day can only be counted by reading them.
     unusable = pa.concat_tables(
-        [rows.filter(pc.field("ticker").is_null()), query.wanted(rows.filter(_reaches_across(since_ns)))]
+        [rows.filter(pc.field("ticker").is_null()), query.wanted(rows.filter(_spans_time_filter(since_ns)))]
     )
     rows = rows.filter(pc.invert(pc.is_in(rows["file"], pc.unique(unusable["file"]))))
     answered = None if totals is not None and not len(unusable) else set(pc.unique(rows["file"]).to_pylist())
     return _ManifestSummary(rows.drop_columns("file"), answered)
 
 
-def _reaches_across(time_ns: int) -> pc.Expression:
+def _spans_time_filter(time_ns: int) -> pc.Expression:
     return (pc.field("min_ns") < time_ns) & (pc.field("max_ns") >= time_ns)

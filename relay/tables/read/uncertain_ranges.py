@@ -26,8 +26,8 @@ from relay.model.scaled import INT64_MAX
 from relay.tables.commits.manifests import name_of_path, uncertain_bounds_in
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.iceberg.file_cache import FileCache
-from relay.tables.iceberg.parallel import in_parallel
-from relay.tables.read.series_index import IndexedFile, files_of, may_touch
+from relay.tables.iceberg.parallel import map_in_parallel
+from relay.tables.read.series_index import IndexedFile, files_of, manifest_may_overlap
 
 __all__ = ["UncertainRanges", "uncertain_ranges_near", "unchecked_files"]
 
@@ -62,11 +62,11 @@ class UncertainRanges:
         """Return the time in which a run's best level lies beyond its known range."""
         return self._recorded_ranges(ticker + OUTSIDE).united()
 
-    def maybe_outside(self, ticker: str) -> RangeArray:
+    def possibly_out_of_bounds(self, ticker: str) -> RangeArray:
         """Return the time in which only rebuilding the book shows whether a best level is outside the known range."""
         return self._recorded_ranges(ticker + MAYBE_OUTSIDE)
 
-    def whole_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
+    def whole_book_row_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
         """Return the numbers of some rows with which a whole book begins."""
         return self._recorded_ranges(ticker + WHOLE).starts
 
@@ -94,12 +94,14 @@ def uncertain_ranges_near(table: Table | None, within: Range, lasting_ns: int) -
     if table is None or not within:
         return UncertainRanges(within, around)
     head = head_manifests(table)
-    manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, around)]
-    notes = in_parallel(partial(_read_manifest_ranges, table), manifests, location=table.location())
+    manifests = [
+        one for one in head if one.content == ManifestContent.DATA and manifest_may_overlap(table, one, around)
+    ]
+    notes = map_in_parallel(partial(_read_manifest_ranges, table), manifests, location=table.location())
     noted = [one.ranges for one in notes if one.ranges]
     # Treat all files as unchecked if another engine has written delete files, which change their rows.
     listed = unchecked_files if all(one.content == ManifestContent.DATA for one in head) else files_of
-    unchecked = in_parallel(partial(listed, table), manifests, location=table.location())
+    unchecked = map_in_parallel(partial(listed, table), manifests, location=table.location())
     return UncertainRanges(
         within, around, noted, [file for files in unchecked for file in files if file.may_hold(None, around)]
     )

@@ -17,7 +17,7 @@ from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range, intersect, subtract, union
 from relay.model.settling import default_settling
 from relay.model.tickers import BUILT_IN_EXCHANGES
-from relay.tables.rows.range_columns import flat_ranges, joined_ranges, lies_in
+from relay.tables.rows.range_columns import contained_range_mask, flat_ranges, joined_ranges
 from relay.tables.values import CoverageRow, PrematureRange
 
 __all__ = [
@@ -82,8 +82,8 @@ def coverage_row(row: dict[str, Any]) -> CoverageRow:
     """Return a table row of either format version as a value."""
     values = {name: row.get(name) for name in CoverageRow.__slots__}
     filled: dict[str, Any] = values | {
-        "covered": _ranges(row["covered"]),
-        "provisional": _ranges(row.get("provisional")),
+        "covered": _cell_to_ranges(row["covered"]),
+        "provisional": _cell_to_ranges(row.get("provisional")),
         "settling_seconds": row.get("settling_seconds") or 0,
         "error_code": row["error_code"] or "",
         "error_message": row["error_message"] or "",
@@ -97,10 +97,10 @@ def covered_ranges(rows: Sequence[dict[str, Any]], period_seconds: int) -> list[
     A range that a fetch left unknown is withdrawn from rows before format 4, unless the row's bars would not fit into
     the rest: an exchange that has since dropped its bars does not make the stored ones missing.
     """
-    unknown = IntervalSet((span.start_ns, span.end_ns - 1) for row in rows for span in _ranges(row["unknown"]))
+    unknown = IntervalSet((span.start_ns, span.end_ns - 1) for row in rows for span in _cell_to_ranges(row["unknown"]))
     found: list[Range] = []
     for row in rows:
-        spans = list(_ranges(row["covered"]))
+        spans = list(_cell_to_ranges(row["covered"]))
         if spans and _is_unbracketed(row):
             for first, last in unknown.present(spans[0].start_ns, spans[-1].end_ns - 1):
                 rest = [part for span in spans for part in subtract(span, [Range(first, last + 1)])]
@@ -119,7 +119,7 @@ def unproven_ranges(rows: pa.Table, starts_ns: Callable[[str, int, Range], Seque
         starts_ns: returns the ascending starts of the stored bars of a ticker and period in a range.
     """
     found = []
-    for (ticker, period_seconds), own in _by_series(rows).items():
+    for (ticker, period_seconds), own in _group_rows_by_series(rows).items():
         if not (pieces := _pieces_with_gaps(own, period_seconds)):
             continue
         hull = Range(min(piece.start_ns for piece in pieces), max(piece.end_ns for piece in pieces))
@@ -138,7 +138,7 @@ def unproven_ranges(rows: pa.Table, starts_ns: Callable[[str, int, Range], Seque
             (span.start_ns, span.end_ns - 1)
             for row in own
             if not _is_unbracketed(row)
-            for span in (*_ranges(row["covered"]), *_ranges(row["unknown"]))
+            for span in (*_cell_to_ranges(row["covered"]), *_cell_to_ranges(row["unknown"]))
         )
         found += [
             PrematureRange(ticker, period_seconds, Range(first, last + 1), 0)
@@ -155,7 +155,7 @@ def _pieces_with_gaps(rows: Sequence[dict[str, Any]], period_seconds: int) -> li
         attempts[row["job_id"], row["attempt"]].append(row)
     pieces = []
     for batches in attempts.values():
-        spans = union(span for row in batches for span in _ranges(row["covered"]))
+        spans = union(span for row in batches for span in _cell_to_ranges(row["covered"]))
         if _bar_count(spans, period_seconds) > sum(row["rows"] for row in batches if row["covered"]):
             pieces += spans
     return pieces
@@ -188,7 +188,7 @@ def covered_by_series(rows: pa.Table) -> dict[tuple[str, int], list[Range]]:
     old = rows.filter(~pc.coalesce(pc.field("is_bracketed"), pc.scalar(False)) & (pc.field("source") != "IMPORT"))
     with_unknown = rows.filter(pc.greater(pc.list_value_length(rows["unknown"]), 0))
     tickers = pc.unique(with_unknown["ticker"].filter(pc.is_in(with_unknown["ticker"], pc.unique(old["ticker"]))))
-    for series, own in _by_series(rows.filter(pc.is_in(rows["ticker"], tickers))).items():
+    for series, own in _group_rows_by_series(rows.filter(pc.is_in(rows["ticker"], tickers))).items():
         found[series] = covered_ranges(own, series[1])
     return found
 
@@ -196,7 +196,7 @@ def covered_by_series(rows: pa.Table) -> dict[tuple[str, int], list[Range]]:
 def coverage_by_series(rows: pa.Table, within: Range) -> dict[tuple[str, int], SeriesCoverage]:
     """Return :func:`series_coverage` of each ticker and period; ``rows`` have these two columns too."""
     covered = covered_by_series(rows)
-    waiting = _by_series(rows.filter(has_open_provisional(rows, rows)))
+    waiting = _group_rows_by_series(rows.filter(has_open_provisional(rows, rows)))
     return {
         series: _with_provisional(intersect(within, covered[series]), waiting[series], series[1], within)
         for series in {*covered, *waiting}
@@ -209,11 +209,11 @@ def has_open_provisional(rows: pa.Table, covering: pa.Table) -> np.ndarray:
     waiting = flat_ranges(numbered, "provisional", (*_SERIES, "row"))
     settled = joined_ranges(flat_ranges(covering.filter(covering["is_bracketed"]), "covered", _SERIES), _SERIES)
     is_open = np.zeros(len(rows), bool)
-    is_open[waiting["row"].to_numpy()[~lies_in(waiting, settled, _SERIES)]] = True
+    is_open[waiting["row"].to_numpy()[~contained_range_mask(waiting, settled, _SERIES)]] = True
     return is_open
 
 
-def _by_series(rows: pa.Table) -> defaultdict[tuple[str, int], list[dict[str, Any]]]:
+def _group_rows_by_series(rows: pa.Table) -> defaultdict[tuple[str, int], list[dict[str, Any]]]:
     found = defaultdict[tuple[str, int], list[dict[str, Any]]](list)
     for row in rows.to_pylist():
         found[row["ticker"], row["period_seconds"]].append(row)
@@ -226,7 +226,7 @@ def _with_provisional(
     known = IntervalSet((span.start_ns, span.end_ns - 1) for span in covered)
     fetches = []
     for row in rows:
-        spans = _ranges(row["provisional"])
+        spans = _cell_to_ranges(row["provisional"])
         is_full = row["rows"] * period_seconds * SECOND_NS >= sum(span.end_ns - span.start_ns for span in spans)
         settling_ns = (row["settling_seconds"] or 0) * SECOND_NS
         fetches += [
@@ -262,7 +262,7 @@ def premature_ranges(rows: pa.Table, *, settling_seconds: int | None) -> list[Pr
                 is_judged = False
             if row["period_seconds"] and is_judged:
                 edge_ns = align_down_ns(row["fetched_at_ns"] - settling_ns(row["ticker"]), row["period_seconds"])
-            for span in _ranges(row["covered"]):
+            for span in _cell_to_ranges(row["covered"]):
                 settled[series].add_span(span.start_ns, min(span.end_ns, edge_ns) - 1)
                 early[series].add_span(max(span.start_ns, edge_ns), span.end_ns - 1)
     found = [
@@ -274,5 +274,5 @@ def premature_ranges(rows: pa.Table, *, settling_seconds: int | None) -> list[Pr
     return sorted(found, key=lambda one: (-one.span.end_ns, one.ticker, one.period_seconds))
 
 
-def _ranges(cell: list[dict[str, int]] | None) -> tuple[Range, ...]:
+def _cell_to_ranges(cell: list[dict[str, int]] | None) -> tuple[Range, ...]:
     return tuple(Range(item["start_ns"], item["end_ns"]) for item in cell or ())

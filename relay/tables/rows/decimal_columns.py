@@ -31,8 +31,8 @@ def as_scaled(values: pa.Array, decimals_min: int = 0) -> tuple[NDArray[np.int64
     decimals = min(decimals_min, scale)
     probe = low[sample], high[sample]
     while decimals <= scale <= _FAST_SCALE_MAX:
-        if _divided(*probe, scale - decimals)[1].all():
-            units, is_exact = _divided(low, high, scale - decimals)
+        if _divide_by_power_of_ten(*probe, scale - decimals)[1].all():
+            units, is_exact = _divide_by_power_of_ten(low, high, scale - decimals)
             if is_exact.all():
                 return units, decimals
             probe = low[~is_exact][sample], high[~is_exact][sample]
@@ -61,7 +61,7 @@ def as_floats(column: pa.ChunkedArray) -> pa.ChunkedArray:
     return pa.chunked_array(parts, pa.float64())
 
 
-def _divided(
+def _divide_by_power_of_ten(
     low: NDArray[np.uint64], high: NDArray[np.uint64], digits: int
 ) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
     """Divide 128-bit integers by ``10^digits``; return the quotients, and which of them are exact.

@@ -20,17 +20,17 @@ from relay.model.ranges import Range, subtract
 from relay.model.sources import FEED, file_source
 from relay.protocol.recordings import BARS
 from relay.tables.rows.imported import MARKED_TABLES, without_simulated
-from relay.tables.rows.source_rows import source_conditions, source_rows
+from relay.tables.rows.source_rows import source_arrow_filter, source_conditions
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 
 __all__ = [
     "DELETED_PREFIX",
     "KIND_OF_TABLE",
     "Deletion",
-    "coverage_without",
     "deletions",
     "is_being_deleted",
     "series_name",
+    "subtract_from_coverage",
     "without_blocked_rows",
 ]
 
@@ -72,7 +72,7 @@ class Deletion:
     source: str = ""
 
     @property
-    def of_source(self) -> str:
+    def deleted_source(self) -> str:
         """The only source whose rows are deleted; empty for all."""
         return file_source(self.imported_from) if self.imported_from else self.source
 
@@ -94,7 +94,7 @@ class Deletion:
         """Return whether a series is among those deleted."""
         return self.ticker in ("", ticker) and self.kind in ("", kind) and self.period_seconds in (0, period_seconds)
 
-    def range_of(self, period_seconds: int) -> Range:
+    def deleted_range(self, period_seconds: int) -> Range:
         """Return the deleted time; of bars, the buckets that start in it."""
         bounds = (align_up_ns(one, period_seconds) if period_seconds else one for one in (self.start_ns, self.end_ns))
         return Range(*(max(0, one) for one in bounds))
@@ -102,16 +102,16 @@ class Deletion:
     def blocked_ranges(self, kind: str, period_seconds: int = 0) -> list[Range]:
         """Return the deleted time of a series that feeds and recordings must not store again."""
         if self.stored is None:
-            return [self.range_of(period_seconds)]
+            return [self.deleted_range(period_seconds)]
         return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
 
     def has_deleted_feed_row(self, ticker: str, kind: str, time_ns: int) -> bool:
         """Return whether this deletion explains why a feed's row of this time is not stored."""
-        if self.of_source not in ("", FEED) or not self.concerns(ticker, kind):
+        if self.deleted_source not in ("", FEED) or not self.concerns(ticker, kind):
             return False
         return self.start_ns <= time_ns < min(self.end_ns, self.at_ns)
 
-    def known_rows(self, name: str) -> pc.Expression:
+    def preexisting_rows_filter(self, name: str) -> pc.Expression:
         """Return a filter for the rows that were stored or in flight when the deletion was ordered.
 
         Other rows are not deleted, so a feed may still fill what was a hole then.
@@ -128,7 +128,7 @@ class Deletion:
         columns = TABLE_COLUMNS[name].names
         if self.kind not in ("", KIND_OF_TABLE[name]) or (self.period_seconds and "period_seconds" not in columns):
             return None
-        if self.of_source and not source_conditions(name, self.of_source):
+        if self.deleted_source and not source_conditions(name, self.deleted_source):
             return None
         if "start" in columns:
             start_us = pc.field("start").cast(pa.int64())
@@ -142,8 +142,8 @@ class Deletion:
         for column in ("ticker", "period_seconds"):
             if value := getattr(self, column):
                 found &= pc.field(column) == value
-        if self.of_source:
-            found &= source_rows(name, self.of_source)
+        if self.deleted_source:
+            found &= source_arrow_filter(name, self.deleted_source)
         return found
 
 
@@ -167,17 +167,17 @@ def without_blocked_rows(name: str, rows: pa.Table, properties: Mapping[str, str
     rows = without_simulated(rows, properties)
     if len(rows):
         for one in deletions(properties).values():
-            if one.of_source or fetched_ns > one.at_ns:
+            if one.deleted_source or fetched_ns > one.at_ns:
                 continue
             if name == COVERAGE_TABLE:
-                rows = coverage_without(rows, lambda row, one=one: _deleted_ranges(one, row))  # type: ignore[misc]
+                rows = subtract_from_coverage(rows, lambda row, one=one: _deleted_ranges(one, row))  # type: ignore[misc]
             elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
                 if "is_fetched" in rows.column_names:
                     deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
-                # Test the cheap filter first: `known_rows` has a term for each range, and most batches have no deleted
-                # row.
+                # Test the cheap filter first: `preexisting_rows_filter` has a term for each range, and most batches
+                # have no deleted row.
                 if len(rows.filter(deleted)):
-                    rows = rows.filter(~(deleted & one.known_rows(name)))
+                    rows = rows.filter(~(deleted & one.preexisting_rows_filter(name)))
     return rows
 
 
@@ -195,10 +195,10 @@ def is_being_deleted(name: str, rows: pa.Table, properties: Mapping[str, str], *
 def _deleted_ranges(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Range]:
     period = row["period_seconds"]
     is_hit = deletion.concerns(row["ticker"], BARS if period else TICK.name, period)
-    return [deletion.range_of(period)] if is_hit and row["fetched_at_ns"] <= deletion.at_ns else []
+    return [deletion.deleted_range(period)] if is_hit and row["fetched_at_ns"] <= deletion.at_ns else []
 
 
-def coverage_without(coverage: pa.Table, cut_of: Callable[[Mapping[str, Any]], Iterable[Range]]) -> pa.Table:
+def subtract_from_coverage(coverage: pa.Table, cut_of: Callable[[Mapping[str, Any]], Iterable[Range]]) -> pa.Table:
     """Return rows of ``market.coverage`` without the ranges that ``cut_of`` names for each."""
     rows = coverage.to_pylist()
     for row in rows:

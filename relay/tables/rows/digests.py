@@ -54,12 +54,12 @@ class Digest:
         """Add rows by their times and values."""
         if not len(times_ms):
             return
-        hashes = _mixed(times_ms.astype(np.uint64))
+        hashes = _splitmix64(times_ms.astype(np.uint64))
         for column in columns:
-            for words in _words_of(column.combine_chunks()):
-                hashes = _mixed(hashes ^ words)
+            for words in _to_uint64_words(column.combine_chunks()):
+                hashes = _splitmix64(hashes ^ words)
         self._rows += len(hashes)
-        self._sums += np.array([hashes.sum(), _mixed(hashes).sum()])
+        self._sums += np.array([hashes.sum(), _splitmix64(hashes).sum()])
 
 
 def has_digest(kind: Kind) -> bool:
@@ -83,7 +83,7 @@ def bars_digest(bars: pa.Table, period_seconds: int) -> str:
     return str(digest)
 
 
-def _words_of(column: pa.Array) -> list[_Words]:
+def _to_uint64_words(column: pa.Array) -> list[_Words]:
     if pa.types.is_decimal(column.type):
         column = column.cast(STORED_NUMBER)
         halves = np.frombuffer(column.buffers()[1], np.uint64, 2 * len(column), 16 * column.offset).reshape(-1, 2)
@@ -101,7 +101,7 @@ def _words_of(column: pa.Array) -> list[_Words]:
     return [column.fill_null(int(_NULL)).to_numpy()]
 
 
-def _mixed(words: _Words) -> _Words:
+def _splitmix64(words: _Words) -> _Words:
     """Return the next output of SplitMix64 from each state."""
     words = words + np.uint64(0x9E3779B97F4A7C15)
     words ^= words >> np.uint64(30)

@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 
 from relay.model.evidence import SpanSource
 from relay.model.ranges import Range, subtract
-from relay.tables.rows.deleted import coverage_without
+from relay.tables.rows.deleted import subtract_from_coverage
 from relay.tables.rows.spans import spans_table
 
 __all__ = ["cut_coverage", "cut_spans"]
@@ -21,7 +21,7 @@ CutOf = Callable[[Mapping[str, Any]], Sequence[Range]]
 
 def cut_coverage(cut_of: CutOf, coverage: pa.Table) -> pa.Table:
     """Return the rows of coverage that remain."""
-    left = coverage_without(coverage, cut_of)
+    left = subtract_from_coverage(coverage, cut_of)
     # Keep a job's last row even if it is empty, because it shows the manager that the job has ended.
     return left.filter(pc.or_(pc.or_(_has_ranges(left), pc.invert(_has_ranges(coverage))), left["is_last"]))
 

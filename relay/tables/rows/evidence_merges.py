@@ -14,8 +14,8 @@ import pyarrow.compute as pc
 from relay.model.evidence import SpanSource
 from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS
 from relay.tables.rows.coverage import MERGED_JOB, has_open_provisional
-from relay.tables.rows.range_columns import flat_ranges, joined_ranges, lies_in
-from relay.tables.schema import COVERAGE_COLUMNS, SPANS_COLUMNS, fitted
+from relay.tables.rows.range_columns import contained_range_mask, flat_ranges, joined_ranges
+from relay.tables.schema import COVERAGE_COLUMNS, SPANS_COLUMNS, conform_to_schema
 
 __all__ = ["merged_coverage", "merged_spans"]
 
@@ -41,7 +41,7 @@ def merged_coverage(rows: pa.Table, running: pa.Array) -> pa.Table:
     ended = rows.filter(is_merged)
     covered = _contiguous_ranges(ended, "covered")
     unknown = _contiguous_ranges(ended, "unknown")
-    unknown = unknown.filter(~lies_in(unknown, joined_ranges(covered, _SERIES), _SERIES))
+    unknown = unknown.filter(~contained_range_mask(unknown, joined_ranges(covered, _SERIES), _SERIES))
     return pa.concat_tables(
         [rows.filter(~is_merged), _merged_rows(covered, "covered"), _merged_rows(unknown, "unknown")]
     )
@@ -75,7 +75,7 @@ def _merged_rows(stretches: pa.Table, column: str) -> pa.Table:
         "covered_to": pa.array(-(-bounds[1].to_numpy() // 1_000)),
         "settling_seconds": stretches["waited"],
     }
-    return fitted(pa.table(columns), COVERAGE_COLUMNS)
+    return conform_to_schema(pa.table(columns), COVERAGE_COLUMNS)
 
 
 def merged_spans(rows: pa.Table, runs: pa.Table, *, before_ns: int) -> tuple[np.ndarray, pa.Table]:
@@ -90,15 +90,15 @@ def merged_spans(rows: pa.Table, runs: pa.Table, *, before_ns: int) -> tuple[np.
     has_no_last = pc.field("last_number").is_null()
     fed = rows.filter((pc.field("source") == str(SpanSource.FEED)) & has_no_first & ~has_no_last)
     whole = rows.filter((pc.field("source") == str(SpanSource.FETCH)) & has_no_first & has_no_last & is_old)
-    absorbed, joined = _joined_fetches(whole)
+    absorbed, joined = _merge_touching_spans(whole)
     is_gone = np.zeros(len(rows), bool)
-    is_gone[_superseded(fed).filter(is_old)["row"].to_numpy()] = True
+    is_gone[_superseded_spans(fed).filter(is_old)["row"].to_numpy()] = True
     is_gone[_spans_with_stored_successor(fed, runs).filter(is_old)["row"].to_numpy()] = True
     is_gone[absorbed["row"].to_numpy()] = True
     return is_gone, joined
 
 
-def _superseded(spans: pa.Table) -> pa.Table:
+def _superseded_spans(spans: pa.Table) -> pa.Table:
     """Return the feed spans for which a later span has the same origin and the same last row."""
     if len(spans) < 2:
         return spans.slice(0, 0)
@@ -118,14 +118,14 @@ def _spans_with_stored_successor(spans: pa.Table, runs: pa.Table) -> pa.Table:
     pairs = short.select(key).append_column("start_ns", short["last_number"])
     pairs = pairs.append_column("end_ns", pc.add(short["last_number"], 2))
     stored = runs.select(key).append_column("start_ns", runs["first"]).append_column("end_ns", pc.add(runs["last"], 1))
-    return short.filter(lies_in(pairs, joined_ranges(stored, key), key))
+    return short.filter(contained_range_mask(pairs, joined_ranges(stored, key), key))
 
 
 def _are_equal(left: pa.Table, right: pa.Table, names: Sequence[str]) -> np.ndarray:
     return np.asarray(np.all([pc.equal(left[name], right[name]).to_numpy() for name in names], axis=0))
 
 
-def _joined_fetches(spans: pa.Table) -> tuple[pa.Table, pa.Table]:
+def _merge_touching_spans(spans: pa.Table) -> tuple[pa.Table, pa.Table]:
     """Return the spans that touch another span of their source, and the merged spans."""
     key = ["ticker", "kind", "name"]
     named = spans.append_column("name", spans["fetched_from"].fill_null(""))
@@ -143,4 +143,4 @@ def _joined_fetches(spans: pa.Table) -> tuple[pa.Table, pa.Table]:
         "end": pc.divide(new["end_ns"], 1_000),
         "fetched_from": pc.if_else(pc.equal(new["name"], ""), None, new["name"]),
     }
-    return absorbed, fitted(pa.table(columns), SPANS_COLUMNS)
+    return absorbed, conform_to_schema(pa.table(columns), SPANS_COLUMNS)

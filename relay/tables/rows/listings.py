@@ -79,14 +79,14 @@ def merge_listings(existing: pa.Table, incoming: pa.Table) -> MergedListings:
     Cost: a Python object for each row; some thousand rows a listing, once a day.
     """
     present: dict[str, Row] = {row["ticker"]: row for row in existing.to_pylist()}
-    records = sorted(incoming.to_pylist(), key=_order)
+    records = sorted(incoming.to_pylist(), key=_update_sort_key)
     changes: list[Row] = []
     for record in records:
         _apply_record(record, present, changes)
-    listings = _listings(records)
+    listings = _group_into_listings(records)
     implausible = [listing.listing_id for listing in listings if not _delist_vanished(listing, present, changes)]
     rows = [present[ticker] for ticker in sorted(present)]
-    return MergedListings(_table(rows), _table(changes), tuple(implausible))
+    return MergedListings(_to_symbol_table(rows), _to_symbol_table(changes), tuple(implausible))
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,13 +99,13 @@ class _Listing:
     place: tuple[int, int]
 
 
-def _order(row: Row) -> tuple[int, int, int]:
+def _update_sort_key(row: Row) -> tuple[int, int, int]:
     return row["updated_at_ns"], row["log_partition"], row["log_offset"]
 
 
 def _apply_record(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
     before = present.get(record["ticker"])
-    if before is not None and _order(before) >= _order(record):
+    if before is not None and _update_sort_key(before) >= _update_sort_key(record):
         return
     if before is not None and _is_other_market(before, record):
         return
@@ -137,7 +137,7 @@ def _is_other_market(before: Row, record: Row) -> bool:
     )
 
 
-def _listings(records: Iterable[Row]) -> list[_Listing]:
+def _group_into_listings(records: Iterable[Row]) -> list[_Listing]:
     """Return the listings of a batch, oldest first."""
     found: dict[str, _Listing] = {}
     for row in records:
@@ -179,5 +179,5 @@ def _with_log_position(row: Row, place: tuple[int, int]) -> Row:
     return {**row, "log_partition": place[0], "log_offset": place[1]}
 
 
-def _table(rows: list[Row]) -> pa.Table:
+def _to_symbol_table(rows: list[Row]) -> pa.Table:
     return pa.Table.from_pylist(rows, schema=SYMBOL_COLUMNS)

@@ -23,7 +23,7 @@ from relay.tables.schema import OHLC_KEY
 __all__ = [
     "BAR_NUMBERS",
     "SPAN_GAP_BARS_MAX",
-    "contradictions",
+    "contradicted_tick_bars",
     "differing_bars",
     "fetched_mask",
     "key_spans",
@@ -95,7 +95,7 @@ def latest_tick_bars(rows: pa.Table) -> pa.Table:
     return latest_rows(ranked, key=OHLC_KEY, order=order).select(rows.column_names)
 
 
-def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
+def contradicted_tick_bars(existing: pa.Table, incoming: pa.Table) -> pa.Table:
     """Return the bars made from ticks that are overridden by a settled fetched bar with different values.
 
     Args:
@@ -125,7 +125,9 @@ def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
 
 def paired_bars(made: pa.Table, fetched: pa.Table) -> pa.Table:
     """Join two sets of bars by key, with their numbers as ``made_…`` and ``fetched_…``."""
-    return _prefixed(made, "made_").join(_prefixed(fetched, "fetched_"), keys=list(OHLC_KEY), join_type="inner")
+    return _prefix_number_columns(made, "made_").join(
+        _prefix_number_columns(fetched, "fetched_"), keys=list(OHLC_KEY), join_type="inner"
+    )
 
 
 def differing_bars(made: pa.Table, fetched: pa.Table) -> pa.Table:
@@ -177,7 +179,7 @@ def _settled_mask(bars: pa.Table) -> pa.ChunkedArray:
     return pc.and_not(fetched_mask(bars), bars["is_provisional"].fill_null(False))
 
 
-def _prefixed(rows: pa.Table, prefix: str) -> pa.Table:
+def _prefix_number_columns(rows: pa.Table, prefix: str) -> pa.Table:
     return rows.rename_columns([prefix + name if name in BAR_NUMBERS else name for name in rows.column_names])
 
 

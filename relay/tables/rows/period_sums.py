@@ -10,7 +10,7 @@ import pyarrow as pa
 from relay.model.candles.comparison import Bar, ClosingTrade, TradeDetails
 from relay.model.candles.conventions import CandleConventions
 from relay.model.periods import SECOND_NS, origin_seconds
-from relay.tables.rows.trade_sums import TRADE_COLUMNS, joined_sums, run_starts, stored_bars, trade_sums
+from relay.tables.rows.trade_sums import TRADE_COLUMNS, merge_trade_sums, run_starts, sums_to_bar_columns, trade_sums
 
 __all__ = ["SUMMED_COLUMNS", "PeriodSums"]
 
@@ -31,13 +31,13 @@ class PeriodSums:
 
     def add(self, trades: pa.Table) -> None:
         """Add a page that is not empty."""
-        starts = self._starts(trades["time_ns"])
+        starts = self._period_starts(trades["time_ns"])
         sums = trade_sums(trades, run_starts(starts))
         self._sums.append(sums)
         if self.conventions.aggregate_ns:
-            self._add_closing(trades, starts, sums)
+            self._add_closing_trades(trades, starts, sums)
         if self.conventions.omits_blocks:
-            self._add_without_blocks(trades, starts, sums)
+            self._add_non_block_trades(trades, starts, sums)
 
     def bars(self) -> dict[int, Bar]:
         """Return the bars by their start, ascending."""
@@ -48,14 +48,14 @@ class PeriodSums:
         bars = self._bars(self._sums_without_blocks) if self._block_starts else {}
         return TradeDetails(self._closing, {at: bars.get(at) for at in self._block_starts})
 
-    def _add_closing(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
+    def _add_closing_trades(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
         lasts_ns = sums["last_ns"].to_numpy().repeat(sums["trades"].to_numpy())
         is_closing = trades["time_ns"].to_numpy() >= lasts_ns - self.conventions.aggregate_ns
         rows = trades.select(ClosingTrade._fields).filter(is_closing).to_pylist()
         for start_ns, row in zip(starts[is_closing].tolist(), rows, strict=True):
             self._closing.setdefault(start_ns, []).append(ClosingTrade(**row))
 
-    def _add_without_blocks(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
+    def _add_non_block_trades(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
         is_block = trades["is_block"].fill_null(fill_value=False).to_numpy()
         self._block_starts.update(starts[is_block].tolist())
         if not is_block.any():
@@ -67,10 +67,10 @@ class PeriodSums:
         if not parts:
             return {}
         sums = pa.concat_tables(parts).sort_by("first_ns")
-        sums = joined_sums(sums, run_starts(self._starts(sums["first_ns"])))
-        starts = self._starts(sums["first_ns"]).tolist()
-        return dict(zip(starts, pa.table(stored_bars(sums)).to_pylist(), strict=True))
+        sums = merge_trade_sums(sums, run_starts(self._period_starts(sums["first_ns"])))
+        starts = self._period_starts(sums["first_ns"]).tolist()
+        return dict(zip(starts, pa.table(sums_to_bar_columns(sums)).to_pylist(), strict=True))
 
-    def _starts(self, times: pa.ChunkedArray) -> np.ndarray:
+    def _period_starts(self, times: pa.ChunkedArray) -> np.ndarray:
         times_ns = times.to_numpy()
         return np.asarray(times_ns - (times_ns - self._origin_ns) % self._period_ns)

@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-__all__ = ["flat_ranges", "joined_ranges", "lies_in"]
+__all__ = ["contained_range_mask", "flat_ranges", "joined_ranges"]
 
 
 def flat_ranges(rows: pa.Table, column: str, others: Sequence[str]) -> pa.Table:
@@ -41,7 +41,7 @@ def joined_ranges(flat: pa.Table, key: Sequence[str], *, least: Sequence[str] = 
     return joined
 
 
-def lies_in(inner: pa.Table, outer: pa.Table, key: Sequence[str]) -> np.ndarray:
+def contained_range_mask(inner: pa.Table, outer: pa.Table, key: Sequence[str]) -> np.ndarray:
     """Return a mask of the inner ranges that lie within one outer range of the same key."""
     if not len(inner) or not len(outer):
         return np.zeros(len(inner), bool)

@@ -21,7 +21,7 @@ from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.model.venues import is_inverse_future
 from relay.tables.rows.decimal_columns import as_scaled
-from relay.tables.rows.trade_sums import joined_sums, stored_bars, trade_sums, trade_values
+from relay.tables.rows.trade_sums import merge_trade_sums, sums_to_bar_columns, trade_quote_amounts, trade_sums
 
 __all__ = ["SIZED_BAR_COLUMNS", "BarMeasure", "sized_bars"]
 
@@ -71,11 +71,11 @@ def sized_bars(
             yield _to_bar_table(ticker, open_bar, [_HOLE], holes)
             open_bar = None
             needed = size
-        ends, reasons, needed = _bar_ends(_totals(trades, by), [cut for cut in cuts if cut], size, needed)
+        ends, reasons, needed = _bar_ends(_running_totals(trades, by), [cut for cut in cuts if cut], size, needed)
         firsts = np.array([0, *(end for end in ends if end < len(trades))], np.int64)
-        sums = _sums(trades, firsts, is_inverse=is_inverse)
+        sums = _sums_with_vwap_weights(trades, firsts, is_inverse=is_inverse)
         if open_bar is not None:
-            sums = _with_first_part(open_bar, sums)
+            sums = _merge_open_bar(open_bar, sums)
         if ends:
             yield _to_bar_table(ticker, sums.slice(0, len(ends)), reasons, holes)
         open_bar = sums.slice(len(ends)) if len(sums) > len(ends) else None
@@ -118,7 +118,7 @@ class _Holes:
         return np.asarray((self._bar_ends[index] > first_ns + 1) & (self._starts[index] < last_ns))
 
 
-class _Totals:
+class _RunningTotals:
     """The running total of a page's trades, in whole units of ``10^-decimals``."""
 
     def __init__(self, totals: Sequence[int] | _Ints, decimals: int) -> None:
@@ -133,33 +133,35 @@ class _Totals:
         return Decimal(units).scaleb(-self.decimals, _EXACT)
 
 
-def _totals(trades: pa.Table, by: BarMeasure) -> _Totals:
+def _running_totals(trades: pa.Table, by: BarMeasure) -> _RunningTotals:
     if by == "count":
-        return _Totals(np.arange(1, len(trades) + 1), 0)
+        return _RunningTotals(np.arange(1, len(trades) + 1), 0)
     column = trades["amount" if by == "amount" else "quote_amount"].chunk(0)
     if column.null_count:
-        column = trade_values(trades)
+        column = trade_quote_amounts(trades)
         try:
             column = column.cast(STORED_NUMBER)
         except pa.ArrowInvalid:
-            return _slow_totals(column)
+            return _big_int_running_totals(column)
     scaled = as_scaled(column)
     if scaled is None:
-        return _slow_totals(column)
+        return _big_int_running_totals(column)
     # Use absolute values, because a trade at a negative price also adds to the traded value.
     units = np.abs(scaled[0])
     if units.sum(dtype=np.float64) >= 2.0**62:
-        return _Totals(list(accumulate(units.tolist())), scaled[1])
-    return _Totals(units.cumsum(), scaled[1])
+        return _RunningTotals(list(accumulate(units.tolist())), scaled[1])
+    return _RunningTotals(units.cumsum(), scaled[1])
 
 
-def _slow_totals(column: pa.Array) -> _Totals:
+def _big_int_running_totals(column: pa.Array) -> _RunningTotals:
     decimals = column.type.scale
-    return _Totals(list(accumulate(abs(int(one.scaleb(decimals, _EXACT))) for one in column.to_pylist())), decimals)
+    return _RunningTotals(
+        list(accumulate(abs(int(one.scaleb(decimals, _EXACT))) for one in column.to_pylist())), decimals
+    )
 
 
 def _bar_ends(
-    totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal
+    totals: _RunningTotals, cuts: Sequence[int], size: Decimal, needed: Decimal
 ) -> tuple[list[int], list[str], Decimal]:
     """Return each bar's end index, each bar's reason for closing, and the size that the open bar still needs."""
     values = totals.values
@@ -185,7 +187,7 @@ def _bar_ends(
     return ends, reasons, _EXACT.subtract(size if ends else needed, totals.number(values[-1] - base))
 
 
-def _sums(trades: pa.Table, firsts: _Ints, *, is_inverse: bool) -> pa.Table:
+def _sums_with_vwap_weights(trades: pa.Table, firsts: _Ints, *, is_inverse: bool) -> pa.Table:
     """Return the trade sums with VWAP weights. Those are in the base asset, so inverse amounts are converted."""
     prices = _approximate_floats(trades["price"].chunk(0))
     weights = _approximate_floats(trades["amount"].chunk(0))
@@ -202,9 +204,9 @@ def _approximate_floats(numbers: pa.Array) -> npt.NDArray[np.float64]:
     return np.asarray(((words[1::2] + (low < 0)) * 2.0**64 + low) / 10.0**STORED_NUMBER.scale)
 
 
-def _with_first_part(open_bar: pa.Table, sums: pa.Table) -> pa.Table:
+def _merge_open_bar(open_bar: pa.Table, sums: pa.Table) -> pa.Table:
     parts = pa.concat_tables([open_bar, sums.slice(0, 1)])
-    first = joined_sums(parts.drop_columns(list(_WEIGHTS)), np.zeros(1, np.int64))
+    first = merge_trade_sums(parts.drop_columns(list(_WEIGHTS)), np.zeros(1, np.int64))
     for name in _WEIGHTS:
         first = first.append_column(name, pa.array([parts[name].to_numpy().sum()]))
     return pa.concat_tables([first, sums.slice(1)])
@@ -214,7 +216,7 @@ def _to_bar_table(ticker: str, sums: pa.Table, reasons: Sequence[str], holes: _H
     first_ns = sums["first_ns"].to_numpy()
     last_ns = sums["last_ns"].to_numpy()
     weight = sums["weight"].to_numpy()
-    columns = stored_bars(sums) | {
+    columns = sums_to_bar_columns(sums) | {
         "ticker": pa.repeat(ticker, len(sums)),
         "start": pa.array(first_ns // 1_000, STORED_TIME),
         "end": pa.array(last_ns // 1_000, STORED_TIME),

@@ -15,7 +15,7 @@ from relay.model.kinds.registry import KINDS
 from relay.tables.filters import equal_filter
 from relay.tables.schema import TABLE_COLUMNS
 
-__all__ = ["ONLY_FETCHED", "Condition", "source_conditions", "source_filter", "source_rows"]
+__all__ = ["ONLY_FETCHED", "Condition", "source_arrow_filter", "source_conditions", "source_filter"]
 
 
 class Condition(NamedTuple):
@@ -25,16 +25,16 @@ class Condition(NamedTuple):
     arrow: pc.Expression
 
 
-def _equals(column: str, value: str | bool) -> Condition:
+def _equals_condition(column: str, value: str | bool) -> Condition:
     iceberg = parse(f"{column} = {str(value).lower()}") if isinstance(value, bool) else equal_filter(column, value)
     return Condition(iceberg, pc.field(column).is_valid() & (pc.field(column) == value))
 
 
-def _is_null(column: str) -> Condition:
+def _null_condition(column: str) -> Condition:
     return Condition(parse(f"{column} IS NULL"), pc.field(column).is_null())
 
 
-_HAS_NO_SOURCE = _is_null("imported_from"), _is_null("fetched_from")
+_HAS_NO_SOURCE = _null_condition("imported_from"), _null_condition("fetched_from")
 _LOGGED = Condition(parse("log_partition >= 0"), pc.field("log_partition") >= 0)
 _IMPORTED = Condition(parse("log_partition < 0"), pc.field("log_partition") < 0)
 ONLY_FETCHED = {kind.storage.table for kind in KINDS.values() if kind.no_feed}
@@ -48,18 +48,18 @@ def source_conditions(table: str, source: str) -> list[tuple[Condition, ...]]:
         # These tables hold gaps and revisions of live bars, which only feeds produce.
         return [()] if source == sources.FEED else []
     if file := sources.file_of(source):
-        return [(_equals("imported_from", file),)]
+        return [(_equals_condition("imported_from", file),)]
     flags = [name for name in ("is_fetched", "backfill") if name in columns]
     if source == sources.FEED:
         return (
             []
             if table in ONLY_FETCHED
-            else [(*_HAS_NO_SOURCE, _LOGGED, *(_equals(name, value=False) for name in flags))]
+            else [(*_HAS_NO_SOURCE, _LOGGED, *(_equals_condition(name, value=False) for name in flags))]
         )
     if source == sources.UNKNOWN:
-        signs = [_IMPORTED, *(_equals(name, value=True) for name in flags), *map(_is_null, flags)]
+        signs = [_IMPORTED, *(_equals_condition(name, value=True) for name in flags), *map(_null_condition, flags)]
         return [(*_HAS_NO_SOURCE, sign) for sign in signs]
-    named: list[tuple[Condition, ...]] = [(_equals("fetched_from", source), _is_null("imported_from"))]
+    named: list[tuple[Condition, ...]] = [(_equals_condition("fetched_from", source), _null_condition("imported_from"))]
     # Before 0.4.0, kinds without a feed recorded no source, and were fetched only from an API.
     return [*named, (*_HAS_NO_SOURCE, _LOGGED)] if source == sources.API and table in ONLY_FETCHED else named
 
@@ -72,7 +72,7 @@ def source_filter(table: str, source: str) -> BooleanExpression:
     return Or(AlwaysFalse(), AlwaysFalse(), *each)
 
 
-def source_rows(table: str, source: str) -> pc.Expression:
+def source_arrow_filter(table: str, source: str) -> pc.Expression:
     """Return the Arrow filter for a source's rows."""
     found = pc.scalar(False)
     for all_of in source_conditions(table, source):

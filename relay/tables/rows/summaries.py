@@ -27,11 +27,11 @@ __all__ = [
     "FileUncertainRanges",
     "SummarizedFile",
     "file_uncertain_ranges",
+    "incremental_kind_for_columns",
     "is_too_scattered",
-    "rebuilt_kind",
-    "source_columns",
     "summarize",
-    "totals_of",
+    "summary_input_columns",
+    "summary_to_totals",
 ]
 
 NO_RUN = -1
@@ -69,7 +69,7 @@ class SummarizedFile(DataFile):
     uncertain_ranges: FileUncertainRanges | None = None
 
 
-def rebuilt_kind(names: Sequence[str]) -> Kind | None:
+def incremental_kind_for_columns(names: Sequence[str]) -> Kind | None:
     """Return the kind of a table with these columns, if its rows build on each other."""
     for kind in KINDS.values():
         if kind.storage.number in names and set(names) >= set(kind.storage.columns.names) and kind.rule.rebuilding:
@@ -79,7 +79,7 @@ def rebuilt_kind(names: Sequence[str]) -> Kind | None:
 
 def file_uncertain_ranges(rows: pa.Table) -> FileUncertainRanges | None:
     """Return the ranges in which a file's books may be unknown; None for other kinds, or if the rows are invalid."""
-    kind = rebuilt_kind(rows.column_names)
+    kind = incremental_kind_for_columns(rows.column_names)
     if kind is None or kind.rule.rebuilding is None:
         return None
     try:
@@ -89,7 +89,7 @@ def file_uncertain_ranges(rows: pa.Table) -> FileUncertainRanges | None:
         return None
 
 
-def source_columns(names: Sequence[str]) -> tuple[str, ...]:
+def summary_input_columns(names: Sequence[str]) -> tuple[str, ...]:
     """Return which of a table's columns its summaries are made from; none for a table without summaries."""
     if "is_fetched" in names and "time_ns" not in names:
         return "ticker", "period_seconds", "start", "is_fetched", "incomplete", *_ORIGIN
@@ -105,7 +105,7 @@ def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
     """Return the summary of a file's rows.
 
     Args:
-        rows: with the :func:`source_columns` of ``market.ohlc`` or of a series.
+        rows: with the :func:`summary_input_columns` of ``market.ohlc`` or of a series.
         cut_ns: no row of the summary reaches across this time, as none reaches across midnight.
     """
     if not len(rows):
@@ -118,23 +118,28 @@ def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
     else:
         periods = np.zeros(len(rows), np.int64)
         times = rows["time_ns"].to_numpy()
-        numbers = rows[source_columns(rows.column_names)[1]].to_numpy()
+        numbers = rows[summary_input_columns(rows.column_names)[1]].to_numpy()
     # An import makes up negative numbers for trades without ids, and those prove nothing.
     numbers = np.maximum(numbers, NO_RUN)
     ones = np.ones(len(rows), np.int64)
     columns = [periods, ones, ones, times, times, numbers, numbers, times, times, _loss_times(rows, times)]
-    found = _merge_runs(_encoded(rows["ticker"]), _sources(rows), columns, 2 * (times // DAY_NS) + (times >= cut_ns))
+    found = _merge_runs(
+        _dictionary_encode(rows["ticker"]), _row_sources(rows), columns, 2 * (times // DAY_NS) + (times >= cut_ns)
+    )
     sizes = np.diff(np.cumsum(found["rows"].to_numpy()) * size_bytes // len(rows), prepend=0)
     return found.set_column(SUMMARY_COLUMNS.get_field_index("size_bytes"), "size_bytes", pa.array(sizes))
 
 
-def totals_of(summary: pa.Table) -> pa.Table:
+def summary_to_totals(summary: pa.Table) -> pa.Table:
     """Return a summary with its runs joined across days and files. Its size grows only with the number of holes."""
     if not len(summary):
         return SUMMARY_COLUMNS.empty_table()
     columns = [summary[name].to_numpy() for name in SUMMARY_COLUMNS.names[2:]]
     return _merge_runs(
-        _encoded(summary["ticker"]), _encoded(summary["source"]), columns, np.zeros(len(summary), np.int64)
+        _dictionary_encode(summary["ticker"]),
+        _dictionary_encode(summary["source"]),
+        columns,
+        np.zeros(len(summary), np.int64),
     )
 
 
@@ -153,11 +158,11 @@ def _loss_times(rows: pa.Table, times: np.ndarray) -> np.ndarray:
     return np.where(pc.is_in(rows["reason"], reasons).to_numpy(), times, 0)
 
 
-def _encoded(texts: pa.ChunkedArray) -> pa.DictionaryArray:
+def _dictionary_encode(texts: pa.ChunkedArray) -> pa.DictionaryArray:
     return texts.combine_chunks().cast(pa.string()).dictionary_encode()
 
 
-def _sources(rows: pa.Table) -> pa.DictionaryArray:
+def _row_sources(rows: pa.Table) -> pa.DictionaryArray:
     """Return each row's source, as :mod:`relay.model.sources` names it."""
     names = [sources.FEED, sources.UNKNOWN]
     codes = np.zeros(len(rows), np.int32)
@@ -168,7 +173,7 @@ def _sources(rows: pa.Table) -> pa.DictionaryArray:
     codes[rows["log_partition"].to_numpy() < 0] = names.index(sources.UNKNOWN)
     for column, name_of in (("fetched_from", str), ("imported_from", sources.file_source)):
         if column in rows.column_names and rows[column].null_count < len(rows):
-            texts = _encoded(rows[column])
+            texts = _dictionary_encode(rows[column])
             own = texts.indices.fill_null(-1).to_numpy()
             codes = np.where(own < 0, codes, own + len(names))
             names += map(name_of, texts.dictionary.to_pylist())

@@ -1,7 +1,7 @@
 """The one function from stored trades to bars. Nothing is rounded, and no sum can wrap around.
 
-Sums are 256-bit decimals, and the quote volume has the 36 decimals of a product. Only :func:`stored_bars` narrows them,
-so a bar does not depend on how its trades were split into pages or on which other bars were made with it.
+Sums are 256-bit decimals, and the quote volume has the 36 decimals of a product. Only :func:`sums_to_bar_columns`
+narrows them, so a bar does not depend on how its trades were split into pages or on which other bars were made with it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,15 @@ import pyarrow.compute as pc
 
 from relay.model.scaled import STORED_DECIMALS
 
-__all__ = ["QUOTE_DECIMALS", "TRADE_COLUMNS", "joined_sums", "run_starts", "stored_bars", "trade_sums", "trade_values"]
+__all__ = [
+    "QUOTE_DECIMALS",
+    "TRADE_COLUMNS",
+    "merge_trade_sums",
+    "run_starts",
+    "sums_to_bar_columns",
+    "trade_quote_amounts",
+    "trade_sums",
+]
 
 QUOTE_DECIMALS = 2 * STORED_DECIMALS
 TRADE_COLUMNS = ("time_ns", "trade_number", "price", "amount", "taker_buy", "quote_amount")
@@ -44,15 +52,17 @@ def trade_sums(trades: pa.Table, firsts: _Indices) -> pa.Table:
         firsts: the index of each run's first trade, ascending from 0.
     """
     lasts = np.append(firsts[1:], len(trades)) - 1
-    times = _array(trades["time_ns"])
-    numbers = _array(trades["trade_number"])
-    price = _array(trades["price"])
-    amounts = _words(_array(trades["amount"]))
-    sides = _array(trades["taker_buy"])
-    is_buy = _mask(sides.fill_null(fill_value=False) if sides.null_count else sides)
+    times = _to_single_array(trades["time_ns"])
+    numbers = _to_single_array(trades["trade_number"])
+    price = _to_single_array(trades["price"])
+    amounts = _decimals_to_words(_to_single_array(trades["amount"]))
+    sides = _to_single_array(trades["taker_buy"])
+    is_buy = _to_numpy_mask(sides.fill_null(fill_value=False) if sides.null_count else sides)
     volume = _word_sums(amounts, firsts)
     bought = _word_sums(amounts, firsts, is_buy)
-    unsided = _word_sums(amounts, firsts, _mask(sides.is_null())) if sides.null_count else np.zeros_like(volume)
+    unsided = (
+        _word_sums(amounts, firsts, _to_numpy_mask(sides.is_null())) if sides.null_count else np.zeros_like(volume)
+    )
     return pa.table(
         {
             "first_ns": times.take(firsts),
@@ -60,35 +70,37 @@ def trade_sums(trades: pa.Table, firsts: _Indices) -> pa.Table:
             "first_number": numbers.take(firsts),
             "last_number": numbers.take(lasts),
             "open": price.take(firsts),
-            "high": _extreme(price, firsts, np.maximum),
-            "low": _extreme(price, firsts, np.minimum),
+            "high": _min_or_max_per_run(price, firsts, np.maximum),
+            "low": _min_or_max_per_run(price, firsts, np.minimum),
             "close": price.take(lasts),
             "trades": lasts - firsts + 1,
-            "buy_volume": _decimals(bought, _AMOUNT),
-            "sell_volume": _decimals(volume - bought - unsided, _AMOUNT),
-            "unsided_volume": _decimals(unsided, _AMOUNT),
+            "buy_volume": _word_sums_to_decimals(bought, _AMOUNT),
+            "sell_volume": _word_sums_to_decimals(volume - bought - unsided, _AMOUNT),
+            "unsided_volume": _word_sums_to_decimals(unsided, _AMOUNT),
             "quote_volume": _quote_sums(trades, firsts),
         }
     )
 
 
-def joined_sums(sums: pa.Table, firsts: _Indices) -> pa.Table:
+def merge_trade_sums(sums: pa.Table, firsts: _Indices) -> pa.Table:
     """Join each run of rows of :func:`trade_sums`, such as the two parts of a bar that two pages hold."""
     lasts = np.append(firsts[1:], len(sums)) - 1
     columns = {name: sums[name].take(firsts) for name in ("first_ns", "first_number", "open")}
     columns |= {name: sums[name].take(lasts) for name in ("last_ns", "last_number", "close")}
-    columns["high"] = _extreme(_array(sums["high"]), firsts, np.maximum)
-    columns["low"] = _extreme(_array(sums["low"]), firsts, np.minimum)
+    columns["high"] = _min_or_max_per_run(_to_single_array(sums["high"]), firsts, np.maximum)
+    columns["low"] = _min_or_max_per_run(_to_single_array(sums["low"]), firsts, np.minimum)
     columns["trades"] = np.add.reduceat(sums["trades"].to_numpy(), firsts)
     for name in _VOLUMES:
-        columns[name] = _decimals(_word_sums(_words(_array(sums[name])), firsts), sums[name].type)
+        columns[name] = _word_sums_to_decimals(
+            _word_sums(_decimals_to_words(_to_single_array(sums[name])), firsts), sums[name].type
+        )
     return pa.table(columns).select(sums.column_names)
 
 
-def stored_bars(sums: pa.Table) -> dict[str, pa.Array | pa.ChunkedArray]:
+def sums_to_bar_columns(sums: pa.Table) -> dict[str, pa.Array | pa.ChunkedArray]:
     """Return the values of bars as the tables hold them. A sum that they cannot hold exactly is null."""
-    sides = [_words(_array(sums[name])).astype(np.int64) for name in _VOLUMES[:3]]
-    volume = _decimals(sides[0] + sides[1] + sides[2], _AMOUNT)
+    sides = [_decimals_to_words(_to_single_array(sums[name])).astype(np.int64) for name in _VOLUMES[:3]]
+    volume = _word_sums_to_decimals(sides[0] + sides[1] + sides[2], _AMOUNT)
     has_sides = pc.equal(sums["unsided_volume"], pa.scalar(0, _AMOUNT))
     bars = {name: sums[name] for name in ("open", "high", "low", "close", "trades")}
     bars["volume"] = _to_stored_decimal(volume)
@@ -101,13 +113,13 @@ def stored_bars(sums: pa.Table) -> dict[str, pa.Array | pa.ChunkedArray]:
     return bars
 
 
-def trade_values(trades: pa.Table) -> pa.Array:
+def trade_quote_amounts(trades: pa.Table) -> pa.Array:
     """Return each trade's amount in the quote asset: as the exchange sent it, or else price times amount."""
-    sent = _array(trades["quote_amount"]).cast(_QUOTE)
+    sent = _to_single_array(trades["quote_amount"]).cast(_QUOTE)
     if not sent.null_count:
         return sent
-    price = _array(trades["price"])
-    amount = _array(trades["amount"])
+    price = _to_single_array(trades["price"])
+    amount = _to_single_array(trades["amount"])
     # Arrow cannot multiply two arbitrary stored numbers. But if the product can be stored, one factor is small.
     is_price_small = pc.less(pc.abs(price), _FACTOR_BELOW)
     small = pc.if_else(is_price_small, price, amount)
@@ -119,10 +131,12 @@ def trade_values(trades: pa.Table) -> pa.Array:
 
 
 def _quote_sums(trades: pa.Table, firsts: _Indices) -> pa.Array:
-    sent = _array(trades["quote_amount"])
+    sent = _to_single_array(trades["quote_amount"])
     if sent.null_count:
-        return _decimals(_word_sums(_words(trade_values(trades)), firsts), _QUOTE)
-    return _decimals(_word_sums(_words(sent), firsts), pa.decimal256(58, STORED_DECIMALS)).cast(_QUOTE)
+        return _word_sums_to_decimals(_word_sums(_decimals_to_words(trade_quote_amounts(trades)), firsts), _QUOTE)
+    return _word_sums_to_decimals(
+        _word_sums(_decimals_to_words(sent), firsts), pa.decimal256(58, STORED_DECIMALS)
+    ).cast(_QUOTE)
 
 
 def _to_stored_decimal(numbers: pa.Array | pa.ChunkedArray) -> pa.Array | pa.ChunkedArray:
@@ -131,17 +145,17 @@ def _to_stored_decimal(numbers: pa.Array | pa.ChunkedArray) -> pa.Array | pa.Chu
     return pc.if_else(pc.and_(is_small, is_exact), numbers, None).cast(_STORED)
 
 
-def _array(column: pa.Array | pa.ChunkedArray) -> pa.Array:
+def _to_single_array(column: pa.Array | pa.ChunkedArray) -> pa.Array:
     if isinstance(column, pa.ChunkedArray):
         return column.chunk(0) if column.num_chunks == 1 else column.combine_chunks()
     return column
 
 
-def _mask(flags: pa.Array) -> npt.NDArray[np.bool_]:
+def _to_numpy_mask(flags: pa.Array) -> npt.NDArray[np.bool_]:
     return np.asarray(flags.to_numpy(zero_copy_only=False))
 
 
-def _words(numbers: pa.Array) -> npt.NDArray[np.uint32]:
+def _decimals_to_words(numbers: pa.Array) -> npt.NDArray[np.uint32]:
     """Return decimals without nulls as rows of 32-bit words, the lowest first."""
     width = numbers.type.byte_width // 4
     words = np.frombuffer(numbers.buffers()[1], np.uint32, (numbers.offset + len(numbers)) * width)
@@ -164,7 +178,7 @@ def _word_sums(
     return sums
 
 
-def _decimals(sums: npt.NDArray[np.int64], decimal: pa.DataType) -> pa.Array:
+def _word_sums_to_decimals(sums: npt.NDArray[np.int64], decimal: pa.DataType) -> pa.Array:
     """Convert the result of :func:`_word_sums` to decimals by propagating the carries."""
     words = np.empty((len(sums), _WORDS), np.uint32)
     carry = np.zeros(len(sums), np.int64)
@@ -176,9 +190,9 @@ def _decimals(sums: npt.NDArray[np.int64], decimal: pa.DataType) -> pa.Array:
     return pa.Array.from_buffers(decimal, len(sums), [None, pa.py_buffer(words)])
 
 
-def _extreme(numbers: pa.Array, firsts: _Indices, pick: np.ufunc) -> pa.Array:
+def _min_or_max_per_run(numbers: pa.Array, firsts: _Indices, pick: np.ufunc) -> pa.Array:
     """Return each run's highest or lowest 128-bit decimal: by the upper halves, and among equal ones by the lower."""
-    halves = _words(numbers).view(np.uint64)
+    halves = _decimals_to_words(numbers).view(np.uint64)
     upper = halves[:, 1].view(np.int64)
     best_upper = pick.reduceat(upper, firsts)
     is_best = upper == np.repeat(best_upper, np.diff(firsts, append=len(numbers)))

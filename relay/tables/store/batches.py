@@ -15,7 +15,7 @@ from relay.tables.port import StoredSeries
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.store.bulk import SeriesView
 from relay.tables.store.extents import Extent
-from relay.tables.store.hole_fills import FreeNumbers
+from relay.tables.store.hole_fills import RunNumberAllocator
 from relay.tables.store.pending import PendingWrite
 from relay.tables.store.table_version import TableVersion
 
@@ -73,7 +73,7 @@ class UncommittedFetches:
 
     numbers: list[pa.Array] = field(default_factory=list)
     claimed: list[Range] = field(default_factory=list)
-    free: FreeNumbers | None = None
+    free: RunNumberAllocator | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +158,7 @@ class CopyBatch:
         return common(self.proved, self.offered.covered)
 
     @property
-    def fillable(self) -> list[Range]:
+    def fillable_ranges(self) -> list[Range]:
         """The missing ranges in which the source is complete."""
         return common(self.missing, self.offered.covered)
 

@@ -27,7 +27,7 @@ from relay.tables.filters import (
     union,
 )
 from relay.tables.iceberg.checked_scans import CheckedScan
-from relay.tables.schema import NAMESPACE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
+from relay.tables.schema import NAMESPACE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, conform_to_schema
 from relay.tables.store.table_version import TableVersion
 
 __all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "SeriesView", "warehouse_properties"]
@@ -64,7 +64,7 @@ class SeriesView(TableVersion):
         more = [] if or_numbers is None else [trade_numbers_filter(self.ticker, *or_numbers)]
         with storage_errors(f"reading market.{self.name}"):
             rows = CheckedScan(self.metadata, self._io(), union([self.matching([span]), *more])).to_arrow()
-        return fitted(rows, TABLE_COLUMNS[self.name])
+        return conform_to_schema(rows, TABLE_COLUMNS[self.name])
 
     def times_of(self, first: int, last: int) -> pa.ChunkedArray:
         """Return the times of a data kind's rows with a number between two bounds."""

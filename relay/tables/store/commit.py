@@ -27,7 +27,7 @@ from relay.tables.store.pending import REPLACED, PendingWrite
 from relay.tables.store.spans import imported_span
 from relay.tables.verify.stored import VerdictWriter
 
-__all__ = ["COMMIT_TRIES", "commit_bulk", "recording_spans"]
+__all__ = ["COMMIT_TRIES", "commit_bulk", "commit_spans_around"]
 
 COMMIT_TRIES = 3
 """How often an import or a fill stores a series before it gives up because of other writers."""
@@ -39,7 +39,7 @@ class _WriteConflictError(Exception):
 
 
 @contextmanager
-def recording_spans(spans: pa.Table, commit_spans: Callable[[pa.Table], None]) -> Iterator[None]:
+def commit_spans_around(spans: pa.Table, commit_spans: Callable[[pa.Table], None]) -> Iterator[None]:
     """Commit the spans of one source before or after the block, which commits their rows.
 
     A feed's spans go first. Each has no effect until the row that it names is stored, and the commit of the rows moves
@@ -82,7 +82,7 @@ def commit_bulk(
         writer.commit(view, view.write(spans))
 
     try:
-        with _uninterrupted(), recording_spans(spans_table(pending.spans), commit_spans):
+        with _ignore_stop_signals(), commit_spans_around(spans_table(pending.spans), commit_spans):
             if pending.files:
                 if pending.replaced and series.name == TICKS_TABLE:
                     _withdraw_spans(writer, series.ticker, union(file_ranges))
@@ -165,7 +165,7 @@ def _commit_coverage(
 
 
 @contextmanager
-def _uninterrupted() -> Iterator[None]:
+def _ignore_stop_signals() -> Iterator[None]:
     """Ignore SIGINT and SIGTERM in the block, so that the commits of rows and of their evidence are not separated."""
     numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
     handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}

@@ -17,7 +17,16 @@ from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range, describe
 from relay.model.times import format_ns
 
-__all__ = ["EQUAL", "NEW", "REPLACING", "Extent", "check_continuation", "extent_of", "joined_extents", "overlap_error"]
+__all__ = [
+    "EQUAL",
+    "NEW",
+    "REPLACING",
+    "Extent",
+    "check_continuation",
+    "extent_of",
+    "merge_overlapping_extents",
+    "overlap_error",
+]
 
 NEW = "new"
 EQUAL = "equal"
@@ -52,17 +61,17 @@ class Extent:
 
     def overlaps(self, later: Extent) -> bool:
         """Return whether an extent that starts later overlaps this one by more than the tolerated edge."""
-        if not self.has_receipts and not self.is_of_books and later.is_cut_from(self):
+        if not self.has_receipts and not self.is_of_books and later.directly_continues(self):
             return False
         is_next = self.has_receipts and later.received.start_ns >= self.received.end_ns
         edge_ns = RECEIPT_LAG_NS if is_next and later.span.end_ns >= self.span.end_ns else 0
         return later.span.start_ns < self.span.end_ns - edge_ns
 
-    def is_cut_from(self, earlier: Extent) -> bool:
+    def directly_continues(self, earlier: Extent) -> bool:
         """Return whether this extent begins at the last timestamp of an earlier one, and has higher numbers."""
         return self.span.start_ns == earlier.span.end_ns - 1 and self.numbers.start_ns >= earlier.numbers.end_ns
 
-    def beyond_cuts(self, rows: pa.Table) -> Any:
+    def boundary_run_mask(self, rows: pa.Table) -> Any:
         """Return a mask of the stored rows that end a run at this extent's first time, or begin one at its last."""
         times = rows["time_ns"].to_numpy()
         numbers = rows["number"].to_numpy()
@@ -82,13 +91,13 @@ class Extent:
         times = rows["time_ns"].to_numpy()
         is_inside = (times >= self.span.start_ns) & (times < self.span.end_ns)
         if not self.has_receipts:
-            return is_inside & ~self._is_of_neighbor(rows) if self.is_of_books else is_inside
+            return is_inside & ~self._adjacent_file_row_mask(rows) if self.is_of_books else is_inside
         received = rows["received_ns"].to_numpy()
         is_before = (received > 0) & (received < self.received.start_ns) & (times < self.span.start_ns + RECEIPT_LAG_NS)
         is_after = (received >= self.received.end_ns) & (times >= self.span.end_ns - RECEIPT_LAG_NS)
         return is_inside & ~is_before & ~is_after
 
-    def _is_of_neighbor(self, rows: pa.Table) -> Any:
+    def _adjacent_file_row_mask(self, rows: pa.Table) -> Any:
         """Return a mask of an adjacent file's rows by their numbers, which count from the start time of their run."""
         times = rows["time_ns"].to_numpy()
         numbers = rows["number"].to_numpy()
@@ -101,11 +110,11 @@ class Extent:
 
 def extent_of(rows: pa.Table) -> Extent:
     """Return the extent of table rows."""
-    span, numbers, received = (_range_of(rows[name]) for name in ("time_ns", "number", "received_ns"))
+    span, numbers, received = (_column_value_range(rows[name]) for name in ("time_ns", "number", "received_ns"))
     return Extent(span, numbers, received)
 
 
-def joined_extents(extents: Iterable[Extent], ticker: str, kind: Kind) -> tuple[Extent, ...]:
+def merge_overlapping_extents(extents: Iterable[Extent], ticker: str, kind: Kind) -> tuple[Extent, ...]:
     """Merge overlapping extents. The others stay separate, so that rows stored between them are left alone.
 
     Raises:
@@ -144,10 +153,11 @@ def check_continuation(extent: Extent, times: pa.ChunkedArray, ticker: str, kind
         raise SettingsError(
             f"the stored {kind.storage.table} of {ticker} go on after the file's end, and would be mistaken for its "
             f"continuation; first run `relay data delete {ticker} --kind {kind.name} "
-            f"--start {format_ns(extent.span.start_ns)} --end {format_ns(_range_of(later).end_ns)}`. Nothing was stored"
+            f"--start {format_ns(extent.span.start_ns)} --end {format_ns(_column_value_range(later).end_ns)}`. "
+            "Nothing was stored"
         )
 
 
-def _range_of(column: pa.ChunkedArray) -> Range:
+def _column_value_range(column: pa.ChunkedArray) -> Range:
     found = pc.min_max(column).as_py()
     return Range(found["min"], found["max"] + 1)

@@ -9,14 +9,14 @@ import pyarrow as pa
 
 from relay.model.books.fill import runs_within
 from relay.model.books.stored import ReadPage
-from relay.model.evidence import Run, joined, runs_of
+from relay.model.evidence import Run, find_consecutive_runs, joined
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
-from relay.tables.read.missing import evidence_in, missing
+from relay.tables.read.missing import missing, read_evidence
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["FreeNumbers", "book_holes", "filled_books"]
+__all__ = ["RunNumberAllocator", "book_holes", "book_runs_for_holes"]
 
 
 _NEAR_NS = SECOND_NS
@@ -24,7 +24,7 @@ _UNSEEN_NUMBERS = 10**7
 """Only the near end of a neighboring run is read. The run is assumed to extend by this many numbers."""
 
 
-class FreeNumbers:
+class RunNumberAllocator:
     """Numbers new runs of one ticker, so that no run overlaps or continues the numbers of another.
 
     Args:
@@ -41,15 +41,15 @@ class FreeNumbers:
         """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time."""
         first_ns = rows["time_ns"][0].as_py()
         last_ns = rows["time_ns"][-1].as_py()
-        first = self._first_free(first_ns, last_ns, len(rows))
+        first = self._find_free_start_number(first_ns, last_ns, len(rows))
         self._assigned_runs.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
         at = rows.schema.get_field_index(self._column)
         return rows.set_column(at, rows.schema.field(at), pa.array(np.arange(first, first + len(rows))))
 
-    def _first_free(self, first_ns: int, last_ns: int, count: int) -> int:
+    def _find_free_start_number(self, first_ns: int, last_ns: int, count: int) -> int:
         near = Range(first_ns - _NEAR_NS, last_ns + _NEAR_NS)
         inside, _ = self._stored.runs(self._ticker, near)
-        outside = runs_of(self._stored.neighbors(self._ticker, near), self._column)
+        outside = find_consecutive_runs(self._stored.neighbors(self._ticker, near), self._column)
         taken = [(run.first, run.last) for run in self._assigned_runs]
         for run in joined([*inside, *outside]):
             low = run.first - (_UNSEEN_NUMBERS if run.first_ns < near.start_ns else 0)
@@ -63,10 +63,10 @@ class FreeNumbers:
 
 def book_holes(stored: SeriesSnapshot, ticker: str, wanted: Iterable[Range]) -> list[Range]:
     """Return the parts of ascending ranges in which the stored book is not known."""
-    return [hole for one in wanted for hole in missing(BOOK, evidence_in(stored, BOOK, ticker, one, ()), one)]
+    return [hole for one in wanted for hole in missing(BOOK, read_evidence(stored, BOOK, ticker, one, ()), one)]
 
 
-def filled_books(source: ReadPage, holes: Iterable[Range], numbers: FreeNumbers) -> Iterator[pa.Table]:
+def book_runs_for_holes(source: ReadPage, holes: Iterable[Range], numbers: RunNumberAllocator) -> Iterator[pa.Table]:
     """Yield the runs to store. Each is held in memory, so cut long holes into parts.
 
     A run proves the time from its first row to its last. Store a span without numbers for that time too, widened by a

@@ -30,11 +30,11 @@ class ImportedMarkets:
                 table = open_table(catalog, name)
                 version = "" if table is None else table.properties.get(BULK_WRITE_PROPERTY, "")
                 if version != self._cache.get(name, ("",))[0]:
-                    self._cache[name] = version, _tickers(table) if table and version else frozenset()
+                    self._cache[name] = version, _read_imported_tickers(table) if table and version else frozenset()
         return frozenset().union(*(tickers for _, tickers in self._cache.values()))
 
 
-def _tickers(table: Table) -> frozenset[str]:
+def _read_imported_tickers(table: Table) -> frozenset[str]:
     scan = table.scan(_IMPORTED, ("ticker",))
     field = table.schema().find_field("ticker").field_id
     found = set[str]()

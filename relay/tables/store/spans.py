@@ -17,7 +17,7 @@ from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.port import StoredSeries
 from relay.tables.rows.spans import span_row
 
-__all__ = ["bar_spans", "bar_starts_ns", "fetched_spans", "file_at", "imported_span"]
+__all__ = ["bar_spans", "bar_starts_ns", "fetched_spans", "first_file_in_range", "imported_span"]
 
 
 def imported_span(ticker: str, kind: str, span: Span, name: str) -> dict[str, Any]:
@@ -25,7 +25,7 @@ def imported_span(ticker: str, kind: str, span: Span, name: str) -> dict[str, An
     return span_row(ticker, span, source=SpanSource.IMPORT, origin=name, kind=kind)
 
 
-def file_at(offered: StoredSeries, span: Range) -> str:
+def first_file_in_range(offered: StoredSeries, span: Range) -> str:
     """Return the name of the first file that has rows of a range."""
     touching = [one for one in offered.sources if intersect(span, one.ranges)]
     return (touching or offered.sources)[0].name.removeprefix(file_source(""))
@@ -64,7 +64,7 @@ def fetched_spans(records: Sequence[PastRows], *, excluded: Sequence[Range] = ()
 def _joined_spans(records: Sequence[PastRows], excluded: Sequence[Range]) -> list[Span]:
     numbered: list[Span] = []
     whole: list[Range] = []
-    for span in (span for record in records for span in _spans(record)):
+    for span in (span for record in records for span in _spans_in_record(record)):
         before = numbered[-1] if numbered else None
         if span.first is None and span.last is None:
             whole += subtract(Range(span.start_ns, span.end_ns), excluded)
@@ -75,7 +75,7 @@ def _joined_spans(records: Sequence[PastRows], excluded: Sequence[Range]) -> lis
     return [*numbered, *(Span(one.start_ns, one.end_ns) for one in union(whole))]
 
 
-def _spans(record: PastRows) -> Iterator[Span]:
+def _spans_in_record(record: PastRows) -> Iterator[Span]:
     for one in record.spans:
         first, last = (getattr(one, name) if one.HasField(name) else None for name in ("first_number", "last_number"))
         yield Span(one.start, one.end, first, last)

@@ -17,7 +17,7 @@ from relay.tables.catalog import storage_errors
 from relay.tables.iceberg.checked_scans import CheckedTable
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.schema import NAMESPACE, SERIES_TABLES, TABLE_COLUMNS, fitted
+from relay.tables.schema import NAMESPACE, SERIES_TABLES, TABLE_COLUMNS, conform_to_schema
 
 __all__ = ["TableVersion"]
 
@@ -63,7 +63,7 @@ class TableVersion:
             io = self._io()
             for file in files:
                 with io.new_input(file.file_path).open() as source:
-                    parts.append(fitted(pq.ParquetFile(source).read(), columns))
+                    parts.append(conform_to_schema(pq.ParquetFile(source).read(), columns))
         return pa.concat_tables(parts) if parts else columns.empty_table()
 
     def discard(self, files: Sequence[DataFile]) -> None:

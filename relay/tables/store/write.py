@@ -19,8 +19,8 @@ from relay.tables.store.batches import (
     StaleBatch,
 )
 from relay.tables.store.pending import MatchedRows, PendingWrite
-from relay.tables.store.rules.copy import fill_copied
-from relay.tables.store.rules.feed import append_again, append_feed, append_late_states
+from relay.tables.store.rules.copy import select_copied_rows
+from relay.tables.store.rules.feed import append_feed, append_late_states, rematch_stale_batch
 from relay.tables.store.rules.fetch import append_fetched, fill_fetched
 from relay.tables.store.rules.file import match_file
 from relay.tables.store.rules.file_runs import match_runs
@@ -53,7 +53,7 @@ def store(batch: RowBatch, policy: Policy, *, is_dry_run: bool = False) -> Pendi
     table = None if is_dry_run else batch.table
     pending = PendingWrite()
     try:
-        for selection in _select(batch, policy):
+        for selection in _select_rows_to_write(batch, policy):
             pending.add(selection.pending)
             if table is not None and len(selection.rows):
                 pending.files += table.write(selection.rows, order=selection.order, may_share=selection.may_share)
@@ -64,7 +64,7 @@ def store(batch: RowBatch, policy: Policy, *, is_dry_run: bool = False) -> Pendi
     return pending
 
 
-def _select(batch: RowBatch, policy: Policy) -> Iterator[MatchedRows]:
+def _select_rows_to_write(batch: RowBatch, policy: Policy) -> Iterator[MatchedRows]:
     """Yield the rows to write, in parts that fit in memory."""
     match policy, batch:
         case Policy.APPEND, FeedBatch() as feed:
@@ -72,13 +72,13 @@ def _select(batch: RowBatch, policy: Policy) -> Iterator[MatchedRows]:
         case Policy.APPEND, LateStateBatch() as late:
             yield append_late_states(late)
         case Policy.APPEND, StaleBatch() as stale:
-            yield append_again(stale)
+            yield rematch_stale_batch(stale)
         case Policy.APPEND, FetchBatch() as fetched:
             yield append_fetched(fetched)
         case Policy.FILL, FetchBatch() as fetched:
             yield fill_fetched(fetched)
         case Policy.FILL, CopyBatch() as copied:
-            yield from fill_copied(copied)
+            yield from select_copied_rows(copied)
         case Policy.APPEND | Policy.REPLACE, FileBatch() as chunk:
             yield match_file(chunk, replace=policy is Policy.REPLACE)
         case Policy.APPEND | Policy.REPLACE, FileRunBatch() as runs:

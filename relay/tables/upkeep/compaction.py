@@ -35,12 +35,12 @@ from relay.tables.catalog import existing_table, open_table, storage_errors
 from relay.tables.commits.file_changes import FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import read_verified_files
 from relay.tables.commits.transaction import TableBusyError, commit
-from relay.tables.commits.windows import Window, each_file, still_listed, windows_of
+from relay.tables.commits.windows import ManifestWindow, files_still_in_table, iter_data_files, windows_of
 from relay.tables.errors import DamagedFileError
-from relay.tables.iceberg.data_files import shared_spec, write_files
+from relay.tables.iceberg.data_files import day_partition_spec, write_files
 from relay.tables.iceberg.files import is_local
-from relay.tables.offsets import carried_offsets
-from relay.tables.read.damage import verdicts_of
+from relay.tables.offsets import latest_offset_properties
+from relay.tables.read.damage import verify_data_files
 from relay.tables.schema import (
     COVERAGE_TABLE,
     GAPS_TABLE,
@@ -59,8 +59,8 @@ __all__ = [
     "SmallFile",
     "compact",
     "due_groups",
-    "groups_of",
     "merge_groups",
+    "plan_merge_groups",
     "small_files",
 ]
 
@@ -72,7 +72,7 @@ _VALUES_A_ROW = 32
 
 
 @dataclass(frozen=True, slots=True)
-class _Layout:
+class _CompactionLayout:
     """How a table's files are merged.
 
     Attributes:
@@ -88,13 +88,13 @@ class _Layout:
 
 
 _LAYOUTS = {
-    OHLC_TABLE: _Layout("start", ("ticker", "start")),
-    **{name: _Layout("time", ("ticker", one.number), is_by_day=True) for name, one in SERIES_TABLES.items()},
-    TICK_BARS_TABLE: _Layout("start", ("ticker", "start", "revision", "log_partition", "log_offset")),
-    COVERAGE_TABLE: _Layout("log_offset", ("ticker", "log_partition", "log_offset")),
-    GAPS_TABLE: _Layout("log_offset", ("ticker", "log_partition", "log_offset")),
-    SYMBOL_CHANGES_TABLE: _Layout("log_offset", ("ticker", "log_partition", "log_offset")),
-    QUARANTINE_TABLE: _Layout("offset", ("topic", "partition", "offset")),
+    OHLC_TABLE: _CompactionLayout("start", ("ticker", "start")),
+    **{name: _CompactionLayout("time", ("ticker", one.number), is_by_day=True) for name, one in SERIES_TABLES.items()},
+    TICK_BARS_TABLE: _CompactionLayout("start", ("ticker", "start", "revision", "log_partition", "log_offset")),
+    COVERAGE_TABLE: _CompactionLayout("log_offset", ("ticker", "log_partition", "log_offset")),
+    GAPS_TABLE: _CompactionLayout("log_offset", ("ticker", "log_partition", "log_offset")),
+    SYMBOL_CHANGES_TABLE: _CompactionLayout("log_offset", ("ticker", "log_partition", "log_offset")),
+    QUARANTINE_TABLE: _CompactionLayout("offset", ("topic", "partition", "offset")),
 }
 COMPACTED_TABLES = tuple(_LAYOUTS)
 """The tables that are compacted. ``symbol_metadata`` is not, because each commit rewrites its single file."""
@@ -152,7 +152,7 @@ class Compacted:
     damaged: dict[str, DataFile] = field(default_factory=dict)
 
 
-def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[SmallFile]]:
+def plan_merge_groups(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[SmallFile]]:
     """Return which files are merged, each group into one new file; pure.
 
     Args:
@@ -191,12 +191,12 @@ def due_groups(
     """
     tasks = {file: task for file, task in files if file.is_candidate(rules)}
     intact = [file for file in tasks if file.path not in skipped]
-    groups = sorted(groups_of(intact, rules), key=lambda group: group[0].place)
+    groups = sorted(plan_merge_groups(intact, rules), key=lambda group: group[0].place)
     return [[tasks[file] for file in group] for group in groups], not groups and len(intact) == len(tasks)
 
 
 def small_files(
-    table: Table, window: Window, *, closed_before_ns: int, now_ns: int = 0
+    table: Table, window: ManifestWindow, *, closed_before_ns: int, now_ns: int = 0
 ) -> Iterator[tuple[SmallFile, FileScanTask]]:
     """Yield the files of a window that may be compacted, and how each is read.
 
@@ -212,9 +212,9 @@ def small_files(
     layout = _LAYOUTS[window.table]
     column = table.schema().find_field(layout.grouped_by)
     kind = column.field_type
-    shared = shared_spec(table.metadata) if layout.is_by_day else None
+    shared = day_partition_spec(table.metadata) if layout.is_by_day else None
     is_eager = shared is not None and not is_local(table.location())
-    for task in each_file(table, window.manifests):
+    for task in iter_data_files(table, window.manifests):
         file = task.file
         is_shared = shared is not None and file.spec_id == shared.spec_id
         is_current = is_shared or file.spec_id == table.metadata.default_spec_id
@@ -291,7 +291,7 @@ def merge_groups(
 ) -> None:
     """Merge each group's undamaged files into a new file and commit. Add the totals to ``done``."""
     name = table.name()[-1]
-    swaps: list[_Swap] = []
+    swaps: list[_FileReplacement] = []
     for group in groups:
         if stopping.is_set():
             break
@@ -316,7 +316,7 @@ def merge_groups(
 
 
 @dataclass(slots=True)
-class _Swap:
+class _FileReplacement:
     """The old files of a group and what was written instead; ``rows`` are in both."""
 
     old: list[DataFile]
@@ -356,11 +356,13 @@ class _WriteTrackingIO(FileIO):
                 self._io.delete(location)
 
 
-def _rewrite_intact_files(table: Table, layout: _Layout, tasks: Sequence[FileScanTask], done: Compacted) -> list[_Swap]:
+def _rewrite_intact_files(
+    table: Table, layout: _CompactionLayout, tasks: Sequence[FileScanTask], done: Compacted
+) -> list[_FileReplacement]:
     try:
-        return [_rewritten(table, layout, tasks)]
+        return [_rewrite_file_group(table, layout, tasks)]
     except (DamagedFileError, FileNotFoundError):
-        problems = {one.location: one.problem for one in verdicts_of(table, [task.file for task in tasks])}
+        problems = {one.location: one.problem for one in verify_data_files(table, [task.file for task in tasks])}
         intact = [task for task in tasks if not problems[task.file.file_path]]
         if len(intact) == len(tasks):
             raise
@@ -369,12 +371,12 @@ def _rewrite_intact_files(table: Table, layout: _Layout, tasks: Sequence[FileSca
         if problem := problems[location]:
             done.damaged[location] = task.file
             _LOG.error("file_damaged file=%s problem=%s", location, problem)
-    swaps = [_rewritten(table, layout, intact)] if len(intact) > 1 else []
+    swaps = [_rewrite_file_group(table, layout, intact)] if len(intact) > 1 else []
     done.files_given_up += len(tasks) - sum(len(swap.old) for swap in swaps)
     return swaps
 
 
-def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> _Swap:
+def _rewrite_file_group(table: Table, layout: _CompactionLayout, tasks: Sequence[FileScanTask]) -> _FileReplacement:
     rows = _sorted_rows(table, layout, tasks)
     expected = sum(task.file.record_count for task in tasks)
     if len(rows) != expected:
@@ -383,7 +385,7 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
     output = _WriteTrackingIO(table.io)
     try:
         old = [task.file for task in tasks]
-        swap = _Swap(old, write_files(table.metadata, rows, output, is_compact=True, sources=old))
+        swap = _FileReplacement(old, write_files(table.metadata, rows, output, is_compact=True, sources=old))
         if swap.rows != expected:
             raise _RowsDifferError(f"{len(tasks)} files: {expected} rows were read, {swap.rows} written")
     except BaseException:
@@ -392,7 +394,7 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
     return swap
 
 
-def _sorted_rows(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> pa.Table:
+def _sorted_rows(table: Table, layout: _CompactionLayout, tasks: Sequence[FileScanTask]) -> pa.Table:
     """Sort one column at a time, so that the rows are never in memory twice."""
     rows = read_verified_files(table, tasks, table.schema())
     order = pc.sort_indices(rows, [(column, "ascending") for column in layout.sorted_by])
@@ -402,7 +404,9 @@ def _sorted_rows(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -
     return rows
 
 
-def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, stopping: threading.Event) -> None:
+def _commit(
+    catalog: Catalog, name: str, swaps: list[_FileReplacement], done: Compacted, stopping: threading.Event
+) -> None:
     """Commit the swaps. Those that conflict are abandoned, and their new files are removed."""
     while swaps and not stopping.is_set():
         change = FileChange(
@@ -411,7 +415,7 @@ def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, st
             keeps_rows=True,
         )
         try:
-            commit(catalog, name, partial(_swap, change, done))
+            commit(catalog, name, partial(_commit_file_change, change, done))
         except FilesGoneError as error:
             done.conflicts += 1
             _LOG.info("compaction_group_given_up table=%s error=%s", name, str(error)[:500])
@@ -428,24 +432,26 @@ def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, st
     _abandon_swaps(catalog, name, swaps, done)
 
 
-def _swap(change: FileChange, done: Compacted, table: Table) -> None:
+def _commit_file_change(change: FileChange, done: Compacted, table: Table) -> None:
     try:
-        change.commit(table, carried_offsets(table))
+        change.commit(table, latest_offset_properties(table))
     except CommitFailedException:
         done.conflicts += 1
         raise
 
 
-def _still_valid_swaps(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted) -> list[_Swap]:
+def _still_valid_swaps(
+    catalog: Catalog, name: str, swaps: list[_FileReplacement], done: Compacted
+) -> list[_FileReplacement]:
     """Return the swaps whose old files are all in the head; the others are given up."""
     files = [file for swap in swaps for file in swap.old]
-    live = {file.file_path for file in still_listed(existing_table(catalog, name), files)}
+    live = {file.file_path for file in files_still_in_table(existing_table(catalog, name), files)}
     whole = [swap for swap in swaps if all(old.file_path in live for old in swap.old)]
     _abandon_swaps(catalog, name, [swap for swap in swaps if swap not in whole], done)
     return whole
 
 
-def _abandon_swaps(catalog: Catalog, name: str, swaps: Iterable[_Swap], done: Compacted) -> None:
+def _abandon_swaps(catalog: Catalog, name: str, swaps: Iterable[_FileReplacement], done: Compacted) -> None:
     """Delete the new files of abandoned merges. Every attempt to commit them must be known to have failed."""
     table = open_table(catalog, name)
     for swap in swaps:

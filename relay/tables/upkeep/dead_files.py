@@ -15,7 +15,7 @@ from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.iceberg.checked_scans import check_all_listed, checked_entries, checked_manifests
 from relay.tables.iceberg.files import plain_path
-from relay.tables.iceberg.parallel import in_parallel
+from relay.tables.iceberg.parallel import map_in_parallel
 from relay.tables.read.damage import was_set_aside_as_lost
 
 __all__ = ["DeadFiles"]
@@ -43,7 +43,7 @@ class DeadFiles:
 
     def __init__(self, journal: Path | None = None) -> None:
         self._journal = journal
-        self._waiting = [] if journal is None else _read(journal)
+        self._waiting = [] if journal is None else _read_journal(journal)
         self._lists: dict[str, list[ManifestFile]] = {}
         self._data_files: dict[str, list[str]] = {}
 
@@ -51,7 +51,7 @@ class DeadFiles:
         """Schedule the removal of the files that only the expired snapshots refer to."""
         if table.properties.get("gc.enabled", "true").lower() != "true" or not expired:
             return
-        lists = self._manifests(table, [*expired, *table.metadata.snapshots])
+        lists = self._manifests_per_snapshot(table, [*expired, *table.metadata.snapshots])
         # Skip the manifests that all snapshots share. A snapshot lists each file once, so they contain no dead file.
         shared = set.intersection(*({one.manifest_path for one in manifests} for manifests in lists))
         dead = self._referenced_files(table, expired, shared)
@@ -59,7 +59,7 @@ class DeadFiles:
         self._lists = {path: found for path, found in self._lists.items() if plain_path(path) in named}
         self._data_files = {path: files for path, files in self._data_files.items() if plain_path(path) in named}
         self._waiting.append(_ScheduledRemoval(now + _GRACE, {dead[path] for path in dead.keys() - named}, shared))
-        self._save()
+        self._save_journal()
 
     def is_due(self, now: datetime) -> bool:
         return bool(self._waiting) and not timedelta() < self._waiting[0].due - now < _PLAUSIBLE_DELAY_MAX
@@ -83,11 +83,11 @@ class DeadFiles:
             named = self._referenced_files(table, table.metadata.snapshots, self._waiting[0].shared)
             dead = {plain_path(one): one for one in self._waiting.pop(0).locations}
             unnamed = [dead[path] for path in dead.keys() - named if path.startswith(own)]
-            removed += sum(in_parallel(delete, unnamed, location=table.location()))
-        self._save()
+            removed += sum(map_in_parallel(delete, unnamed, location=table.location()))
+        self._save_journal()
         return removed
 
-    def _save(self) -> None:
+    def _save_journal(self) -> None:
         if self._journal is None:
             return
         rows = [(one.due.isoformat(), sorted(one.locations), sorted(one.shared)) for one in self._waiting]
@@ -98,7 +98,7 @@ class DeadFiles:
             draft.write_text(json.dumps(rows))
             draft.replace(self._journal)
 
-    def _manifests(self, table: Table, snapshots: Sequence[Snapshot]) -> list[list[ManifestFile]]:
+    def _manifests_per_snapshot(self, table: Table, snapshots: Sequence[Snapshot]) -> list[list[ManifestFile]]:
         unread = [one for one in snapshots if one.manifest_list not in self._lists]
         # Snapshots have nearly all their manifests in common, so each record is kept once.
         known = {one.manifest_path: one for manifests in self._lists.values() for one in manifests}
@@ -108,25 +108,27 @@ class DeadFiles:
             check_all_listed(snapshot, manifests)
             self._lists[snapshot.manifest_list] = [known.setdefault(one.manifest_path, one) for one in manifests]
 
-        in_parallel(read, unread, location=table.location())
+        map_in_parallel(read, unread, location=table.location())
         return [self._lists[one.manifest_list] for one in snapshots]
 
     def _referenced_files(self, table: Table, snapshots: Sequence[Snapshot], skipped: set[str]) -> dict[str, str]:
         """Return the files that snapshots refer to, keyed by plain path because engines spell locations differently."""
-        manifests = {one.manifest_path: one for found in self._manifests(table, snapshots) for one in found}
+        manifests = {
+            one.manifest_path: one for found in self._manifests_per_snapshot(table, snapshots) for one in found
+        }
         paths = manifests.keys() - skipped
         unread = sorted(paths - self._data_files.keys())
 
         def read(path: str) -> None:
             self._data_files[path] = [one.data_file.file_path for one in checked_entries(manifests[path], table.io)]
 
-        in_parallel(read, unread, location=table.location())
+        map_in_parallel(read, unread, location=table.location())
         found = {*paths, *(snapshot.manifest_list for snapshot in snapshots)}
         found.update(*(self._data_files[path] for path in paths))
         return {plain_path(location): location for location in found}
 
 
-def _read(journal: Path) -> list[_ScheduledRemoval]:
+def _read_journal(journal: Path) -> list[_ScheduledRemoval]:
     try:
         rows = json.loads(journal.read_text())
         return [

@@ -30,15 +30,15 @@ from relay.model.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import storage_errors
 from relay.tables.commits.scan_cache import plan_files
-from relay.tables.commits.windows import Window, each_file, matching_windows, windows_of
+from relay.tables.commits.windows import ManifestWindow, iter_data_files, matching_windows, windows_of
 from relay.tables.filters import before_filter, equal_filter, numbers_filter, since_filter, tickers_filter
 from relay.tables.iceberg.internals import all_rows_match
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.rows.imported import MARKED_TABLES
-from relay.tables.rows.source_rows import source_filter, source_rows
-from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
+from relay.tables.rows.source_rows import source_arrow_filter, source_filter
+from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, conform_to_schema
 from relay.tables.store.bulk import REPLACED_PREFIX
 from relay.tables.upkeep.rewrites import Removal, TableRewriter
 from relay.tables.verify.stored import withdraw_verdicts
@@ -76,7 +76,7 @@ class TableDeleter(TableRewriter):
         """Return the rows that a deletion would remove, by series."""
         found: dict[_Series, DeletedRows] = {}
         for name in (OHLC_TABLE, *SERIES_TABLES):
-            for ticker, period, count, first_ns, last_ns in self._tallies(name, deletion):
+            for ticker, period, count, first_ns, last_ns in self._deleted_row_totals(name, deletion):
                 key = (ticker, KIND_OF_TABLE[name], period)
                 span = Range(first_ns, last_ns + (period * SECOND_NS or 1))
                 before = found.get(key, DeletedRows(*key, 0, span))
@@ -84,7 +84,7 @@ class TableDeleter(TableRewriter):
                 found[key] = DeletedRows(*key, before.rows + count, span)
         return [found[key] for key in sorted(found)]
 
-    def has_replaced(self, deletion: Deletion) -> bool:
+    def has_import_replaced_rows(self, deletion: Deletion) -> bool:
         """Return whether the import that a deletion undoes has overwritten stored rows."""
         name = f"{REPLACED_PREFIX}{deletion.ticker}.{deletion.imported_from}"
         return any(name in self._table(table).properties for table in (OHLC_TABLE, *SERIES_TABLES))
@@ -92,7 +92,7 @@ class TableDeleter(TableRewriter):
     def order(self, name: str, deletion: Deletion) -> None:
         """Carry out a new deletion. It inherits the blocked ranges of an earlier deletion with the same id."""
         earlier = self.records().get(name)
-        if deletion.of_source or (earlier is not None and earlier.stored is None):
+        if deletion.deleted_source or (earlier is not None and earlier.stored is None):
             self.delete(name, deletion)
             return
         stored = self._stored_ranges(deletion)
@@ -112,24 +112,24 @@ class TableDeleter(TableRewriter):
         key = DELETED_PREFIX + name
         done = replace(deletion, is_done=True)
 
-        def is_new(table: Table) -> bool:
+        def is_deletion_unrecorded(table: Table) -> bool:
             return deletions(table.properties).get(name) not in (deletion, done)
 
-        def is_open(table: Table) -> bool:
+        def is_deletion_pending(table: Table) -> bool:
             return deletions(table.properties).get(name) == deletion
 
         for table in deletion.tables:
-            self._commit(table, properties={key: deletion.text()}, is_due=is_new)
+            self._commit(table, properties={key: deletion.text()}, is_due=is_deletion_unrecorded)
         cuts = self._evidence_ranges_to_remove(deletion)
         withdraw_verdicts(
             self._catalog,
-            deletion.range_of(0),
+            deletion.deleted_range(0),
             lambda ticker, kind: cuts((ticker, kind, 0)),
-            is_deleted=not deletion.of_source,
+            is_deleted=not deletion.deleted_source,
         )
-        self._remove(self._removals(deletion, cuts), is_due=is_open)
+        self._remove(self._removals_by_table(deletion, cuts), is_due=is_deletion_pending)
         for table in reversed(deletion.tables):
-            self._commit(table, properties={key: done.text()}, is_due=is_open)
+            self._commit(table, properties={key: done.text()}, is_due=is_deletion_pending)
 
     def finish(self, is_meant: Callable[[Deletion], bool] = lambda _: True) -> list[Deletion]:
         """Carry out the deletions that were ordered and are not done; return them.
@@ -157,8 +157,8 @@ class TableDeleter(TableRewriter):
         table = self._table(name)
         field = table.schema().find_field(column)
 
-        def times_in(window: Window) -> list[int]:
-            files = (task.file for task in each_file(table, window.manifests))
+        def file_time_bounds(window: ManifestWindow) -> list[int]:
+            files = (task.file for task in iter_data_files(table, window.manifests))
             sides = (one for file in files for one in (file.lower_bounds, file.upper_bounds) if one)
             return [int(from_bytes(LongType(), one[field.field_id])) * unit for one in sides if field.field_id in one]
 
@@ -166,24 +166,26 @@ class TableDeleter(TableRewriter):
             windows = windows_of(table)
             times: list[int] = []
             for from_one_end in (windows, windows[:0:-1]):
-                times += next(filter(None, map(times_in, from_one_end)), ())
+                times += next(filter(None, map(file_time_bounds, from_one_end)), ())
         return Range(min(times), max(times)) if times else None
 
-    def _removals(self, deletion: Deletion, cuts: Callable[[_Series], Sequence[Range]]) -> dict[str, Removal]:
+    def _removals_by_table(self, deletion: Deletion, cuts: Callable[[_Series], Sequence[Range]]) -> dict[str, Removal]:
         own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
-        later = AlwaysTrue() if deletion.of_source else since_filter("end", deletion.start_ns)
+        later = AlwaysTrue() if deletion.deleted_source else since_filter("end", deletion.start_ns)
         found = {
             COVERAGE_TABLE: Removal(
-                own, partial(_apply_to_ticker, deletion.ticker, partial(_coverage_left, cuts, deletion))
+                own, partial(_apply_to_ticker, deletion.ticker, partial(_remaining_coverage, cuts, deletion))
             ),
             SPANS_TABLE: Removal(
-                And(own, later), partial(_apply_to_ticker, deletion.ticker, partial(_spans_left, cuts, deletion))
+                And(own, later), partial(_apply_to_ticker, deletion.ticker, partial(_remaining_spans, cuts, deletion))
             ),
         }
         for table in KIND_OF_TABLE:
             if (rows := deletion.rows(table)) is not None:
-                keep = partial(_rows_left, rows & deletion.known_rows(table), deletion)
-                found[table] = Removal(_filter(table, deletion), keep, self._whole_file_predicate(table, deletion))
+                keep = partial(_remaining_rows, rows & deletion.preexisting_rows_filter(table), deletion)
+                found[table] = Removal(
+                    _deletion_filter(table, deletion), keep, self._whole_file_predicate(table, deletion)
+                )
         return found
 
     def _stored_ranges(self, deletion: Deletion) -> defaultdict[str, list[Range]]:
@@ -191,11 +193,11 @@ class TableDeleter(TableRewriter):
         found = defaultdict[str, list[Range]](list)
         for name, storage in SERIES_TABLES.items():
             if deletion.rows(name) is not None:
-                runs, _ = SeriesSnapshot(self._table(name), storage).runs(deletion.ticker, deletion.range_of(0))
+                runs, _ = SeriesSnapshot(self._table(name), storage).runs(deletion.ticker, deletion.deleted_range(0))
                 for run in runs:
                     found[KIND_OF_TABLE[name]].append(Range(run.first_ns, run.last_ns + 1))
         if deletion.rows(OHLC_TABLE) is not None:
-            for rows in self._batches(OHLC_TABLE, deletion, ("period_seconds", "start")):
+            for rows in self._scan_matching_rows(OHLC_TABLE, deletion, ("period_seconds", "start")):
                 for period in pc.unique(rows["period_seconds"]).to_pylist():
                     starts = rows["start"].filter(pc.equal(rows["period_seconds"], period))
                     found[series_name(BARS, period)] += _bar_ranges(starts, period)
@@ -206,59 +208,61 @@ class TableDeleter(TableRewriter):
             period = row["period_seconds"]
             kind = BARS if period else TICK.name
             if deletion.concerns(deletion.ticker, kind, period):
-                for span in intersect(deletion.range_of(period), (Range(**one) for one in row["covered"])):
+                for span in intersect(deletion.deleted_range(period), (Range(**one) for one in row["covered"])):
                     found[series_name(kind, period)].append(span)
         return found
 
     def _evidence_ranges_to_remove(self, deletion: Deletion) -> Callable[[_Series], Sequence[Range]]:
         """Return a function that gives the time for which a series loses its evidence."""
-        if not deletion.of_source:
-            return lambda series: [deletion.range_of(series[2])] if deletion.concerns(*series) else []
+        if not deletion.deleted_source:
+            return lambda series: [deletion.deleted_range(series[2])] if deletion.concerns(*series) else []
         cuts: defaultdict[_Series, Sequence[Range]] = defaultdict(list)
         for one in self.plan(deletion):
             if one.period_seconds:
-                cuts[one.ticker, one.kind, one.period_seconds] = subtract(one.span, self._other_bars(deletion, one))
+                cuts[one.ticker, one.kind, one.period_seconds] = subtract(
+                    one.span, self._other_source_bar_ranges(deletion, one)
+                )
         for name in SERIES_TABLES:
             kind = KINDS[KIND_OF_TABLE[name]]
             # Widen the range, because another source's span may cover the same record at a slightly different time.
             near_ns = matching_of(kind).near_ns if kind.no_feed else 0
-            for ticker, _, _, first_ns, last_ns in self._tallies(name, deletion):
+            for ticker, _, _, first_ns, last_ns in self._deleted_row_totals(name, deletion):
                 key = ticker, KIND_OF_TABLE[name], 0
                 cuts[key] = union([*cuts[key], Range(first_ns - near_ns, last_ns + near_ns + 1)])
         return cuts.__getitem__
 
-    def _other_bars(self, deletion: Deletion, taken: DeletedRows) -> Iterator[Range]:
+    def _other_source_bar_ranges(self, deletion: Deletion, taken: DeletedRows) -> Iterator[Range]:
         """Yield the time of other sources' bars within the deleted range, which stays covered."""
         every = Deletion(taken.ticker, BARS, taken.period_seconds, taken.span.start_ns, taken.span.end_ns, 0)
-        for rows in self._batches(OHLC_TABLE, every, ("start", "is_fetched", *PROVENANCE)):
-            others = rows.filter(~source_rows(OHLC_TABLE, deletion.of_source))["start"]
+        for rows in self._scan_matching_rows(OHLC_TABLE, every, ("start", "is_fetched", *PROVENANCE)):
+            others = rows.filter(~source_arrow_filter(OHLC_TABLE, deletion.deleted_source))["start"]
             yield from _bar_ranges(others, taken.period_seconds)
 
-    def _tallies(self, name: str, deletion: Deletion) -> Iterator[tuple[str, int, int, int, int]]:
+    def _deleted_row_totals(self, name: str, deletion: Deletion) -> Iterator[tuple[str, int, int, int, int]]:
         if deletion.rows(name) is None:
             return
         keys = ["ticker", "period_seconds"] if name == OHLC_TABLE else ["ticker"]
         column, unit = _time_column(name)
-        for rows in self._batches(name, deletion, (*keys, column)):
+        for rows in self._scan_matching_rows(name, deletion, (*keys, column)):
             times = rows.set_column(len(keys), column, rows[column].cast(pa.int64()))
             for row in times.group_by(keys).aggregate([(column, how) for how in ("count", "min", "max")]).to_pylist():
                 bounds = row[f"{column}_min"] * unit, row[f"{column}_max"] * unit
                 yield row["ticker"], row.get("period_seconds", 0), row[f"{column}_count"], *bounds
 
-    def _batches(self, name: str, deletion: Deletion, columns: Sequence[str]) -> Iterator[pa.Table]:
+    def _scan_matching_rows(self, name: str, deletion: Deletion, columns: Sequence[str]) -> Iterator[pa.Table]:
         schema = pa.schema(map(TABLE_COLUMNS[name].field, columns))
         with storage_errors(f"reading market.{name}"):
             table = self._table(name)
-            scan = table.scan(_filter(name, deletion), tuple(columns))
+            scan = table.scan(_deletion_filter(name, deletion), tuple(columns))
             reader = ArrowScan(table.metadata, table.io, scan.projection(), scan.row_filter)
             for window in matching_windows(table, scan.row_filter):
                 for batch in reader.to_record_batches(plan_files(scan, window.manifests)):
-                    yield fitted(pa.table(batch), schema)
+                    yield conform_to_schema(pa.table(batch), schema)
 
     def _whole_file_predicate(self, name: str, deletion: Deletion) -> Callable[[DataFile], bool]:
         if {"start", "time_ns"}.isdisjoint(TABLE_COLUMNS[name].names):
             return lambda _: False
-        matching = _filter(name, deletion)
+        matching = _deletion_filter(name, deletion)
         if name == OHLC_TABLE and not deletion.is_retention:
             matching = And(matching, parse(f"fetched_at_ns <= {deletion.at_ns}"))
         elif name in SERIES_TABLES and deletion.stored is not None:
@@ -271,13 +275,13 @@ def _time_column(name: str) -> tuple[str, int]:
     return ("start", 1_000) if name == OHLC_TABLE else ("time_ns", 1)
 
 
-def _filter(name: str, deletion: Deletion) -> BooleanExpression:
+def _deletion_filter(name: str, deletion: Deletion) -> BooleanExpression:
     """Return the Iceberg filter for a deletion's rows. For gaps, it matches more than :meth:`Deletion.rows`."""
     columns = TABLE_COLUMNS[name].names
     given = ("ticker", "period_seconds")
     parts = [equal_filter(column, value) for column in given if (value := getattr(deletion, column))]
-    if deletion.of_source:
-        parts.append(source_filter(name, deletion.of_source))
+    if deletion.deleted_source:
+        parts.append(source_filter(name, deletion.deleted_source))
     if "start" in columns:
         parts += [since_filter("start", deletion.start_ns + 999), before_filter("start", deletion.end_ns + 999)]
     elif "time_ns" in columns:
@@ -305,7 +309,7 @@ def _limit_range_count(spans: Sequence[Range]) -> list[list[int]]:
     return [[one.start_ns, one.end_ns] for one in union([*merged, *holes[_RANGES_MAX - 1 :]])]
 
 
-def _spared_times(deletion: Deletion) -> Range:
+def _surviving_fetch_times(deletion: Deletion) -> Range:
     """Return the fetch times whose bars survive a deletion. A time in the future comes from a wrong clock."""
     if deletion.is_retention:
         return Range(0, 0)
@@ -321,16 +325,16 @@ def _apply_to_ticker(ticker: str, keep: Callable[[pa.Table], pa.Table], rows: pa
     return rows if kept.equals(own) else pa.concat_tables([rows.filter(pc.field("ticker") != ticker), kept])
 
 
-def _rows_left(deleted: pc.Expression, deletion: Deletion, rows: pa.Table) -> pa.Table:
+def _remaining_rows(deleted: pc.Expression, deletion: Deletion, rows: pa.Table) -> pa.Table:
     if "is_fetched" in rows.column_names:
-        spared = _spared_times(deletion)
+        spared = _surviving_fetch_times(deletion)
         is_later = (pc.field("fetched_at_ns") >= spared.start_ns) & (pc.field("fetched_at_ns") < spared.end_ns)
         deleted &= ~(pc.field("is_fetched").is_valid() & pc.field("is_fetched") & is_later)
     return rows.filter(~deleted)
 
 
-def _coverage_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, coverage: pa.Table) -> pa.Table:
-    spared = _spared_times(deletion)
+def _remaining_coverage(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, coverage: pa.Table) -> pa.Table:
+    spared = _surviving_fetch_times(deletion)
 
     def cut_of(row: Mapping[str, Any]) -> Sequence[Range]:
         period = row["period_seconds"]
@@ -341,10 +345,10 @@ def _coverage_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletio
     return cut_coverage(cut_of, coverage)
 
 
-def _spans_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, spans: pa.Table) -> pa.Table:
+def _remaining_spans(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, spans: pa.Table) -> pa.Table:
     def cut_of(row: Mapping[str, Any]) -> Sequence[Range]:
-        if source_of(row) == deletion.of_source and deletion.concerns(row["ticker"], row["kind"]):
-            return [deletion.range_of(0)]
+        if source_of(row) == deletion.deleted_source and deletion.concerns(row["ticker"], row["kind"]):
+            return [deletion.deleted_range(0)]
         return cuts((row["ticker"], row["kind"], 0))
 
     return cut_spans(cut_of, spans)

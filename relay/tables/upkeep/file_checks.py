@@ -12,7 +12,7 @@ from pyiceberg.table import FileScanTask, Table
 
 from relay.errors import RelayError
 from relay.model.books.journal import CHECKPOINT_NS
-from relay.model.books.stored import incomplete_of
+from relay.model.books.stored import incomplete_book_ranges
 from relay.model.books.uncertain_ranges import OUTSIDE
 from relay.model.evidence import Run
 from relay.model.kinds.kind import Kind
@@ -24,13 +24,13 @@ from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import read_summaries
 from relay.tables.rows.summaries import FileUncertainRanges
 
-__all__ = ["checked_files"]
+__all__ = ["compute_uncertain_ranges"]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 
 
-def checked_files(
+def compute_uncertain_ranges(
     table: Table, kind: Kind, tasks: Sequence[FileScanTask], stopping: threading.Event
 ) -> dict[str, FileUncertainRanges]:
     """Rebuild the books around some files, and return by file name the ranges in which they are unknown.
@@ -76,5 +76,5 @@ def _find_unknown_ranges(
     hull = Range(min(one.start_ns for one in spans), max(one.end_ns for one in spans))
     run = Run(0, 0, hull.start_ns, hull.end_ns - 1)
     read = snapshot.pages_of(ticker)
-    outside = incomplete_of(read, Range(hull.start_ns, hull.end_ns + CHECKPOINT_NS))
+    outside = incomplete_book_ranges(read, Range(hull.start_ns, hull.end_ns + CHECKPOINT_NS))
     return {ticker: missing(kind, Evidence([run], (), read, spans), hull), ticker + OUTSIDE: outside}

@@ -17,21 +17,21 @@ from relay.model.periods import DAY_NS, HOUR_NS
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
 from relay.tables.commits.windows import windows_of
 from relay.tables.iceberg.checked_scans import checked_manifests
-from relay.tables.read.damage import FileVerdict, still_damaged
+from relay.tables.read.damage import FileVerdict, recheck_damaged_files
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 from relay.tables.upkeep.compaction import (
     COMPACTED_TABLES,
     Compacted,
     CompactionRules,
     compact,
-    groups_of,
+    plan_merge_groups,
     small_files,
 )
 from relay.tables.upkeep.dead_files import DeadFiles
 from relay.tables.upkeep.expiry import expirable_snapshots, expire_snapshots
 from relay.tables.upkeep.old_days import rewrite_old_days
 from relay.tables.upkeep.orphans import find_orphans, remove_orphans
-from relay.tables.upkeep.reclaim import reclaim, release_pinned
+from relay.tables.upkeep.reclaim import reclaim_disk_space, release_pinned_snapshots
 from relay.tables.upkeep.settled import SettledWindows
 from relay.tables.upkeep.tidying import merge_coverage, merge_spans, tidy_manifests
 
@@ -43,7 +43,7 @@ __all__ = [
     "RemovedFiles",
     "SettledWindows",
     "TableMaintenance",
-    "checked_names",
+    "resolve_table_names",
 ]
 
 MAINTAINED_TABLES = tuple(TABLE_COLUMNS)
@@ -113,7 +113,7 @@ class TableMaintenance:
         if name not in COMPACTED_TABLES:
             return Compacted()
         # A day or an hour that has closed since also creates work, so both are part of the cache key.
-        seen = f"{self._head(name)} {closed_before_ns // (DAY_NS)} {now_ns // (HOUR_NS)}"
+        seen = f"{self._head_snapshot_id(name)} {closed_before_ns // (DAY_NS)} {now_ns // (HOUR_NS)}"
         if self._seen.get(name) == seen:
             return Compacted()
         done = compact(
@@ -155,7 +155,7 @@ class TableMaintenance:
             return []
         with storage_errors(f"checking files of market.{name}"):
             table = open_table(self._catalog, name)
-            found = [] if table is None else still_damaged(table, self._damaged[name].values())
+            found = [] if table is None else recheck_damaged_files(table, self._damaged[name].values())
         self._damaged[name] = {one.location: self._damaged[name][one.location] for one in found}
         return found
 
@@ -179,25 +179,25 @@ class TableMaintenance:
     def expire(
         self, name: str, *, older_than: datetime, count_max: int, at_least: int = 1, now: datetime | None = None
     ) -> int:
-        """Expire old snapshots. With ``now``, their files are scheduled for :meth:`remove_dead`."""
-        note = None if now is None else partial(self._dead_of(name).note, now=now)
+        """Expire old snapshots. With ``now``, their files are scheduled for :meth:`remove_dead_files`."""
+        note = None if now is None else partial(self._dead_file_tracker(name).note, now=now)
         return expire_snapshots(
             self._catalog, name, older_than=older_than, count_max=count_max, at_least=at_least, on_expired=note
         )
 
-    def remove_dead(self, name: str, *, now: datetime) -> int:
+    def remove_dead_files(self, name: str, *, now: datetime) -> int:
         """Remove the files of the snapshots that expired some minutes ago; return how many."""
         with storage_errors(f"removing dead files of market.{name}"):
-            table = open_table(self._catalog, name) if self._dead_of(name).is_due(now) else None
-            return 0 if table is None else self._dead_of(name).remove(table, now)
+            table = open_table(self._catalog, name) if self._dead_file_tracker(name).is_due(now) else None
+            return 0 if table is None else self._dead_file_tracker(name).remove(table, now)
 
-    def release_pinned(self, name: str, *, older_than: datetime) -> None:
-        """See :func:`relay.tables.upkeep.reclaim.release_pinned`."""
-        release_pinned(self._catalog, name, older_than=older_than)
+    def release_pinned_snapshots(self, name: str, *, older_than: datetime) -> None:
+        """See :func:`relay.tables.upkeep.reclaim.release_pinned_snapshots`."""
+        release_pinned_snapshots(self._catalog, name, older_than=older_than)
 
-    def reclaim(self, name: str) -> int:
-        """See :func:`relay.tables.upkeep.reclaim.reclaim`."""
-        return reclaim(self._catalog, name, self._dead_of(name))
+    def reclaim_disk_space(self, name: str) -> int:
+        """See :func:`relay.tables.upkeep.reclaim.reclaim_disk_space`."""
+        return reclaim_disk_space(self._catalog, name, self._dead_file_tracker(name))
 
     def remove_orphans(self, name: str, *, older_than: datetime) -> RemovedFiles:
         """Remove what no snapshot names; see :func:`relay.tables.upkeep.orphans.find_orphans`."""
@@ -229,7 +229,7 @@ class TableMaintenance:
                 found = small_files(table, window, closed_before_ns=closed_before_ns, now_ns=now_ns)
                 files = [file for file, _ in found]
                 file_count += len(files)
-                group_sizes += map(len, groups_of(files, rules))
+                group_sizes += map(len, plan_merge_groups(files, rules))
             old = expirable_snapshots(table, older_than=snapshots_before, count_max=snapshots_max)
             manifests = len(checked_manifests(snapshot, table.io)) if snapshot is not None else 0
         orphans = find_orphans(self._catalog, name, older_than=orphans_before)
@@ -249,19 +249,19 @@ class TableMaintenance:
         """Close the catalog's connections."""
         self._catalog.close()
 
-    def _dead_of(self, name: str) -> DeadFiles:
+    def _dead_file_tracker(self, name: str) -> DeadFiles:
         if name not in self._dead:
             self._dead[name] = DeadFiles(None if self._journals is None else self._journals / f"{name}.json")
         return self._dead[name]
 
-    def _head(self, name: str) -> str:
+    def _head_snapshot_id(self, name: str) -> str:
         with storage_errors(f"opening market.{name}"):
             table = open_table(self._catalog, name)
         snapshot = table.current_snapshot() if table is not None else None
         return str(snapshot.snapshot_id) if snapshot is not None else ""
 
 
-def checked_names(names: Sequence[str]) -> tuple[str, ...]:
+def resolve_table_names(names: Sequence[str]) -> tuple[str, ...]:
     """Return the named tables in maintenance order, or all if none is named.
 
     Raises:

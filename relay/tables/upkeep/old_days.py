@@ -14,7 +14,7 @@ from pyiceberg.table import FileScanTask, Table
 
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.manifests import WindowScheme
-from relay.tables.commits.windows import Window, windows_of
+from relay.tables.commits.windows import ManifestWindow, windows_of
 from relay.tables.iceberg.data_files import has_compact_name
 from relay.tables.upkeep.compaction import Compacted, CompactionRules, SmallFile, due_groups, merge_groups, small_files
 from relay.tables.upkeep.settled import SettledWindows
@@ -62,12 +62,12 @@ def rewrite_old_days(
 
 
 def _finished_files(
-    table: Table, window: Window, rules: CompactionRules, closed_before_ns: int
+    table: Table, window: ManifestWindow, rules: CompactionRules, closed_before_ns: int
 ) -> Iterator[tuple[SmallFile, FileScanTask]]:
     calendar = WindowScheme.of(table.spec())._replace(width=1)
     for file, task in small_files(table, window, closed_before_ns=closed_before_ns):
         stored = task.file
-        is_closed = calendar.end_ns(calendar.unit_of(stored)) <= closed_before_ns
+        is_closed = calendar.end_ns(calendar.file_day_or_month(stored)) <= closed_before_ns
         # A file is read whole, which must take no more memory than compaction.
         fits = file.rows <= rules.rows_max and file.size_bytes <= rules.target_file_bytes
         if is_closed and fits and stored.spec_id == table.metadata.default_spec_id:

@@ -26,10 +26,10 @@ from pyiceberg.table import Table
 
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.manifests import WindowScheme
-from relay.tables.commits.windows import Window
+from relay.tables.commits.windows import ManifestWindow
 from relay.tables.iceberg.checked_scans import check_all_listed, checked_entries, checked_manifests
 from relay.tables.iceberg.files import is_local, list_folder, plain_path
-from relay.tables.iceberg.parallel import in_parallel
+from relay.tables.iceberg.parallel import map_in_parallel
 from relay.tables.read.damage import was_set_aside_as_lost
 from relay.tables.upkeep.settled import SettledWindows
 
@@ -74,11 +74,11 @@ def find_orphans(
         if table is None:
             return []
         manifests = _all_manifests(table)
-        suspects = _without(suspects, _metadata_files(table, manifests))
+        suspects = _exclude_locations(suspects, _metadata_files(table, manifests))
         if not all(map(_is_metadata, (one for one in suspects if one.changed_at < older_than))):
             # Compare with all manifests, because another engine may have put a file into another day's folder.
-            suspects = _without(suspects, _data_files(table, manifests))
-        unnamed = _own_files(table, suspects)
+            suspects = _exclude_locations(suspects, _data_files(table, manifests))
+        unnamed = _removable_orphans(table, suspects)
         old = (orphan for orphan in unnamed if orphan.changed_at < older_than)
         return [orphan for orphan in old if not was_set_aside_as_lost(table.location(), orphan.path)]
 
@@ -105,16 +105,16 @@ def _orphan_candidates(table: Table, older_than: datetime, settled: SettledWindo
     if files is None:
         return []
     folder = plain_path(table.location()).rstrip("/")
-    days = _by_window(table, list_folder(files, f"{folder}/data"))
-    others = _files_among(list_folder(files, f"{folder}/metadata", is_recursive=True))
-    others += _files_among(_expand_folders(table, files, days.pop(None, []), is_recursive=True))
+    days = _group_entries_by_window(table, list_folder(files, f"{folder}/data"))
+    others = _entries_to_candidates(list_folder(files, f"{folder}/metadata", is_recursive=True))
+    others += _entries_to_candidates(_expand_folders(table, files, days.pop(None, []), is_recursive=True))
     calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     manifests = _all_manifests(table)
     numbered = [(calendars[one.partition_spec_id].window_of(one), one) for one in manifests]
-    suspects = _without(others, _metadata_files(table, manifests))
+    suspects = _exclude_locations(others, _metadata_files(table, manifests))
     for number, folders in days.items():
         own = [one for its_number, one in numbered if its_number == number]
-        window = Window(table.name()[-1], number, own, is_closed=True)
+        window = ManifestWindow(table.name()[-1], number, own, is_closed=True)
         # A local folder's mtime changes with its entries, so changes are detected without listing its files.
         entries = _expand_folders(table, files, folders, is_recursive=not is_local(table.location()))
         state = sorted((one.path, one.mtime_ns) for one in entries)
@@ -122,14 +122,14 @@ def _orphan_candidates(table: Table, older_than: datetime, settled: SettledWindo
             continue
         if is_local(table.location()):
             entries = _expand_folders(table, files, entries, is_recursive=True)
-        if unnamed := _without(_files_among(entries), _data_files(table, own)):
+        if unnamed := _exclude_locations(_entries_to_candidates(entries), _data_files(table, own)):
             suspects += [one for one in unnamed if one.changed_at < older_than]
         else:
             settled.add(_STEP, window, state)
     return suspects
 
 
-def _by_window(table: Table, entries: Iterable[FileInfo]) -> dict[int | None, list[FileInfo]]:
+def _group_entries_by_window(table: Table, entries: Iterable[FileInfo]) -> dict[int | None, list[FileInfo]]:
     """Group the entries of the folder ``data``. Those that are not named after a day have no window."""
     calendar = WindowScheme.of(table.spec())
     found = defaultdict[int | None, list[FileInfo]](list)
@@ -147,16 +147,18 @@ def _expand_folders(
 ) -> list[FileInfo]:
     """Return directory entries with each folder replaced by its contents."""
     folders = [one.path for one in entries if one.type is FileType.Directory]
-    listings = in_parallel(partial(list_folder, files, is_recursive=is_recursive), folders, location=table.location())
+    listings = map_in_parallel(
+        partial(list_folder, files, is_recursive=is_recursive), folders, location=table.location()
+    )
     return [*(one for one in entries if one.type is FileType.File), *(one for listing in listings for one in listing)]
 
 
-def _files_among(entries: Iterable[FileInfo]) -> list[Orphan]:
+def _entries_to_candidates(entries: Iterable[FileInfo]) -> list[Orphan]:
     files = (one for one in entries if one.type is FileType.File and one.mtime is not None)
     return [Orphan(one.path, one.size or 0, one.mtime.astimezone(UTC)) for one in files]
 
 
-def _without(files: Iterable[Orphan], locations: Iterable[str]) -> list[Orphan]:
+def _exclude_locations(files: Iterable[Orphan], locations: Iterable[str]) -> list[Orphan]:
     left = {file.path: file for file in files}
     for location in locations:
         left.pop(plain_path(location), None)
@@ -202,7 +204,7 @@ def _metadata_files(table: Table, manifests: Iterable[ManifestFile]) -> Iterator
     yield from (manifest.manifest_path for manifest in manifests)
 
 
-def _own_files(table: Table, orphans: Sequence[Orphan]) -> list[Orphan]:
+def _removable_orphans(table: Table, orphans: Sequence[Orphan]) -> list[Orphan]:
     """Return the orphans that may be removed: none if another catalog's table has committed in the same folder."""
     own = str(table.metadata.table_uuid)
     files = _file_system(table)

@@ -20,11 +20,11 @@ from relay.tables.commits.file_rewrites import rewritten
 from relay.tables.commits.priority_lock import hold_priority_lock
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.transaction import commit
-from relay.tables.commits.windows import Window, matching_windows
+from relay.tables.commits.windows import ManifestWindow, matching_windows
 from relay.tables.schema import COVERAGE_TABLE, SERIES_TABLES, SPANS_TABLE
 from relay.tables.store.bulk import BULK_WRITE_PROPERTY
 from relay.tables.upkeep.dead_files import DeadFiles
-from relay.tables.upkeep.reclaim import reclaim
+from relay.tables.upkeep.reclaim import reclaim_disk_space
 
 __all__ = ["Removal", "TableRewriter"]
 
@@ -72,15 +72,15 @@ class TableRewriter:
             for window in self._windows(name, removals[name]):
                 self._rewrite(window, removals[name], is_due)
 
-    def _windows(self, name: str, removal: Removal) -> list[Window]:
+    def _windows(self, name: str, removal: Removal) -> list[ManifestWindow]:
         if name not in SERIES_TABLES:
             # Process these tables as one window: they have few files, and a merge may move a span to another window
             # meanwhile.
-            return [Window(name, None, (), is_closed=False)]
+            return [ManifestWindow(name, None, (), is_closed=False)]
         with storage_errors(f"removing rows from market.{name}"):
             return matching_windows(self._table(name), removal.matching)
 
-    def _rewrite(self, window: Window, removal: Removal, is_due: Callable[[Table], bool]) -> None:
+    def _rewrite(self, window: ManifestWindow, removal: Removal, is_due: Callable[[Table], bool]) -> None:
         """Remove rows from a window. Files are rewritten before the commit starts, so as not to hold up a busy job."""
         name = window.table
         planned = set[str]()
@@ -91,7 +91,7 @@ class TableRewriter:
             return [task for task in tasks if task.file.file_path not in clean]
 
         def replace(table: Table, tasks: Sequence[FileScanTask]) -> bool:
-            for part in self._parts(tasks, removal):
+            for part in self._batch_files_per_commit(tasks, removal):
                 try:
                     old, new = rewritten(table, part, removal.keep, removal.is_gone)
                 except FileNotFoundError:
@@ -102,7 +102,7 @@ class TableRewriter:
                 if old and not self._commit(name, old=old, new=new, is_due=is_due):
                     return False
                 if old and self._room_bytes is not None:
-                    reclaim(self._catalog, name, self._dead[name])
+                    reclaim_disk_space(self._catalog, name, self._dead[name])
                 clean.update(file.file_path for file in (*new, *(task.file for task in part)))
             return True
 
@@ -123,7 +123,7 @@ class TableRewriter:
                     return
         raise RetryableError(f"other writers kept changing market.{name}; try again, or stop the platform first")
 
-    def _parts(self, tasks: Sequence[FileScanTask], removal: Removal) -> Iterator[list[FileScanTask]]:
+    def _batch_files_per_commit(self, tasks: Sequence[FileScanTask], removal: Removal) -> Iterator[list[FileScanTask]]:
         """Yield the files of one commit at a time."""
         part: list[FileScanTask] = []
         part_bytes = 0

@@ -38,7 +38,7 @@ from relay.tables.iceberg.checked_reads import unchecked
 from relay.tables.iceberg.checked_scans import checked_entries
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.files import is_local, plain_path, sync_path
-from relay.tables.read.damage import FileVerdict, set_aside_folder, verdict_of, verdicts_of
+from relay.tables.read.damage import FileVerdict, quarantine_folder, verdict_of, verify_data_files
 from relay.tables.read.series_index import indexed_files
 from relay.tables.rows.deleted import KIND_OF_TABLE
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
@@ -102,15 +102,19 @@ class DamagedFiles(TableRewriter):
             with storage_errors(f"checking the files of market.{name}"):
                 table = self._table(name)
                 for manifest in head_manifests(table):
-                    files = [file for file in _files(table, manifest) if not names or _name(file) in wanted]
-                    unknown -= set(map(_name, files))
-                    found += _damaged(table, manifest, files)
+                    files = [
+                        file
+                        for file in _manifest_data_files(table, manifest)
+                        if not names or _file_base_name(file) in wanted
+                    ]
+                    unknown -= set(map(_file_base_name, files))
+                    found += _find_damaged_files(table, manifest, files)
         if unknown:
             raise SettingsError(
                 f"expected a data file of the tables, but none is named {min(unknown)}; it may have been replaced or "
                 "set aside already. Without a name, all files are checked"
             )
-        return self._still_listed(found)
+        return self._files_still_in_table(found)
 
     def set_aside(self, damaged: Sequence[DamagedFile]) -> list[str]:
         """Remove the files from their tables; return where each is kept. A lost file gets an empty placeholder.
@@ -122,20 +126,20 @@ class DamagedFiles(TableRewriter):
             for one in damaged:
                 if not verdict_of(self._table(one.table), one.file).problem:
                     raise RetryableError(
-                        f"nothing was set aside, because {_name(one.file)} is intact by now; try again"
+                        f"nothing was set aside, because {_file_base_name(one.file)} is intact by now; try again"
                     )
             kept = [_copy_aside(self._table(one.table), one.file) for one in damaged]
             cuts = _LostTimeRanges(damaged, {one.table: self._table(one.table) for one in damaged})
-        withdraw_verdicts(self._catalog, Range(0, TIME_NS_MAX), partial(cuts.of_series, period=0))
+        withdraw_verdicts(self._catalog, Range(0, TIME_NS_MAX), partial(cuts.ranges_for_series, period=0))
         # Drop damaged files of spans and coverage first, because the next step reads those tables.
-        self._drop([one for one in damaged if one.table in _EVIDENCE])
+        self._remove_from_tables([one for one in damaged if one.table in _EVIDENCE])
         self._remove(cuts.removals())
-        self._drop([one for one in damaged if one.table not in _EVIDENCE])
+        self._remove_from_tables([one for one in damaged if one.table not in _EVIDENCE])
         # Repeat, because a fetch may have found its rows in the files meanwhile, and recorded them as complete again.
         self._remove(cuts.removals())
         return kept
 
-    def _drop(self, damaged: Sequence[DamagedFile]) -> None:
+    def _remove_from_tables(self, damaged: Sequence[DamagedFile]) -> None:
         for name in dict.fromkeys(one.table for one in damaged):
             old = [one.file for one in damaged if one.table == name]
             with storage_errors(f"writing to market.{name}"):
@@ -143,13 +147,15 @@ class DamagedFiles(TableRewriter):
             if not self._commit(name, old=old, new=new, properties={BULK_WRITE_PROPERTY: uuid.uuid4().hex}):
                 raise RetryableError(f"another process has taken one of these files out of market.{name}; try again")
 
-    def _still_listed(self, found: Sequence[DamagedFile]) -> list[DamagedFile]:
+    def _files_still_in_table(self, found: Sequence[DamagedFile]) -> list[DamagedFile]:
         """Leave out the files that seem lost because maintenance has replaced them during a long check."""
         listed = set[str]()
         for name in {one.table for one in found}:
             with storage_errors(f"reading market.{name}"):
                 table = self._table(name)
-                listed.update(file.file_path for one in head_manifests(table) for file in _files(table, one))
+                listed.update(
+                    file.file_path for one in head_manifests(table) for file in _manifest_data_files(table, one)
+                )
         return [one for one in found if one.file.file_path in listed]
 
 
@@ -170,22 +176,22 @@ class _LostTimeRanges:
         if not (self._summarized_ranges or self._unsummarized_files or self._gaps):
             return {}
         return {
-            COVERAGE_TABLE: Removal(AlwaysTrue(), partial(cut_coverage, self._for_coverage_row)),
-            SPANS_TABLE: Removal(AlwaysTrue(), partial(cut_spans, self._for_span_row)),
+            COVERAGE_TABLE: Removal(AlwaysTrue(), partial(cut_coverage, self._ranges_for_coverage_row)),
+            SPANS_TABLE: Removal(AlwaysTrue(), partial(cut_spans, self._ranges_for_span_row)),
         }
 
-    def _for_coverage_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
+    def _ranges_for_coverage_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
         period = row["period_seconds"]
-        return self.of_series(row["ticker"], BARS if period else TICK.name, period)
+        return self.ranges_for_series(row["ticker"], BARS if period else TICK.name, period)
 
-    def _for_span_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
+    def _ranges_for_span_row(self, row: Mapping[str, Any]) -> Sequence[Range]:
         # Drop a feed's span if a file of gaps is lost, because one of those gaps may have refuted it.
         is_refutable = (row["source"], row["kind"]) == (SpanSource.FEED, TICK.name) and row["last_number"] is not None
         if is_refutable and any(self._may_hold(one, row["ticker"], 0) for one in self._gaps):
             return [Range(row["start_ns"], row["end_ns"])]
-        return self.of_series(row["ticker"], row["kind"], 0)
+        return self.ranges_for_series(row["ticker"], row["kind"], 0)
 
-    def of_series(self, ticker: str, kind: str, period: int) -> list[Range]:
+    def ranges_for_series(self, ticker: str, kind: str, period: int) -> list[Range]:
         spans = list(self._summarized_ranges.get((ticker, kind, period), ()))
         own = (one for one in self._unsummarized_files if KIND_OF_TABLE[one.table] == kind)
         spans += [_extend_to_bar_end(one.verdict.span, period) for one in own if self._may_hold(one, ticker, period)]
@@ -198,10 +204,10 @@ class _LostTimeRanges:
         if damaged.table in SERIES_TABLES:
             files = indexed_files(table, ticker, damaged.verdict.span)
             return any(one.path == damaged.file.file_path for one in files)
-        lower, upper = _bounds(table, damaged.file, "ticker")
+        lower, upper = _column_bounds(table, damaged.file, "ticker")
         if not (lower or b"") <= ticker.encode() <= (upper or b"\xff"):
             return False
-        lower, upper = _bounds(table, damaged.file, "period_seconds") if period else (None, None)
+        lower, upper = _column_bounds(table, damaged.file, "period_seconds") if period else (None, None)
         return not (lower and upper) or int.from_bytes(lower, "little") <= period <= int.from_bytes(upper, "little")
 
 
@@ -234,26 +240,26 @@ def _loss_marker(run: Mapping[str, Any]) -> dict[str, Any]:
     return {"ticker": run["ticker"], "log_partition": -1, "log_offset": -1, **place, **BOOK.storage.to_row(marker)}
 
 
-def _bounds(table: Table, file: DataFile, column: str) -> tuple[bytes | None, bytes | None]:
+def _column_bounds(table: Table, file: DataFile, column: str) -> tuple[bytes | None, bytes | None]:
     field_id = table.schema().find_field(column).field_id
     return (file.lower_bounds or {}).get(field_id), (file.upper_bounds or {}).get(field_id)
 
 
-def _files(table: Table, manifest: ManifestFile) -> list[DataFile]:
+def _manifest_data_files(table: Table, manifest: ManifestFile) -> list[DataFile]:
     if manifest.content != ManifestContent.DATA:
         return []
     return [entry.data_file for entry in checked_entries(manifest, table.io)]
 
 
-def _damaged(table: Table, manifest: ManifestFile, files: Sequence[DataFile]) -> list[DamagedFile]:
+def _find_damaged_files(table: Table, manifest: ManifestFile, files: Sequence[DataFile]) -> list[DamagedFile]:
     return [
-        DamagedFile(table.name()[-1], file, verdict, _series(table, manifest, file))
-        for file, verdict in zip(files, verdicts_of(table, files), strict=True)
+        DamagedFile(table.name()[-1], file, verdict, _lost_rows_by_series(table, manifest, file))
+        for file, verdict in zip(files, verify_data_files(table, files), strict=True)
         if verdict.problem
     ]
 
 
-def _series(table: Table, manifest: ManifestFile, file: DataFile) -> list[LostRows]:
+def _lost_rows_by_series(table: Table, manifest: ManifestFile, file: DataFile) -> list[LostRows]:
     own = summaries_in(manifest, table.io).filter((pc.field("file") == file_name(file)) & pc.field("ticker").is_valid())
     totals = own.group_by(["ticker", "period_seconds"]).aggregate(
         [("rows", "sum"), ("min_ns", "min"), ("max_ns", "max")]
@@ -272,7 +278,7 @@ def _extend_to_bar_end(times: Range, period_seconds: int) -> Range:
 
 
 def _copy_aside(table: Table, file: DataFile) -> str:
-    target = f"{set_aside_folder(table.location())}/{_name(file)}"
+    target = f"{quarantine_folder(table.location())}/{_file_base_name(file)}"
     if is_local(target) and _try_hard_link(Path(plain_path(file.file_path)), Path(plain_path(target))):
         return target
     with (
@@ -298,7 +304,7 @@ def _try_hard_link(path: Path, target: Path) -> bool:
     return target.exists()
 
 
-def _name(file: DataFile) -> str:
+def _file_base_name(file: DataFile) -> str:
     return _base_name(file.file_path)
 
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from relay import __version__
-from relay.tables.commits.windows import Window
+from relay.tables.commits.windows import ManifestWindow
 
 __all__ = ["SettledWindows"]
 
@@ -27,19 +27,19 @@ class SettledWindows:
 
     def __init__(self, journal: Path | None = None) -> None:
         self._journal = journal
-        self._digests = {} if journal is None else _read(journal)
+        self._digests = {} if journal is None else _read_journal(journal)
 
-    def has(self, step: str, window: Window, basis: object = None) -> bool:
+    def has(self, step: str, window: ManifestWindow, basis: object = None) -> bool:
         """Return whether a step can skip a window."""
-        return self._digests.get(_key(step, window)) == _digest(window, basis)
+        return self._digests.get(_journal_key(step, window)) == _digest(window, basis)
 
-    def add(self, step: str, window: Window, basis: object = None) -> None:
+    def add(self, step: str, window: ManifestWindow, basis: object = None) -> None:
         """Record that a step has no work in a window. An open window is not recorded, as work may become due later."""
         if window.is_closed:
-            self._digests[_key(step, window)] = _digest(window, basis)
-            self._save()
+            self._digests[_journal_key(step, window)] = _digest(window, basis)
+            self._save_journal()
 
-    def _save(self) -> None:
+    def _save_journal(self) -> None:
         if self._journal is None:
             return
         draft = self._journal.with_suffix(".draft")
@@ -49,17 +49,17 @@ class SettledWindows:
             draft.replace(self._journal)
 
 
-def _key(step: str, window: Window) -> str:
+def _journal_key(step: str, window: ManifestWindow) -> str:
     return f"{window.table}/{window.number}/{step}"
 
 
-def _digest(window: Window, basis: object) -> str:
+def _digest(window: ManifestWindow, basis: object) -> str:
     # Include the version, because another release may find work where this one finds none.
     state = __version__, basis, sorted(one.manifest_path for one in window.manifests)
     return hashlib.blake2b(repr(state).encode(), digest_size=16).hexdigest()
 
 
-def _read(journal: Path) -> dict[str, str]:
+def _read_journal(journal: Path) -> dict[str, str]:
     try:
         return dict(json.loads(journal.read_text()))
     except (OSError, ValueError, TypeError):

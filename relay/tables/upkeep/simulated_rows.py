@@ -16,7 +16,7 @@ from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.tables.catalog import storage_errors
 from relay.tables.filters import tickers_filter
-from relay.tables.rows.deleted import coverage_without
+from relay.tables.rows.deleted import subtract_from_coverage
 from relay.tables.rows.imported import MARK_PREFIX, MARKED_TABLES, ImportMark, import_marks
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE, TICKS_TABLE
 from relay.tables.upkeep.rewrites import Removal, TableRewriter
@@ -42,7 +42,7 @@ class SimulatedRows(TableRewriter):
             for name in sorted(MARKED_TABLES, key=OHLC_TABLE.__eq__):
                 self._commit(name, properties=properties)
 
-    def unmark(self, tickers: Iterable[str]) -> None:
+    def clear_import_marks(self, tickers: Iterable[str]) -> None:
         """Let the jobs store these tickers again, because the log carries real data of them."""
         names = {MARK_PREFIX + ticker for ticker in tickers}
         for name in sorted(MARKED_TABLES, key=OHLC_TABLE.__eq__):
@@ -103,4 +103,6 @@ def _drop_simulated(name: str, ticker: str, unknown: Mapping[int, IntervalSet], 
     is_imported = pc.field("source") == str(SpanSource.IMPORT) if name == SPANS_TABLE else pc.field("log_partition") < 0
     kept = rows.filter((pc.field("ticker") != ticker) | is_imported)
     cuts = {(ticker, period): [Range(a, b + 1) for a, b in times.spans] for period, times in unknown.items()}
-    return coverage_without(kept, lambda row: cuts.get((row["ticker"], row["period_seconds"]), ())) if cuts else kept
+    return (
+        subtract_from_coverage(kept, lambda row: cuts.get((row["ticker"], row["period_seconds"]), ())) if cuts else kept
+    )

@@ -24,21 +24,21 @@ from relay.model.periods import DAY_NS, HOUR_NS
 from relay.tables.catalog import DamagedTableError, open_table, storage_errors
 from relay.tables.commits.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import file_rows
-from relay.tables.commits.manifests import WindowScheme, file_name, live_count, named, summaries_in, totals_in
+from relay.tables.commits.manifests import WindowScheme, file_name, live_file_count, named, summaries_in, totals_in
 from relay.tables.commits.scan_cache import files_in, head_manifests
 from relay.tables.commits.transaction import commit
-from relay.tables.commits.windows import Window, windows_of
+from relay.tables.commits.windows import ManifestWindow, windows_of
 from relay.tables.errors import DamagedFileError
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.parallel import prefetch
-from relay.tables.offsets import carried_offsets
+from relay.tables.offsets import latest_offset_properties
 from relay.tables.read.summary_reads import SummaryQuery, read_summaries, summary_of
 from relay.tables.read.uncertain_ranges import unchecked_files
 from relay.tables.rows.coverage import MERGED_JOB
 from relay.tables.rows.evidence_merges import merged_coverage, merged_spans
-from relay.tables.rows.summaries import NO_RUN, SUMMARY_COLUMNS, rebuilt_kind, source_columns
+from relay.tables.rows.summaries import NO_RUN, SUMMARY_COLUMNS, incremental_kind_for_columns, summary_input_columns
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE
-from relay.tables.upkeep.file_checks import checked_files
+from relay.tables.upkeep.file_checks import compute_uncertain_ranges
 from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
@@ -75,7 +75,7 @@ def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) 
             if count < _SAVED_ROWS_MIN:
                 continue
             rows = COVERAGE_COLUMNS.empty_table()
-            for some in _in_parts(tasks):
+            for some in _batch_by_row_count(tasks):
                 if stopping.is_set():
                     return saved
                 rows = merged_coverage(pa.concat_tables([rows, file_rows(table, some)]), running)
@@ -85,7 +85,7 @@ def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) 
                 parts = (rows.filter(mask).sort_by("ticker") for mask in (is_recent, pc.invert(is_recent)))
                 old = [task.file for task in tasks]
                 new = [file for part in parts for file in write_files(table.metadata, part, table.io, sources=old)]
-                if _swap(catalog, table, tasks, new):
+                if _try_replace_files(catalog, table, tasks, new):
                     saved += count - len(rows)
     return saved
 
@@ -126,7 +126,7 @@ def _merge_span_files(catalog: Catalog, table: Table, tasks: Sequence[FileScanTa
     changed = np.unique(places[is_gone])
     left = pa.concat_tables([rows.filter(np.isin(places, changed) & ~is_gone), joined])
     new = write_files(table.metadata, left.sort_by("ticker"), table.io, sources=(tasks[at].file for at in changed))
-    is_committed = _swap(catalog, table, [tasks[place] for place in changed], new)
+    is_committed = _try_replace_files(catalog, table, [tasks[place] for place in changed], new)
     return int(is_gone.sum()) - len(joined) if is_committed else 0
 
 
@@ -148,7 +148,7 @@ def _runs_near(catalog: Catalog, spans: pa.Table) -> pa.Table:
     return pa.concat_tables(parts)
 
 
-def _in_parts(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
+def _batch_by_row_count(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
     part: list[FileScanTask] = []
     count = 0
     for task in tasks:
@@ -161,7 +161,7 @@ def _in_parts(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
     yield part
 
 
-def _swap(catalog: Catalog, table: Table, old: Sequence[FileScanTask], new: Sequence[DataFile]) -> bool:
+def _try_replace_files(catalog: Catalog, table: Table, old: Sequence[FileScanTask], new: Sequence[DataFile]) -> bool:
     if _try_commit(catalog, table, FileChange(new, (task.file for task in old))):
         return True
     for file in new:
@@ -172,7 +172,7 @@ def _swap(catalog: Catalog, table: Table, old: Sequence[FileScanTask], new: Sequ
 
 def _try_commit(catalog: Catalog, table: Table, change: FileChange) -> bool:
     try:
-        commit(catalog, table.name()[-1], lambda head: change.commit(head, carried_offsets(head)))
+        commit(catalog, table.name()[-1], lambda head: change.commit(head, latest_offset_properties(head)))
     except FilesGoneError as error:
         _LOG.info("tidying_overtaken table=%s error=%s", table.name()[-1], error)
         return False
@@ -214,11 +214,11 @@ class _ManifestTidier:
         self._rows_left = _CHECKED_ROWS_MAX
         self.replaced = 0
 
-    def tidy(self, window: Window) -> bool:
+    def tidy(self, window: ManifestWindow) -> bool:
         """Complete and merge a window's manifests; return True if there was nothing to do."""
         has_work = False
-        for step in (self._summarize, self._check_files):
-            for manifest in sorted(window.at(self._table).manifests, key=self._end_of, reverse=True):
+        for step in (self._add_missing_summaries, self._record_uncertain_ranges):
+            for manifest in sorted(window.at(self._table).manifests, key=self._end_day_or_month, reverse=True):
                 if self._stopping.is_set():
                     return False
                 has_work |= step(manifest)
@@ -229,21 +229,21 @@ class _ManifestTidier:
             has_work = True
         return not has_work
 
-    def _end_of(self, manifest: ManifestFile) -> int:
-        return self._calendars[manifest.partition_spec_id].units_of(manifest).stop
+    def _end_day_or_month(self, manifest: ManifestFile) -> int:
+        return self._calendars[manifest.partition_spec_id].manifest_days_or_months(manifest).stop
 
-    def _summarize(self, manifest: ManifestFile) -> bool:
-        tasks = _without_summary(self._table, manifest)
-        summaries = _summaries_of(self._table, tasks)
+    def _add_missing_summaries(self, manifest: ManifestFile) -> bool:
+        tasks = _files_without_summary(self._table, manifest)
+        summaries = _compute_file_summaries(self._table, tasks)
         is_wide = self._calendars[manifest.partition_spec_id].window_of(manifest) is None
         if summaries or is_wide:
             self._commit(FileChange(keeps_rows=True, regrouped=[manifest], summaries=summaries))
         return bool(tasks) or is_wide
 
-    def _check_files(self, manifest: ManifestFile) -> bool:
+    def _record_uncertain_ranges(self, manifest: ManifestFile) -> bool:
         """Compute and record the uncertain ranges of unchecked book files, the newest first."""
         table = self._table
-        if (kind := rebuilt_kind(table.schema().column_names)) is None:
+        if (kind := incremental_kind_for_columns(table.schema().column_names)) is None:
             return False
         if self._rows_left <= 0:
             return True
@@ -255,7 +255,7 @@ class _ManifestTidier:
         if not paths:
             return False
         tasks = [task for task in files_in(table, [manifest]) if task.file.file_path in paths]
-        if uncertain_ranges := checked_files(table, kind, tasks, self._stopping):
+        if uncertain_ranges := compute_uncertain_ranges(table, kind, tasks, self._stopping):
             self._commit(FileChange(keeps_rows=True, regrouped=[manifest], uncertain_ranges=uncertain_ranges))
         return True
 
@@ -265,14 +265,14 @@ class _ManifestTidier:
         self._table.refresh()
 
 
-def _without_summary(table: Table, manifest: ManifestFile) -> list[FileScanTask]:
-    if not source_columns(table.schema().column_names) or totals_in(manifest, table.io) is not None:
+def _files_without_summary(table: Table, manifest: ManifestFile) -> list[FileScanTask]:
+    if not summary_input_columns(table.schema().column_names) or totals_in(manifest, table.io) is not None:
         return []
     known = set(pc.unique(summaries_in(manifest, table.io)["file"]).to_pylist())
     return [task for task in files_in(table, [manifest]) if file_name(task.file) not in known]
 
 
-def _summaries_of(table: Table, tasks: Sequence[FileScanTask]) -> list[pa.Table]:
+def _compute_file_summaries(table: Table, tasks: Sequence[FileScanTask]) -> list[pa.Table]:
     prefetch(table.io, [task.file.file_path for task in tasks])
     found = []
     for task in tasks:
@@ -292,6 +292,6 @@ def _mergeable_manifests(
         calendar = calendars[manifest.partition_spec_id]
         window = calendar.window_of(manifest)
         is_past = calendar.place is not None and window is not None and calendar.end_ns(window) <= closed_before_ns
-        if is_past and 0 < live_count(manifest) < FULL_ENTRIES:
+        if is_past and 0 < live_file_count(manifest) < FULL_ENTRIES:
             windows[manifest.partition_spec_id, window or 0].append(manifest)
     return [alike for alike in windows.values() if len(alike) > 1]

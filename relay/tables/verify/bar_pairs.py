@@ -11,7 +11,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.model.candles.comparison import Bar, BarPair, TradeDetails, mismatches
+from relay.model.candles.comparison import Bar, BarPair, TradeDetails, find_mismatches
 from relay.model.candles.conventions import conventions_of
 from relay.model.kinds.registry import TICK
 from relay.model.periods import MINUTE_NS, SECOND_NS
@@ -37,7 +37,7 @@ def disputed_pairs(tables: TableReader | None, pairs: pa.Table) -> pa.Table:
         starts_ns = (some["start"].cast(pa.int64()).to_numpy() * 1_000).tolist()
         series = defaultdict[tuple[str, int], dict[int, BarPair]](dict)
         for place, (start_ns, row) in enumerate(zip(starts_ns, some.to_pylist(), strict=True), first):
-            pair = BarPair(start_ns, _side(row, "made"), _side(row, "fetched"))
+            pair = BarPair(start_ns, _bar_from_pair_side(row, "made"), _bar_from_pair_side(row, "fetched"))
             series[row["ticker"], row["period_seconds"]][place] = pair
         for (ticker, period_seconds), own in series.items():
             disputed = disputed_starts(tables, ticker, period_seconds, list(own.values()))
@@ -52,7 +52,7 @@ def disputed_starts(tables: TableReader | None, ticker: str, period_seconds: int
     """
     period_ns = period_seconds * SECOND_NS
     conventions = conventions_of(ticker)
-    suspects = {one.start_ns for one in mismatches(pairs, period_ns, conventions, TradeDetails())}
+    suspects = {one.start_ns for one in find_mismatches(pairs, period_ns, conventions, TradeDetails())}
     wanted: list[Range] = []
     if conventions.omits_blocks:
         wanted += (Range(at, at + period_ns) for at in suspects)
@@ -64,16 +64,16 @@ def disputed_starts(tables: TableReader | None, ticker: str, period_seconds: int
         return suspects
     reads = MarketReads(tables, ticker)
     sums = PeriodSums(period_seconds, conventions)
-    for span in _joined(wanted):
+    for span in _merge_nearby_ranges(wanted):
         for page in reads.pages(TICK, span, SUMMED_COLUMNS):
             sums.add(page)
-    return {one.start_ns for one in mismatches(pairs, period_ns, conventions, sums.details())}
+    return {one.start_ns for one in find_mismatches(pairs, period_ns, conventions, sums.details())}
 
 
-def _joined(ranges: Iterable[Range]) -> list[Range]:
+def _merge_nearby_ranges(ranges: Iterable[Range]) -> list[Range]:
     longer = union(Range(one.start_ns, one.end_ns + _JOINED_WITHIN_NS) for one in ranges)
     return [Range(one.start_ns, one.end_ns - _JOINED_WITHIN_NS) for one in longer]
 
 
-def _side(row: Mapping[str, Any], side: str) -> Bar:
+def _bar_from_pair_side(row: Mapping[str, Any], side: str) -> Bar:
     return {name: row[f"{side}_{name}"] for name in BAR_NUMBERS}

@@ -22,7 +22,7 @@ from relay.tables.read.rows_before import Times
 from relay.tables.rows.trade_sums import run_starts
 from relay.tables.verify.votes import floats
 
-__all__ = ["UPDATES_MIN", "BestLevelsCheck", "first_of_steps"]
+__all__ = ["UPDATES_MIN", "BestLevelsCheck", "first_time_per_interval"]
 
 _STEP_NS = 200_000_000
 _SKEW_NS = 50_000_000
@@ -60,9 +60,9 @@ class BestLevelsCheck:
                 (ours < near[1], ours < near.min(axis=0)),
                 (ours > near[1], ours > near.max(axis=0)),
             ):
-                self._note(
+                self._record_differences(
                     name,
-                    self._without_late_quotes(_lasting_despite_skew(times, is_wrong, is_off), times, book),
+                    self._without_late_quotes(_long_mismatch_runs_with_skew(times, is_wrong, is_off), times, book),
                     times,
                     book,
                     quotes,
@@ -72,11 +72,11 @@ class BestLevelsCheck:
             ours = floats(book, name)
             theirs = floats(quotes, name)
             # Amounts change too often to be compared while they move.
-            is_still = _is_as_before(ours) & _is_as_before(theirs)
-            runs = _lasting(times, is_same_price & (ours != theirs), is_still)
-            self._note(name, self._without_late_quotes(runs, times, book), times, book, quotes)
+            is_still = _equals_previous_mask(ours) & _equals_previous_mask(theirs)
+            runs = _long_mismatch_runs(times, is_same_price & (ours != theirs), is_still)
+            self._record_differences(name, self._without_late_quotes(runs, times, book), times, book, quotes)
 
-    def add_exact(self, book: pa.Table, quotes: pa.Table) -> None:
+    def compare_simultaneous(self, book: pa.Table, quotes: pa.Table) -> None:
         """Compare the rows of ``tops_of`` with the quotes of the very same moments."""
         times = book["time_ns"].to_numpy()
         is_complete = book["is_complete"].to_numpy()
@@ -87,9 +87,9 @@ class BestLevelsCheck:
             self._updates.update((times[is_complete & ~np.isnan(lead)] // MINUTE_NS).tolist())
             # An incomplete book may lack better levels, so it is wrong only if its price is better than the quote's.
             is_wrong = (lead > 0) | (is_complete & (lead < 0))
-            self._note(price, _lasting(times, is_wrong, is_wrong), times, book, quotes)
+            self._record_differences(price, _long_mismatch_runs(times, is_wrong, is_wrong), times, book, quotes)
             is_wrong = (lead == 0) & (floats(book, amount) != floats(quotes, amount))
-            self._note(amount, _lasting(times, is_wrong, is_wrong), times, book, quotes)
+            self._record_differences(amount, _long_mismatch_runs(times, is_wrong, is_wrong), times, book, quotes)
 
     def result(self, span: Range) -> CheckResult:
         """Return the result for the book. That for the quotes has the values the other way round."""
@@ -108,7 +108,9 @@ class BestLevelsCheck:
             if not self._came_late(int(times[at]), best):
                 yield at, last
 
-    def _note(self, name: str, runs: Iterator[tuple[int, int]], times: Times, book: pa.Table, quotes: pa.Table) -> None:
+    def _record_differences(
+        self, name: str, runs: Iterator[tuple[int, int]], times: Times, book: pa.Table, quotes: pa.Table
+    ) -> None:
         for at, last in runs:
             if times[last] // MINUTE_NS > times[at] // MINUTE_NS:
                 self._disputed.append(Range(int(times[at]), minute_of(int(times[last])).end_ns))
@@ -117,23 +119,23 @@ class BestLevelsCheck:
                 self._findings.add(Difference(int(times[at]), name, ours, theirs))
 
 
-def first_of_steps(times: Times) -> Times:
+def first_time_per_interval(times: Times) -> Times:
     """Sample ascending times: return the first in each interval of ``_STEP_NS``."""
     return times[run_starts(times // _STEP_NS)] if len(times) else times
 
 
-def _is_as_before(values: np.ndarray) -> np.ndarray:
+def _equals_previous_mask(values: np.ndarray) -> np.ndarray:
     return np.append(False, values[1:] == values[:-1])
 
 
-def _lasting_despite_skew(times: Times, is_wrong: np.ndarray, is_off: np.ndarray) -> Iterator[tuple[int, int]]:
-    """As :func:`_lasting`, but a row that matches only within ``_SKEW_NS`` does not end a run."""
+def _long_mismatch_runs_with_skew(times: Times, is_wrong: np.ndarray, is_off: np.ndarray) -> Iterator[tuple[int, int]]:
+    """As :func:`_long_mismatch_runs`, but a row that matches only within ``_SKEW_NS`` does not end a run."""
     kept = np.flatnonzero(is_wrong | ~is_off)
-    for first, last in _lasting(times[kept], is_wrong[kept], is_wrong[kept]):
+    for first, last in _long_mismatch_runs(times[kept], is_wrong[kept], is_wrong[kept]):
         yield int(kept[first]), int(kept[last])
 
 
-def _lasting(times: Times, is_wrong: np.ndarray, goes_on: np.ndarray) -> Iterator[tuple[int, int]]:
+def _long_mismatch_runs(times: Times, is_wrong: np.ndarray, goes_on: np.ndarray) -> Iterator[tuple[int, int]]:
     """Yield the first and last row of each long run of wrong rows. A run is split where ``goes_on`` is false."""
     is_joined = is_wrong & goes_on & np.append(False, is_wrong[:-1])
     firsts = np.flatnonzero(is_wrong & ~is_joined)

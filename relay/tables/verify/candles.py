@@ -12,8 +12,8 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.candles.cancelling import cancellation_of
-from relay.model.candles.comparison import Bar, BarPair, TradeDetails, mismatches
+from relay.model.candles.cancelling import find_offsetting_differences
+from relay.model.candles.comparison import Bar, BarPair, TradeDetails, find_mismatches
 from relay.model.periods import MINUTE_NS, align_up_ns
 from relay.model.ranges import Range, common, intersect, subtract, union
 from relay.model.scaled import plain_text
@@ -23,7 +23,14 @@ from relay.tables.rows.merge import fetched_mask
 from relay.tables.rows.period_sums import PeriodSums
 from relay.tables.verify.verdicts import CANDLES
 
-__all__ = ["NO_CANDLES", "StoredCandles", "by_start", "check_against_candles", "read_candles", "whole_minutes"]
+__all__ = [
+    "NO_CANDLES",
+    "StoredCandles",
+    "check_against_candles",
+    "index_bars_by_start",
+    "read_candles",
+    "whole_minutes",
+]
 
 NO_CANDLES = "no settled candles of a minute are stored"
 
@@ -66,8 +73,8 @@ def check_against_candles(
     """
     rows = candles.rows
     is_settled = pc.and_not(fetched_mask(rows), rows["is_provisional"].fill_null(fill_value=False))
-    theirs = by_start(rows.filter(is_settled))
-    others = [Range(at, at + MINUTE_NS) for at in by_start(rows.filter(pc.invert(is_settled)))]
+    theirs = index_bars_by_start(rows.filter(is_settled))
+    others = [Range(at, at + MINUTE_NS) for at in index_bars_by_start(rows.filter(pc.invert(is_settled)))]
     # Skip the start of each proved range: a missing aggregate trade just before it may have fills inside it.
     known = (Range(one.start_ns + trades.conventions.aggregate_ns, one.end_ns) for one in proved)
     both = [part for one in common(known, candles.covered) for part in subtract(one, others)]
@@ -79,15 +86,17 @@ def check_against_candles(
     details = trades.details()
     starts = (at for one in whole for at in range(one.start_ns, one.end_ns, MINUTE_NS))
     pairs = [BarPair(at, ours.get(at), theirs.get(at)) for at in starts]
-    found = mismatches(pairs, MINUTE_NS, trades.conventions, details)
+    found = find_mismatches(pairs, MINUTE_NS, trades.conventions, details)
     found = [one for one in found if own.start_ns <= one.start_ns < own.end_ns]
     differences = tuple(Difference(at, name, plain_text(made), plain_text(stated)) for at, name, made, stated in found)
-    cancellation = cancellation_of(pairs, found) or cancellation_of(_without_blocks(pairs, details), found)
+    cancellation = find_offsetting_differences(pairs, found) or find_offsetting_differences(
+        _without_block_trades(pairs, details), found
+    )
     moved = MovedVolume(float(cancellation.share), cancellation.is_proved) if cancellation else None
     return CheckResult(CANDLES, tuple(checked), differences, moved=moved)
 
 
-def by_start(candles: pa.Table) -> dict[int, Bar]:
+def index_bars_by_start(candles: pa.Table) -> dict[int, Bar]:
     """Return stored bars by their start in nanoseconds."""
     starts = candles["start"].cast(pa.int64()).to_numpy() * 1_000
     return dict(zip(starts.tolist(), candles.to_pylist(), strict=True))
@@ -99,7 +108,7 @@ def whole_minutes(span: Range) -> Range:
     return Range(start_ns, max(start_ns, span.end_ns // MINUTE_NS * MINUTE_NS))
 
 
-def _without_blocks(pairs: Sequence[BarPair], details: TradeDetails) -> list[BarPair]:
+def _without_block_trades(pairs: Sequence[BarPair], details: TradeDetails) -> list[BarPair]:
     return [pair._replace(made=details.without_blocks.get(pair.start_ns, pair.made)) for pair in pairs]
 
 

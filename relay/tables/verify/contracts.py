@@ -56,12 +56,12 @@ class LiveValues:
         for page in pages:
             minutes = page["time_ns"].to_numpy() // MINUTE_NS
             intervals = page["funding_interval_seconds"].cast(pa.float64()).to_numpy()
-            rates.append(_by_minute(minutes, floats(page, "funding_rate") / intervals))
-            interests.append(_by_minute(minutes, floats(page, "open_interest")))
-        self._rates = _extremes(rates)
-        self._interests = _extremes(interests)
+            rates.append(_min_max_by_minute(minutes, floats(page, "funding_rate") / intervals))
+            interests.append(_min_max_by_minute(minutes, floats(page, "open_interest")))
+        self._rates = _concat_extremes(rates)
+        self._interests = _concat_extremes(interests)
 
-    def of_funding(self, settlements: Iterable[pa.Table], span: Range) -> CheckResult:
+    def check_funding(self, settlements: Iterable[pa.Table], span: Range) -> CheckResult:
         """Expect each settled rate near the rates that were announced in the hour before it."""
         findings = DifferenceCollector()
         checked = []
@@ -80,7 +80,7 @@ class LiveValues:
         skip_reason = "no settlement follows an hour of live rates"
         return findings.result("live", intersect(span, checked), skip_reason, is_independent=True)
 
-    def of_open_interest(self, samples: Iterable[pa.Table], span: Range) -> CheckResult:
+    def check_open_interest(self, samples: Iterable[pa.Table], span: Range) -> CheckResult:
         """Expect each sample near the live values around it."""
         findings = DifferenceCollector()
         checked = []
@@ -98,7 +98,7 @@ class LiveValues:
         return findings.result("live", intersect(span, checked), skip_reason, is_independent=True)
 
 
-def _by_minute(minutes: np.ndarray, values: np.ndarray) -> np.ndarray:
+def _min_max_by_minute(minutes: np.ndarray, values: np.ndarray) -> np.ndarray:
     is_known = np.isfinite(values)
     if not is_known.any():
         return np.empty((3, 0))
@@ -108,6 +108,6 @@ def _by_minute(minutes: np.ndarray, values: np.ndarray) -> np.ndarray:
     return np.stack([minutes[firsts], np.minimum.reduceat(values, firsts), np.maximum.reduceat(values, firsts)])
 
 
-def _extremes(parts: list[np.ndarray]) -> _Extremes:
+def _concat_extremes(parts: list[np.ndarray]) -> _Extremes:
     minutes, lows, highs = np.concatenate(parts, axis=1)
     return _Extremes(minutes.astype(np.int64) * MINUTE_NS, lows, highs)

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from relay.model.evidence import LOCAL_NUMBERS, Run, joined, runs_of
+from relay.model.evidence import LOCAL_NUMBERS, Run, find_consecutive_runs, joined
 from relay.model.id_series import series_base
 from relay.model.intervals import IntervalSet
 from relay.model.periods import MINUTE_NS, SECOND_NS
@@ -34,7 +34,7 @@ class TradeNumberCheck:
 
     def add(self, trades: pa.Table) -> None:
         """Add a page."""
-        runs = runs_of(trades)
+        runs = find_consecutive_runs(trades)
         self._runs = joined([*self._runs, *runs])
         numbers = trades["trade_number"].to_numpy()
         ends = trades.take(np.flatnonzero(np.isin(numbers, [end for run in runs for end in (run.first, run.last)])))
@@ -55,15 +55,17 @@ class TradeNumberCheck:
         for before, after in pairwise(self._runs):
             # At the span's edges, a trade that is out of order may lie just outside.
             is_hole = known.absent(before.last_ns, after.first_ns)
-            if not is_hole or not self._is_in_a_feed(before.last, after.first, now_ns):
+            if not is_hole or not self._are_from_one_settled_feed(before.last, after.first, now_ns):
                 continue
-            if not any(_explains(gap, before, after) for gap in reported) and self._findings.admits(before.last_ns):
+            if not any(_gap_explains_jump(gap, before, after) for gap in reported) and self._findings.admits(
+                before.last_ns
+            ):
                 what = f"trades {before.last + 1} to {after.first - 1}"
                 self._findings.add(Difference(before.last_ns, what, "none", "their feed has reported no gap"))
         checked = [span] if self._runs else []
         return self._findings.result("counts", checked, "no trade has an id", is_independent=False)
 
-    def _is_in_a_feed(self, before: int, after: int, now_ns: int) -> bool:
+    def _are_from_one_settled_feed(self, before: int, after: int, now_ns: int) -> bool:
         """Return whether one feed delivered both trades, long enough ago for its gap message to be stored."""
         if before in LOCAL_NUMBERS or after in LOCAL_NUMBERS or series_base(before) != series_base(after):
             return False
@@ -73,7 +75,7 @@ class TradeNumberCheck:
         return abs(received_ns - self._received[before]) < _SAME_FEED_NS and received_ns < now_ns - MINUTE_NS
 
 
-def _explains(gap: Mapping[str, Any], before: Run, after: Run) -> bool:
+def _gap_explains_jump(gap: Mapping[str, Any], before: Run, after: Run) -> bool:
     if gap["first_number"] is not None and before.last < gap["first_number"] <= after.first:
         return True
     return bool(gap["from_ns"] <= after.first_ns and before.last_ns <= (gap["to_ns"] or gap["from_ns"]))

@@ -18,7 +18,7 @@ from relay.model.ranges import Range, intersect, subtract
 from relay.model.sources import FEED, UNKNOWN
 from relay.model.times import TIME_NS_MAX
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.commits.file_changes import last_removal
+from relay.tables.commits.file_changes import last_removal_snapshot_id
 from relay.tables.read.series_index import indexed_files
 from relay.tables.read.summary_reads import SummaryQuery, summary_of
 from relay.tables.values import StoredSeries, StoredSource
@@ -59,8 +59,8 @@ def day_contents(catalog: Catalog | None, day: Range) -> DayContents:
             around = _totals(table, near, near.start_ns)
             if not KINDS[kind].no_feed:
                 contents.fed.update(pc.unique(around.filter(pc.field("source") == FEED)["ticker"]).to_pylist())
-            spans = _spans(around)
-            rows, sizes = _counts(table, day)
+            spans = _time_ranges_by_ticker(around)
+            rows, sizes = _rows_and_bytes_by_ticker(table, day)
             for ticker, count in rows.items():
                 sources = (StoredSource(UNKNOWN, count, (day,)),)
                 series = StoredSeries(ticker, kind, 0, spans[ticker], count, sizes[ticker], (), sources=sources)
@@ -75,7 +75,7 @@ def misdated_series(catalog: Catalog | None, now_ns: int) -> list[StoredSeries]:
         for kind, table in _series_tables(catalog):
             for wrong in subtract(Range(0, TIME_NS_MAX), [plausible_time(now_ns)]):
                 fed = _totals(table, wrong, wrong.start_ns).filter(pc.field("source") == FEED)
-                for ticker, span in _spans(fed).items():
+                for ticker, span in _time_ranges_by_ticker(fed).items():
                     if ranges := tuple(intersect(wrong, [span])):
                         sources = (StoredSource(FEED, 0, ranges),)
                         found.append(StoredSeries(ticker, kind, 0, span, 0, 0, (), sources=sources))
@@ -87,7 +87,9 @@ def rows_version(catalog: Catalog | None, ticker: str, kind: str, day: Range) ->
     with storage_errors("listing what is stored"):
         if (table := open_table(catalog, KINDS[kind].storage.table)) is None:
             return RowsVersion()
-        return RowsVersion(frozenset(file.path for file in indexed_files(table, ticker, day)), last_removal(table))
+        return RowsVersion(
+            frozenset(file.path for file in indexed_files(table, ticker, day)), last_removal_snapshot_id(table)
+        )
 
 
 def has_changed(catalog: Catalog | None, verdict: VerifiedDay, before: RowsVersion) -> bool:
@@ -99,7 +101,7 @@ def has_changed(catalog: Catalog | None, verdict: VerifiedDay, before: RowsVersi
         table = open_table(catalog, KINDS[verdict.kind].storage.table)
         if table is None or now.removal != before.removal:
             return True
-        rows, _ = _counts(table, verdict.span)
+        rows, _ = _rows_and_bytes_by_ticker(table, verdict.span)
     return rows[verdict.ticker] != verdict.rows
 
 
@@ -109,7 +111,7 @@ def _series_tables(catalog: Catalog | None) -> Iterator[tuple[str, Table]]:
             yield kind.name, table
 
 
-def _counts(table: Table, day: Range) -> tuple[Counter[str], Counter[str]]:
+def _rows_and_bytes_by_ticker(table: Table, day: Range) -> tuple[Counter[str], Counter[str]]:
     """Return each ticker's rows and bytes. A manifest may also list later days, which are subtracted."""
     rows = Counter[str]()
     sizes = Counter[str]()
@@ -127,6 +129,6 @@ def _totals(table: Table, within: Range, since_ns: int) -> pa.Table:
     return counted
 
 
-def _spans(totals: pa.Table) -> dict[str, Range]:
+def _time_ranges_by_ticker(totals: pa.Table) -> dict[str, Range]:
     bounds = totals.group_by("ticker").aggregate([("min_ns", "min"), ("max_ns", "max")])
     return {row["ticker"]: Range(row["min_ns_min"], row["max_ns_max"] + 1) for row in bounds.to_pylist()}

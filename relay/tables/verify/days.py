@@ -15,14 +15,14 @@ from relay.tables.verify.plan import MarketDay
 from relay.tables.verify.units import DayVolume
 from relay.tables.verify.verdicts import VerifiedDay
 
-__all__ = ["MarketGuard", "batches_of", "verdicts_by_market", "verify_days"]
+__all__ = ["MarketGuard", "batch_markets_by_day", "verdicts_by_market", "verify_days"]
 
 MarketGuard = Callable[[MarketDay, Callable[[], list[VerifiedDay]]], list[VerifiedDay]]
 """Is given a market's day and the function that verifies it. It returns verdicts even if that function fails."""
 _MARKETS_AT_ONCE = 100
 
 
-def batches_of(days: Sequence[MarketDay]) -> Iterator[list[MarketDay]]:
+def batch_markets_by_day(days: Sequence[MarketDay]) -> Iterator[list[MarketDay]]:
     """Group consecutive markets of the same day, so that a file which they share is checked once."""
     for _, same in groupby(days, lambda one: one.span):
         while batch := list(islice(same, _MARKETS_AT_ONCE)):
@@ -49,7 +49,7 @@ def verdicts_by_market(
         volumes: by ticker, the exchange's present 24 h volume.
         guard: handles the failure of a single market. Without it, the first error is raised.
     """
-    for batch in batches_of(days):
+    for batch in batch_markets_by_day(days):
         try:
             files = _check_files(tables, batch)
         except RelayError:

@@ -17,11 +17,11 @@ from relay.tables.catalog import TableSettings, open_table, storage_errors
 from relay.tables.check_results import CheckResult, Difference
 from relay.tables.commits.manifests import FILE_SUMMARIES, name_of_path, summaries_in
 from relay.tables.commits.scan_cache import head_manifests
-from relay.tables.iceberg.checked_reads import Protection
+from relay.tables.iceberg.checked_reads import ChecksumProtection
 from relay.tables.iceberg.row_groups import row_groups
 from relay.tables.read.catalog_file import FollowedCatalog
-from relay.tables.read.damage import FileVerdict, check_range
-from relay.tables.read.series_index import indexed_files, may_touch
+from relay.tables.read.damage import FileVerdict, check_files_in_range
+from relay.tables.read.series_index import indexed_files, manifest_may_overlap
 from relay.tables.schema import SERIES_TABLES
 
 __all__ = ["check_data_files", "may_have_rows"]
@@ -31,9 +31,9 @@ def check_data_files(table: Table | None, kind: Kind, tickers: Sequence[str], wi
     """Return a result for each ticker. A file that several of them share is checked once."""
     if table is None:
         return [CheckResult.skipped("files", "no files", is_independent=False) for _ in tickers]
-    verdicts = check_range(table, tickers, within)
+    verdicts = check_files_in_range(table, tickers, within)
     manifests = (one for one in head_manifests(table) if one.content == ManifestContent.DATA)
-    parts = [summaries_in(one, table.io) for one in manifests if may_touch(table, one, within)]
+    parts = [summaries_in(one, table.io) for one in manifests if manifest_may_overlap(table, one, within)]
     summaries = pa.concat_tables([FILE_SUMMARIES.empty_table(), *parts]).filter(pc.field("ticker").is_valid())
     names = pa.array([name_of_path(one.location) for one in verdicts], pa.string())
     summaries = summaries.filter(pc.is_in(summaries["file"], names))
@@ -57,7 +57,7 @@ def may_have_rows(settings: TableSettings, within: Range) -> bool:
     """Return whether any data kind may have files in some whole days. Only the lists of manifests are read."""
     with closing(FollowedCatalog(settings)) as catalog, storage_errors("opening the tables"):
         tables = filter(None, (open_table(catalog.current(), name) for name in SERIES_TABLES))
-        return any(may_touch(table, one, within) for table in tables for one in head_manifests(table))
+        return any(manifest_may_overlap(table, one, within) for table in tables for one in head_manifests(table))
 
 
 def _compared_with_manifest(table: Table, kind: Kind, verdict: FileVerdict, summarized: int | None) -> FileVerdict:
@@ -80,8 +80,8 @@ def _compared_with_manifest(table: Table, kind: Kind, verdict: FileVerdict, summ
 def _ticker_result(files: Sequence[tuple[FileVerdict, list[Range]]], within: Range) -> CheckResult:
     """Return one ticker's result, given each file and the time of the ticker's rows in it."""
     holding = [(one, times) for one, times in files if times]
-    unprotected = [span for one, times in holding if one.protection is Protection.NONE for span in times]
-    has_checksums = any(one.protection is not Protection.NONE for one, _ in holding)
+    unprotected = [span for one, times in holding if one.protection is ChecksumProtection.NONE for span in times]
+    has_checksums = any(one.protection is not ChecksumProtection.NONE for one, _ in holding)
     damaged = [(one, times) for one, times in holding if one.problem]
     return CheckResult(
         "files",

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 from relay.tables.verify.verdicts import VerifiedDay
 
-__all__ = ["headline", "percent_text"]
+__all__ = ["format_verdict_summary", "percent_text"]
 
 
-def headline(days: Sequence[VerifiedDay]) -> str:
+def format_verdict_summary(days: Sequence[VerifiedDay]) -> str:
     """Return how many have each verdict, and how much of their stored time a witness of values has checked."""
     counts = Counter(one.verdict for one in days)
     verdicts = ", ".join(f"{name} {counts[name]:,}" for name in ("agrees", "differs", "unchecked"))

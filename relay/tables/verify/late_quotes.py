@@ -9,13 +9,15 @@ import pyarrow as pa
 
 from relay.protocol.deadlines import STALE_NS
 
-__all__ = ["LATE_NS_MAX", "arrives_later"]
+__all__ = ["LATE_NS_MAX", "has_matching_late_quote"]
 
 LATE_NS_MAX = 2 * STALE_NS
 """A feed drops quotes that it knows to be later than half of this."""
 
 
-def arrives_later(best: Mapping[str, Decimal | None], sequence: int | None, later: Iterable[pa.Table]) -> bool:
+def has_matching_late_quote(
+    best: Mapping[str, Decimal | None], sequence: int | None, later: Iterable[pa.Table]
+) -> bool:
     """Return whether a later quote without an exchange time shows exactly the best levels of a book.
 
     Args:

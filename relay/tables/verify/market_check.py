@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from relay.config.exchanges import SHARED_SEQUENCES
 from relay.errors import RelayError
-from relay.model.books.stored import stretches_of
+from relay.model.books.stored import read_stretches
 from relay.model.candles.comparison import Bar
 from relay.model.candles.conventions import conventions_of
 from relay.model.feed_limits import QUOTES_FROM_BOOKS
@@ -22,7 +22,7 @@ from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, KINDS, OPEN_IN
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.tables.check_results import CheckResult, Difference
-from relay.tables.errors import file_named_by
+from relay.tables.errors import unreadable_file_in_error
 from relay.tables.port import TableReader
 from relay.tables.read.exchange_clock import UNKNOWN
 from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
@@ -30,17 +30,17 @@ from relay.tables.rows.digests import Digest, has_digest
 from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.schema import SERIES_TABLES
 from relay.tables.verify.best_levels import UPDATES_MIN, BestLevelsCheck
-from relay.tables.verify.book_tops import SEQUENCED_COLUMNS, quotes_at_sequences, tops_of
+from relay.tables.verify.book_tops import SEQUENCED_COLUMNS, quotes_at_sequences, top_of_book_tables
 from relay.tables.verify.candles import check_against_candles, read_candles
 from relay.tables.verify.contracts import LIVE_COLUMNS, LOOK_BACK_NS, LiveValues
 from relay.tables.verify.counts import TradeNumberCheck
-from relay.tables.verify.late_quotes import LATE_NS_MAX, arrives_later
+from relay.tables.verify.late_quotes import LATE_NS_MAX, has_matching_late_quote
 from relay.tables.verify.plan import MarketDay
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
+from relay.tables.verify.units import DayVolume, check_units_against_24h_volume, check_units_against_candles
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
-from relay.tables.verify.votes import VoteCount, vote_on_clock, vote_on_spread, vote_on_trades, voters_of
-from relay.tables.verify.whole_books import WholeBooks
+from relay.tables.verify.votes import VoteCount, sample_rows_for_voting, vote_on_clock, vote_on_spread, vote_on_trades
+from relay.tables.verify.whole_books import BookSnapshotCheck
 
 __all__ = ["verify_market"]
 
@@ -93,17 +93,21 @@ class _DayCheck:
         minutes = set[int]()
         digest = Digest(kind.name) if has_digest(kind) else None
         clock = VoteCount("clock", "time", is_independent=False)
-        on_page, own_witnesses = self._witnesses_of(kind, proved)
+        on_page, own_witnesses = self._checks_for_kind(kind, proved)
         for page in self._reads.pages(kind, self._span, _BOOK_HEADS if kind is BOOK else None):
             count += len(page)
             times += [page["time_ns"][0].as_py(), page["time_ns"][-1].as_py()]
             if digest:
                 digest.add(kind, page)
-            voters = voters_of(page)
+            voters = sample_rows_for_voting(page)
             minutes.update(np.unique(voters["time_ns"].to_numpy() // MINUTE_NS).tolist())
             vote_on_clock(voters, clock)
             on_page(page, voters)
-        results = [self._files[kind.name], *([] if kind.no_feed else [self._clock(kind, clock)]), *own_witnesses()]
+        results = [
+            self._files[kind.name],
+            *([] if kind.no_feed else [self._check_clock(kind, clock)]),
+            *own_witnesses(),
+        ]
         # Rows that were imported without ids prove no time.
         stored = proved or ([Range(times[0], times[-1] + 1)] if times else [])
         stored_ns = _stored_ns(stored, minutes)
@@ -119,13 +123,13 @@ class _DayCheck:
         end_ns = self._span.end_ns if extent.end_ns > self._span.end_ns else proved[-1].end_ns
         return tuple(subtract(Range(start_ns, end_ns), proved))
 
-    def _clock(self, kind: Kind, votes: VoteCount) -> CheckResult:
+    def _check_clock(self, kind: Kind, votes: VoteCount) -> CheckResult:
         result = votes.result(self._span, "both an exchange time and a time of receipt")
         if (misdated := self._day.misdated.get(kind.name)) is None:
             return result
         return replace(result, differences=(misdated, *result.differences))
 
-    def _witnesses_of(
+    def _checks_for_kind(
         self, kind: Kind, proved: Sequence[Range]
     ) -> tuple[Callable[[pa.Table, pa.Table], None], Callable[[], list[CheckResult]]]:
         """Return a kind's own checks as two functions.
@@ -133,32 +137,37 @@ class _DayCheck:
         The first takes each page and its sampled rows, and the second returns the results after the last page.
         """
         if kind is TICK:
-            trades = _Trades(self._day.ticker)
-            return trades.add, partial(self._of_trades, trades, proved)
+            trades = _TradeAccumulator(self._day.ticker)
+            return trades.add, partial(self._check_trades, trades, proved)
         if kind is QUOTE:
             spread = VoteCount("spread", "quote", is_independent=False)
-            return lambda _, voters: vote_on_spread(voters, spread), partial(self._of_quotes, spread)
+            return lambda _, voters: vote_on_spread(voters, spread), partial(self._check_quotes, spread)
         if kind is BOOK:
-            return lambda *_: None, lambda: self._of_book
-        return lambda *_: None, partial(self._of_contract, kind)
+            return lambda *_: None, lambda: self._book_results
+        return lambda *_: None, partial(self._check_contract_kind, kind)
 
-    def _of_trades(self, trades: _Trades, proved: Sequence[Range]) -> list[CheckResult]:
+    def _check_trades(self, trades: _TradeAccumulator, proved: Sequence[Range]) -> list[CheckResult]:
         gaps = self._reads.tables.read_gaps(self._day.ticker)
         results = [trades.numbers.result(self._span, gaps, proved=proved, now_ns=time.time_ns())]
         bars = trades.minutes.bars()
-        results += self._run_check(CANDLES, partial(self._by_candles, trades.minutes, bars, proved))
+        results += self._run_check(CANDLES, partial(self._check_against_candles, trades.minutes, bars, proved))
         if self._volume is not None:
-            results.append(against_day_volume(self._day.ticker, bars, self._volume, self._span))
-        return [*results, *self._run_check("quotes", partial(self._trades_by_quotes, trades.voters), QUOTE, BOOK)]
+            results.append(check_units_against_24h_volume(self._day.ticker, bars, self._volume, self._span))
+        return [
+            *results,
+            *self._run_check("quotes", partial(self._check_trades_against_quotes, trades.voters), QUOTE, BOOK),
+        ]
 
-    def _by_candles(self, minutes: PeriodSums, bars: Mapping[int, Bar], proved: Sequence[Range]) -> list[CheckResult]:
+    def _check_against_candles(
+        self, minutes: PeriodSums, bars: Mapping[int, Bar], proved: Sequence[Range]
+    ) -> list[CheckResult]:
         candles = read_candles(self._reads.tables, self._day.ticker, self._span)
         result = check_against_candles(minutes, candles, proved, self._span)
         if result.differences or (candles.covered and minutes.conventions.aggregate_ns):
-            result = self._with_neighboring_minutes(minutes, proved) or result
-        return [replace(result, basis=candles.fingerprint()), against_candles(bars, candles.rows, proved)]
+            result = self._check_with_adjacent_minutes(minutes, proved) or result
+        return [replace(result, basis=candles.fingerprint()), check_units_against_candles(bars, candles.rows, proved)]
 
-    def _with_neighboring_minutes(self, minutes: PeriodSums, proved: Sequence[Range]) -> CheckResult | None:
+    def _check_with_adjacent_minutes(self, minutes: PeriodSums, proved: Sequence[Range]) -> CheckResult | None:
         """Compare beyond both ends of the span, since volume also moves across midnight."""
         wider = Range(max(0, self._span.start_ns - _NEIGHBORS_NS), self._span.end_ns + _NEIGHBORS_NS)
         try:
@@ -169,12 +178,12 @@ class _DayCheck:
             candles = read_candles(self._reads.tables, self._day.ticker, wider)
         except RelayError as error:
             # A damaged file of a neighboring day is named in that day's verdict.
-            if file_named_by(error) is None:
+            if unreadable_file_in_error(error) is None:
                 raise
             return None
         return check_against_candles(minutes, candles, proved, self._span)
 
-    def _trades_by_quotes(self, voters: Sequence[pa.Table]) -> list[CheckResult]:
+    def _check_trades_against_quotes(self, voters: Sequence[pa.Table]) -> list[CheckResult]:
         sides = VoteCount("sides", "side", is_independent=True)
         prices = VoteCount("prices", "price", is_independent=True)
         if self._stored & {QUOTE.name, BOOK.name}:
@@ -182,29 +191,31 @@ class _DayCheck:
                 vote_on_trades(trades, partial(_JOIN.apply, sources=self._sources), sides=sides, prices=prices)
         return [sides.result(self._span, "a side and a quote"), prices.result(self._span, "a quote")]
 
-    def _of_quotes(self, spread: VoteCount) -> list[CheckResult]:
-        by_book = self._of_book[0] if BOOK.name in self._stored else CheckResult.skipped("", "the book is not stored")
-        return [spread.result(self._span, "both sides"), _reversed(by_book, "book")]
+    def _check_quotes(self, spread: VoteCount) -> list[CheckResult]:
+        by_book = (
+            self._book_results[0] if BOOK.name in self._stored else CheckResult.skipped("", "the book is not stored")
+        )
+        return [spread.result(self._span, "both sides"), _swap_result_sides(by_book, "book")]
 
     @cached_property
-    def _of_book(self) -> list[CheckResult]:
+    def _book_results(self) -> list[CheckResult]:
         """The results for the book. The first is the comparison with the quotes."""
         skip_reason = ""
         if QUOTE.name not in self._stored:
             skip_reason = "no quotes are stored"
         elif self._day.ticker.rpartition(".")[2] in QUOTES_FROM_BOOKS:
             skip_reason = "this exchange's quotes are taken from its book"
-        elif damaged := self._damaged(QUOTE):
+        elif damaged := self._damaged_file_message(QUOTE):
             skip_reason = damaged
-        return self._run_check("quotes", partial(self._play_book, skip_reason), BOOK)
+        return self._run_check("quotes", partial(self._replay_and_check_book, skip_reason), BOOK)
 
-    def _play_book(self, quotes_skip_reason: str) -> list[CheckResult]:
+    def _replay_and_check_book(self, quotes_skip_reason: str) -> list[CheckResult]:
         """Replay the book once, and compare it both with the quotes and with its own snapshots."""
-        wholes = WholeBooks(self._span)
-        stretches = wholes.watching(stretches_of(self._reads.reader(BOOK), self._span))
-        levels = BestLevelsCheck(self._came_late)
+        wholes = BookSnapshotCheck(self._span)
+        stretches = wholes.watching(read_stretches(self._reads.reader(BOOK), self._span))
+        levels = BestLevelsCheck(self._did_quote_arrive_late)
         if not quotes_skip_reason:
-            for tops in tops_of(stretches, self._span):
+            for tops in top_of_book_tables(stretches, self._span):
                 self._compare_tops(tops, levels)
         for _ in stretches:
             pass
@@ -213,7 +224,7 @@ class _DayCheck:
         )
         return [by_quotes, *wholes.results()]
 
-    def _came_late(self, time_ns: int, best: Mapping[str, Decimal | None]) -> bool:
+    def _did_quote_arrive_late(self, time_ns: int, best: Mapping[str, Decimal | None]) -> bool:
         [received_ns] = self._sources.clock.to_receipt(np.array([time_ns])).tolist()
         if received_ns == UNKNOWN:
             return False
@@ -221,7 +232,7 @@ class _DayCheck:
         sequence = max((one for page in updates for one in page["sequence"].drop_null().to_pylist()), default=None)
         names = ("time_ns", "received_ns", "sequence", *best)
         later = self._reads.pages(QUOTE, Range(received_ns, received_ns + LATE_NS_MAX), names)
-        return arrives_later(best, sequence, later)
+        return has_matching_late_quote(best, sequence, later)
 
     def _compare_tops(self, tops: pa.Table, levels: BestLevelsCheck) -> None:
         """Compare best levels with quotes by sequence number if the channels share one, and otherwise by time."""
@@ -230,8 +241,8 @@ class _DayCheck:
         if self._day.ticker.rpartition(".")[2] in SHARED_SEQUENCES:
             near = Range(max(0, int(times[0]) - LATE_NS_MAX), int(times[-1]) + LATE_NS_MAX)
             pages = self._reads.pages(QUOTE, near, SEQUENCED_COLUMNS)
-            quotes = quotes_at_sequences(tops["sequence"].to_numpy(), pages, self._quoted)
-            levels.add_exact(tops, quotes)
+            quotes = quotes_at_sequences(tops["sequence"].to_numpy(), pages, self._complete_quote_ranges)
+            levels.compare_simultaneous(tops, quotes)
             is_left = is_left & quotes["bid_price"].is_null().to_numpy()
         if is_left.sum() >= UPDATES_MIN:
             book = tops.take(pa.array(np.arange(len(tops)), mask=~is_left))
@@ -239,50 +250,50 @@ class _DayCheck:
             hull = slice(int(left[0]), int(left[-1]) + 1)
             levels.add(times[hull], book[hull], lambda at: quotes_before(at + 1, self._sources))
 
-    def _of_contract(self, kind: Kind) -> list[CheckResult]:
+    def _check_contract_kind(self, kind: Kind) -> list[CheckResult]:
         if kind in (FUNDING, OPEN_INTEREST):
-            return self._run_check("live", lambda: [self._by_live_values(kind)], DERIVATIVE)
+            return self._run_check("live", lambda: [self._check_against_live_values(kind)], DERIVATIVE)
         if kind is not DERIVATIVE:
             return []
-        [funding] = self._run_check("live", lambda: [self._by_live_values(FUNDING)], FUNDING)
-        [interest] = self._run_check("live", lambda: [self._by_live_values(OPEN_INTEREST)], OPEN_INTEREST)
-        return [_reversed(funding, "funding"), _reversed(interest, "interest")]
+        [funding] = self._run_check("live", lambda: [self._check_against_live_values(FUNDING)], FUNDING)
+        [interest] = self._run_check("live", lambda: [self._check_against_live_values(OPEN_INTEREST)], OPEN_INTEREST)
+        return [_swap_result_sides(funding, "funding"), _swap_result_sides(interest, "interest")]
 
-    def _by_live_values(self, kind: Kind) -> CheckResult:
+    def _check_against_live_values(self, kind: Kind) -> CheckResult:
         if not self._stored >= {kind.name, DERIVATIVE.name}:
             return CheckResult.skipped("live", f"it needs both the kinds {DERIVATIVE.name} and {kind.name}")
-        compare = self._live.of_funding if kind is FUNDING else self._live.of_open_interest
+        compare = self._live_values.check_funding if kind is FUNDING else self._live_values.check_open_interest
         return compare(self._reads.pages(kind, self._span), self._span)
 
     @cached_property
-    def _live(self) -> LiveValues:
+    def _live_values(self) -> LiveValues:
         wider = Range(max(0, self._span.start_ns - LOOK_BACK_NS), self._span.end_ns)
         return LiveValues(self._reads.pages(DERIVATIVE, wider, LIVE_COLUMNS))
 
     @cached_property
-    def _quoted(self) -> list[Range]:
+    def _complete_quote_ranges(self) -> list[Range]:
         [near] = intersect(_JOIN.quote_span(self._span), [Range(0, self._span.end_ns + LOOK_BACK_NS)])
         return self._reads.proved(QUOTE, near)
 
     @cached_property
     def _sources(self) -> QuoteSources:
-        return self._reads.quote_sources(self._quoted)
+        return self._reads.quote_sources(self._complete_quote_ranges)
 
     def _run_check(self, witness: str, check: Callable[[], list[CheckResult]], *needed: Kind) -> list[CheckResult]:
         """Run a check, or skip it if a kind that it needs has a damaged file. That kind's verdict names the file."""
-        for damaged in filter(None, map(self._damaged, needed)):
+        for damaged in filter(None, map(self._damaged_file_message, needed)):
             return [CheckResult.skipped(witness, damaged)]
         try:
             return check()
         except RelayError as error:
             return [_read_failure(witness, error, self._span)]
 
-    def _damaged(self, kind: Kind) -> str:
+    def _damaged_file_message(self, kind: Kind) -> str:
         files = self._files.get(kind.name)
-        return _unreadable(files.differences[0].stored) if files and files.differences else ""
+        return _unreadable_file_message(files.differences[0].stored) if files and files.differences else ""
 
 
-class _Trades:
+class _TradeAccumulator:
     """Accumulates the ids, the sums by minute and the sampled rows of a day's trades."""
 
     def __init__(self, ticker: str) -> None:
@@ -307,10 +318,10 @@ def _stored_ns(proved: Sequence[Range], minutes: set[int]) -> int:
 
 def _read_failure(witness: str, error: RelayError, span: Range) -> CheckResult:
     """Return the result of a check that met an unreadable file. Any other error is raised again."""
-    if (location := file_named_by(error)) is None:
+    if (location := unreadable_file_in_error(error)) is None:
         raise error
     if location.rpartition("/data/")[0].rpartition("/")[2] in SERIES_TABLES:
-        return CheckResult.skipped(witness, _unreadable(location))
+        return CheckResult.skipped(witness, _unreadable_file_message(location))
     # Candles, spans and gaps have no verdict of their own, so their damaged file is reported here.
     return CheckResult(witness, differences=(Difference(span.start_ns, "file", location, "it is damaged or lost"),))
 
@@ -321,11 +332,11 @@ def _has_failed_to_read(day: VerifiedDay) -> bool:
     return is_named or (day.rows is None and not files.differences)
 
 
-def _unreadable(location: str) -> str:
+def _unreadable_file_message(location: str) -> str:
     return f"the file {location} cannot be read"
 
 
-def _reversed(result: CheckResult, witness: str) -> CheckResult:
+def _swap_result_sides(result: CheckResult, witness: str) -> CheckResult:
     """Return a comparison's result for its other side, by swapping the stored and the witness's values."""
     differences = tuple(replace(one, stored=one.witnessed, witnessed=one.stored) for one in result.differences)
     return replace(result, witness=witness, differences=differences)

@@ -55,7 +55,7 @@ def plan_days(tables: TableReader, stored: Iterable[StoredSeries], span: Range, 
         ranges = union(one for source in series.sources for one in source.ranges) or [series.span]
         for day in days_of(span, ranges):
             kinds[day, series.ticker].add(series.kind)
-        for difference in _misdated(tables, series, span, now_ns):
+        for difference in _misdated_row_differences(tables, series, span, now_ns):
             [day] = days_of(span, [Range(difference.time_ns, difference.time_ns + 1)])
             kinds[day, series.ticker].add(series.kind)
             misdated[day, series.ticker].setdefault(series.kind, difference)
@@ -83,7 +83,9 @@ def plausible_time(now_ns: int) -> Range:
     return Range(_FIRST_FEED_NS, now_ns + DAY_NS)
 
 
-def _misdated(tables: TableReader, series: StoredSeries, span: Range, now_ns: int) -> Iterator[Difference]:
+def _misdated_row_differences(
+    tables: TableReader, series: StoredSeries, span: Range, now_ns: int
+) -> Iterator[Difference]:
     """Yield a difference for rows that a feed received in the span, but whose time is in a wrong unit.
 
     Such rows are stored far outside the span, so the other checks never read them.

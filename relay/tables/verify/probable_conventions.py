@@ -35,14 +35,15 @@ class Convention(NamedTuple):
     reported_share: float
 
     @property
-    def is_news(self) -> bool:
+    def needs_notice(self) -> bool:
         """Whether it is new, or has grown since the last notice."""
         return self.share > _GROWTH * self.reported_share
 
     def __str__(self) -> str:
-        grown = f" (up from {_percent(self.reported_share)})" if self.reported_share else ""
+        grown = f" (up from {_format_percent(self.reported_share)})" if self.reported_share else ""
         return (
-            f"{self.exchange}: in {self.markets:,} markets, the candles count about {_percent(self.share)}{grown} of "
+            f"{self.exchange}: in {self.markets:,} markets, "
+            f"the candles count about {_format_percent(self.share)}{grown} of "
             "the volume in a neighboring minute. The differences cancel, so this is probably a convention of the "
             "exchange; these trades stay unchecked"
         )
@@ -84,7 +85,7 @@ def decided(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[V
         sharing = markets.get((day.exchange, day.span.start_ns // DAY_NS), ())
         moved = moved_volume(day)
         is_convention = moved is not None and (len(sharing) >= _MARKETS_MIN or moved.reported_share > 0)
-        found.append(as_convention(day) if is_convention else _as_difference(day))
+        found.append(as_convention(day) if is_convention else _unmark_convention(day))
     return found
 
 
@@ -94,7 +95,8 @@ def as_convention(day: VerifiedDay) -> VerifiedDay:
     moved = moved_volume(day)
     if result is None or moved is None or result.original:
         return day
-    reason = f"{_percent(moved.share)} of the volume is in a neighboring candle, probably by the exchange's convention"
+    percent = _format_percent(moved.share)
+    reason = f"{percent} of the volume is in a neighboring candle, probably by the exchange's convention"
     skipped = CheckResult.skipped(CANDLES, reason)
     kept = result.shortened(_LISTED_MAX)
     return day.with_result(replace(skipped, basis=result.basis, moved=moved, original=kept))
@@ -104,10 +106,10 @@ def unreported(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> lis
     """Return the conventions of one day's decided verdicts that have not been :func:`noted`."""
     found = []
     for exchange in sorted({one.exchange for one in days if one.has_probable_convention}):
-        own = _moved_at(exchange, days)
+        own = _moved_volumes_at_exchange(exchange, days)
         if all(one.reported_share for one in own):
             continue
-        earlier = _moved_at(exchange, peers)
+        earlier = _moved_volumes_at_exchange(exchange, peers)
         reported = max(one.reported_share for one in (*own, *earlier))
         # The share of a few quiet markets varies too much to show growth.
         measured = own if len(own) >= _MARKETS_MIN else [*own, *earlier]
@@ -121,18 +123,18 @@ def noted(day: VerifiedDay, convention: Convention) -> VerifiedDay:
     result = day.result_of(CANDLES)
     if result is None or result.moved is None or not result.original or day.exchange != convention.exchange:
         return day
-    share = convention.share if convention.is_news else convention.reported_share
+    share = convention.share if convention.needs_notice else convention.reported_share
     return day.with_result(replace(result, moved=replace(result.moved, reported_share=share)))
 
 
-def _as_difference(day: VerifiedDay) -> VerifiedDay:
+def _unmark_convention(day: VerifiedDay) -> VerifiedDay:
     result = day.result_of(CANDLES)
     return day.with_result(result.original) if result and result.original else day
 
 
-def _moved_at(exchange: str, days: Iterable[VerifiedDay]) -> list[MovedVolume]:
+def _moved_volumes_at_exchange(exchange: str, days: Iterable[VerifiedDay]) -> list[MovedVolume]:
     return list(filter(None, (moved_volume(one) for one in days if one.exchange == exchange)))
 
 
-def _percent(share: float) -> str:
+def _format_percent(share: float) -> str:
     return f"{100 * share:.2g} %"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pyarrow as pa
 
 from relay.model.books.withdrawals import ReadPage
-from relay.model.evidence import runs_of, spans_of
+from relay.model.evidence import find_consecutive_runs, unrefuted_spans
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.model.ranges import Range, intersect
@@ -17,7 +17,7 @@ from relay.tables.port import TableReader
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.quote_joins import QuoteLookup, QuoteSources
-from relay.tables.read.rows_before import Times, page_before
+from relay.tables.read.rows_before import Times, last_rows_before
 
 if TYPE_CHECKING:
     from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -41,7 +41,7 @@ class MarketReads:
 
     def pages(self, kind: Kind, within: Range, names: Sequence[str] | None = None) -> Iterator[pa.Table]:
         """Yield the pages of a range that have rows."""
-        columns = None if names is None else _columns(kind, names)
+        columns = None if names is None else _schema_for_columns(kind, names)
         while within:
             rows, end_ns = self._page(kind, within, columns)
             within = Range(end_ns, within.end_ns)
@@ -52,9 +52,9 @@ class MarketReads:
         """Return the parts of a range that are stored in full."""
         tables = self.tables
         spans = tables.read_spans(kind, self.ticker, within=within)
-        claims = spans_of(spans, tables.read_gaps(self.ticker)) if len(spans) else []
+        claims = unrefuted_spans(spans, tables.read_gaps(self.ticker)) if len(spans) else []
         runs, _ = tables.read_runs(kind, self.ticker, within=within)
-        near = runs_of(tables.read_neighbors(kind, self.ticker, within=within), kind.storage.number)
+        near = find_consecutive_runs(tables.read_neighbors(kind, self.ticker, within=within), kind.storage.number)
         uncertain_ranges = (
             tables.read_uncertain_ranges(kind, self.ticker, within=within) if kind.rule.rebuilding else None
         )
@@ -77,9 +77,9 @@ class MarketReads:
 
     def _quotes_before(self, within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
         if (snapshot := self._snapshot(QUOTE)) is not None:
-            return snapshot.before(self.ticker, within, times, PAGE_ROWS, _columns(QUOTE, names))
-        page, end_ns = self._page(QUOTE, within, _columns(QUOTE, names))
-        return page_before(page, times, end_ns), end_ns
+            return snapshot.before(self.ticker, within, times, PAGE_ROWS, _schema_for_columns(QUOTE, names))
+        page, end_ns = self._page(QUOTE, within, _schema_for_columns(QUOTE, names))
+        return last_rows_before(page, times, end_ns), end_ns
 
     def _snapshot(self, kind: Kind) -> SeriesSnapshot | None:
         if kind.name not in self._snapshots:
@@ -87,5 +87,5 @@ class MarketReads:
         return self._snapshots[kind.name]
 
 
-def _columns(kind: Kind, names: Sequence[str]) -> pa.Schema:
+def _schema_for_columns(kind: Kind, names: Sequence[str]) -> pa.Schema:
     return pa.schema(map(kind.storage.columns.field, names))

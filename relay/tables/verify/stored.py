@@ -26,7 +26,7 @@ from relay.tables.commits.transaction import commit
 from relay.tables.errors import DamagedFileError
 from relay.tables.filters import equal_filter, overlap_filter, tickers_filter
 from relay.tables.iceberg.data_files import write_files
-from relay.tables.schema import VERDICTS_COLUMNS, VERDICTS_TABLE, fitted
+from relay.tables.schema import VERDICTS_COLUMNS, VERDICTS_TABLE, conform_to_schema
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["VerdictWriter", "read_verdicts", "withdraw_verdicts"]
@@ -62,7 +62,7 @@ def read_verdicts(
         if table is None or not (tasks := plan_files(table.scan(matching))):
             return columns.empty_table()
         scan = ArrowScan(table.metadata, table.io, table.schema().select(*columns.names), matching)
-        rows = fitted(scan.to_table(tasks), columns)
+        rows = conform_to_schema(scan.to_table(tasks), columns)
     named = (one for one in pc.unique(rows["ticker"]).to_pylist() if fnmatchcase(one, pattern))
     wanted = [one for one in named if any(fnmatchcase(one, listed) for listed in allowed)]
     rows = rows.filter(pc.is_in(rows["ticker"], pa.array(wanted, pa.string())))
@@ -79,7 +79,7 @@ def withdraw_verdicts(
         is_deleted: no row will be left there, so a whole day loses its verdict.
     """
 
-    def left_of(row: dict[str, Any]) -> list[dict[str, Any]]:
+    def rows_after_withdrawal(row: dict[str, Any]) -> list[dict[str, Any]]:
         day = Range(row["start_ns"], row["end_ns"])
         if not (touched := intersect(day, changed(row["ticker"], row["kind"]))):
             return [row]
@@ -92,9 +92,9 @@ def withdraw_verdicts(
         new = []
         for task in plan_files(table.scan(overlap_filter(within))):
             rows = _readable_rows(table, task)
-            if (left := [one for row in rows for one in left_of(row)]) != rows:
+            if (left := [one for row in rows for one in rows_after_withdrawal(row)]) != rows:
                 old.append(task.file)
-                new += _written(table, left)
+                new += _write_verdict_files(table, left)
         if old:
             FileChange(new, old).commit(table, {})
 
@@ -133,7 +133,7 @@ class VerdictWriter:
             for task in plan_files(table.scan()):
                 first = int.from_bytes(task.file.lower_bounds[field_id], "little")
                 last = int.from_bytes(task.file.upper_bounds[field_id], "little")
-                is_open = _has_open_verdicts(table, task)
+                is_open = _has_unresolved_verdicts(table, task)
                 for at in range(first, last + 1, DAY_NS):
                     day = Range(at, at + DAY_NS)
                     days[day] = is_open or days.get(day, False)
@@ -156,20 +156,20 @@ def _store_day(catalog: Catalog, day: Range, verdicts: Sequence[VerifiedDay]) ->
             earlier = VerifiedDay.of_row(rows.pop(key)) if key in rows else None
             if one.rows != 0 or one.difference_count:
                 rows[key] = one.recalling(earlier).as_row()
-        files = _written(table, list(rows.values()))
+        files = _write_verdict_files(table, list(rows.values()))
         if files or tasks:
             FileChange(files, [task.file for task in tasks]).commit(table, {})
 
     commit(catalog, VERDICTS_TABLE, attempt)
 
 
-def _written(table: Table, rows: Sequence[dict[str, Any]]) -> list[DataFile]:
+def _write_verdict_files(table: Table, rows: Sequence[dict[str, Any]]) -> list[DataFile]:
     if not rows:
         return []
     return write_files(table.metadata, pa.Table.from_pylist(rows, VERDICTS_COLUMNS).sort_by("ticker"), table.io)
 
 
-def _has_open_verdicts(table: Table, task: FileScanTask) -> bool:
+def _has_unresolved_verdicts(table: Table, task: FileScanTask) -> bool:
     try:
         rows = file_rows(table, [task], ("verdict", "rows"))
     except (DamagedFileError, FileNotFoundError):

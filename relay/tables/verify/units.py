@@ -20,9 +20,9 @@ from relay.model.scaled import plain_text
 from relay.model.tickers import parse_ticker
 from relay.tables.check_results import CheckResult, Difference
 from relay.tables.rows.merge import fetched_mask
-from relay.tables.verify.candles import by_start, whole_minutes
+from relay.tables.verify.candles import index_bars_by_start, whole_minutes
 
-__all__ = ["DayVolume", "against_candles", "against_day_volume"]
+__all__ = ["DayVolume", "check_units_against_24h_volume", "check_units_against_candles"]
 
 _FAR = Decimal("1.2")
 _MINUTES_AT_ONCE = 3
@@ -43,9 +43,9 @@ class DayVolume:
     candles: pa.Table
 
 
-def against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence[Range]) -> CheckResult:
+def check_units_against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence[Range]) -> CheckResult:
     """Compare the volumes of the whole minutes that have both trades and a fetched candle."""
-    theirs = by_start(candles.filter(fetched_mask(candles)))
+    theirs = index_bars_by_start(candles.filter(fetched_mask(candles)))
     whole = (at for one in map(whole_minutes, proved) for at in range(one.start_ns, one.end_ns, MINUTE_NS))
     starts = [at for at in whole if at in ours and at in theirs and theirs[at]["volume"]]
     groups = [starts[at : at + _MINUTES_AT_ONCE] for at in range(len(starts) - _MINUTES_AT_ONCE + 1)]
@@ -53,7 +53,7 @@ def against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence
     for group in groups:
         for name in ("volume", "quote_volume"):
             pairs = [(ours[at][name], theirs[at][name]) for at in group]
-            if _is_one_factor(pairs):
+            if _differ_by_constant_factor(pairs):
                 for at, pair in zip(group, pairs, strict=True):
                     found[at, name] = Difference(at, name, *map(plain_text, pair))
     checked = tuple(union(Range(at, at + MINUTE_NS) for at in starts)) if groups else ()
@@ -61,13 +61,13 @@ def against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence
     return CheckResult("units", checked, tuple(found[key] for key in sorted(found)), skip_reason)
 
 
-def against_day_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, span: Range) -> CheckResult:
+def check_units_against_24h_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, span: Range) -> CheckResult:
     """Value a day's candles with the contract size of the stored trades, and expect the exchange's 24 h volume.
 
     This finds a size that the candles do not show, and a unit in which both they and the trades are wrong.
     """
     traded = [(at, bar) for at, bar in ours.items() if bar["volume"] and bar["quote_volume"] and bar["close"]]
-    candles = {at: bar for at, bar in by_start(day.candles).items() if at < day.end_ns and bar["close"]}
+    candles = {at: bar for at, bar in index_bars_by_start(day.candles).items() if at < day.end_ns and bar["close"]}
     if not traded or not candles or day.end_ns - min(candles) < _COVERED_MIN_NS or not (day.volume or day.quote_volume):
         return CheckResult.skipped("24h", "it needs trades, the exchange's 24 h volume, and candles of that time")
     start_ns, bar = traded[-1]
@@ -89,18 +89,18 @@ def _day_differences(
         ("24 h volume", day.volume, unit.base_amount),
         ("24 h quote volume", day.quote_volume, unit.quote_amount),
     ):
-        least, most = (_total(bars, convert) for bars in (surely, maybe))
+        least, most = (_total_converted_volume(bars, convert) for bars in (surely, maybe))
         # The minutes after the newest candle are unknown, and in a quiet market may hold most of the volume.
         is_busy = sum(bool(bar["volume"]) for bar in surely) >= len(surely) / 2 > 0
         if stated and is_busy and not least / _FAR_OF_A_DAY <= stated <= most * _FAR_OF_A_DAY:
             yield Difference(time_ns, name, f"about {most:.3g}", plain_text(stated))
 
 
-def _total(candles: Sequence[Bar], convert: Callable[[Decimal, Decimal], Decimal]) -> Decimal:
+def _total_converted_volume(candles: Sequence[Bar], convert: Callable[[Decimal, Decimal], Decimal]) -> Decimal:
     return sum((convert(bar["volume"] or Decimal(0), bar["close"]) for bar in candles), Decimal(0))
 
 
-def _is_one_factor(pairs: Sequence[tuple[Any, Any]]) -> bool:
+def _differ_by_constant_factor(pairs: Sequence[tuple[Any, Any]]) -> bool:
     if not all(ours and theirs for ours, theirs in pairs):
         return False
     factors = [ours / theirs for ours, theirs in pairs]

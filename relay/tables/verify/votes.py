@@ -25,7 +25,7 @@ from relay.tables.rows.decimal_columns import as_floats
 from relay.tables.rows.receipts import has_receipt
 from relay.tables.rows.trade_sums import run_starts
 
-__all__ = ["VoteCount", "floats", "vote_on_clock", "vote_on_spread", "vote_on_trades", "voters_of"]
+__all__ = ["VoteCount", "floats", "sample_rows_for_voting", "vote_on_clock", "vote_on_spread", "vote_on_trades"]
 
 _Flags = npt.NDArray[np.bool_]
 _Describe = Callable[[dict[str, Any]], tuple[str, str]]
@@ -94,7 +94,7 @@ class VoteCount:
         )
 
 
-def voters_of(rows: pa.Table) -> pa.Table:
+def sample_rows_for_voting(rows: pa.Table) -> pa.Table:
     """Return the first row of each tenth of a second, of a page that is not empty."""
     return rows.take(run_starts(rows["time_ns"].to_numpy() // _VOTER_EVERY_NS))
 
@@ -111,7 +111,7 @@ def vote_on_trades(
     price, bid, ask = (floats(joined, name) for name in ("price", "bid_price", "ask_price"))
     is_quoted = ~np.isnan(bid + ask)
     is_far = (price * _FAR < np.minimum(bid, ask)) | (price > np.maximum(bid, ask) * _FAR)
-    prices.add(joined, is_quoted, is_far, partial(_beside_quote, is_sided=False))
+    prices.add(joined, is_quoted, is_far, partial(_format_trade_and_quote, is_sided=False))
     _vote_on_sides(joined, sides)
     # A channel that sends quotes at intervals may show the level of a trade only after it.
     early = trades.filter(is_quoted & (price != bid) & (price != ask))
@@ -126,7 +126,7 @@ def _vote_on_sides(trades: pa.Table, count: VoteCount) -> None:
     is_buy = trades["taker_buy"].fill_null(fill_value=False).to_numpy()
     is_at_a_side = (bid != ask) & ~np.isnan(bid + ask) & ((price == bid) | (price == ask))
     votes = is_at_a_side & trades["taker_buy"].is_valid().to_numpy()
-    count.add(trades, votes, is_buy != (price == ask), partial(_beside_quote, is_sided=True))
+    count.add(trades, votes, is_buy != (price == ask), partial(_format_trade_and_quote, is_sided=True))
 
 
 def vote_on_spread(quotes: pa.Table, count: VoteCount) -> None:
@@ -138,7 +138,7 @@ def vote_on_spread(quotes: pa.Table, count: VoteCount) -> None:
 def vote_on_clock(rows: pa.Table, count: VoteCount) -> None:
     """Expect the exchange's time near the time of receipt."""
     delays = np.abs(rows["received_ns"].to_numpy() - rows["time_ns"].to_numpy())
-    count.add(rows, has_receipt(rows) & ~is_undated(rows), delays > _DELAY_MAX_NS, _both_times)
+    count.add(rows, has_receipt(rows) & ~is_undated(rows), delays > _DELAY_MAX_NS, _format_time_and_receipt)
 
 
 def floats(rows: pa.Table, name: str) -> npt.NDArray[np.float64]:
@@ -146,7 +146,7 @@ def floats(rows: pa.Table, name: str) -> npt.NDArray[np.float64]:
     return np.asarray(as_floats(rows[name]).to_numpy(), np.float64)
 
 
-def _beside_quote(row: dict[str, Any], *, is_sided: bool) -> tuple[str, str]:
+def _format_trade_and_quote(row: dict[str, Any], *, is_sided: bool) -> tuple[str, str]:
     side = ("a buy at " if row["taker_buy"] else "a sell at ") if is_sided else ""
     return side + plain_text(row["price"]), _quote_text(row)
 
@@ -155,5 +155,5 @@ def _quote_text(row: dict[str, Any]) -> str:
     return f"bid {plain_text(row['bid_price'])}, ask {plain_text(row['ask_price'])}"
 
 
-def _both_times(row: dict[str, Any]) -> tuple[str, str]:
+def _format_time_and_receipt(row: dict[str, Any]) -> tuple[str, str]:
     return format_ns(row["time_ns"]), f"received at {format_ns(row['received_ns'])}"

@@ -11,7 +11,7 @@ from relay.protocol.v1.read_pb2 import ReadRequest
 if TYPE_CHECKING:
     from relay.model.kinds.kind import Kind
 
-__all__ = ["ArgumentCodec", "argument_codec", "kind_of", "request_field"]
+__all__ = ["ArgumentCodec", "argument_codec", "kind_of", "request_field_codec"]
 
 
 class ArgumentCodec(NamedTuple):
@@ -23,10 +23,10 @@ class ArgumentCodec(NamedTuple):
 
 def argument_codec(parameter: str) -> ArgumentCodec:
     """Return a parameter's codec. By default, an argument travels in the field of the same name."""
-    return _BY_PARAMETER.get(parameter) or request_field(parameter)
+    return _BY_PARAMETER.get(parameter) or request_field_codec(parameter)
 
 
-def request_field(name: str) -> ArgumentCodec:
+def request_field_codec(name: str) -> ArgumentCodec:
     """Return the codec of an argument that travels unchanged in one field. An unset optional field gives None."""
     is_optional = ReadRequest.DESCRIPTOR.fields_by_name[name].has_presence
 
@@ -56,8 +56,8 @@ _BY_PARAMETER = {
     "at_ns": _INSTANT,
     "since_ns": _INSTANT,
     "kind": ArgumentCodec(lambda kind: {"data_kind": kind.name}, kind_of),
-    "names": request_field("columns"),
-    "pattern": request_field("text"),
-    "rows": request_field("page_rows"),
-    "snapshot_id": request_field("at_snapshot_id"),
+    "names": request_field_codec("columns"),
+    "pattern": request_field_codec("text"),
+    "rows": request_field_codec("page_rows"),
+    "snapshot_id": request_field_codec("at_snapshot_id"),
 }

@@ -96,9 +96,9 @@ class AsTicks(AsTable):
     """Trades in this release's columns, whichever release the reader has."""
 
     def decode(self, reply: TableReply) -> pa.Table:
-        from relay.tables.schema import TICKS_COLUMNS, fitted
+        from relay.tables.schema import TICKS_COLUMNS, conform_to_schema
 
-        return fitted(reply.rows, TICKS_COLUMNS)
+        return conform_to_schema(reply.rows, TICKS_COLUMNS)
 
 
 class AsPage(ResultCodec["tuple[pa.Table, int]"]):
@@ -128,7 +128,7 @@ class AsSnapshotId(ResultCodec["int"]):
 
     def encode(self, value: int, header: ReadPart, /) -> pa.Table:
         header.snapshot_id = value
-        return _table([])
+        return _table_from_rows([])
 
     def decode(self, reply: TableReply) -> int:
         return reply.header.snapshot_id
@@ -138,7 +138,7 @@ class AsCount(ResultCodec["int"]):
     """A count, sent as one row for each page, which the client adds up."""
 
     def encode(self, value: int, _header: ReadPart, /) -> pa.Table:
-        return _columns(count=[value])
+        return _table_from_columns(count=[value])
 
     def decode(self, reply: TableReply) -> int:
         return sum(reply.rows["count"].to_pylist())
@@ -148,7 +148,7 @@ class AsPeriods(ResultCodec["list[int]"]):
     """One row for each period."""
 
     def encode(self, value: list[int], _header: ReadPart, /) -> pa.Table:
-        return _columns(period_seconds=value)
+        return _table_from_columns(period_seconds=value)
 
     def decode(self, reply: TableReply) -> list[int]:
         return list(reply.rows["period_seconds"].to_pylist())
@@ -158,7 +158,7 @@ class AsOffsets(ResultCodec["Mapping[int, int]"]):
     """One row for each partition of a log."""
 
     def encode(self, value: Mapping[int, int], _header: ReadPart, /) -> pa.Table:
-        return _columns(partition=list(value), offset=list(value.values()))
+        return _table_from_columns(partition=list(value), offset=list(value.values()))
 
     def decode(self, reply: TableReply) -> Mapping[int, int]:
         return {row["partition"]: row["offset"] for row in reply.rows.to_pylist()}
@@ -168,7 +168,7 @@ class AsRanges(ResultCodec["list[Range]"]):
     """One row for each range."""
 
     def encode(self, value: list[Range], _header: ReadPart, /) -> pa.Table:
-        return _table({"start": one.start_ns, "end": one.end_ns} for one in value)
+        return _table_from_rows({"start": one.start_ns, "end": one.end_ns} for one in value)
 
     def decode(self, reply: TableReply) -> list[Range]:
         return [Range(row["start"], row["end"]) for row in reply.rows.to_pylist()]
@@ -180,7 +180,7 @@ class AsCheckedRanges(ResultCodec["list[Range]"]):
     def encode(self, value: list[Range], header: ReadPart, /) -> pa.Table:
         longest = sorted(value, key=lambda one: one.start_ns - one.end_ns)[:_CHECKED_MAX]
         header.checked.extend(to_wire(sorted(longest)))
-        return _table([])
+        return _table_from_rows([])
 
     def decode(self, reply: TableReply) -> list[Range]:
         return from_wire(reply.header.checked)
@@ -191,7 +191,7 @@ class AsRuns(ResultCodec["tuple[list[Run], int]"]):
 
     def encode(self, value: tuple[list[Run], int], header: ReadPart, /) -> pa.Table:
         runs, header.unnumbered = value
-        return _table(run._asdict() for run in runs)
+        return _table_from_rows(run._asdict() for run in runs)
 
     def decode(self, reply: TableReply) -> tuple[list[Run], int]:
         from relay.model.evidence import Run
@@ -203,7 +203,7 @@ class AsSeriesCoverage(ResultCodec["SeriesCoverage"]):
     """One row with the lists of covered and provisional ranges."""
 
     def encode(self, value: SeriesCoverage, _header: ReadPart, /) -> pa.Table:
-        return _table([asdict(value)])
+        return _table_from_rows([asdict(value)])
 
     def decode(self, reply: TableReply) -> SeriesCoverage:
         from relay.tables.rows.coverage import ProvisionalFetch, SeriesCoverage
@@ -217,7 +217,7 @@ class AsCoverageRows(ResultCodec["Sequence[CoverageRow]"]):
     """One row for each batch."""
 
     def encode(self, value: Sequence[CoverageRow], _header: ReadPart, /) -> pa.Table:
-        return _table(map(asdict, value))
+        return _table_from_rows(map(asdict, value))
 
     def decode(self, reply: TableReply) -> Sequence[CoverageRow]:
         from relay.tables.rows.coverage import coverage_row
@@ -229,7 +229,7 @@ class AsPrematureRanges(ResultCodec["Sequence[PrematureRange]"]):
     """One row for each range of a series."""
 
     def encode(self, value: Sequence[PrematureRange], _header: ReadPart, /) -> pa.Table:
-        return _table(map(asdict, value))
+        return _table_from_rows(map(asdict, value))
 
     def decode(self, reply: TableReply) -> Sequence[PrematureRange]:
         return [PrematureRange(**_with_span(row)) for row in reply.rows.to_pylist()]
@@ -244,16 +244,16 @@ class AsInventory(ResultCodec["list[StoredSeries]"]):
         return inventory_table(value)
 
     def decode(self, reply: TableReply) -> list[StoredSeries]:
-        from relay.tables.rows.inventories import series_in
+        from relay.tables.rows.inventories import table_to_inventory
 
-        return series_in(reply.rows)
+        return table_to_inventory(reply.rows)
 
 
 class AsCheckResults(ResultCodec["list[CheckResult]"]):
     """One row of JSON for each result."""
 
     def encode(self, value: list[CheckResult], _header: ReadPart, /) -> pa.Table:
-        return _columns(witnesses=[results_to_json([one]) for one in value])
+        return _table_from_columns(witnesses=[results_to_json([one]) for one in value])
 
     def decode(self, reply: TableReply) -> list[CheckResult]:
         return [one for text in reply.rows["witnesses"].to_pylist() for one in results_from_json(text)]
@@ -265,7 +265,7 @@ class AsMarkets(ResultCodec["Sequence[Market]"]):
     def encode(self, value: Sequence[Market], _header: ReadPart, /) -> pa.Table:
         import pyarrow as pa
 
-        return _columns(market=pa.array([market.SerializeToString() for market in value], pa.binary()))
+        return _table_from_columns(market=pa.array([market.SerializeToString() for market in value], pa.binary()))
 
     def decode(self, reply: TableReply) -> Sequence[Market]:
         return [Market.FromString(one) for one in reply.rows["market"].to_pylist()]
@@ -289,7 +289,7 @@ class AsFlag(ResultCodec[bool]):
         self._column = column
 
     def encode(self, value: bool, _header: ReadPart, /) -> pa.Table:
-        return _table([{self._column: value}])
+        return _table_from_rows([{self._column: value}])
 
     def decode(self, reply: TableReply) -> bool:
         return bool(reply.rows[self._column][0].as_py())
@@ -308,13 +308,13 @@ def unchecked_files(arguments: Mapping[str, Any]) -> list[CheckResult]:
     return [skipped for _ in arguments["tickers"]]
 
 
-def _table(rows: Iterable[Mapping[str, Any]]) -> pa.Table:
+def _table_from_rows(rows: Iterable[Mapping[str, Any]]) -> pa.Table:
     import pyarrow as pa
 
     return pa.Table.from_pylist(list(rows))
 
 
-def _columns(**columns: object) -> pa.Table:
+def _table_from_columns(**columns: object) -> pa.Table:
     import pyarrow as pa
 
     return pa.table(columns)

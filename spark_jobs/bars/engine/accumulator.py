@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from spark_jobs.bars.engine.values import BarTrade, MadeBar
+from spark_jobs.bars.engine.values import BarTrade, TradeBuiltBar
 
 __all__ = ["Accumulator", "SummedTrades"]
 
@@ -74,9 +74,9 @@ class Accumulator(msgspec.Struct):
 
     def bar(
         self, ticker: str, period_seconds: int, start_ns: int, *, incomplete: bool, is_final: bool, revision: int
-    ) -> MadeBar:
+    ) -> TradeBuiltBar:
         """Return the bar as it is now."""
-        return MadeBar(
+        return TradeBuiltBar(
             ticker,
             period_seconds,
             start_ns,

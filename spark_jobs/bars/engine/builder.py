@@ -12,7 +12,7 @@ from relay.errors import StorageError
 from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.ticker_bars import TickerBars
 from spark_jobs.bars.engine.trade_numbers import decode_numbers, encode_numbers
-from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar, Recompute
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, RecomputeRequest, TradeBuiltBar
 
 __all__ = ["BarBuilder"]
 
@@ -86,20 +86,20 @@ class BarBuilder:
     def on_trade(self, ticker: str, trade: BarTrade) -> None:
         """Add a trade to the ticker's bars."""
         self._changed_tickers.add(ticker)
-        self._state_of(ticker).on_trade(trade, self._rules)
+        self._get_or_create_state(ticker).on_trade(trade, self._rules)
 
     def on_run(self, ticker: str, run: SummedTrades) -> None:
         """Add a run of already summed trades to the ticker's bars."""
         self._changed_tickers.add(ticker)
-        self._state_of(ticker).on_run(run, self._rules)
+        self._get_or_create_state(ticker).on_run(run, self._rules)
 
     def on_gap(self, ticker: str, gap: GapNotice, *, offset: int) -> None:
         """Apply a gap message."""
-        self._state_of(ticker).on_gap(gap, offset=offset)
+        self._get_or_create_state(ticker).on_gap(gap, offset=offset)
 
-    def on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat) -> list[MadeBar | Recompute]:
+    def on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat) -> list[TradeBuiltBar | RecomputeRequest]:
         """Apply a heartbeat; return the bars that it closes."""
-        state = self._state_of(ticker)
+        state = self._get_or_create_state(ticker)
         made = state.on_heartbeat(heartbeat, self._rules)
         if state.is_down:
             self._stopped_tickers.add(ticker)
@@ -107,16 +107,16 @@ class BarBuilder:
             self._stopped_tickers.discard(ticker)
         return made
 
-    def on_clock(self, now_ns: int) -> list[tuple[int, MadeBar | Recompute]]:
+    def on_clock(self, now_ns: int) -> list[tuple[int, TradeBuiltBar | RecomputeRequest]]:
         """Close the bars of stopped feeds by the clock; each comes with the offset of its feed's last record."""
-        made: list[tuple[int, MadeBar | Recompute]] = []
+        made: list[tuple[int, TradeBuiltBar | RecomputeRequest]] = []
         for ticker in sorted(self._stopped_tickers):
             state = self._tickers[ticker]
             offset = max(state.trade_offset, state.gap_offset)
             made += [(offset, one) for one in state.on_clock(now_ns, self._rules)]
         return made
 
-    def running(self, tickers: Iterable[str] | None = None) -> list[MadeBar]:
+    def running(self, tickers: Iterable[str] | None = None) -> list[TradeBuiltBar]:
         """Return the open bars that have changed since they were last returned, of these tickers or of all."""
         moving = sorted(self._changed_tickers if tickers is None else self._changed_tickers.intersection(tickers))
         self._changed_tickers.difference_update(moving)
@@ -143,7 +143,9 @@ class BarBuilder:
         if zlib.crc32(body).to_bytes(4, "little") != state[len(_MAGIC) : len(_MAGIC) + 4]:
             raise StorageError("the state of bars is damaged: its checksum does not fit")
         try:
-            self._tickers = _DECODER.decode(body if head == _MAGIC else _upgraded(_OLD_FORMAT_DECODERS[head](body)))
+            self._tickers = _DECODER.decode(
+                body if head == _MAGIC else _upgrade_state_format(_OLD_FORMAT_DECODERS[head](body))
+            )
         except (msgspec.MsgspecError, ValueError) as error:
             raise StorageError(f"the state of bars is not as this version writes it: {error}") from error
         self._changed_tickers = set(self._tickers)
@@ -151,7 +153,7 @@ class BarBuilder:
         for ticker in self._tickers:
             self.update_periods(ticker)
 
-    def _state_of(self, ticker: str) -> TickerBars:
+    def _get_or_create_state(self, ticker: str) -> TickerBars:
         state = self._tickers.get(ticker)
         if state is None:
             state = self._tickers[ticker] = TickerBars(ticker)
@@ -159,12 +161,12 @@ class BarBuilder:
         return state
 
 
-def _upgraded(tickers: dict[str, Any]) -> bytes:
+def _upgrade_state_format(tickers: dict[str, Any]) -> bytes:
     """Convert a decoded state of format 1 or 2 to the JSON of the current format."""
     for ticker in tickers.values():
         for series in ticker["series"].values():
             for bucket in (*series["open"].values(), *series["closed"].values()):
                 if bucket["published"] is not None:
-                    bar = MadeBar(*bucket["published"])
+                    bar = TradeBuiltBar(*bucket["published"])
                     bucket["published"] = (bar.trades, bar.incomplete, bar.revision)
     return msgspec.json.encode(tickers)

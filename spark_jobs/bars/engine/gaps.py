@@ -64,9 +64,11 @@ class GapTimeline(msgspec.Struct):
         from_ns = gap.from_ns or self.newest_ns
         self.begin(gap.from_ns)
         if gap.state is GapStatus.OPEN:
-            return self._open(OpenGap(ids.first, ids.last, from_ns, ENDLESS_NS if gap.last is None else gap.to_ns))
+            return self._add_open_gap(
+                OpenGap(ids.first, ids.last, from_ns, ENDLESS_NS if gap.last is None else gap.to_ns)
+            )
         self.begin(gap.to_ns)
-        closed = self._closed_by(ids)
+        closed = self._gaps_closed_by(ids)
         self.open = [gap_ for gap_ in self.open if gap_ not in closed]
         begins = [gap_.from_ns for gap_ in closed]
         changed_ns = min([from_ns if gap.from_ns else gap.to_ns, *begins])
@@ -75,7 +77,7 @@ class GapTimeline(msgspec.Struct):
             self.mark_missing(min([gap.from_ns or gap.to_ns, *own]), gap.to_ns)
         return changed_ns, max(gap.to_ns, changed_ns)
 
-    def _open(self, opened: OpenGap) -> tuple[int, int] | None:
+    def _add_open_gap(self, opened: OpenGap) -> tuple[int, int] | None:
         """Add an open gap. An interruption replaces the open gaps that reach its first id or go beyond it."""
         if opened.last is not None:
             if opened not in self.open:
@@ -100,7 +102,7 @@ class GapTimeline(msgspec.Struct):
         del self.open[:-1]
         return (min(gap.from_ns for gap in ended), max(gap.to_ns for gap in ended)) if ended else None
 
-    def _closed_by(self, ids: GapIds) -> list[OpenGap]:
+    def _gaps_closed_by(self, ids: GapIds) -> list[OpenGap]:
         is_of_open_gap = any(ids.is_part_of(gap.ids) for gap in self.open)
         return [gap for gap in self.open if ids.closes(gap.ids, is_of_open_gap=is_of_open_gap)]
 

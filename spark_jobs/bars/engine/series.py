@@ -10,12 +10,12 @@ import msgspec
 from relay.model.periods import SECOND_NS, origin_seconds
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapTimeline
-from spark_jobs.bars.engine.values import MadeBar, Recompute
+from spark_jobs.bars.engine.values import RecomputeRequest, TradeBuiltBar
 
 __all__ = ["BarSeries"]
 
 
-class _Published(NamedTuple):
+class _PublishedRevision(NamedTuple):
     """Identifies a bucket's last final bar. The trade count reveals changed values, since trades are only added."""
 
     trades: int
@@ -25,7 +25,7 @@ class _Published(NamedTuple):
 
 class _BarBucket(msgspec.Struct):
     sums: Accumulator
-    published: _Published | None = None
+    published: _PublishedRevision | None = None
 
     @property
     def next_revision(self) -> int:
@@ -68,21 +68,23 @@ class BarSeries(msgspec.Struct):
         """Length of a bucket."""
         return self.period_seconds * SECOND_NS
 
-    def start_of(self, time_ns: int) -> int:
+    def bucket_start_ns(self, time_ns: int) -> int:
         """Return the start of the bucket that holds a time."""
-        period_ns, origin_ns = _grid(self.period_seconds)
+        period_ns, origin_ns = _period_and_origin_ns(self.period_seconds)
         return time_ns - (time_ns - origin_ns) % period_ns
 
-    def first_open(self, time_ns: int) -> int:
+    def first_open_bucket_ns(self, time_ns: int) -> int:
         """Return the start of the earliest bucket, at or after a time, that may still get its first final bar."""
-        start = max(self.start_of(time_ns), self.start_of(self.active_ns - 1) + self.period_ns, self.floor_ns)
+        start = max(
+            self.bucket_start_ns(time_ns), self.bucket_start_ns(self.active_ns - 1) + self.period_ns, self.floor_ns
+        )
         while start in self.closed:
             start += self.period_ns
         return start
 
     def add(self, sums: Accumulator, *, limit_ns: int) -> None:
         """Add summed trades to their bucket. A closed bucket is reopened if it ends after ``limit_ns``."""
-        start = self.start_of(sums.first[0])
+        start = self.bucket_start_ns(sums.first[0])
         bucket = self.open.get(start)
         if bucket is not None:
             bucket.sums.merge(sums)
@@ -98,7 +100,7 @@ class BarSeries(msgspec.Struct):
                 self.touched.discard(start)
                 self.moving.add(start)
             else:
-                self.closed[start] = _packed(bucket)
+                self.closed[start] = _encode_bucket(bucket)
                 self.touched.add(start)
         elif start + self.period_ns <= self.floor_ns:
             self.stored.add(start)
@@ -106,17 +108,17 @@ class BarSeries(msgspec.Struct):
             self.open[start] = _BarBucket(msgspec.structs.replace(sums))
             self.moving.add(start)
 
-    def reconsider(self, from_ns: int, to_ns: int) -> None:
+    def mark_for_reevaluation(self, from_ns: int, to_ns: int) -> None:
         """Mark the buckets in a time range for re-evaluation, because their completeness may have changed."""
         self.touched.update(s for s in self.closed if s <= to_ns and s + self.period_ns > from_ns)
-        ends = {self.start_of(from_ns), self.start_of(to_ns)}
+        ends = {self.bucket_start_ns(from_ns), self.bucket_start_ns(to_ns)}
         self.stored.update(start for start in ends if start + self.period_ns <= self.floor_ns)
 
     def begin(self, time_ns: int) -> None:
         """Start at the first heartbeat: buckets that begin after this time are seen completely."""
         if self.active_ns == ENDLESS_NS:
             self.active_ns = time_ns + 1
-            self.floor_ns = self.start_of(self.active_ns)
+            self.floor_ns = self.bucket_start_ns(self.active_ns)
 
     def invalidate(self) -> None:
         """After lost records, have all unfinished bars built from stored ticks, and restart at the next heartbeat."""
@@ -129,7 +131,7 @@ class BarSeries(msgspec.Struct):
 
     def close_finished(
         self, gaps: GapTimeline, *, limit_ns: int, keep_ns: int, is_down: bool, offsets: tuple[int, int]
-    ) -> list[MadeBar | Recompute]:
+    ) -> list[TradeBuiltBar | RecomputeRequest]:
         """Close the finished buckets. Return their bars, revisions and requests to build from stored ticks, by start.
 
         Args:
@@ -138,7 +140,7 @@ class BarSeries(msgspec.Struct):
             is_down: the feed has stopped, so open gaps hold no bar back.
             offsets: the log offsets of the ticker's newest trade and newest gap message.
         """
-        made: list[MadeBar | Recompute] = []
+        made: list[TradeBuiltBar | RecomputeRequest] = []
         for start in sorted(self.open):
             end = start + self.period_ns
             if end > limit_ns or (gaps.is_open(start, end) and not is_down):
@@ -158,33 +160,33 @@ class BarSeries(msgspec.Struct):
             end = start + self.period_ns
             if end <= limit_ns and (is_down or not gaps.is_open(start, end)):
                 self.stored.discard(start)
-                made.append(Recompute(self.ticker, self.period_seconds, start, *offsets))
+                made.append(RecomputeRequest(self.ticker, self.period_seconds, start, *offsets))
         self._drop_closed_before(limit_ns - keep_ns)
         return sorted(made, key=lambda one: one.start_ns)
 
-    def running(self, gaps: GapTimeline) -> list[MadeBar]:
+    def running(self, gaps: GapTimeline) -> list[TradeBuiltBar]:
         """Return the open buckets that have changed since the last call, by start."""
         made = []
         for start in sorted(self.moving):
             bucket = self.open[start]
             incomplete = start < self.active_ns or gaps.is_incomplete(start, start + self.period_ns)
-            made.append(self._bar(start, bucket, incomplete=incomplete, is_final=False))
+            made.append(self._build_bar(start, bucket, incomplete=incomplete, is_final=False))
         self.moving.clear()
         return made
 
-    def _publish(self, start: int, bucket: _BarBucket, gaps: GapTimeline) -> list[MadeBar | Recompute]:
+    def _publish(self, start: int, bucket: _BarBucket, gaps: GapTimeline) -> list[TradeBuiltBar | RecomputeRequest]:
         """Close a bucket; return its bar, unless the same was published before."""
         before = bucket.published
         incomplete = gaps.is_incomplete(start, start + self.period_ns)
         if before is not None and (before.trades, before.incomplete) == (bucket.sums.trades, incomplete):
-            self.closed[start] = _packed(bucket)
+            self.closed[start] = _encode_bucket(bucket)
             return []
-        bar = self._bar(start, bucket, incomplete=incomplete, is_final=True)
-        bucket.published = _Published(bar.trades, incomplete, bar.revision)
-        self.closed[start] = _packed(bucket)
+        bar = self._build_bar(start, bucket, incomplete=incomplete, is_final=True)
+        bucket.published = _PublishedRevision(bar.trades, incomplete, bar.revision)
+        self.closed[start] = _encode_bucket(bucket)
         return [bar]
 
-    def _bar(self, start: int, bucket: _BarBucket, *, incomplete: bool, is_final: bool) -> MadeBar:
+    def _build_bar(self, start: int, bucket: _BarBucket, *, incomplete: bool, is_final: bool) -> TradeBuiltBar:
         return bucket.sums.bar(
             self.ticker,
             self.period_seconds,
@@ -195,7 +197,7 @@ class BarSeries(msgspec.Struct):
         )
 
     def _drop_closed_before(self, before_ns: int) -> None:
-        floor_ns = self.start_of(before_ns)
+        floor_ns = self.bucket_start_ns(before_ns)
         if floor_ns <= self.floor_ns:
             return
         self.floor_ns = floor_ns
@@ -204,11 +206,11 @@ class BarSeries(msgspec.Struct):
                 del self.closed[start]
 
 
-def _packed(bucket: _BarBucket) -> msgspec.Raw:
+def _encode_bucket(bucket: _BarBucket) -> msgspec.Raw:
     return msgspec.Raw(_BUCKET_ENCODER.encode(bucket))
 
 
 @lru_cache(1_024)
-def _grid(period_seconds: int) -> tuple[int, int]:
+def _period_and_origin_ns(period_seconds: int) -> tuple[int, int]:
     """Return a period's length and the origin of its grid, in ns."""
     return period_seconds * SECOND_NS, origin_seconds(period_seconds) * SECOND_NS

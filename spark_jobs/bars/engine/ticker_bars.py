@@ -24,8 +24,8 @@ from spark_jobs.bars.engine.values import (
     GapNotice,
     GapStatus,
     IdGap,
-    MadeBar,
-    Recompute,
+    RecomputeRequest,
+    TradeBuiltBar,
 )
 from spark_jobs.lost_trades import HoleFinder
 
@@ -70,7 +70,7 @@ class TickerBars(msgspec.Struct):
         if not (is_new and self.rivals.accept(trade.number, trade.time_ns)):
             self.repeats += 1
             return
-        self._add(Accumulator.of(trade), rules)
+        self._add_sums(Accumulator.of(trade), rules)
 
     def on_run(self, run: SummedTrades, rules: BarRules) -> None:
         """Add a run of trades: by their sums if they directly follow the highest id, else one by one."""
@@ -79,12 +79,12 @@ class TickerBars(msgspec.Struct):
         if self.rivals.is_after_other_runs(first, first_ns) and self.numbers.extend(first, last):
             self.rivals.accept(first, first_ns)
             self.rivals.accept(last, last_ns)
-            self._add(run.sums, rules)
+            self._add_sums(run.sums, rules)
         else:
             for trade in run.trades():
                 self.on_trade(trade, rules)
 
-    def _add(self, sums: Accumulator, rules: BarRules) -> None:
+    def _add_sums(self, sums: Accumulator, rules: BarRules) -> None:
         self.gaps.begin(sums.first[0])
         self.gaps.begin(sums.last[0])
         self.newest_ns = max(self.newest_ns, sums.last[0])
@@ -96,13 +96,13 @@ class TickerBars(msgspec.Struct):
         """Apply a gap message."""
         self.gap_offset = offset
         before = list(self.gaps.open)
-        self._reconsider(self.gaps.apply(gap))
+        self._mark_for_reevaluation(self.gaps.apply(gap))
         found = self.finder.on_gap(gap, self.numbers)
         if gap.last is None and gap.first is not None:
             found += self._holes_of_dropped_gaps(before, below=gap.first)
         self._update_holes(found)
 
-    def on_heartbeat(self, heartbeat: BarHeartbeat, rules: BarRules) -> list[MadeBar | Recompute]:
+    def on_heartbeat(self, heartbeat: BarHeartbeat, rules: BarRules) -> list[TradeBuiltBar | RecomputeRequest]:
         """Apply a heartbeat; return the bars that it closes. Heartbeats of a replaced attempt are ignored.
 
         A manager that has forgotten a job (idle for days, or a lost store) restarts its attempt count. So a lower
@@ -112,7 +112,7 @@ class TickerBars(msgspec.Struct):
             return []
         if heartbeat.attempt != self.attempt and self.attempt >= 0:
             before = list(self.gaps.open)
-            self._reconsider(self.gaps.begin_attempt())
+            self._mark_for_reevaluation(self.gaps.begin_attempt())
             self._update_holes(self._holes_of_dropped_gaps(before))
         if heartbeat.last_number is not None:
             self._check_ids(heartbeat, heartbeat.last_number)
@@ -124,7 +124,7 @@ class TickerBars(msgspec.Struct):
                 series.begin(max(self.reached_ns, self.newest_ns))
         return self._close_finished(self.reached_ns - rules.lateness_ns, rules)
 
-    def on_clock(self, now_ns: int, rules: BarRules) -> list[MadeBar | Recompute]:
+    def on_clock(self, now_ns: int, rules: BarRules) -> list[TradeBuiltBar | RecomputeRequest]:
         """If the feed is down, close its bars by the wall clock, because its own time no longer advances."""
         return self._close_finished(now_ns - rules.lateness_ns, rules) if self.is_down else []
 
@@ -148,7 +148,7 @@ class TickerBars(msgspec.Struct):
             if is_whole or (gap.last is None and self.overtaken > _OVERTAKEN_MAX):
                 gaps.open.remove(gap)
         if heartbeat.is_down and not any(gap.last is None for gap in gaps.open):
-            self._reconsider(gaps.apply(GapNotice(GapStatus.OPEN, last + 1, None, 0, 0)))
+            self._mark_for_reevaluation(gaps.apply(GapNotice(GapStatus.OPEN, last + 1, None, 0, 0)))
 
     def _holes_of_dropped_gaps(self, before: list[OpenGap], *, below: int = 2**64) -> list[IdGap]:
         """Return the missing trades of gaps that are no longer open but never got a closing message."""
@@ -171,15 +171,15 @@ class TickerBars(msgspec.Struct):
                 holes.remove(hole)
                 if self.numbers.absent(hole.first, hole.last):
                     gaps.mark_missing(hole.from_ns, hole.to_ns)
-                self._reconsider((hole.from_ns, hole.to_ns))
+                self._mark_for_reevaluation((hole.from_ns, hole.to_ns))
 
-    def _reconsider(self, changed: tuple[int, int] | None) -> None:
+    def _mark_for_reevaluation(self, changed: tuple[int, int] | None) -> None:
         if changed is not None:
             for series in self.series.values():
-                series.reconsider(*changed)
+                series.mark_for_reevaluation(*changed)
 
-    def _close_finished(self, limit_ns: int, rules: BarRules) -> list[MadeBar | Recompute]:
-        made: list[MadeBar | Recompute] = []
+    def _close_finished(self, limit_ns: int, rules: BarRules) -> list[TradeBuiltBar | RecomputeRequest]:
+        made: list[TradeBuiltBar | RecomputeRequest] = []
         open_gaps = [gap.from_ns for gap in self.gaps.pending_fills] if rules.keeps_gaps else []
         kept_ns = min([limit_ns - rules.keep_ns, *open_gaps])
         for period in sorted(self.series):
@@ -195,6 +195,6 @@ class TickerBars(msgspec.Struct):
             self.gaps.forget(min([kept_ns, *needed]))
         return made
 
-    def running(self) -> list[MadeBar]:
+    def running(self) -> list[TradeBuiltBar]:
         """Return the open bars that have changed since the last call."""
         return [bar for period in sorted(self.series) for bar in self.series[period].running(self.gaps)]

@@ -17,9 +17,9 @@ __all__ = [
     "GapNotice",
     "GapStatus",
     "IdGap",
-    "MadeBar",
     "PendingBucket",
-    "Recompute",
+    "RecomputeRequest",
+    "TradeBuiltBar",
 ]
 
 FILL_WAIT_NS = 600_000_000_000
@@ -78,7 +78,7 @@ class BarRules(msgspec.Struct, frozen=True):
     spans_max: int = 10_000
 
 
-class MadeBar(NamedTuple):
+class TradeBuiltBar(NamedTuple):
     """A bar built from trades, with its values as scaled integers.
 
     Prices in units of ``10^-price_decimals``, volumes of ``10^-amount_decimals``, quote volume of
@@ -105,12 +105,12 @@ class MadeBar(NamedTuple):
     is_final: bool
     revision: int
 
-    def is_same(self, other: MadeBar) -> bool:
+    def equals_ignoring_revision(self, other: TradeBuiltBar) -> bool:
         """Return whether two final bars are equal apart from their revisions."""
         return self._replace(revision=0) == other._replace(revision=0)
 
 
-class Recompute(NamedTuple):
+class RecomputeRequest(NamedTuple):
     """A bucket whose bar must be built from the tables, once the sink has stored these log offsets.
 
     Attributes:
@@ -128,7 +128,7 @@ class Recompute(NamedTuple):
 class PendingBucket(NamedTuple):
     """A bucket to be made from the tables, and the partition that its offsets refer to."""
 
-    bucket: Recompute
+    bucket: RecomputeRequest
     partition: int
 
     def within(self, ends: Mapping[int, int]) -> PendingBucket:

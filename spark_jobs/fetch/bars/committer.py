@@ -39,7 +39,7 @@ from spark_jobs.fetch.bars.writers import BarsWriter
 from spark_jobs.runtime.stream_job import BatchEnd
 from spark_jobs.runtime.table_sink import TableSink
 
-__all__ = ["Committed", "HistoryCommitter"]
+__all__ = ["CommitResult", "HistoryCommitter"]
 
 _LOG = logging.getLogger(__name__)
 _REREAD_MAX = 10
@@ -47,7 +47,7 @@ _REREAD_MAX = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Committed:
+class CommitResult:
     """What a micro-batch changed.
 
     Attributes:
@@ -89,11 +89,11 @@ class HistoryCommitter:
         history = self._history
         symbols = self._symbols
         return {
-            history.topic: history.min_offsets(history.complete(OHLC_TABLE), self._coverage_complete()),
+            history.topic: history.min_offsets(history.complete(OHLC_TABLE), self._complete_coverage_offsets()),
             symbols.topic: symbols.min_offsets(symbols.stored(SYMBOL_TABLE)),
         }
 
-    def commit(self, batch: MicroBatch, bars: BarsWriter) -> Committed:
+    def commit(self, batch: MicroBatch, bars: BarsWriter) -> CommitResult:
         """Commit a micro-batch; each table skips what it already holds."""
         (rows, end) = batch
         history = self._history
@@ -117,14 +117,14 @@ class HistoryCommitter:
         # Notify the manager of replayed batches too, because the job may have died before it sent the notifications.
         jobs = zip(rows.coverage["job_id"].to_pylist(), rows.coverage["attempt"].to_pylist(), strict=True)
         exchanges = frozenset(markets["exchange"].to_pylist()) if snapshot_id else frozenset()
-        return Committed(frozenset(jobs), exchanges, changed, snapshot_id)
+        return CommitResult(frozenset(jobs), exchanges, changed, snapshot_id)
 
     def advance_idle_offsets(self, end: BatchEnd, *, behind_max: int) -> None:
         """Advance the tables' stored offsets past records that have changed no bar and no market."""
         self._history.advance_idle_offsets((OHLC_TABLE,), end, behind_max=behind_max)
         self._symbols.advance_idle_offsets((SYMBOL_TABLE,), end, behind_max=behind_max)
 
-    def _coverage_complete(self) -> SourceOffsets:
+    def _complete_coverage_offsets(self) -> SourceOffsets:
         """Return the offsets before which coverage is complete. Its table's offsets stall if only tick bars arrive."""
         own = self._history.stored(COVERAGE_TABLE)
         if self._covered is None:
@@ -158,7 +158,7 @@ class HistoryCommitter:
         The offsets include this micro-batch unless it has coverage rows or bad records, which a restart must not skip.
         """
         (rows, end) = batch
-        covered = self._coverage_complete()
+        covered = self._complete_coverage_offsets()
         if len(rows.coverage) == len(rows.quarantine) == 0:
             covered = covered.advanced(end.cursors[self._history.topic].offsets)
         self._counters.add(

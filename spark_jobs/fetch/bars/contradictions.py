@@ -44,9 +44,9 @@ class ContradictionLog:
     def log_disputed(self, pairs: pa.Table) -> None:
         """Count and log the differing pairs of bars, except those that an exchange's convention explains.
 
-        The pairs come from :func:`relay.tables.rows.merge.contradictions`.
+        The pairs come from :func:`relay.tables.rows.merge.contradicted_tick_bars`.
         """
-        pairs = self._disputed(pairs)
+        pairs = self._find_disputed_pairs(pairs)
         if not len(pairs):
             return
         replaced = pc.sum(pairs["is_replaced"]).as_py()
@@ -61,7 +61,7 @@ class ContradictionLog:
                 *("replaced" if row["is_replaced"] else "refused", _describe_differences(row)),
             )
 
-    def _disputed(self, pairs: pa.Table) -> pa.Table:
+    def _find_disputed_pairs(self, pairs: pa.Table) -> pa.Table:
         if self._tables is not None:
             try:
                 with closing(open_tables(self._tables)) as tables:

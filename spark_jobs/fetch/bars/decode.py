@@ -27,8 +27,8 @@ from relay.tables.schema import (
 )
 from spark_jobs.fetch.bars.bar_columns import bars_table, source_names
 from spark_jobs.fetch.bars.checks import check_batch, check_market, check_tick_bar, checked_starts_ns
-from spark_jobs.fetch.bars.tick_bars import INVALID_VALUE_ERRORS, tick_bars_of, tick_bars_table
-from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
+from spark_jobs.fetch.bars.tick_bars import INVALID_VALUE_ERRORS, decode_tick_bars, tick_bars_table
+from spark_jobs.runtime.records import RawRecord, iter_raw_records, quarantine_row
 
 __all__ = ["HistoryRows", "decode_records"]
 
@@ -63,14 +63,14 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> HistoryRows:
     coverage: list[pa.Table] = []
     markets: list[pa.Table] = []
     quarantine: list[dict[str, Any]] = []
-    for record in records_of(records):
+    for record in iter_raw_records(records):
         try:
             _, message = decode_record(record.value or b"")
             # Every check runs here, where a failure affects only this record.
             if isinstance(message, market_pb2.OHLCBatch):
                 check_batch(message, record.key, seen_at_us=seen_at_us)
-                rows = _bars(message, record)
-                coverage.append(pa.Table.from_pylist([_coverage(message, record)], schema=COVERAGE_COLUMNS))
+                rows = _batch_to_bars(message, record)
+                coverage.append(pa.Table.from_pylist([_to_coverage_row(message, record)], schema=COVERAGE_COLUMNS))
                 if rows is not None:
                     bars.append(rows)
             elif isinstance(message, market_pb2.OHLC):
@@ -78,15 +78,15 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> HistoryRows:
                 made.append((message, record))
             elif isinstance(message, market_pb2.Market):
                 check_market(message, seen_at_us=seen_at_us)
-                markets.append(pa.Table.from_pylist([_market(message, record)], schema=SYMBOL_COLUMNS))
+                markets.append(pa.Table.from_pylist([_to_market_row(message, record)], schema=SYMBOL_COLUMNS))
             else:
                 raise EnvelopeError(
                     RejectReason.WRONG_TOPIC, f"expected OHLCBatch, OHLC or Market, got {type(message).__name__}"
                 )
         except INVALID_VALUE_ERRORS as error:
-            quarantine.append(_quarantine(record, error, seen_at_us))
-    from_ticks, wrong = tick_bars_of(made)
-    quarantine += [_quarantine(record, error, seen_at_us) for record, error in wrong]
+            quarantine.append(_to_quarantine_row(record, error, seen_at_us))
+    from_ticks, wrong = decode_tick_bars(made)
+    quarantine += [_to_quarantine_row(record, error, seen_at_us) for record, error in wrong]
     return HistoryRows(
         bars=pa.concat_tables([OHLC_COLUMNS.empty_table(), *bars, from_ticks]),
         tick_bars=tick_bars_table(from_ticks),
@@ -96,12 +96,12 @@ def decode_records(records: pa.Table, *, seen_at_us: int) -> HistoryRows:
     )
 
 
-def _quarantine(record: RawRecord, error: Exception, seen_at_us: int) -> dict[str, Any]:
+def _to_quarantine_row(record: RawRecord, error: Exception, seen_at_us: int) -> dict[str, Any]:
     reason = error.reason if isinstance(error, EnvelopeError) else RejectReason.INVALID_FIELD
     return quarantine_row(record, str(reason), error, seen_at_us=seen_at_us)
 
 
-def _bars(batch: market_pb2.OHLCBatch, record: RawRecord) -> pa.Table | None:
+def _batch_to_bars(batch: market_pb2.OHLCBatch, record: RawRecord) -> pa.Table | None:
     rows = list(batch.rows)
     if not rows:
         return None
@@ -117,11 +117,11 @@ def _bars(batch: market_pb2.OHLCBatch, record: RawRecord) -> pa.Table | None:
         log_offset=pa.repeat(pa.scalar(record.offset, pa.int64()), count),
         is_fetched=pa.repeat(pa.scalar(True), count),
         is_provisional=pa.repeat(pa.scalar(bool(batch.provisional)), count),
-        fetched_from=_fetched_from(batch, starts_ns),
+        fetched_from=_fetched_from_column(batch, starts_ns),
     )
 
 
-def _fetched_from(batch: market_pb2.OHLCBatch, starts_ns: Any) -> pa.Array:
+def _fetched_from_column(batch: market_pb2.OHLCBatch, starts_ns: Any) -> pa.Array:
     if not all(is_fetched_source(name) for name in (batch.source, batch.archive) if name):
         raise ValueError(f"expected the source api or archive:NAME, got {batch.source!r:.80} and {batch.archive!r:.80}")
     is_archived = np.zeros(len(starts_ns), np.int8)
@@ -130,7 +130,7 @@ def _fetched_from(batch: market_pb2.OHLCBatch, starts_ns: Any) -> pa.Array:
     return pa.array([batch.source or None, batch.archive or None], pa.string()).take(is_archived)
 
 
-def _coverage(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:
+def _to_coverage_row(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:
     covered = from_wire(batch.covered)
     provisional = from_wire(batch.provisional)
     unknown = from_wire(batch.unknown)
@@ -152,7 +152,7 @@ def _coverage(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:
         "settling_seconds": batch.settling_seconds if batch.HasField("settling_seconds") else None,
         "rows": len(batch.rows),
         "total_rows": batch.total_rows,
-        "source": _source(batch),
+        "source": _batch_source_name(batch),
         "fetched_at_ns": batch.fetched_at,
         "error_code": batch.error_code or None,
         "error_message": batch.error_message or None,
@@ -161,11 +161,11 @@ def _coverage(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:
     }
 
 
-def _source(batch: market_pb2.OHLCBatch) -> str:
+def _batch_source_name(batch: market_pb2.OHLCBatch) -> str:
     exchange = batch.ticker.rpartition(".")[2]
     kinds = sorted(set(source_names([row.source for row in batch.rows])))
     return ":".join([exchange, *kinds])
 
 
-def _market(market: market_pb2.Market, record: RawRecord) -> dict[str, Any]:
+def _to_market_row(market: market_pb2.Market, record: RawRecord) -> dict[str, Any]:
     return {**row_of_market(market), "log_partition": record.partition, "log_offset": record.offset}

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import pyarrow as pa
 
 from spark_jobs.fetch.bars.decode import HistoryRows, decode_records
-from spark_jobs.runtime.records import in_log_order
+from spark_jobs.runtime.records import sort_in_log_order
 
 __all__ = ["HistoryParameters", "history_step"]
 
@@ -22,5 +22,5 @@ class HistoryParameters(NamedTuple):
 
 def history_step(state: bytes, parameters: HistoryParameters, records: pa.Table) -> tuple[bytes, HistoryRows]:
     """Decode a shard's records."""
-    rows = decode_records(in_log_order(records), seen_at_us=parameters.seen_at_us)
+    rows = decode_records(sort_in_log_order(records), seen_at_us=parameters.seen_at_us)
     return state, rows if parameters.returns_bars else replace(rows, bars=rows.bars.schema.empty_table())

@@ -12,7 +12,7 @@ from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICK_BARS_COLUMNS
 from spark_jobs.fetch.bars.bar_columns import bars_table
 from spark_jobs.runtime.records import RawRecord
 
-__all__ = ["INVALID_VALUE_ERRORS", "tick_bars_of", "tick_bars_table"]
+__all__ = ["INVALID_VALUE_ERRORS", "decode_tick_bars", "tick_bars_table"]
 
 INVALID_VALUE_ERRORS = (ValueError, ArithmeticError, TypeError, PeerError, pa.ArrowException)
 """The exceptions raised for a record with a value that is invalid or does not fit its column."""
@@ -20,7 +20,7 @@ INVALID_VALUE_ERRORS = (ValueError, ArithmeticError, TypeError, PeerError, pa.Ar
 _LoggedBars = Sequence[tuple[market_pb2.OHLC, RawRecord]]
 
 
-def tick_bars_of(found: _LoggedBars) -> tuple[pa.Table, list[tuple[RawRecord, Exception]]]:
+def decode_tick_bars(found: _LoggedBars) -> tuple[pa.Table, list[tuple[RawRecord, Exception]]]:
     """Return the records' bars in the columns of ``market.ohlc``, and the invalid records with their errors.
 
     Args:
@@ -35,7 +35,7 @@ def tick_bars_of(found: _LoggedBars) -> tuple[pa.Table, list[tuple[RawRecord, Ex
     except INVALID_VALUE_ERRORS as error:
         if len(found) == 1:
             return OHLC_COLUMNS.empty_table(), [(found[0][1], error)]
-    halves = [tick_bars_of(half) for half in (found[: len(found) // 2], found[len(found) // 2 :])]
+    halves = [decode_tick_bars(half) for half in (found[: len(found) // 2], found[len(found) // 2 :])]
     return pa.concat_tables([bars for bars, _ in halves]), [one for _, wrong in halves for one in wrong]
 
 

@@ -30,7 +30,7 @@ from relay.tables.writer import TableWriter
 from spark_jobs.fetch.bars.batch import MicroBatch
 from spark_jobs.fetch.bars.contradictions import ContradictionLog
 from spark_jobs.fetch.bars.decode import decode_records
-from spark_jobs.runtime.session import projections
+from spark_jobs.runtime.session import projection_codegen_mode
 
 __all__ = ["BarsWriter", "DriverBarsWriter", "SparkBarsWriter"]
 
@@ -103,16 +103,18 @@ class SparkBarsWriter:
         frame = batch.end.frame
         if frame is None or not (pc.sum(batch.rows.coverage["rows"]).as_py() or len(batch.rows.tick_bars)):
             return False
-        with projections(frame.sparkSession, are_compiled=True):
-            return self._merge_big(frame, topic, known, reached.summary(batch_id=batch.end.batch_id))
+        with projection_codegen_mode(frame.sparkSession, are_compiled=True):
+            return self._merge_on_executors(frame, topic, known, reached.summary(batch_id=batch.end.batch_id))
 
-    def _merge_big(self, frame: DataFrame, topic: str, known: SourceOffsets, summary: Mapping[str, str]) -> bool:
+    def _merge_on_executors(
+        self, frame: DataFrame, topic: str, known: SourceOffsets, summary: Mapping[str, str]
+    ) -> bool:
         session = frame.sparkSession
         records = frame.where(f.col("topic") == topic)
         for partition, end in known.end_offsets.items():
             records = records.where(~((f.col("partition") == partition) & (f.col("offset") < end)))
         decode = partial(_decode_bars, self._import_marks())
-        by_key = _by_key(records.mapInArrow(decode, from_arrow_schema(OHLC_COLUMNS))).persist()
+        by_key = _latest_bars_by_key(records.mapInArrow(decode, from_arrow_schema(OHLC_COLUMNS))).persist()
         try:
             bounds = by_key.agg(f.min("start"), f.max("start"), f.count("fetched"), f.count("made")).collect()[0]
             first, last, fetched_count, made_count = bounds
@@ -156,7 +158,7 @@ class SparkBarsWriter:
         """Run the merge, and retry if it conflicts with another commit, such as a compaction."""
         for tries in range(_MERGE_TRIES_MAX):
             try:
-                session.sql(self._statement(), args={"first": first, "last": last})
+                session.sql(self._merge_sql(), args={"first": first, "last": last})
             except (PySparkException, Py4JJavaError) as error:
                 if tries == _MERGE_TRIES_MAX - 1 or not any(name in str(error) for name in _COMMIT_CONFLICTS):
                     raise
@@ -164,7 +166,7 @@ class SparkBarsWriter:
             else:
                 return
 
-    def _statement(self) -> str:
+    def _merge_sql(self) -> str:
         keys = " AND ".join(f"t.{name} = s.{name}" for name in OHLC_KEY)
         return f"""
             MERGE INTO {self._table} t USING {_VIEW} s
@@ -174,7 +176,7 @@ class SparkBarsWriter:
         """
 
     def _stored_bars(self, session: SparkSession, first: datetime, last: datetime, *, kind: str) -> DataFrame:
-        """Return the stored "made" or "fetched" bars between two starts, in a column named as in :func:`_by_key`."""
+        """Return the stored "made" or "fetched" bars between two starts, laid out as in :func:`_latest_bars_by_key`."""
         is_of_kind = (
             "is_fetched = false" if kind == "made" else "is_fetched IS NOT false AND is_provisional IS NOT true"
         )
@@ -199,12 +201,12 @@ class SparkBarsWriter:
 
 def _precedence_sql(left: str, right: str) -> str:
     """Return an SQL condition that bar ``left`` overrides ``right``, as in :mod:`relay.tables.rows.merge`."""
-    (kind, within, between) = _ranks(left)
-    (other_kind, other_within, other_between) = _ranks(right)
+    (kind, within, between) = _rank_sql_expressions(left)
+    (other_kind, other_within, other_between) = _rank_sql_expressions(right)
     return f"if({kind} = {other_kind}, {within} > {other_within}, {between} > {other_between})"
 
 
-def _ranks(bar: str) -> tuple[str, str, str]:
+def _rank_sql_expressions(bar: str) -> tuple[str, str, str]:
     """Return SQL for whether a bar is fetched, its rank among bars of that origin, and its rank across origins."""
     is_fetched = f"coalesce({bar}.is_fetched, true)"
     is_reliable = f"if({is_fetched}, {bar}.is_provisional IS NOT true, NOT {bar}.incomplete)"
@@ -222,7 +224,7 @@ def _decode_bars(import_marks: Mapping[str, str], batches: Iterator[pa.RecordBat
         yield from without_blocked_rows(OHLC_TABLE, decoded.bars, import_marks).to_batches()
 
 
-def _by_key(bars: DataFrame) -> DataFrame:
+def _latest_bars_by_key(bars: DataFrame) -> DataFrame:
     """One row for each key: the last ``fetched`` and the last ``made`` bar, each null when there is none."""
     bar = f.struct(*[name for name in bars.columns if name not in OHLC_KEY])
     place = [f.col(name).alias(f"order_{name}") for name in ("fetched_at_ns", "log_partition", "log_offset")]

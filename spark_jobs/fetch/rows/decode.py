@@ -16,16 +16,16 @@ from relay.model.times import TIME_NS_MAX
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.past_rows import row_count
-from relay.protocol.released import current_record
+from relay.protocol.released import upgrade_past_record
 from relay.protocol.v1.market_pb2 import PastRows
 from spark_jobs.fetch.rows.trades import check_trades, trade_rows
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker
 
-__all__ = ["Fetched", "read_fetched", "receipt_of"]
+__all__ = ["FetchedRecord", "progress_receipt_row", "read_fetched"]
 
 
-class Fetched(NamedTuple):
+class FetchedRecord(NamedTuple):
     """A valid record, and its rows."""
 
     record: RawRecord
@@ -33,13 +33,13 @@ class Fetched(NamedTuple):
     rows: pa.Table
 
 
-def read_fetched(record: RawRecord) -> Fetched:
+def read_fetched(record: RawRecord) -> FetchedRecord:
     """Decode and check a record.
 
     Raises:
         ValueError, PeerError: the record is invalid.
     """
-    message = current_record(decode_record(record.value or b"")[1])
+    message = upgrade_past_record(decode_record(record.value or b"")[1])
     if not isinstance(message, PastRows):
         raise EnvelopeError(RejectReason.WRONG_TOPIC, f"expected PastRows, got {type(message).__name__}")
     check_ticker(message.ticker, record.key or b"")
@@ -62,7 +62,7 @@ def read_fetched(record: RawRecord) -> Fetched:
         raise ValueError("expected times from 1985 until the fetch")
     at = rows.schema.get_field_index("fetched_from")
     source = pa.repeat(pa.scalar(message.source or None, pa.string()), len(rows))
-    return Fetched(record, message, rows.set_column(at, rows.schema.field(at), source))
+    return FetchedRecord(record, message, rows.set_column(at, rows.schema.field(at), source))
 
 
 def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:
@@ -76,7 +76,7 @@ def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:
     return kind.storage.series_table(messages, [record.partition] * len(messages), [record.offset] * len(messages))
 
 
-def receipt_of(records: Sequence[Fetched], *, refusal: tuple[str, str] | None = None) -> dict[str, Any]:
+def progress_receipt_row(records: Sequence[FetchedRecord], *, refusal: tuple[str, str] | None = None) -> dict[str, Any]:
     """Return a receipt: a ``market.coverage`` row that reports an attempt's progress and covers no time.
 
     The manager reads it to learn how much of the attempt is stored.

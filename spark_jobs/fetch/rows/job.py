@@ -21,29 +21,29 @@ from relay.tables.schema import (
     TABLE_COLUMNS,
     TICKS_TABLE,
 )
-from relay.tables.store.commit import recording_spans
+from relay.tables.store.commit import commit_spans_around
 from relay.tables.store.pending import PendingWrite
 from relay.tables.writer import TableWriter
-from spark_jobs.fetch.rows.step import PastParameters, PastResult, past_step
+from spark_jobs.fetch.rows.step import FetchedRowsParameters, FetchedRowsResult, fetched_rows_step
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
 from spark_jobs.sink.tick_writers import TICK_WRITERS
 
-__all__ = ["PAST", "PastJob"]
+__all__ = ["PAST", "FetchedRowsJob"]
 
 PAST = "past"
 _BATCH_RECORDS_MAX = 64
 """The most records in a micro-batch, about two million trades. The sink of live ticks waits while one runs."""
 
 
-class PastJob(StreamJob[PastParameters, PastResult]):
+class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
     """Stores fetched rows. Its offsets are kept in ``market.coverage``; a record that is read twice adds no row."""
 
     def __init__(self, context: JobContext, tables: TableWriter) -> None:
         # One shard handles all records of a ticker, so executors are worthwhile only on a cluster.
         in_driver = 4 if context.is_cluster else _BATCH_RECORDS_MAX
         spec = StreamSpec(PAST, (context.topic(PAST_TOPIC),), 0, _BATCH_RECORDS_MAX, driver_records_max=in_driver)
-        super().__init__(context, spec, past_step)
+        super().__init__(context, spec, fetched_rows_step)
         self._tables = tables
         self.batch_lock = TICK_WRITERS.batch_lock
 
@@ -53,7 +53,7 @@ class PastJob(StreamJob[PastParameters, PastResult]):
         self._sink.rewind(self.context.log, (COVERAGE_TABLE, QUARANTINE_TABLE))
         return {topic: self._sink.min_offsets(self._sink.stored(COVERAGE_TABLE))}
 
-    def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[PastParameters]:  # noqa: ARG002
+    def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[FetchedRowsParameters]:  # noqa: ARG002
         self.states = [b""] * max(executor_cores, 1)
         tables = {TICK.name: self._tables.version(TICKS_TABLE)}
         for kind in KINDS.values():
@@ -61,9 +61,9 @@ class PastJob(StreamJob[PastParameters, PastResult]):
                 # A damaged table of books must not stop the fetching of trades.
                 with suppress(DamagedTableError):
                     tables[kind.name] = self._tables.version(kind.storage.table)
-        return [PastParameters(tables, self.context.clock() // 1000)] * len(self.states)
+        return [FetchedRowsParameters(tables, self.context.clock() // 1000)] * len(self.states)
 
-    def publish(self, results: Sequence[PastResult], end: BatchEnd) -> None:
+    def publish(self, results: Sequence[FetchedRowsResult], end: BatchEnd) -> None:
         def table(name: str, field: str) -> pa.Table:
             return pa.Table.from_pylist([row for one in results for row in getattr(one, field)], TABLE_COLUMNS[name])
 
@@ -72,7 +72,7 @@ class PastJob(StreamJob[PastParameters, PastResult]):
         counters.add(f"{PAST}.records.quarantined", quarantined)
         written = {name: [part for one in results for part in one.written.get(name, ())] for name in SERIES_TABLES}
         spans = spans_table(row for parts in written.values() for part in parts for row in part.spans)
-        with recording_spans(spans, self._tables.merge_spans):
+        with commit_spans_around(spans, self._tables.merge_spans):
             for name, parts in written.items():
                 self._commit(name, parts)
         self._sink.append(COVERAGE_TABLE, table(COVERAGE_TABLE, "receipts"), end)
@@ -84,5 +84,5 @@ class PastJob(StreamJob[PastParameters, PastResult]):
         if not any(part.files for part in written):
             return
         if name == TICKS_TABLE:
-            TICK_WRITERS.note_fetched(written)
+            TICK_WRITERS.record_fetched_ids(written)
         self.context.counters.add(f"{PAST}.rows", self._tables.commit_series(name, written))

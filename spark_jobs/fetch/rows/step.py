@@ -16,22 +16,22 @@ from relay.tables.store.batches import FetchBatch, UncommittedFetches
 from relay.tables.store.pending import IncompatibleRowsError, PendingWrite
 from relay.tables.store.table_version import TableVersion
 from relay.tables.store.write import Policy, store
-from spark_jobs.fetch.rows.decode import Fetched, read_fetched, receipt_of
-from spark_jobs.runtime.records import in_log_order, quarantine_row, records_of
+from spark_jobs.fetch.rows.decode import FetchedRecord, progress_receipt_row, read_fetched
+from spark_jobs.runtime.records import iter_raw_records, quarantine_row, sort_in_log_order
 
-__all__ = ["PastParameters", "PastResult", "past_step"]
+__all__ = ["FetchedRowsParameters", "FetchedRowsResult", "fetched_rows_step"]
 
 _DAMAGED = (ErrorCode.STORAGE, "the table of this kind is damaged; `relay status` says how to restore it")
 
 
-class PastParameters(NamedTuple):
+class FetchedRowsParameters(NamedTuple):
     """The table of each kind, unless it is damaged, and the timestamp for quarantine rows."""
 
     tables: Mapping[str, TableVersion]
     seen_at_us: int
 
 
-class PastResult(NamedTuple):
+class FetchedRowsResult(NamedTuple):
     """One shard's part of the commits; ``written`` is by table."""
 
     written: dict[str, list[PendingWrite]]
@@ -39,11 +39,13 @@ class PastResult(NamedTuple):
     quarantine: list[dict[str, Any]]
 
 
-def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tuple[bytes, PastResult]:
+def fetched_rows_step(
+    state: bytes, parameters: FetchedRowsParameters, records: pa.Table
+) -> tuple[bytes, FetchedRowsResult]:
     """Write the rows that the tables lack. A shard has all records of its tickers."""
-    result = PastResult({}, [], [])
-    attempts = defaultdict[tuple[str, str, str, int], list[Fetched]](list)
-    for record in records_of(in_log_order(records)):
+    result = FetchedRowsResult({}, [], [])
+    attempts = defaultdict[tuple[str, str, str, int], list[FetchedRecord]](list)
+    for record in iter_raw_records(sort_in_log_order(records)):
         try:
             fetched = read_fetched(record)
         except (ValueError, PeerError) as error:
@@ -57,12 +59,12 @@ def past_step(state: bytes, parameters: PastParameters, records: pa.Table) -> tu
     for (kind, ticker, _, _), own in attempts.items():
         table = parameters.tables.get(kind)
         refusal = _DAMAGED if table is None else _store_attempt(own, table, uncommitted[kind, ticker], result)
-        result.receipts.append(receipt_of(own, refusal=refusal))
+        result.receipts.append(progress_receipt_row(own, refusal=refusal))
     return state, result
 
 
 def _store_attempt(
-    records: Sequence[Fetched], table: TableVersion, uncommitted: UncommittedFetches, result: PastResult
+    records: Sequence[FetchedRecord], table: TableVersion, uncommitted: UncommittedFetches, result: FetchedRowsResult
 ) -> tuple[str, str] | None:
     """Add an attempt's files and spans to the result, or return the error code and text of its refusal."""
     messages = [one.message for one in records]

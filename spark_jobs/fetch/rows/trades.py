@@ -42,7 +42,7 @@ def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
     """Return fetched trades as rows of ``market.ticks``, flagged as backfill like those that fill a feed's gap."""
     times, prices, amounts = (np.frombuffer(one, "<i8") for one in (message.times, message.prices, message.amounts))
     count = len(times)
-    (quotes, quote_decimals, lacks_quote) = _quotes(message, prices, amounts)
+    (quotes, quote_decimals, lacks_quote) = _quote_amounts(message, prices, amounts)
 
     def same(value: object, kind: pa.DataType) -> pa.Array:
         return pa.repeat(pa.scalar(value, kind), count)
@@ -72,7 +72,7 @@ def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
     )
 
 
-def _quotes(message: market_pb2.PastRows, prices: Any, amounts: Any) -> tuple[Any, Any, Any]:
+def _quote_amounts(message: market_pb2.PastRows, prices: Any, amounts: Any) -> tuple[Any, Any, Any]:
     """Return the units and the decimals of the quote amounts, and which of them do not fit."""
     if not message.contract_size:
         decimals = message.price_decimals + message.amount_decimals

@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from relay.errors import RetryableError, SettingsError
-from relay.files.books import losses_in
+from relay.files.books import problem_counts
 from relay.files.reader import DUPLICATES
 from relay.model.kinds.registry import BOOK, KINDS
 from relay.model.periods import SECOND_NS
@@ -24,12 +24,12 @@ from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange, SeriesRange, StoredSeries
 from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import OHLC_TABLE
-from relay.tables.settings import folder_tables
+from relay.tables.settings import folder_table_settings
 from relay.tables.store.batches import CopyBatch
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.commit import COMMIT_TRIES, commit_bulk
 from relay.tables.store.pending import ADDED, IncompatibleRowsError, PendingWrite
-from relay.tables.store.spans import file_at
+from relay.tables.store.spans import first_file_in_range
 from relay.tables.store.write import Policy, store
 from spark_jobs.imports.fill.report import FillOutcome, FillReport
 from spark_jobs.imports.job import import_files
@@ -57,14 +57,14 @@ def fill_from_files(
     Raises:
         SettingsError: a file cannot be read, or its ticker is simulated. Nothing is stored then.
     """
-    with _scratch() as folder:
-        scratch = folder_tables(folder)
+    with _scratch_folder() as folder:
+        scratch = folder_table_settings(folder)
         outcome = import_files(request, scratch, known=tables)
         if not request.is_own:
             _check_not_simulated({one.ticker for one in outcome.reports}, tables)
         warnings = list(outcome.warnings)
         for counts in outcome.counts.values():
-            warnings += [f"{name}: {count:,}" for name, count in losses_in(counts).items()]
+            warnings += [f"{name}: {count:,}" for name, count in problem_counts(counts).items()]
         for report in outcome.reports:
             if request.is_own:
                 # Overlapping connections deliver the same trades, so duplicates deserve no warning.
@@ -95,7 +95,7 @@ def fill_from_backups(
     reports: list[FillReport] = []
     with closing(_Filler(tables, is_dry_run=is_dry_run)) as filler:
         for backup in backups:
-            with _scratch() as folder:
+            with _scratch_folder() as folder:
                 source = mirror_tables(backup / "lake", folder)
                 reports += filler.fill(source, pattern, kind=kind, name=file_name(backup.resolve()))
     if not reports:
@@ -160,7 +160,7 @@ class _Filler:
             [proved] = self._tables.proved_of([asked])
         [deleted] = self._tables.deleted_of([asked])
         missing = subtract(within, [*proved, *deleted])
-        report = FillReport(name or file_at(offered, within), ticker, offered.kind, period)
+        report = FillReport(name or first_file_in_range(offered, within), ticker, offered.kind, period)
         report.left = intersect(offered.inner, missing)
         if self._holes is not None:
             missing = subtract_all(intersect(within, self._holes.get(offered.kind, ())), deleted)
@@ -206,6 +206,6 @@ def _check_not_simulated(tickers: set[str], tables: TableSettings) -> None:
 
 
 @contextmanager
-def _scratch() -> Iterator[Path]:
+def _scratch_folder() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="relay-fill-") as folder:
         yield Path(folder).resolve()

@@ -47,8 +47,8 @@ class FillReport:
         names = ("source", "ticker", "kind", "added", "disagreements", "examples")
         return {name: getattr(self, name) for name in names} | {
             "period_seconds": self.period_seconds or None,
-            "filled": _texts(self.filled),
-            "missing": _texts(self.left),
+            "filled": _format_ranges(self.filled),
+            "missing": _format_ranges(self.left),
             "refusal": self.refusal or None,
         }
 
@@ -85,5 +85,5 @@ class FillOutcome:
         return [*lines, "Dry run: nothing was stored."] if self.is_dry_run else lines
 
 
-def _texts(ranges: list[Range]) -> list[dict[str, str]]:
+def _format_ranges(ranges: list[Range]) -> list[dict[str, str]]:
     return [{"start": format_ns(one.start_ns), "end": format_ns(one.end_ns)} for one in ranges]

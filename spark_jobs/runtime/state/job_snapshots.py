@@ -15,7 +15,7 @@ from relay.eventlog.cursor import LogCursor, end_cursor
 from relay.model.kinds.registry import LOG_TOPICS
 from spark_jobs.runtime.state.snapshot import JobSnapshot
 from spark_jobs.runtime.state.state_store import StateStore
-from spark_jobs.runtime.stream_job import JobContext, ShardState, encoded
+from spark_jobs.runtime.stream_job import JobContext, ShardState, encode_shard_state
 from spark_jobs.runtime.topic_reader import resume_offsets
 
 __all__ = ["JobSnapshots", "RestoredJob"]
@@ -99,6 +99,6 @@ class JobSnapshots:
             if context.topic(name) in cursors
         }
         saved[self._output] = end_cursor(context.log, context.topic(self._output))
-        size = self._store.save(JobSnapshot(*self._source, saved, list(map(encoded, states)), pending()))
+        size = self._store.save(JobSnapshot(*self._source, saved, list(map(encode_shard_state, states)), pending()))
         context.counters.set(f"{self._job}.state.bytes", size)
         context.counters.set(f"{self._job}.state.last_ms", round((time.monotonic() - started) * 1000))

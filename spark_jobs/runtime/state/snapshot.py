@@ -60,12 +60,12 @@ def decode_snapshot(data: bytes) -> JobSnapshot:
         raise StorageError("the snapshot is damaged: its checksum does not match")
     try:
         fields = msgspec.msgpack.decode(body)
-        return msgspec.convert(fields if magic == _MAGIC else _upgraded(fields), JobSnapshot)
+        return msgspec.convert(fields if magic == _MAGIC else _upgrade_snapshot_format(fields), JobSnapshot)
     except (msgspec.MsgspecError, LookupError, TypeError, ValueError) as error:
         raise StorageError(f"the snapshot is malformed: {error!r}") from error
 
 
-def _upgraded(fields: dict[str, Any]) -> dict[str, Any]:
+def _upgrade_snapshot_format(fields: dict[str, Any]) -> dict[str, Any]:
     """Convert a snapshot of format 1, whose single engine state becomes the only shard."""
     if "book" in fields:
         shard = (fields["book"], fields.get("places", {}), len(fields["tick_offsets"]))

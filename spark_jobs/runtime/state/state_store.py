@@ -40,9 +40,9 @@ class StateStore:
             raise SettingsError(f"expected checkpoint_folder as a path or an s3:// address: {error}") from error
         self._folder = f"{base.rstrip('/')}/{job}-state"
         self._is_local = isinstance(self._fs, fs.LocalFileSystem)
-        with _errors("opening", self._folder):
+        with _translate_os_errors("opening", self._folder):
             self._fs.create_dir(self._folder, recursive=True)
-            self._number = max(self._numbers(), default=0)
+            self._number = max(self._snapshot_numbers(), default=0)
 
     def save(self, snapshot: JobSnapshot) -> int:
         """Write a snapshot and remove old ones; returns its size in bytes.
@@ -52,22 +52,22 @@ class StateStore:
         """
         data = encode_snapshot(snapshot)
         number = self._number + 1
-        with _errors("writing", self._path(number)):
+        with _translate_os_errors("writing", self._snapshot_path(number)):
             if self._is_local:
-                self._write_local(Path(self._path(number)), data)
+                self._write_local(Path(self._snapshot_path(number)), data)
             else:
-                with self._fs.open_output_stream(self._path(number)) as stream:
+                with self._fs.open_output_stream(self._snapshot_path(number)) as stream:
                     stream.write(data)
             self._number = number
-            for old in sorted(self._numbers())[:-_KEPT]:
-                self._fs.delete_file(self._path(old))
+            for old in sorted(self._snapshot_numbers())[:-_KEPT]:
+                self._fs.delete_file(self._snapshot_path(old))
         return len(data)
 
     def load(self) -> JobSnapshot | None:
         """Return the newest snapshot that can be read; None without one."""
-        for number in sorted(self._numbers(), reverse=True):
-            path = self._path(number)
-            with _errors("reading", path), self._fs.open_input_stream(path) as stream:
+        for number in sorted(self._snapshot_numbers(), reverse=True):
+            path = self._snapshot_path(number)
+            with _translate_os_errors("reading", path), self._fs.open_input_stream(path) as stream:
                 data = stream.read()
             try:
                 return decode_snapshot(data)
@@ -75,12 +75,12 @@ class StateStore:
                 _LOG.error("state_refused path=%s error=%s", path, error)
         return None
 
-    def _numbers(self) -> list[int]:
+    def _snapshot_numbers(self) -> list[int]:
         found = self._fs.get_file_info(fs.FileSelector(self._folder))
         names = [info.base_name for info in found if info.base_name.endswith(_SUFFIX)]
         return [int(name.removesuffix(_SUFFIX)) for name in names if name.removesuffix(_SUFFIX).isdigit()]
 
-    def _path(self, number: int) -> str:
+    def _snapshot_path(self, number: int) -> str:
         return f"{self._folder}/{number:012}{_SUFFIX}"
 
     @staticmethod
@@ -95,7 +95,7 @@ class StateStore:
 
 
 @contextlib.contextmanager
-def _errors(doing: str, path: str) -> Iterator[None]:
+def _translate_os_errors(doing: str, path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:

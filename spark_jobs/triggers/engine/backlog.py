@@ -7,10 +7,10 @@ from typing import Protocol
 
 from spark_jobs.triggers.engine.values import MatcherOutput
 
-__all__ = ["Backlog", "BacklogShare"]
+__all__ = ["Backlog", "EvictableBuffer"]
 
 
-class BacklogShare(Protocol):
+class EvictableBuffer(Protocol):
     """One trigger's buffer, as the backlog sees it."""
 
     @property
@@ -34,11 +34,11 @@ class Backlog:
         self._buffered_max = buffered_max
         self._overflow_counter = overflow
         self._counts = counts
-        self._buffers: dict[str, BacklogShare] = {}
+        self._buffers: dict[str, EvictableBuffer] = {}
         self._sizes: dict[str, int] = {}
         self._is_evicting = False
 
-    def add(self, trigger_id: str, holder: BacklogShare) -> None:
+    def add(self, trigger_id: str, holder: EvictableBuffer) -> None:
         """Start tracking a trigger's buffer."""
         self._buffers[trigger_id] = holder
         self._sizes[trigger_id] = holder.buffered

@@ -91,9 +91,9 @@ class BarEventSource:
         """The time before which all events are evaluated."""
         return self.state.buffer.frontier_ns
 
-    def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
+    def first_event_ns_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
         """Return the end time of the first bar between two events or times, or None if there is none."""
-        return self.event_times.first_between(after, before, self.state.count)
+        return self.event_times.first_event_ns_between(after, before, self.state.count)
 
     def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
         """Start evaluating a condition."""
@@ -121,7 +121,7 @@ class BarEventSource:
             return
         buffer = self.state.buffer
         number = bar.start_ns // (bar.period_seconds * 10**9)
-        if buffer.add(number, bar, _newer, self._counts, from_ns=buffer.frontier_ns) > self._rules.waiting_max:
+        if buffer.add(number, bar, _newer_revision, self._counts, from_ns=buffer.frontier_ns) > self._rules.waiting_max:
             self._counts["forced"] += 1
             buffer.force()
             self._evaluate_released(out)
@@ -142,11 +142,11 @@ class BarEventSource:
 
     def _evaluate(self, bar: BarEvent, out: list[MatcherOutput]) -> None:
         self.state.count += 1
-        values = _values(bar)
+        values = _bar_field_values(bar)
         hits: Hits = {}
         for listener, mask, leaf in self._conditions:
             if isinstance(leaf, BarTest):
-                holds = all(_holds(values, c.left, c.operator, c.right) for c in leaf.comparisons)
+                holds = all(_is_comparison_true(values, c.left, c.operator, c.right) for c in leaf.comparisons)
             else:
                 holds = self._is_surge(values[Field.VOLUME], leaf, listener.start_ns)
             if holds:
@@ -157,7 +157,7 @@ class BarEventSource:
             volumes.append((bar.time_ns, volume))
             del volumes[: -self._average_max]
         self.event_times.append(bar.time_ns, out)
-        if hits or self.listeners.is_watched():
+        if hits or self.listeners.needs_unmatched_events():
             item = MatchItem(
                 bar.time_ns,
                 EventKind.BAR,
@@ -180,7 +180,7 @@ class BarEventSource:
         return volume * leaf.count * _MULTIPLE > leaf.multiple * sum(v for _, v in volumes[-leaf.count :])
 
 
-def _values(bar: BarEvent) -> tuple[int | None, ...]:
+def _bar_field_values(bar: BarEvent) -> tuple[int | None, ...]:
     """Return a bar's numbers by field, in units of 10^-EXACT_DECIMALS."""
     power = _POWERS[bar.price_decimals]
     return (
@@ -193,11 +193,11 @@ def _values(bar: BarEvent) -> tuple[int | None, ...]:
     )
 
 
-def _holds(values: tuple[int | None, ...], left: Field, how: Operator, right: int | Field) -> bool:
+def _is_comparison_true(values: tuple[int | None, ...], left: Field, how: Operator, right: int | Field) -> bool:
     first = values[left]
     second = values[right] if isinstance(right, Field) else right
     return first is not None and second is not None and bool(_COMPARE[how](first, second))
 
 
-def _newer(buffered: BarEvent, bar: BarEvent) -> BarEvent:
+def _newer_revision(buffered: BarEvent, bar: BarEvent) -> BarEvent:
     return bar if bar.revision > buffered.revision else buffered

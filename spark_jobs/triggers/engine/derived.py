@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from relay.patterns.values import NOfM, Repeat
+from relay.patterns.values import NOfM, RepeatCondition
 from spark_jobs.triggers.engine.values import MatchItem
 
 __all__ = ["NOfMState", "RepeatState"]
@@ -18,15 +18,15 @@ class NOfMState(msgspec.Struct, omit_defaults=True, tag="n_of_m"):
     def apply(self, condition: NOfM, item: MatchItem, mask: int) -> bool:
         """Apply an event; return whether it brings the members in the window up to the required number."""
         open_ns = item.time_ns - condition.window_ns
-        before = self._count(open_ns)
+        before = self._count_matches_after(open_ns)
         is_hit = False
         for place, member in enumerate(condition.members):
             if mask >> member & 1:
                 self.last_ns[place] = item.time_ns
                 is_hit = True
-        return is_hit and before < condition.n <= self._count(open_ns)
+        return is_hit and before < condition.n <= self._count_matches_after(open_ns)
 
-    def _count(self, open_ns: int) -> int:
+    def _count_matches_after(self, open_ns: int) -> int:
         return sum(1 for last_ns in self.last_ns if last_ns is not None and last_ns > open_ns)
 
 
@@ -35,18 +35,18 @@ class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
 
     matches: list[tuple[int, int]] = msgspec.field(default_factory=list)
 
-    def apply(self, condition: Repeat, item: MatchItem, mask: int) -> bool:
+    def apply(self, condition: RepeatCondition, item: MatchItem, mask: int) -> bool:
         """Apply an event; return whether it brings the matches in the window up to the required number."""
         if not mask >> condition.member & 1:
             return False
         needed = condition.n - 1
-        is_full = not needed or self._is_inside(needed, condition, item.time_ns, item.ordinal)
-        was_full = self._is_inside(condition.n, condition, item.time_ns, item.ordinal - 1)
+        is_full = not needed or self._has_matches_in_window(needed, condition, item.time_ns, item.ordinal)
+        was_full = self._has_matches_in_window(condition.n, condition, item.time_ns, item.ordinal - 1)
         self.matches.append((item.time_ns, item.ordinal))
         del self.matches[: -condition.n]
         return is_full and not was_full
 
-    def _is_inside(self, count: int, condition: Repeat, now_ns: int, newest: int) -> bool:
+    def _has_matches_in_window(self, count: int, condition: RepeatCondition, now_ns: int, newest: int) -> bool:
         """Return whether ``count`` matches lie in the window that ends at ``now_ns`` and at the event ``newest``."""
         if len(self.matches) < count:
             return False

@@ -72,7 +72,7 @@ class EventTimes:
         place = len(self._times) if slowest_ns is None else bisect_left(self._times, slowest_ns)
         del self._times[:place]
 
-    def first_between(self, after: MatchItem | int, before: MatchItem | int, count: int) -> int | None:
+    def first_event_ns_between(self, after: MatchItem | int, before: MatchItem | int, count: int) -> int | None:
         """Return the time of the first event after one event and before another; None when there is none.
 
         Args:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 
-from relay.patterns.values import RATIO_DECIMALS, Direction, Move, Reference, TickSurge
+from relay.patterns.values import RATIO_DECIMALS, Direction, PriceMove, Reference, TickSurge
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener
 from spark_jobs.triggers.engine.windows import TickWindow
 
-__all__ = ["CrossIndex", "MoveSeries", "RatioSeries", "SurgeSeries", "series_of"]
+__all__ = ["CrossIndex", "MoveSeries", "RatioSeries", "SurgeSeries", "create_ratio_series"]
 
 Entry = tuple[SourceListener, int, Direction]
 """A condition's listener, the bit mask of its signal, and its direction."""
@@ -133,7 +133,7 @@ class MoveSeries(RatioSeries):
         start_ns = max(start_ns, time_ns - self.reach_ns + 1)
         low = high = None
         if not self.grows_with_reach:
-            low = high = window.history.first_since(start_ns) if window.history else None
+            low = high = window.history.first_price_since(start_ns) if window.history else None
         elif window.lows is not None and window.highs is not None:
             low = window.lows.since(start_ns) if self._is_up else None
             high = window.highs.since(start_ns) if self._is_down else None
@@ -169,8 +169,8 @@ class SurgeSeries(RatioSeries):
         return _INFINITE if amount > 0 else None
 
 
-def series_of(leaf: Move | TickSurge) -> RatioSeries:
+def create_ratio_series(leaf: PriceMove | TickSurge) -> RatioSeries:
     """Return a new series for a condition; conditions that differ in their level alone share one."""
-    if isinstance(leaf, Move):
+    if isinstance(leaf, PriceMove):
         return MoveSeries(leaf.window_ns, leaf.direction, leaf.reference)
     return SurgeSeries(leaf.window_ns, leaf.count)

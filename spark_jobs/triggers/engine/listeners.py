@@ -56,14 +56,14 @@ class SourceListeners:
         self._strict.pop(listener.trigger_id, None)
         self._timed.pop(listener.trigger_id, None)
 
-    def is_watched(self) -> bool:
+    def needs_unmatched_events(self) -> bool:
         """Return whether any listener currently needs events that meet none of its conditions."""
         return any(listener.is_watching for listener in self._strict.values())
 
     @staticmethod
     def deliver_hits(item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
         """Deliver an event to the listeners that have a condition which it meets."""
-        for listener in sorted(hits, key=_id_of) if len(hits) > 1 else hits:
+        for listener in sorted(hits, key=_trigger_id_sort_key) if len(hits) > 1 else hits:
             listener.on_event(item, hits[listener], out)
 
     def deliver_misses(self, item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
@@ -78,5 +78,5 @@ class SourceListeners:
             listener.on_source_advanced(out)
 
 
-def _id_of(listener: SourceListener) -> str:
+def _trigger_id_sort_key(listener: SourceListener) -> str:
     return listener.trigger_id

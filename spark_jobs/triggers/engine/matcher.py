@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from relay.patterns.values import CompiledPattern, NOfM, Repeat, Source
+from relay.patterns.values import CompiledPattern, NOfM, RepeatCondition, Source
 from spark_jobs.triggers.engine.backlog import Backlog
 from spark_jobs.triggers.engine.bar_source import BarEventSource, BarState
 from spark_jobs.triggers.engine.run import SavedTriggerRun, TriggerRun
@@ -93,9 +93,9 @@ class Matcher:
             return True
         pattern = compile_trigger(trigger)
         self.remove(trigger_id)
-        sources = {source: self._source_of(source) for source in pattern.sources}
+        sources = {source: self._get_or_create_source(source) for source in pattern.sources}
         start_ns = max(trigger.since_ns, *(source.frontier_ns for source in sources.values()))
-        self._start(pattern, SavedTriggerRun.new(trigger, pattern, start_ns))
+        self._start_trigger_run(pattern, SavedTriggerRun.new(trigger, pattern, start_ns))
         return True
 
     def remove(self, trigger_id: str) -> bool:
@@ -105,7 +105,7 @@ class Matcher:
         if run is None:
             return was_ended
         for condition in run.pattern.conditions:
-            if not isinstance(condition, NOfM | Repeat):
+            if not isinstance(condition, NOfM | RepeatCondition):
                 self._sources[condition.source].remove(run, condition)
         self._backlog.remove(trigger_id)
         self._partial_matches.remove(trigger_id)
@@ -198,13 +198,13 @@ class Matcher:
         for bars in state.bars:
             matcher._add_source(bars.source, BarEventSource(bars, matcher._rules, matcher.counts))
         for run, pattern in zip(state.runs, patterns, strict=True):
-            matcher._start(pattern, run)
+            matcher._start_trigger_run(pattern, run)
         for source in matcher._sources.values():
             source.resume()
         matcher._ended.update(state.ended)
         return matcher
 
-    def _start(self, pattern: CompiledPattern, state: SavedTriggerRun) -> None:
+    def _start_trigger_run(self, pattern: CompiledPattern, state: SavedTriggerRun) -> None:
         sources = {source: self._sources[source] for source in pattern.sources}
         run = TriggerRun(
             pattern,
@@ -217,7 +217,7 @@ class Matcher:
         )
         self._runs[run.trigger_id] = run
         for signal, condition in enumerate(pattern.conditions):
-            if not isinstance(condition, NOfM | Repeat):
+            if not isinstance(condition, NOfM | RepeatCondition):
                 sources[condition.source].add(run, signal, condition)
         for source, driver in sources.items():
             self._triggers_by_source.setdefault(source, set()).add(run.trigger_id)
@@ -230,7 +230,7 @@ class Matcher:
             self._backlog.add(run.trigger_id, run)
         self._partial_matches.add(run.trigger_id, run.partials)
 
-    def _source_of(self, source: Source) -> TickEventSource | BarEventSource:
+    def _get_or_create_source(self, source: Source) -> TickEventSource | BarEventSource:
         known = self._sources.get(source)
         if known is not None:
             return known

@@ -5,7 +5,7 @@ from __future__ import annotations
 from relay.model.scaled import from_scaled, plain_text
 from relay.patterns.series import split_series
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.triggers.engine.values import EventKind, Matched, TriggerMatch
+from spark_jobs.triggers.engine.values import EventKind, MatchedStep, TriggerMatch
 
 __all__ = ["event_message"]
 
@@ -22,7 +22,7 @@ def event_message(match: TriggerMatch) -> trigger_pb2.CEPTriggerEvent:
     )
 
 
-def _matched_message(matched: Matched) -> trigger_pb2.MatchedEvent:
+def _matched_message(matched: MatchedStep) -> trigger_pb2.MatchedEvent:
     step, item = matched
     ticker, series = split_series(item.ticker)
     message = trigger_pb2.MatchedEvent(step=step, timestamp=item.time_ns, ticker=ticker, series=series or None)

@@ -17,12 +17,12 @@ from contextlib import contextmanager
 
 import msgspec
 
-from relay.patterns.values import CompiledPattern, Source, Stage, Tail
-from spark_jobs.triggers.engine.values import Matched, MatcherOutput, MatchItem
+from relay.patterns.values import CompiledPattern, Source, Stage, TrailingNegation
+from spark_jobs.triggers.engine.values import MatchedStep, MatcherOutput, MatchItem
 
 __all__ = ["Complete", "Partial", "PartialMatches", "PartialState"]
 
-Complete = tuple[int, list[Matched]]
+Complete = tuple[int, list[MatchedStep]]
 """When a match was completed, and its events."""
 IsComplete = Callable[[Source, int, int], bool]
 """Returns whether every event of a source in a half-open time range has arrived."""
@@ -35,7 +35,7 @@ class Partial(msgspec.Struct, omit_defaults=True):
         entered: the trigger's event count when the last of the matched events arrived.
     """
 
-    matched: list[Matched]
+    matched: list[MatchedStep]
     entered: int
 
 
@@ -89,10 +89,10 @@ class PartialMatches:
             if self.state.places[place]:
                 self._advance_stage(place, item, mask, done)
         if mask & self._stages[0].signals:
-            self._enter_stage(1, [Matched(self._stages[0].step, item)], done, item)
+            self._enter_stage(1, [MatchedStep(self._stages[0].step, item)], done, item)
         return self._without_overlaps(done)
 
-    def pass_time(self, time_ns: int, *, before_ns: int = 0) -> list[Complete]:
+    def advance_time(self, time_ns: int, *, before_ns: int = 0) -> list[Complete]:
         """Return, in order, the matches whose final negation window has ended by a time.
 
         Args:
@@ -148,9 +148,9 @@ class PartialMatches:
         if is_hit:
             for partial in moving:
                 if self._is_absence_proved(stage.absent, partial, item.time_ns + 1):
-                    self._enter_stage(place + 1, [*partial.matched, Matched(stage.step, item)], done, item)
+                    self._enter_stage(place + 1, [*partial.matched, MatchedStep(stage.step, item)], done, item)
 
-    def _enter_stage(self, place: int, matched: list[Matched], done: list[Complete], item: MatchItem) -> None:
+    def _enter_stage(self, place: int, matched: list[MatchedStep], done: list[Complete], item: MatchItem) -> None:
         if place == self._last and self._tail is None:
             done.append((item.time_ns, matched))
             return
@@ -162,7 +162,7 @@ class PartialMatches:
         self._counts["partials_overflow"] += 1
         next(waiting for waiting in reversed(self.state.places) if waiting).pop(0)
 
-    def _apply_final_negations(self, tail: Tail, item: MatchItem, mask: int, done: list[Complete]) -> None:
+    def _apply_final_negations(self, tail: TrailingNegation, item: MatchItem, mask: int, done: list[Complete]) -> None:
         waiting = self.state.places[self._last]
         if mask & tail.not_next:
             waiting = [p for p in waiting if p.entered != self.state.seen - 1]
@@ -183,16 +183,16 @@ class PartialMatches:
                 waiting.pop(0)
         if self._tail is not None and not self._tail.not_between:
             waiting = self.state.places[self._last]
-            while waiting and _reached(self._end_ns(self._tail, waiting[0]), time_ns):
+            while waiting and _is_deadline_reached(self._end_ns(self._tail, waiting[0]), time_ns):
                 waiting.pop(0)
 
     def _is_overdue(self, stage: Stage, partial: Partial, time_ns: int) -> bool:
-        return _reached(self._limit_ns(partial, stage.within_ns), time_ns)
+        return _is_deadline_reached(self._window_deadline_ns(partial, stage.within_ns), time_ns)
 
-    def _end_ns(self, tail: Tail, partial: Partial) -> int | None:
-        return self._limit_ns(partial, tail.within_ns)
+    def _end_ns(self, tail: TrailingNegation, partial: Partial) -> int | None:
+        return self._window_deadline_ns(partial, tail.within_ns)
 
-    def _limit_ns(self, partial: Partial, step_ns: int) -> int | None:
+    def _window_deadline_ns(self, partial: Partial, step_ns: int) -> int | None:
         """Return when the earlier of two windows ends: the pattern's and a step's."""
         limits = []
         if self._pattern.within_ns:
@@ -225,5 +225,5 @@ class PartialMatches:
         return kept
 
 
-def _reached(limit_ns: int | None, time_ns: int) -> bool:
+def _is_deadline_reached(limit_ns: int | None, time_ns: int) -> bool:
     return limit_ns is not None and limit_ns <= time_ns

@@ -42,7 +42,7 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
             spans[:2] = [(spans[0][0], spans[1][1])]
         self.unseen = spans
 
-    def has_unseen(self, from_ns: int, before_ns: int) -> bool:
+    def may_have_missing_events(self, from_ns: int, before_ns: int) -> bool:
         """Return whether events in [from_ns, before_ns) may be missing."""
         for first_ns, last_ns in reversed(self.unseen):
             if first_ns < before_ns:
@@ -51,7 +51,7 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
 
     def is_complete(self, from_ns: int, before_ns: int) -> bool:
         """Return whether every event in [from_ns, before_ns) has arrived."""
-        return self.watermark_ns >= before_ns and not self.has_unseen(from_ns, before_ns)
+        return self.watermark_ns >= before_ns and not self.may_have_missing_events(from_ns, before_ns)
 
     def add(self, number: int, event: E, prefer: Callable[[E, E], E], counts: Counter[str], *, from_ns: int) -> int:
         """Buffer an event and return the buffer's size. Repeats and events before ``from_ns`` are only counted."""

@@ -9,7 +9,7 @@ from typing import Protocol
 
 import msgspec
 
-from relay.patterns.values import CompiledPattern, NOfM, Repeat, Source
+from relay.patterns.values import CompiledPattern, NOfM, RepeatCondition, Source
 from spark_jobs.triggers.engine.backlog import Backlog
 from spark_jobs.triggers.engine.derived import NOfMState, RepeatState
 from spark_jobs.triggers.engine.partials import Complete, PartialMatches, PartialState
@@ -59,7 +59,7 @@ class SavedTriggerRun(msgspec.Struct, omit_defaults=True):
         for signal, condition in enumerate(pattern.conditions):
             if isinstance(condition, NOfM):
                 derived.append(NOfMState([None] * len(condition.members)))
-            elif isinstance(condition, Repeat):
+            elif isinstance(condition, RepeatCondition):
                 derived.append(RepeatState())
             else:
                 fresh[signal] = False
@@ -76,7 +76,7 @@ class SourceProgress(Protocol):
     def frontier_ns(self) -> int:
         """The time before which all events are evaluated."""
 
-    def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
+    def first_event_ns_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
         """Return the time of the source's first event between two events or times, or None if there is none."""
 
 
@@ -115,13 +115,13 @@ class TriggerRun:
         self._derived = [
             (signal, condition)
             for signal, condition in enumerate(pattern.conditions)
-            if isinstance(condition, NOfM | Repeat)
+            if isinstance(condition, NOfM | RepeatCondition)
         ]
         self.partials = PartialMatches(
             pattern, state.partials, partials_max=rules.partials_max, is_complete=self._is_complete, counts=counts
         )
         self.is_watching = False
-        self._update_watching()
+        self._update_miss_subscription()
 
     @property
     def is_multi_source(self) -> bool:
@@ -148,7 +148,7 @@ class TriggerRun:
         if self.is_over or item.time_ns < self.start_ns:
             return
         if self._only_source is not None:
-            self._step(item, mask, out)
+            self._process_event(item, mask, out)
         elif item.time_ns < self.state.frontier_ns:
             self._counts["left_behind"] += 1
             self.state.skipped_ns = max(self.state.skipped_ns or 0, item.time_ns)
@@ -164,7 +164,7 @@ class TriggerRun:
         if self.is_over:
             return
         if self._only_source is not None:
-            self._pass_time(self._only_source.frontier_ns, out)
+            self._advance_time(self._only_source.frontier_ns, out)
             return
         reached = [source.frontier_ns for source in self._sources.values()]
         self._advance_to(max(min(reached), max(reached) - self._rules.hold_ns), out)
@@ -180,7 +180,7 @@ class TriggerRun:
         with self.partials.skipping_events():
             self.force(times[len(times) // 2] + 1, out)
         self._partial_matches.update_size(self.trigger_id, out)
-        self._update_watching()
+        self._update_miss_subscription()
 
     def _advance_to(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
         state = self.state
@@ -190,12 +190,12 @@ class TriggerRun:
             item, mask = heapq.heappop(state.queue)
             self._process_first_miss(before, item, out)
             if not self.is_over:
-                self._step(item, mask, out)
+                self._process_event(item, mask, out)
             before = item
         self._backlog.update_size(self.trigger_id, out)
         self._process_first_miss(before, state.frontier_ns, out)
         if not self.is_over:
-            self._pass_time(state.frontier_ns, out)
+            self._advance_time(state.frontier_ns, out)
         if self.pattern.is_strict and any(source.frontier_ns < state.frontier_ns for source in self._sources.values()):
             # Record a skip: any event can break a strict sequence, and a lagging source's non-matching ones go unseen.
             state.skipped_ns = state.frontier_ns - 1
@@ -204,13 +204,13 @@ class TriggerRun:
         """Process the first non-matching event between two events or times. Only it can affect a strict sequence."""
         if not self.is_watching or self.is_over:
             return
-        times = [source.first_between(after, before) for source in self._sources.values()]
+        times = [source.first_event_ns_between(after, before) for source in self._sources.values()]
         first_ns = min((time_ns for time_ns in times if time_ns is not None), default=None)
         if first_ns is not None:
-            self._step(MatchItem(first_ns, EventKind.TICK, "", 0), 0, out)
+            self._process_event(MatchItem(first_ns, EventKind.TICK, "", 0), 0, out)
 
-    def _step(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
-        self._pass_time(item.time_ns, out)
+    def _process_event(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
+        self._advance_time(item.time_ns, out)
         expires_ns = self.state.trigger.expires_ns
         if self.is_over or (expires_ns and item.time_ns >= expires_ns):
             self._end(EndReason.EXPIRED, out)
@@ -218,21 +218,21 @@ class TriggerRun:
         for (signal, condition), derived_state in zip(self._derived, self.state.derived, strict=True):
             if derived_state.apply(condition, item, mask):  # type: ignore[arg-type]  # made for this condition
                 mask |= 1 << signal
-        self._fire(self.partials.step(item, mask), out)
+        self._emit_matches(self.partials.step(item, mask), out)
         self._partial_matches.update_size(self.trigger_id, out)
-        self._update_watching()
+        self._update_miss_subscription()
 
-    def _pass_time(self, time_ns: int, out: list[MatcherOutput]) -> None:
+    def _advance_time(self, time_ns: int, out: list[MatcherOutput]) -> None:
         """Advance to a time: fire the matches whose final window has ended, and end the trigger if it has expired."""
         expires_ns = self.state.trigger.expires_ns
         if self.pattern.tail is not None:
-            self._fire(self.partials.pass_time(time_ns, before_ns=expires_ns), out)
+            self._emit_matches(self.partials.advance_time(time_ns, before_ns=expires_ns), out)
             self._partial_matches.update_size(self.trigger_id, out)
-            self._update_watching()
+            self._update_miss_subscription()
         if expires_ns and time_ns >= expires_ns:
             self._end(EndReason.EXPIRED, out)
 
-    def _fire(self, done: list[Complete], out: list[MatcherOutput]) -> None:
+    def _emit_matches(self, done: list[Complete], out: list[MatcherOutput]) -> None:
         trigger = self.state.trigger
         for time_ns, matched in done:
             if self.is_over:
@@ -251,7 +251,7 @@ class TriggerRun:
             self.is_over = True
             out.append(TriggerEnd(self.trigger_id, reason))
 
-    def _update_watching(self) -> None:
+    def _update_miss_subscription(self) -> None:
         """Update whether the trigger needs non-matching events, as it does while a strict sequence is in progress."""
         self.is_watching = self.pattern.is_strict and len(self.partials) > 0
 

@@ -22,7 +22,7 @@ from google.protobuf.message import DecodeError
 from relay.errors import StorageError
 from relay.patterns.compile import compile_pattern
 from relay.patterns.fields import PatternError
-from relay.patterns.values import EXACT_DECIMALS, CompiledPattern, NOfM, Repeat
+from relay.patterns.values import EXACT_DECIMALS, CompiledPattern, NOfM, RepeatCondition
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.engine.trade_numbers import decode_numbers, encode_numbers
 from spark_jobs.triggers.engine.bar_source import BarState
@@ -90,7 +90,7 @@ def decode_state(data: bytes) -> tuple[MatcherState, list[CompiledPattern]]:
         raise StateError(f"the state of triggers is not as this version writes it: {error}") from error
     except PatternError as error:
         raise StateError(f"a pattern of the state is refused by this version: {error}") from error
-    _check(state, patterns)
+    _validate_state(state, patterns)
     return state, patterns
 
 
@@ -100,11 +100,11 @@ def compile_trigger(trigger: TriggerDefinition) -> CompiledPattern:
     Raises:
         PatternError: the pattern is invalid.
     """
-    return _compiled(trigger.pattern)
+    return _compile_cached(trigger.pattern)
 
 
 @lru_cache(_PATTERNS_CACHED)
-def _compiled(serialized: bytes) -> CompiledPattern:
+def _compile_cached(serialized: bytes) -> CompiledPattern:
     """Compile a serialized pattern. It is cached, because an executor decodes a shard's state for every micro-batch."""
     pattern = trigger_pb2.Pattern()
     try:
@@ -114,7 +114,7 @@ def _compiled(serialized: bytes) -> CompiledPattern:
     return compile_pattern(pattern)
 
 
-def _check(state: MatcherState, patterns: list[CompiledPattern]) -> None:
+def _validate_state(state: MatcherState, patterns: list[CompiledPattern]) -> None:
     sources = {(tick.ticker, 0) for tick in state.ticks} | {tuple(bar.source) for bar in state.bars}
     if len(sources) != len(state.ticks) + len(state.bars) or len({r.trigger.trigger_id for r in state.runs}) != len(
         state.runs
@@ -140,7 +140,7 @@ def _is_valid_window(window: TickWindow) -> bool:
 
 
 def _is_valid_run(run: SavedTriggerRun, pattern: CompiledPattern) -> bool:
-    derived = [condition for condition in pattern.conditions if isinstance(condition, NOfM | Repeat)]
+    derived = [condition for condition in pattern.conditions if isinstance(condition, NOfM | RepeatCondition)]
     return (
         len(run.partials.places) == len(pattern.stages) + 1
         and all(partial.matched for place in run.partials.places for partial in place)
@@ -152,7 +152,7 @@ def _is_valid_run(run: SavedTriggerRun, pattern: CompiledPattern) -> bool:
             for condition, state in zip(derived, run.derived, strict=True)
         )
         and all(
-            0 <= signal < len(pattern.conditions) and not isinstance(pattern.conditions[signal], NOfM | Repeat)
+            0 <= signal < len(pattern.conditions) and not isinstance(pattern.conditions[signal], NOfM | RepeatCondition)
             for signal in run.fresh
         )
     )

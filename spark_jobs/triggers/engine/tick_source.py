@@ -9,14 +9,23 @@ import msgspec
 
 from relay.model.overlapping_trades import OverlappingTrades
 from relay.patterns.series import SERIES, split_series
-from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
+from relay.patterns.values import (
+    EXACT_DECIMALS,
+    Condition,
+    Direction,
+    LevelCrossing,
+    PriceMove,
+    Reference,
+    Silence,
+    TickSurge,
+)
 from spark_jobs.triggers.engine.event_times import EventTimes
-from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
+from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, create_ratio_series
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
 from spark_jobs.triggers.engine.reorder import EventReorderBuffer
 from spark_jobs.triggers.engine.silences import SilenceTimers
 from spark_jobs.triggers.engine.values import EventKind, MatcherOutput, MatcherRules, MatchItem, TickEvent
-from spark_jobs.triggers.engine.windows import Reach, TickWindow
+from spark_jobs.triggers.engine.windows import Lookback, TickWindow
 
 __all__ = ["TickEventSource", "TickState"]
 
@@ -64,11 +73,11 @@ class TickEventSource:
         self._rules = rules
         self._counts = counts
         self._crosses = CrossIndex()
-        self._new_crosses: list[tuple[SourceListener, int, Cross]] = []
-        self._series: dict[Move | TickSurge, RatioSeries] = {}
+        self._new_crosses: list[tuple[SourceListener, int, LevelCrossing]] = []
+        self._series: dict[PriceMove | TickSurge, RatioSeries] = {}
         self._new_ratios: list[tuple[SourceListener, int, int, RatioSeries]] = []
         self._silences = SilenceTimers()
-        self._reach = Reach()
+        self._reach = Lookback()
         series = SERIES.get(split_series(state.ticker)[1])
         self._is_trades = series is None
         self._forgets_at_gaps = series is not None and not series.is_slow
@@ -86,25 +95,25 @@ class TickEventSource:
         """The time before which all events are evaluated."""
         return self.state.buffer.frontier_ns
 
-    def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
+    def first_event_ns_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
         """Return the time of the first tick between two events or times, or None if there is none."""
-        return self.event_times.first_between(after, before, self.state.count)
+        return self.event_times.first_event_ns_between(after, before, self.state.count)
 
     def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
         """Start evaluating a condition. It is evaluated separately while its signal is in ``listener.fresh``."""
         mask = 1 << signal
         is_fresh = signal in listener.fresh
         match leaf:
-            case Cross():
+            case LevelCrossing():
                 if is_fresh:
                     self._new_crosses.append((listener, signal, leaf))
                 else:
                     self._crosses.add(leaf.level, (listener, mask, leaf.direction))
             case Silence():
                 self._silences.add(listener, mask, leaf.duration_ns)
-            case Move() | TickSurge():
+            case PriceMove() | TickSurge():
                 series = self._series_for(leaf)
-                level = _level(leaf)
+                level = _threshold_level(leaf)
                 if is_fresh:
                     self._new_ratios.append((listener, signal, level, series))
                 else:
@@ -115,14 +124,14 @@ class TickEventSource:
     def remove(self, listener: SourceListener, leaf: Condition) -> None:
         """Stop evaluating a condition."""
         match leaf:
-            case Cross():
+            case LevelCrossing():
                 self._crosses.remove(leaf.level, listener)
                 self._new_crosses = [new for new in self._new_crosses if new[0] is not listener]
             case Silence():
                 self._silences.remove(listener)
-            case Move() | TickSurge():
+            case PriceMove() | TickSurge():
                 series = self._series_for(leaf)
-                series.remove(_level(leaf), listener)
+                series.remove(_threshold_level(leaf), listener)
                 self._new_ratios = [new for new in self._new_ratios if new[0] is not listener]
                 self._drop_unused_series()
             case _:
@@ -207,7 +216,7 @@ class TickEventSource:
             self._evaluate_ratios(tick, price, hits)
         state.last_ns = tick.time_ns
         self.event_times.append(tick.time_ns, out)
-        if hits or self.listeners.is_watched():
+        if hits or self.listeners.needs_unmatched_events():
             item = MatchItem(
                 tick.time_ns,
                 EventKind.TICK,
@@ -279,36 +288,36 @@ class TickEventSource:
         Missing trades cannot undo a move from an extreme, but they change a mean and a window's first price.
         """
         from_ns = max(time_ns - series.reach_ns + 1, start_ns)
-        return series.grows_with_reach or not self.state.buffer.has_unseen(from_ns, time_ns + 1)
+        return series.grows_with_reach or not self.state.buffer.may_have_missing_events(from_ns, time_ns + 1)
 
-    def _series_for(self, leaf: Move | TickSurge) -> RatioSeries:
+    def _series_for(self, leaf: PriceMove | TickSurge) -> RatioSeries:
         key = _without_level(leaf)
         series = self._series.get(key)
         if series is None:
-            series = self._series[key] = series_of(leaf)
-            self._reach = self._needed_reach()
+            series = self._series[key] = create_ratio_series(leaf)
+            self._reach = self._required_lookback()
             self.state.window.grow(self._reach)
         return series
 
     def _drop_unused_series(self) -> None:
         used = {id(new[3]) for new in self._new_ratios}
         self._series = {key: s for key, s in self._series.items() if s or id(s) in used}
-        self._reach = self._needed_reach()
+        self._reach = self._required_lookback()
         self.state.window.shrink(self._reach)
 
-    def _needed_reach(self) -> Reach:
+    def _required_lookback(self) -> Lookback:
         extremes_ns = history_ns = 0
         for leaf, series in self._series.items():
-            if isinstance(leaf, Move) and leaf.reference is Reference.EXTREME:
+            if isinstance(leaf, PriceMove) and leaf.reference is Reference.EXTREME:
                 extremes_ns = max(extremes_ns, series.reach_ns)
             else:
                 history_ns = max(history_ns, series.reach_ns)
-        return Reach(extremes_ns, history_ns)
+        return Lookback(extremes_ns, history_ns)
 
 
-def _level(leaf: Move | TickSurge) -> int:
-    return leaf.percent if isinstance(leaf, Move) else leaf.multiple
+def _threshold_level(leaf: PriceMove | TickSurge) -> int:
+    return leaf.percent if isinstance(leaf, PriceMove) else leaf.multiple
 
 
-def _without_level(leaf: Move | TickSurge) -> Move | TickSurge:
-    return replace(leaf, percent=0) if isinstance(leaf, Move) else replace(leaf, multiple=0)
+def _without_level(leaf: PriceMove | TickSurge) -> PriceMove | TickSurge:
+    return replace(leaf, percent=0) if isinstance(leaf, PriceMove) else replace(leaf, multiple=0)

@@ -16,7 +16,7 @@ __all__ = [
     "Event",
     "EventKind",
     "MatchItem",
-    "Matched",
+    "MatchedStep",
     "MatcherOutput",
     "MatcherRules",
     "SourceWatermark",
@@ -126,7 +126,7 @@ class MatchItem(NamedTuple):
         return f"{self.ticker}|{'bar' if self.kind == EventKind.BAR else 'silence'}|{self.number}|{self.time_ns}"
 
 
-class Matched(NamedTuple):
+class MatchedStep(NamedTuple):
     """An event of a match and the number of its step."""
 
     step: int
@@ -145,7 +145,7 @@ class TriggerMatch(NamedTuple):
 
     trigger_id: str
     fired_at_ns: int
-    matched: tuple[Matched, ...]
+    matched: tuple[MatchedStep, ...]
     match_id: str
     is_late: bool = False
 
@@ -227,7 +227,7 @@ class MatcherRules(NamedTuple):
     ended_max: int = 100_000
 
 
-def match_id(trigger_id: str, matched: Sequence[Matched]) -> str:
+def match_id(trigger_id: str, matched: Sequence[MatchedStep]) -> str:
     """Return 32 hexadecimal digits that identify the events that a trigger fired on."""
     parts = [trigger_id, *(f"{step}|{item.identity}" for step, item in matched)]
     return hashlib.blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()

@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 import msgspec
 
-__all__ = ["Extremes", "Reach", "TickHistory", "TickWindow"]
+__all__ = ["Extremes", "Lookback", "TickHistory", "TickWindow"]
 
 _COMPACT_MIN = 64
 
 
-class Reach(NamedTuple):
+class Lookback(NamedTuple):
     """The look-back times that conditions need, for price extremes and for individual ticks; 0 if not needed."""
 
     extremes_ns: int = 0
@@ -78,7 +78,7 @@ class TickHistory(msgspec.Struct, omit_defaults=True):
         self.prices.append(price)
         self.sums.append((self.sums[-1] if self.sums else self.before) + amount)
 
-    def first_since(self, start_ns: int) -> int | None:
+    def first_price_since(self, start_ns: int) -> int | None:
         """Return the oldest price from a time on."""
         place = bisect_left(self.times, start_ns, lo=self.head)
         return self.prices[place] if place < len(self.times) else None
@@ -113,7 +113,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
     highs: Extremes | None = None
     history: TickHistory | None = None
 
-    def grow(self, reach: Reach) -> None:
+    def grow(self, reach: Lookback) -> None:
         """Create the windows that the conditions now need."""
         if reach.extremes_ns and self.lows is None:
             self.lows = Extremes(-1)
@@ -121,7 +121,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
         if reach.history_ns and self.history is None:
             self.history = TickHistory()
 
-    def shrink(self, reach: Reach) -> None:
+    def shrink(self, reach: Lookback) -> None:
         """Drop the windows that no condition needs."""
         if not reach.extremes_ns:
             self.lows = self.highs = None
@@ -133,7 +133,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
         lows = self.lows
         return lows is not None and lows.head < len(lows.values) and lows.values[lows.head] < 0
 
-    def push(self, time_ns: int, price: int, amount: int, reach: Reach, entries_max: int) -> int:
+    def push(self, time_ns: int, price: int, amount: int, reach: Lookback, entries_max: int) -> int:
         """Add a tick and drop those outside the look-back time.
 
         Return how many more were dropped for ``entries_max``.

@@ -38,8 +38,8 @@ def clean_up_deletions(
         for name, one in tables.records().items()
         if one.is_done and not one.is_retention and now_ns > one.at_ns + _KEPT_NS
     }
-    standing = recordings() if any(not one.of_source for one in old.values()) else None
+    standing = recordings() if any(not one.deleted_source for one in old.values()) else None
     for name, one in old.items():
-        if one.of_source or (standing is not None and not would_be_refetched(one, standing)):
+        if one.deleted_source or (standing is not None and not would_be_refetched(one, standing)):
             tables.forget(name)
             _LOG.info("deletion_record_dropped", id=name, ticker=one.ticker, kind=one.kind)

@@ -95,7 +95,7 @@ def command(
     if source is not None:
         file = file_of(check_source(source))
         deletion = replace(deletion, imported_from=file) if file else replace(deletion, source=source)
-    _run(_settings(data, config), deletion, dry_run=dry_run, yes=yes)
+    _run_deletion(_load_job_settings(data, config), deletion, dry_run=dry_run, yes=yes)
 
 
 @click.command("deletions")
@@ -109,23 +109,23 @@ def list_deletions(drop: str | None, data: Path | None, config: Path | None, *, 
     """List the deletions whose time recordings do not fetch again. Run it on the server."""
     from relay.tables.upkeep.deletion import TableDeleter
 
-    settings = _settings(data, config)
+    settings = _load_job_settings(data, config)
     with closing(TableDeleter(settings.tables())) as tables:
-        records = {name: one for name, one in tables.records().items() if not (one.of_source and one.is_done)}
+        records = {name: one for name, one in tables.records().items() if not (one.deleted_source and one.is_done)}
         if drop is not None:
-            audit, who = _administrator(settings)
-            dropped = _droppable(records, drop)
-            _audit(audit, "deletion_dropped", who, _described(dropped))
+            audit, who = _audit_log_and_actor(settings)
+            dropped = _require_finished_deletion(records, drop)
+            _write_audit_entry(audit, "deletion_dropped", who, _describe_deletion(dropped))
             tables.forget(drop)
             del records[drop]
-            click.echo(f"dropped the record of {_described(dropped)}", err=as_json)
+            click.echo(f"dropped the record of {_describe_deletion(dropped)}", err=as_json)
     ordered = sorted(records.items(), key=lambda item: item[1].at_ns)
     if as_json:
         click.echo(json.dumps([{"id": name, **asdict(one)} for name, one in ordered]))
     elif drop is None:
         for name, one in ordered:
             state = "done" if one.is_done else "not finished"
-            click.echo(f"{name}  {format_ns(one.at_ns - one.at_ns % 10**9)}  {state}  {_described(one)}")
+            click.echo(f"{name}  {format_ns(one.at_ns - one.at_ns % 10**9)}  {state}  {_describe_deletion(one)}")
         if not ordered:
             click.echo("no deletion is on record")
 
@@ -143,10 +143,10 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
     from relay.tables.upkeep.deletion import TableDeleter
     from spark_jobs.upkeep.deletion.retention import due_cutoff_changes
 
-    settings = _settings(data, config)
+    settings = _load_job_settings(data, config)
     if not settings.keep_days:
         raise SettingsError("expected the setting keep_days, but it is empty, so nothing expires")
-    audit, who = _administrator(settings)
+    audit, who = _audit_log_and_actor(settings)
     room_bytes = _make_room(settings)
     with closing(TableDeleter(settings.tables(), room_bytes=room_bytes)) as tables:
         now_ns = time.time_ns()
@@ -156,11 +156,11 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
             return
         _show_tables(settings, [cut.deletion for cut in cuts])
         click.echo(f"by this machine's clock it is {format_ns(now_ns - now_ns % 10**9)}")
-        lines = [_described(cut.deletion) for cut in cuts]
+        lines = [_describe_deletion(cut.deletion) for cut in cuts]
         click.echo("\n".join(lines))
         if not _confirm_deletion(dry_run=dry_run, yes=yes):
             return
-        _audit(audit, "data_expired", who, "; ".join(lines))
+        _write_audit_entry(audit, "data_expired", who, "; ".join(lines))
         for cut in cuts:
             tables.delete(cut.name, cut.deletion)
     click.echo(f"deleted them; {_disk_space_text(room_bytes)}")
@@ -182,8 +182,8 @@ def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *,
     """
     from relay.tables.upkeep.set_aside import DamagedFiles
 
-    settings = _settings(data, config)
-    audit, who = _administrator(settings)
+    settings = _load_job_settings(data, config)
+    audit, who = _audit_log_and_actor(settings)
     with closing(DamagedFiles(settings.tables())) as tables:
         damaged = tables.find(files)
         if not damaged:
@@ -199,16 +199,16 @@ def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *,
                 f"nothing was set aside, because the whole folder {folder} is gone; is its disk mounted? If it is lost "
                 "for good, name its files, or create it again"
             )
-        if not yes and not _confirmed("Set these files aside?"):
+        if not yes and not _ask_confirmation("Set these files aside?"):
             raise SettingsError("nothing was set aside; answer y, or pass --yes")
-        _audit(audit, "files_set_aside", who, "; ".join(redact(one.verdict.location) for one in damaged))
+        _write_audit_entry(audit, "files_set_aside", who, "; ".join(redact(one.verdict.location) for one in damaged))
         for location in tables.set_aside(damaged):
             click.echo(f"kept as {redact(location)}")
     click.echo("their time is missing now; recordings fetch what they can within an hour")
 
 
 def _damage_lines(one: DamagedFile) -> str:
-    series = [_line(rows) for rows in one.series] or [f"{one.verdict.rows:,} rows of market.{one.table}"]
+    series = [_format_series_line(rows) for rows in one.series] or [f"{one.verdict.rows:,} rows of market.{one.table}"]
     return "\n  ".join([f"{redact(one.verdict.location)}: {one.verdict.problem}", *series])
 
 
@@ -218,7 +218,7 @@ def finish_deletions(settings: TableSettings) -> None:
 
     with closing(TableDeleter(settings)) as tables:
         for one in tables.finish():
-            click.echo(f"finished the earlier deletion of {_described(one)}", err=True)
+            click.echo(f"finished the earlier deletion of {_describe_deletion(one)}", err=True)
 
 
 def undo_import(
@@ -233,35 +233,35 @@ def undo_import(
     from relay.tables.upkeep.deletion import TableDeleter
 
     name = (file.resolve() if file.is_dir() else file).name.encode(errors="replace").decode()
-    settings = _settings(data, config)
+    settings = _load_job_settings(data, config)
     deletion = Deletion(typed_ticker(ticker) if ticker else "", kind, 0, 0, TIME_NS_MAX, time.time_ns(), name)
     parts = []
     if file.is_dir() or (not ticker and file.is_file() and is_capture(file)):
         with closing(TableDeleter(settings.tables())) as tables:
             parts = sorted({(one.ticker, one.kind if file.is_dir() else kind) for one in tables.plan(deletion)})
     for one_ticker, one_kind in parts or [(deletion.ticker, kind)]:
-        _run(settings, replace(deletion, ticker=one_ticker, kind=one_kind), dry_run=dry_run, yes=yes)
+        _run_deletion(settings, replace(deletion, ticker=one_ticker, kind=one_kind), dry_run=dry_run, yes=yes)
 
 
-def _settings(data: Path | None, config: Path | None) -> JobSettings:
-    from spark_jobs.runtime.data_folder import written_config
+def _load_job_settings(data: Path | None, config: Path | None) -> JobSettings:
+    from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
 
     try:
-        return load_settings(JobSettings, config_file=config or written_config(data, is_batch=True))
+        return load_settings(JobSettings, config_file=config or platform_config_path(data, is_batch=True))
     except SettingsError as error:
         raise SettingsError(f"{error}. An administrator deletes data on the server itself", code=error.code) from error
 
 
-def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool) -> None:
+def _run_deletion(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool) -> None:
     from relay.tables.upkeep.deletion import TableDeleter
 
-    audit, who = _administrator(settings)
+    audit, who = _audit_log_and_actor(settings)
     room_bytes = _make_room(settings)
     with closing(TableDeleter(settings.tables(), room_bytes=room_bytes)) as tables:
         finished = [] if dry_run else tables.finish(lambda one: deletion.ticker in ("", one.ticker))
         for earlier in finished:
-            click.echo(f"finished the earlier deletion of {_described(earlier)}")
+            click.echo(f"finished the earlier deletion of {_describe_deletion(earlier)}")
         plan = tables.plan(deletion)
         if finished and not plan:
             return
@@ -284,30 +284,30 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
         deletion = replace(deletion, ticker=tickers[0])
         _show_tables(settings, [replace(deletion, kind=one.kind) for one in plan])
         for one in plan:
-            click.echo(_line(one))
-        if not deletion.of_source:
+            click.echo(_format_series_line(one))
+        if not deletion.deleted_source:
             until = format_ns(deletion.end_ns - deletion.end_ns % 10**9)
             click.echo(f"Rows before {until} that were received but are not stored yet go too; --end keeps them.")
-        if deletion.imported_from and tables.has_replaced(deletion):
+        if deletion.imported_from and tables.has_import_replaced_rows(deletion):
             click.echo("This import replaced stored rows. They cannot be restored; fetch or import them again.")
         if not _confirm_deletion(dry_run=dry_run, yes=yes):
             return
         action = "import_undone" if deletion.imported_from else "data_deleted"
-        _audit(audit, action, who, "; ".join(map(_line, plan)))
-        tables.order(_id_of(deletion), replace(deletion, at_ns=time.time_ns()))
+        _write_audit_entry(audit, action, who, "; ".join(map(_format_series_line, plan)))
+        tables.order(_deletion_record_id(deletion), replace(deletion, at_ns=time.time_ns()))
     click.echo(f"deleted {sum(one.rows for one in plan):,} rows; {_disk_space_text(room_bytes)}")
 
 
 def _make_room(settings: JobSettings) -> int | None:
     """Free the reserved disk space if the disk is full. Return a deletion's write limit, or None if space is ample."""
-    from relay.disk.room import FREE_BY_HAND, SpaceNeed, give_up_reserve, lack_of_room
-    from spark_jobs.upkeep.deletion.room import data_root_of, scarce_room_bytes
+    from relay.disk.room import FREE_BY_HAND, SpaceNeed, low_space_message, release_reserve_if_full
+    from spark_jobs.upkeep.deletion.room import data_root_of, low_disk_write_limit_bytes
 
     folder = data_root_of(settings)
-    give_up_reserve(folder)
-    if lack := lack_of_room(folder, SpaceNeed.LOG_RUNNING):
+    release_reserve_if_full(folder)
+    if lack := low_space_message(folder, SpaceNeed.LOG_RUNNING):
         raise StorageError(f"nothing was deleted, because the disk is full: {lack}; {FREE_BY_HAND}")
-    return scarce_room_bytes(settings)
+    return low_disk_write_limit_bytes(settings)
 
 
 def _disk_space_text(room_bytes: int | None) -> str:
@@ -316,7 +316,7 @@ def _disk_space_text(room_bytes: int | None) -> str:
     return "their disk space is free, and the tables' earlier snapshots are gone"
 
 
-def _id_of(deletion: Deletion) -> str:
+def _deletion_record_id(deletion: Deletion) -> str:
     """Return the id of a deletion's record. Repeating a command gives the same id, so records do not pile up."""
     given_end_ns = 0 if deletion.end_ns == deletion.at_ns else deletion.end_ns
     source = deletion.imported_from or deletion.source
@@ -333,12 +333,12 @@ def _confirm_deletion(*, dry_run: bool, yes: bool) -> bool:
     if dry_run:
         click.echo("dry run: nothing was deleted")
         return False
-    if not yes and not _confirmed("Delete these rows?"):
+    if not yes and not _ask_confirmation("Delete these rows?"):
         raise SettingsError("nothing was deleted; answer y, or pass --yes")
     return True
 
 
-def _audit(audit: AuditLog, action: str, who: str, detail: str) -> None:
+def _write_audit_entry(audit: AuditLog, action: str, who: str, detail: str) -> None:
     try:
         audit.require(action, who=who, detail=detail)
     except StorageError as error:
@@ -348,7 +348,7 @@ def _audit(audit: AuditLog, action: str, who: str, detail: str) -> None:
         ) from error
 
 
-def _droppable(records: Mapping[str, Deletion], name: str) -> Deletion:
+def _require_finished_deletion(records: Mapping[str, Deletion], name: str) -> Deletion:
     if name not in records:
         raise SettingsError(f"expected an id that `relay data deletions` shows, got {name[:80]!r}")
     if records[name].is_retention:
@@ -358,10 +358,10 @@ def _droppable(records: Mapping[str, Deletion], name: str) -> Deletion:
     return records[name]
 
 
-def _described(one: Deletion) -> str:
+def _describe_deletion(one: Deletion) -> str:
     from relay.tables.rows.deleted import series_name
 
-    if one.of_source:
+    if one.deleted_source:
         return f"{one.ticker}: the rows of {one.imported_from or one.source}"
     if one.is_retention:
         return f"all tickers {one.kind}: before {format_ns(one.end_ns)}"
@@ -372,21 +372,21 @@ def _described(one: Deletion) -> str:
     return f"{one.ticker} {series}: from {format_ns(start_ns)} to {format_ns(end_ns)}"
 
 
-def _confirmed(question: str) -> bool:
+def _ask_confirmation(question: str) -> bool:
     try:
         return click.confirm(question, err=True)
     except click.Abort:
         return False
 
 
-def _line(one: DeletedRows | LostRows) -> str:
+def _format_series_line(one: DeletedRows | LostRows) -> str:
     from relay.tables.rows.deleted import series_name
 
     what = series_name(one.kind, one.period_seconds)
     return f"{one.ticker} {what}: {one.rows:,} rows from {format_ns(one.span.start_ns)} to {format_ns(one.span.end_ns)}"
 
 
-def _administrator(settings: JobSettings) -> tuple[AuditLog, str]:
+def _audit_log_and_actor(settings: JobSettings) -> tuple[AuditLog, str]:
     """Return the audit log and who is acting: an administrator's key, or an account that may change the keys.
 
     Raises:

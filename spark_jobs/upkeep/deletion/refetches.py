@@ -17,7 +17,7 @@ from relay.tables.rows.deleted import Deletion
 from relay.transport import Poller, SocketKind, new_context, open_socket, receive, send
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["ask_recordings", "would_be_refetched"]
+__all__ = ["fetch_recordings", "would_be_refetched"]
 
 _REPLY_TIMEOUT_S = 10
 
@@ -36,7 +36,7 @@ def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> b
     return False
 
 
-def ask_recordings(settings: JobSettings) -> list[Recording] | None:
+def fetch_recordings(settings: JobSettings) -> list[Recording] | None:
     """Return the recordings of all users; None if no manager answers."""
     # Ask only an explicitly configured manager, because one at the default address may manage other tables.
     if "manager_request_endpoint" not in settings.model_fields_set:
@@ -50,7 +50,7 @@ def ask_recordings(settings: JobSettings) -> list[Recording] | None:
             opened.callback(sockets[-1].close, 0)
         recordings: list[Recording] = []
         offset = 0
-        while (page := _page(sockets, offset)) is not None:
+        while (page := _request_recordings_page(sockets, offset)) is not None:
             recordings += [state.recording for state in page.states]
             offset = page.next_offset
             if not offset:
@@ -58,7 +58,7 @@ def ask_recordings(settings: JobSettings) -> list[Recording] | None:
     return None
 
 
-def _page(sockets: Sequence[Any], offset: int) -> RecordingReply | None:
+def _request_recordings_page(sockets: Sequence[Any], offset: int) -> RecordingReply | None:
     """Request one page of recordings from every manager. Return the leader's reply, or None after a timeout."""
     for socket in sockets:
         send(socket, encode(RecordingRequest(action=RecordingRequest.LIST, offset=offset)))

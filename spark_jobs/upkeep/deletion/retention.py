@@ -59,11 +59,16 @@ def expire_rows(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: i
 def due_cutoff_changes(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: int) -> list[CutoffChange]:
     """Return the changes of retention cut-offs that are due."""
     records = tables.records()
-    cuts = (_due_cut(tables, kind, days, records.get(_RETENTION + kind), now_ns) for kind, days in keep_days.items())
+    cuts = (
+        _due_cutoff_change(tables, kind, days, records.get(_RETENTION + kind), now_ns)
+        for kind, days in keep_days.items()
+    )
     return [cut for cut in cuts if cut is not None]
 
 
-def _due_cut(tables: TableDeleter, kind: str, days: int, known: Deletion | None, now_ns: int) -> CutoffChange | None:
+def _due_cutoff_change(
+    tables: TableDeleter, kind: str, days: int, known: Deletion | None, now_ns: int
+) -> CutoffChange | None:
     name = _RETENTION + kind
     # Move the cut-off back only if keep_days has changed. Following a slow clock back would cause a jump later.
     reached_ns = -1

@@ -9,7 +9,7 @@ from pathlib import Path
 from relay.disk.usage import disk_state
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["data_root_of", "scarce_room_bytes"]
+__all__ = ["data_root_of", "low_disk_write_limit_bytes"]
 
 _FREE_SPACE_DIVISOR = 4
 """A deletion may use the free disk space divided by this. The jobs and the log need the rest."""
@@ -20,7 +20,7 @@ def data_root_of(settings: JobSettings) -> Path:
     return Path(settings.checkpoint_folder).absolute().parent
 
 
-def scarce_room_bytes(settings: JobSettings) -> int | None:
+def low_disk_write_limit_bytes(settings: JobSettings) -> int | None:
     """Return how much a deletion may write at a time; None unless ``relay status`` warns about the disk."""
     folder = data_root_of(settings)
     if not folder.is_dir() or not disk_state(folder, time.time()).warning:

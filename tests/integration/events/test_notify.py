@@ -16,7 +16,7 @@ from relay.supervisor.settings import UpSettings
 from relay_client import Client, ClientSettings, EventType, Priority
 from relay_client.notify import conditions, service
 from relay_client.notify.command import command
-from relay_client.notify.destinations import destinations_of
+from relay_client.notify.destinations import urls_to_destinations
 from tests.support.event_world import EventWorld
 from tests.support.platform import RELAY
 from tests.support.processes import Process, free_port, wait_until
@@ -38,7 +38,7 @@ def hook():
 @contextmanager
 def notifying(client, hook, *before, **options):
     options = {"address": "the relay", "user": None, "data_folder": None} | options
-    notifier = service.Notifier(client, destinations_of([*before, hook.url]), **options)
+    notifier = service.Notifier(client, urls_to_destinations([*before, hook.url]), **options)
     thread = threading.Thread(target=notifier.run)
     thread.start()
     try:

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from ingestors.simulation.candle_conventions import float_volume
+from ingestors.simulation.candle_conventions import volume_with_float_noise
 from ingestors.simulation.faults import FaultKind, HttpFault, RetryAfter
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.records import Visible
+from ingestors.simulation.records import VisibilityCutoff
 from ingestors.simulation.replay import load_replayed
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.slots.engine.job_state import JobResult
@@ -39,7 +39,7 @@ async def _fetch(
 def _expected(server: SimulatedExchange, name: str, symbol: str, span: Range, period_seconds: int = 60) -> list[tuple]:
     source = server.markets(name)[symbol]
     candles = source.candles(
-        FixedGrid(period_seconds), start_ns=span.start_ns, end_ns=span.end_ns, visible=Visible(NOW_NS)
+        FixedGrid(period_seconds), start_ns=span.start_ns, end_ns=span.end_ns, visible=VisibilityCutoff(NOW_NS)
     )
     price, size = source.listing.price_decimals, source.listing.size_decimals
     return [
@@ -49,7 +49,7 @@ def _expected(server: SimulatedExchange, name: str, symbol: str, span: Range, pe
                 from_scaled(units, price)
                 for units in (candle.open_units, candle.high_units, candle.low_units, candle.close_units)
             ),
-            ("coinbase" in name and float_volume(source.listing, candle))
+            ("coinbase" in name and volume_with_float_noise(source.listing, candle))
             or plain_text(from_scaled(candle.volume_units, size)),
         )
         for candle in candles
@@ -279,7 +279,7 @@ def test_a_replayed_recording_comes_out_row_for_row(recorded_data: Path) -> None
     used = asyncio.run(scene())
     found = rows(batches(used.log))
     source = recording.candles(
-        FixedGrid(60), start_ns=span.start_ns, end_ns=span.end_ns, visible=Visible(recording.end_ns)
+        FixedGrid(60), start_ns=span.start_ns, end_ns=span.end_ns, visible=VisibilityCutoff(recording.end_ns)
     )
     assert [row.timestamp for row in found] == [candle.start_ns for candle in source]
     assert [from_scaled(row.close, row.price_decimals) for row in found] == [

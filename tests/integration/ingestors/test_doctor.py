@@ -20,8 +20,8 @@ from click.testing import CliRunner
 
 from ingestors.clock import system_clock
 from ingestors.doctor import examination, run
-from ingestors.doctor.findings import Findings, with_lack_of_evidence
-from ingestors.doctor.history import HistoryChecks, judge_clock
+from ingestors.doctor.findings import Findings, add_low_evidence_failures
+from ingestors.doctor.history import HistoryChecks, check_clock_offset
 from ingestors.exchanges.binance import fills
 from ingestors.exchanges.binance import socket as binance_socket
 from ingestors.exchanges.binance.stand_in.sbe import SIMULATED_KEY
@@ -241,7 +241,7 @@ async def test_a_wrong_local_clock_fails_only_its_own_check(pem):
 
 @pytest.mark.parametrize(("server", "state"), [(96, "wrong"), (97, "ok"), (112, "ok"), (113, "wrong")])
 def test_a_slow_answer_is_no_evidence_against_the_clock(server, state):
-    assert judge_clock(100 * SECOND_NS, server * SECOND_NS, 110 * SECOND_NS).state == state
+    assert check_clock_offset(100 * SECOND_NS, server * SECOND_NS, 110 * SECOND_NS).state == state
 
 
 @in_loop
@@ -250,10 +250,10 @@ async def test_checks_that_run_out_of_time_are_unknown_and_no_success(pem):
         found = await examine(url, "COINBASE", deadline_seconds=0)
     assert {one.state for one in found.values()} == {"unknown"}
     reached = [one._replace(state="ok") if "route" in one.name else one for one in found.values()]
-    last = with_lack_of_evidence(reached, ["COINBASE"])[-1]
+    last = add_low_evidence_failures(reached, ["COINBASE"])[-1]
     assert (last.name, last.state) == ("evidence", "wrong")
     checked = [*reached, last._replace(name="tick stream", state="ok")]
-    assert with_lack_of_evidence(checked, ["COINBASE"]) == checked
+    assert add_low_evidence_failures(checked, ["COINBASE"]) == checked
 
 
 @in_loop

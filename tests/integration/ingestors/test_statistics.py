@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 
-from ingestors.engine.request_plan import Need, RequestPlan
+from ingestors.engine.request_plan import Need, RequestScheduler
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
@@ -83,7 +83,7 @@ NO_BULK = HttpFault(FaultKind.ERROR, path="/products/stats", status=404)
 def test_coinbase_takes_one_call_or_a_poll_of_each_product_for_the_same_rows() -> None:
     bulk, used, _ = asyncio.run(_fetch("COINBASE"))
     assert used.counters.get("coinbase.answers.ok") == 2
-    with patch.object(RequestPlan, "add", autospec=True, side_effect=RequestPlan.add) as queued:
+    with patch.object(RequestScheduler, "add", autospec=True, side_effect=RequestScheduler.add) as queued:
         single, _, _ = asyncio.run(_fetch("COINBASE", faults=[NO_BULK]))
     assert single.rows == bulk.rows > 3
     assert sum(call.args[1] is Need.POLL for call in queued.call_args_list) == single.rows

@@ -16,7 +16,7 @@ from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.past import trade_fetch
 from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.messages.engine import MessageEngine
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import BadMessage, Connected, Messages
 from ingestors.feeds.kinds.states import StateFeed
 from ingestors.settings import IngestorSettings
@@ -32,7 +32,7 @@ from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.tables.reader import open_tables
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from tests.integration.spark_jobs.fetch.test_past_trades import Lake
 from tests.support.exchanges.simulated import GENEROUS
 from tests.support.feeds.ingestors import bench, history_request, markets
@@ -90,7 +90,7 @@ def test_a_silent_channel_is_mute_until_it_sends_and_a_polled_value_expires():
         sink = SimpleNamespace(publish=lambda topic, body: b"|state:" in topic or sent.append(body))
         log = SimpleNamespace(append=lambda *_, **__: True, is_spill_half_full=False)
         shared = FeedDependencies(sink, Stamper(1), log, "", lambda: MS * 10**6, lambda: now.ns, Counters())
-        state, records = SteadyState(poll), FeedRecords(TICKER, "a", 1, 1, "derivative")
+        state, records = SteadyState(poll), FeedRecordEncoder(TICKER, "a", 1, 1, "derivative")
         feed = StateFeed(BTC, MessageEngine(state, quiet_ns=0), records, shared, lambda: again.append(1), state=state)
 
         async def step(seconds, *, sends):
@@ -200,7 +200,9 @@ def test_funding_is_paged_without_a_hole_and_stored_once(tmp_path, ticker, hours
     results = asyncio.run(run())
     assert [one.rows for one in results] == 2 * [45 * 24 // hours], results
     lake.past.turn()
-    report, rows = read_measured(open_tables(lake.settings.tables()), FUNDING, ticker, span, now_ns=time.time_ns())
+    report, rows = read_completeness_and_rows(
+        open_tables(lake.settings.tables()), FUNDING, ticker, span, now_ns=time.time_ns()
+    )
     assert rows["time_ns"].to_pylist() == list(range(span.start_ns, end_ns, hours * 3_600 * SECOND_NS))
     assert (set(rows["interval_seconds"].to_pylist()), report.is_complete) == ({hours * 3_600}, True)
 

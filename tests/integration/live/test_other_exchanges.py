@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from ingestors.simulation.plain_rest import state_of, trade_texts
+from ingestors.simulation.plain_rest import contract_state_texts, trade_texts
 from relay_client import DerivativeTicker, Gap, Liquidation, Quote
 from tests.integration.live.world import ExchangeThread, LivePath, control, watching
 from tests.support.processes import wait_until
@@ -141,7 +141,7 @@ def test_a_contracts_state_has_one_meaning_at_every_exchange(path, exchange, api
         state = next(
             one for one in states if isinstance(one, DerivativeTicker) and one.index_price and one.funding_rate
         )
-    true = state_of(source, state.time_ns)
+    true = contract_state_texts(source, state.time_ns)
     assert state.funding_rate == Decimal(true.rate)
     assert abs(state.open_interest / Decimal(true.open_interest) - 1) < Decimal("0.01")
     assert abs(state.mark_price / Decimal(true.price) - 1) < Decimal("0.01")

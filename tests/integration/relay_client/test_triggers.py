@@ -18,7 +18,7 @@ import pytest
 
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.manager.engine.commands import SendReply
-from relay.manager.feeds.engine.repair import RepairCollector, read_replay
+from relay.manager.feeds.engine.repair import RepairCollector, parse_replay_request
 from relay.manager.triggers.engine import TriggerRegistry, TriggerRules
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
@@ -72,7 +72,7 @@ class Desk:
                 self.world.manager.publish(f"CEP:{trigger_id}", event)
 
     def replay(self, asked: request_pb2.ReplayRequest) -> request_pb2.ReplayResponse:
-        wanted = read_replay(asked)
+        wanted = parse_replay_request(asked)
         collector = RepairCollector(wanted)
         collector.take((i, r) for i, r in enumerate(self.records) if i >= wanted.cursor and wanted.key in r)
         return collector.answer()

@@ -22,7 +22,7 @@ from relay.eventlog.kafka import KafkaEventLog
 from relay.observability import Counters
 from relay.tables.reader import LocalTableReader, open_tables
 from relay.transport import new_context
-from spark_jobs.run import keep_running, supervised
+from spark_jobs.run import create_supervised_query, supervise_queries
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
@@ -52,9 +52,11 @@ class SharedDriver:
     def _run(self, session, settings: JobSettings, names: tuple[str, ...]) -> object:
         sockets, log = new_context(), KafkaEventLog(settings.log_bootstrap_servers, client_id="jobs")
         notifier = ManagerNotifier(sockets, settings.manager_notification_endpoint, self.counters)
-        queries = [supervised(name, session, JobContext(settings, log, notifier, self.counters)) for name in names]
+        queries = [
+            create_supervised_query(name, session, JobContext(settings, log, notifier, self.counters)) for name in names
+        ]
         try:
-            return keep_running(queries, self.status, self._stopping)
+            return supervise_queries(queries, self.status, self._stopping)
         finally:
             for close in (*(query.stop for query in queries), notifier.close, sockets.term, log.close):
                 close()

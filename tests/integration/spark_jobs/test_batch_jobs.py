@@ -24,7 +24,7 @@ from relay.model.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.reader import open_tables
 from spark_jobs.bars.messages import message_of_bar
-from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of
+from spark_jobs.bars.stored_bar import bar_of_ticks, build_gap_timeline
 from spark_jobs.batch.command import BatchOptions, run_batch_job
 from spark_jobs.cli import command
 from spark_jobs.run import STREAMING_JOBS
@@ -117,7 +117,7 @@ def test_rebuilt_bars_are_exact_and_are_stored_as_revisions(lake: Lake, tmp_path
     assert "Wrote 6 bars to" in printed.err
     tables = open_tables(lake.settings.tables())
     gaps, ticks = (
-        gap_timeline_of(tables.read_gaps(BTC)),
+        build_gap_timeline(tables.read_gaps(BTC)),
         {s: tables.read_ticks(BTC, within=Range(s, s + 7 * S)) for s in starts[:6]},
     )
     expected = [bar_of_ticks(rows, gaps, ticker=BTC, period_seconds=7, start_ns=start) for start, rows in ticks.items()]

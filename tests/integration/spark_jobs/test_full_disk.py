@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from relay.disk.room import keep_reserve
+from relay.disk.room import ensure_reserve_file
 from relay.observability import Counters
 from relay.tables.offsets import SourceOffsets
 from spark_jobs.runtime.settings import JobSettings
@@ -31,7 +31,7 @@ def lake(disk):
     server.writer.append_ticks(ticks(range(1_000)), reached=EARLIER_LOG.advanced({0: 7}), batch_id=0, known=EARLIER_LOG)
     add_ticks(server.writer, range(1_000, 2_000))
     add_ticks(server.writer, range(2_000, 3_000))
-    keep_reserve(disk.folder)
+    ensure_reserve_file(disk.folder)
     return server
 
 

@@ -15,7 +15,7 @@ from relay.observability import Counters
 from relay.supervisor.folder.moved_tables import adopt_moved_tables
 from relay.tables.errors import DamagedFileError
 from relay.tables.iceberg import data_files
-from relay.tables.iceberg.checked_reads import Protection
+from relay.tables.iceberg.checked_reads import ChecksumProtection
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_COLUMNS, OHLC_TABLE, TABLE_COLUMNS
@@ -137,7 +137,7 @@ def test_a_merge_writes_page_checksums_and_copies_no_damage(lake):
     writer = SparkBarsWriter(lake.name, ContradictionLog(Counters()), check_bars=lake.tables.check_bars)
     assert writer.merge(micro, TOPIC, KNOWN, KNOWN.advanced({0: 1}))
     [verdict] = open_tables(lake.settings).check_files("ohlc", BTC, within=Range(BASE_NS, BASE_NS + 1))
-    assert verdict.protection is Protection.PAGES
+    assert verdict.protection is ChecksumProtection.PAGES
     [path] = stored_paths(lake.settings, OHLC_TABLE)
     flip(path)
     with pytest.raises(DamagedFileError, match=path.name):

@@ -7,7 +7,7 @@ from decimal import Decimal
 
 from ingestors.exchanges.registry import segment_of
 from ingestors.simulation.server import SimulatedExchange
-from relay.model.books.stored import missing_of, sampled, stretches_of
+from relay.model.books.stored import missing_of, read_stretches, sampled
 from relay.model.evidence import source_of
 from relay.model.kinds.registry import BOOK, KINDS
 from relay.model.ranges import Range, subtract
@@ -102,7 +102,7 @@ class ArchiveLake(Lake):
 
     def check_books(self, ticker, times, depth=200):
         """The stored book equals the market's at each of the ascending times."""
-        stretches = stretches_of(self.book_reader(ticker), Range(times[0], times[-1] + 1))
+        stretches = read_stretches(self.book_reader(ticker), Range(times[0], times[-1] + 1))
         for time_ns, cursor in zip(times, sampled(stretches, times), strict=True):
             levels = cursor.levels
             sides = (levels.side(is_ask, 0, depth) for is_ask in (False, True))

@@ -40,7 +40,7 @@ async def answering(name: str, answer: Answer) -> AsyncIterator[Exchange]:
 def listed(name: str, answer: Answer, stored: Iterable[StoredName] = ()) -> Listings:
     async def run() -> Listings:
         async with answering(name, answer) as exchange:
-            exchange.learn(list(stored))
+            exchange.add_stored_names(list(stored))
             return await exchange.markets.all()
 
     return asyncio.run(run())

@@ -19,10 +19,10 @@ from ingestors.exchanges.okx.socket import OkxBooks
 from ingestors.feeds.engine.books.engine import BookEngine
 from ingestors.feeds.engine.books.schedule import BookAction
 from ingestors.feeds.engine.connections.commands import PlanRules
-from ingestors.feeds.engine.connections.isolation import IsolatedBooks
+from ingestors.feeds.engine.connections.isolation import FaultIsolatingProtocol
 from ingestors.feeds.engine.connections.plan import ConnectionPlan
 from ingestors.feeds.engine.values import BadMessage, BookChange, Connected, Disconnected, Stalled
-from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.driven_market import RateControlledMarket
 from ingestors.simulation.markets.market import modelled_markets
 from ingestors.simulation.serving.socket_hub import SocketHub
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind, SocketFaultSchedule
@@ -103,16 +103,16 @@ class BookWorld:
         exchange, self._stand_in = stand_ins()[api]
         self.now_ns, self.limit, self.fetch_turns, self.fetch_age_ns = START_NS, limit, 2, 0
         self.faults, self.counts, self.fetches = SocketFaultSchedule(seed=seed), Counter(), []
-        markets = {symbol: DrivenMarket(one, seed=1) for symbol, one in modelled_markets(api, seed=1).items()}
+        markets = {symbol: RateControlledMarket(one, seed=1) for symbol, one in modelled_markets(api, seed=1).items()}
         symbols = [f"{base}/{_QUOTES.get(api, 'USDT')}" for base in bases]
         if recordings:
             self.now_ns = min(one.live_ns for one in recordings) - 20 * TURN_NS
-            markets = {one.ticker.symbol: one.listed_by(self.now_ns) for one in recordings}
+            markets = {one.ticker.symbol: one.with_listing_no_later_than(self.now_ns) for one in recordings}
             symbols = list(markets)
         self._path = "/stream" if api != "bybit" else "/linear" if ":" in symbols[0] else "/spot"
         self.hub = SocketHub(api, self._stand_in.feeds(markets), limits=SessionLimits(), faults=self.faults)
         self.plan = ConnectionPlan(
-            lambda: IsolatedBooks(_ALL[api](), bytes_max=bytes_max),
+            lambda: FaultIsolatingProtocol(_ALL[api](), bytes_max=bytes_max),
             rules=PlanRules(tickers_max=tickers_max),
             jitter=random.Random(seed).randrange,
         )

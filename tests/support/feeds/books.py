@@ -4,9 +4,9 @@ import json
 from decimal import Decimal
 from functools import cache
 
-from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.driven_market import RateControlledMarket
 from ingestors.simulation.markets.market import modelled_markets
-from relay.model.books.stored import sampled, stretches_of
+from relay.model.books.stored import read_stretches, sampled
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
 from relay_client import Book
@@ -15,7 +15,7 @@ from relay_client import Book
 @cache
 def _model(ticker):
     symbol, _, exchange = ticker.rpartition(".")
-    return DrivenMarket(modelled_markets(exchange.lower(), seed=1)[symbol], seed=1).book
+    return RateControlledMarket(modelled_markets(exchange.lower(), seed=1)[symbol], seed=1).book
 
 
 def step_levels(step, depth=None):
@@ -70,7 +70,7 @@ def table_of(bodies):
 
 def stored_books(read, times, depth=0, *, is_cut=True):
     """Return the stored book, or None, at each of the ascending times. Unless cut, it has every level that was sent."""
-    cursors = sampled(stretches_of(read, Range(times[0], times[-1] + 1)), times)
+    cursors = sampled(read_stretches(read, Range(times[0], times[-1] + 1)), times)
     return [
         one and Book("", one.levels, depth, 0, 0, one.value("sequence"), one.bounds if is_cut else (None, None))
         for one in cursors

@@ -13,7 +13,7 @@ from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.values import Connected, Disconnected, Refused, Stalled
 from ingestors.feeds.markets import open_live
 from ingestors.feeds.service import LiveService
-from ingestors.neighbors import share_address
+from ingestors.neighbors import sync_budgets_with_neighbors
 from ingestors.settings import IngestorSettings
 from ingestors.slots.engine.job_state import JobKey
 from relay.observability import Counters
@@ -66,7 +66,9 @@ class Subscriber(Process):
         self.interruptions = 0
         self._folder = folder
         self._connections = {kind: self.open(kind).connections for kind in kinds}
-        self._sharing = asyncio.create_task(share_address(folder, name, {server.name: self.exchange}, clock=CLOCK))
+        self._sharing = asyncio.create_task(
+            sync_budgets_with_neighbors(folder, name, {server.name: self.exchange}, clock=CLOCK)
+        )
         asyncio.get_running_loop().call_soon(self._subscribe)
 
     async def seconds_until_up(self, kinds=None, *, most=900):

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 import zmq
 
-from relay.manager.feeds.engine.repair import RepairCollector, read_replay
+from relay.manager.feeds.engine.repair import RepairCollector, parse_replay_request
 from relay.protocol.envelope import encode_record
 from relay.protocol.registry import type_id_of
 from relay.protocol.stamps import Stamper
@@ -60,7 +60,7 @@ class ReplayLog:
 
     def answer(self, asked: request_pb2.ReplayRequest) -> request_pb2.ReplayResponse:
         self.asked.append(asked)
-        wanted = read_replay(asked)
+        wanted = parse_replay_request(asked)
         collector = RepairCollector(wanted)
         ticker = str(parse_market_topic(asked.topic).ticker).encode()
         start = wanted.cursor if wanted.by == "time" else 0

@@ -3,7 +3,7 @@
 import random
 from dataclasses import dataclass
 
-from ingestors.feeds.engine.commands import Emit, EmitGap, FeedPhase, GapFillRules
+from ingestors.feeds.engine.commands import EmitGap, EmitTrades, FeedPhase, GapFillRules
 from ingestors.feeds.engine.trades import TradeEngine
 from ingestors.feeds.engine.values import LiveTrade, LostCause
 from spark_jobs.bars.decode import FeedRecord
@@ -74,7 +74,7 @@ class LoggedFeed:
 
     def execute(self, commands):
         for command in commands:
-            if isinstance(command, Emit):
+            if isinstance(command, EmitTrades):
                 for one in command.trades:
                     self._log(
                         BarTrade(one.number, one.time_ns, one.price, 0, one.amount, 0, None, 0, True, len(self.records))

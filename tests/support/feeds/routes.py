@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from ingestors.captures.keeper import RawKeeper
+from ingestors.captures.keeper import RawMessageRecorder
 from ingestors.captures.recorded_side import RecordedSide
 from ingestors.clock import Clock
 from ingestors.exchanges.definition import BookSync
@@ -22,7 +22,7 @@ from ingestors.feeds.factory import open_live_service
 from ingestors.fetch.statistics import fetch_statistics
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.server import SimulatedExchange
-from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, line_of, parse_line
+from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, format_capture_line, parse_line
 from relay.files.options import ReadOptions
 from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range
@@ -206,11 +206,13 @@ class _Market:
                 # Where quotes are read off a book, the book's connection has them already.
                 is_wanted = source["kind"] != "quote" or not isinstance(RecordedSide(source).live.ordering, BookSync)
             if is_wanted and line.arrow != NOTE:
-                lines.append(line_of(*line))
+                lines.append(format_capture_line(*line))
             elif is_wanted and source is not None:
-                lines.append(line_of(line.url, CONNECTED, line.time_ns))
+                lines.append(format_capture_line(line.url, CONNECTED, line.time_ns))
                 if self._market_list:
-                    lines.append(line_of("https://okx/public/instruments", ANSWER, line.time_ns, self._market_list))
+                    lines.append(
+                        format_capture_line("https://okx/public/instruments", ANSWER, line.time_ns, self._market_list)
+                    )
         path = self.folder / "capture"
         # Only its host tells Binance's contracts from its spot markets.
         host = b"//fstream/" if self._api == "binance-usdm" else b"//"
@@ -227,7 +229,7 @@ class _Market:
         # Loading the markets takes some exchanges seconds.
         await exchange.of(self._ticker).markets.find(self._ticker)
         self._start_ns += RECORDED.start_ns - self._clock.wall_ns()
-        raw = RawKeeper(settings, [exchange], **shared) if raw_days else None
+        raw = RawMessageRecorder(settings, [exchange], **shared) if raw_days else None
         context = new_context()
         parts = {"context": context, "log": log, "source_id": "a", "epoch": 1, "jitter": no_jitter, "raw": raw}
         service = open_live_service(settings, {self._exchange: exchange}, **parts, **shared)

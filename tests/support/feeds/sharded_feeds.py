@@ -21,7 +21,7 @@ from relay.protocol.v1 import market_pb2, trigger_pb2
 from relay.tables.reader import open_tables
 from spark_jobs.bars.decode import record_events
 from spark_jobs.bars.engine.builder import BarBuilder
-from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, Recompute
+from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, RecomputeRequest
 from spark_jobs.bars.job import BarsJob
 from spark_jobs.bars.messages import key_of, message_of_bar
 from spark_jobs.runtime.records import RawRecord
@@ -127,11 +127,11 @@ def check_bars(folder: Path, seed: int, *, session: Any = None, batches: int = 1
             driven.restart(is_killed=feeds.rng.random() < 0.5)
     driven.turn(cores=2)
     driven.close()
-    expected = sorted((message_of_bar(bar) for bar in made if not isinstance(bar, Recompute)), key=key_of)
+    expected = sorted((message_of_bar(bar) for bar in made if not isinstance(bar, RecomputeRequest)), key=key_of)
     assert any(bar.revision for bar in expected)
     assert sorted(feeds.published(HISTORY_TOPIC), key=key_of) == expected
     assert {bucket[:3] for bucket, _ in driven.job._store.waiting()} == {
-        b[:3] for b in made if isinstance(b, Recompute)
+        b[:3] for b in made if isinstance(b, RecomputeRequest)
     }
 
 

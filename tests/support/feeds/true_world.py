@@ -16,13 +16,13 @@ from ingestors.feeds.engine.connections.commands import PlanRules
 from ingestors.feeds.engine.connections.plan import ConnectionPlan
 from ingestors.feeds.engine.messages.engine import MessageEngine
 from ingestors.feeds.engine.ordering import Rising
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.kinds.books import BookFeed
 from ingestors.feeds.kinds.messages import MessageFeed
 from relay.model.books.samples import sample_table
 from relay.model.books.stored import missing_of
 from relay.model.books.updates import update_pages
-from relay.model.evidence import joined, proved, runs_of
+from relay.model.evidence import find_consecutive_runs, joined, proved
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
@@ -32,10 +32,10 @@ from relay.protocol.stamps import Stamper
 from relay.protocol.topics import feed_name, parse_market_topic
 from relay.protocol.v1.market_pb2 import Heartbeat
 from relay_client import Book, BookSamples, BookUnavailable, BookUpdates, Quote
-from relay_client.engine.feeds.book_feed import BookShape
+from relay_client.engine.feeds.book_feed import BookDeliveryOptions
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import FeedRules
-from relay_client.stored.stored_records import records_of
+from relay_client.stored.stored_records import rows_to_records
 from tests.support.exchanges.true_exchange import (
     GRACE_NS,
     SNAPSHOT_LEVELS,
@@ -79,7 +79,7 @@ class _Subscriber:
 
     def __init__(self, topic):
         self.topic = parse_market_topic(topic)
-        self.group = FeedGroup(FeedRules(), shape=BookShape(0, is_conflating=True))
+        self.group = FeedGroup(FeedRules(), shape=BookDeliveryOptions(0, is_conflating=True))
         self.group.add(self.topic, start_ns=None, now_ns=START_NS)
         self.group.on_subscribed(START_NS, was_interrupted=False)
         self.events = []
@@ -125,7 +125,7 @@ class TrueWorld(NullSink, NullForwarder):
             self.listings[ticker] = listing
             for kind, sockets in self._sockets.items():
                 sockets.plan.add(listing, self.now_ns)
-                records = FeedRecords(ticker, "a", 1, 1, kind)
+                records = FeedRecordEncoder(ticker, "a", 1, 1, kind)
                 again = partial(sockets.resubscribe, ticker)
                 if kind == "book":
                     feed = BookFeed(listing, BookSync(self._fetch), records, shared, again)
@@ -209,8 +209,8 @@ class TrueWorld(NullSink, NullForwarder):
     def _judge_quotes(self, ticker, times):
         """Spot quotes have the host's time of receipt."""
         rows = self.table(QUOTE, ticker).sort_by([("time_ns", "ascending"), ("number", "ascending")])
-        quotes = list(records_of(QUOTE, rows))
-        known = proved(joined(runs_of(rows, "number")), [])
+        quotes = list(rows_to_records(QUOTE, rows))
+        known = proved(joined(find_consecutive_runs(rows, "number")), [])
         stamps = rows["time_ns"].to_numpy()
         for time_ns in times:
             at_ns = time_ns if self._is_contract else time_ns + self.offset_ns

@@ -24,7 +24,7 @@ def ensure_class_archive(folder: Path) -> None:
     # Lanes run side by side, and one writer is enough.
     with Path(tempfile.gettempdir(), f"market-relay-test-class-archive-{os.getuid()}").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not settings.class_archive.exists() and find_java().can_archive:
+        if not settings.class_archive.exists() and find_java().has_base_class_archive:
             _write(settings, folder)
 
 

@@ -7,7 +7,7 @@ from relay.model.ranges import Range
 from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
 from relay.tables.store.bulk import BulkWriter
-from spark_jobs.batch.research import JoinJob, join_shards, traded_times
+from spark_jobs.batch.research import JoinJob, plan_join_shards, traded_times
 from spark_jobs.batch.shards import OutputFolder
 
 
@@ -17,7 +17,7 @@ def joined_by_the_job(tables, folder):
     join = QuoteJoin(with_quote=True, markouts={"mid_1s": 10**9})
     writer = BulkWriter(tables)
     trades, quotes, books = (writer.view(kind.storage.table, "") for kind in (TICK, QUOTE, BOOK))
-    for shard in join_shards(lake, traded_times(lake, ["*"], Range(0, 2**62)), join):
+    for shard in plan_join_shards(lake, traded_times(lake, ["*"], Range(0, 2**62)), join):
         JoinJob(trades, quotes, OutputFolder(f"file://{folder}", {}), join, books).run(shard)
     return pq.read_table(folder).sort_by([(name, "ascending") for name in ("ticker", "time_ns", "trade_number")])
 

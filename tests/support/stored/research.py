@@ -171,7 +171,7 @@ def made_up_book(ticker, seed, *, delay_ms=5, has_receipts=True, count=200):
     chance = random.Random(seed)
     bodies = []
     journal = BookJournal(ticker, store=bodies.append)
-    journal.on_lead(-delay_ms * MS)
+    journal.set_clock_lead(-delay_ms * MS)
     states = []
     sides = ({}, {})
     time_ns = START_NS

@@ -19,7 +19,7 @@ from spark_jobs.fetch.bars.step import HistoryParameters, history_step
 from spark_jobs.runtime.executors import ShardOutput, SparkBatch, run_shard
 from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables
 from spark_jobs.runtime.runner import StreamRunner
-from spark_jobs.runtime.stream_job import BatchEnd, StreamJob, encoded
+from spark_jobs.runtime.stream_job import BatchEnd, StreamJob, encode_shard_state
 from spark_jobs.runtime.topic_reader import LogChangedError
 
 
@@ -48,7 +48,9 @@ class ShuffledBatch:
     def run(self, job: StreamJob, parameters: Sequence[Any]) -> list[ShardOutput]:
         order = pa.array(random.Random(0).sample(range(len(self.records)), len(self.records)), pa.int64())
         outputs = []
-        for inputs in zip(map(encoded, job.states), parameters, job.split(self.records.take(order)), strict=True):
+        for inputs in zip(
+            map(encode_shard_state, job.states), parameters, job.split(self.records.take(order)), strict=True
+        ):
             for _ in range(2):
                 output = run_shard(job.step, *pickle.loads(pickle.dumps(inputs)))
             outputs.append(pickle.loads(pickle.dumps(output))._replace(ranges=offset_ranges(self.records)))

@@ -4,11 +4,11 @@ import httpx
 import pytest
 from pydantic import ValidationError
 
-from ingestors.cli import _with_public_data
+from ingestors.cli import _inherit_public_data_hosts
 from ingestors.settings import IngestorSettings
 from relay.config import load_settings
 from relay.protocol.v1 import work_pb2
-from relay.supervisor.folder.data_source import claim_source
+from relay.supervisor.folder.data_source import record_price_source
 from relay.supervisor.settings import UpSettings
 from tests.support.exchanges.stand_in import in_loop
 from tests.support.feeds.ingestors import bench, history_request, minutes
@@ -42,7 +42,7 @@ def test_an_unknown_name_is_refused_with_the_known_ones():
 
 
 def started(spill, **given):
-    settings = _with_public_data(IngestorSettings(spill_path=spill, **given))
+    settings = _inherit_public_data_hosts(IngestorSettings(spill_path=spill, **given))
     (spill / "lock").touch()
     return vision_hosts(settings)
 
@@ -55,12 +55,15 @@ def test_an_older_ingestor_folder_goes_on_as_before_until_the_user_chooses(tmp_p
     (tmp_path / "lock").touch()
     assert [started(tmp_path) for _ in range(2)] == [ALL, ALL]
     monkeypatch.setenv("RELAY_INGESTOR_PUBLIC_DATA", "[]")
-    assert vision_hosts(_with_public_data(load_settings(IngestorSettings, overrides={"spill_path": tmp_path}))) == set()
+    assert (
+        vision_hosts(_inherit_public_data_hosts(load_settings(IngestorSettings, overrides={"spill_path": tmp_path})))
+        == set()
+    )
 
 
 def up(folder):
     said = []
-    claim_source(UpSettings(data_folder=folder, live=True), said.append)
+    record_price_source(UpSettings(data_folder=folder, live=True), said.append)
     return started(folder / "ingestor" / "spill"), " ".join(said)
 
 

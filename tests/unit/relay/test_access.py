@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from relay.access.audit import AuditLog
 from relay.access.folder import KeysFolder
 from relay.access.key_file import KeyFile
-from relay.access.owners import mark_of, owned_id
+from relay.access.owners import extract_owner_tag, owned_id
 from relay.access.rates import TokenBucket
 from relay.cli.doctor import _check_settings
 from relay.cli.keys import command
@@ -214,7 +214,7 @@ def test_a_bucket_gives_its_burst_and_then_the_exact_wait(rate, burst):
 def test_an_owned_id_is_a_stable_uuid_with_the_mark(mark, chosen):
     owned = owned_id(mark, chosen)
     assert is_uuid_text(owned)
-    assert (mark_of(owned), owned_id(mark, owned), owned_id("", chosen)) == (mark, owned, chosen)
+    assert (extract_owner_tag(owned), owned_id(mark, owned), owned_id("", chosen)) == (mark, owned, chosen)
 
 
 def test_listening_needs_keys(tmp_path):

@@ -7,10 +7,10 @@ import pytest
 from relay.access.audit import AuditLog
 from relay.config import load_settings
 from relay.disk.budget import Budget
-from relay.disk.usage import DiskState, disk_state, folder_sizes, note_free_space, write_budget
+from relay.disk.usage import DiskState, disk_state, folder_sizes, save_free_space_sample, write_budget
 from relay.errors import StorageError
 from relay.supervisor.children import Child
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from spark_jobs.runtime.settings import JobSettings
 
 DAY_S, GB = 86_400, 10**9
@@ -33,7 +33,7 @@ def test_the_warning_says_who_fills_the_disk(tmp_path, monkeypatch, before_gb, o
     usage = SimpleNamespace(free=before_gb * GB, total=100 * GB)
     monkeypatch.setattr("shutil.disk_usage", lambda _: usage)
     (tmp_path / "run").mkdir()
-    note_free_space(tmp_path, 0, {"lake": GB})
+    save_free_space_sample(tmp_path, 0, {"lake": GB})
     usage.free = 5 * GB
     used = (1 + own_gb) * GB
     write_budget(tmp_path, Budget(50 * GB, False, used, used, 0, 0, 0))
@@ -43,14 +43,14 @@ def test_the_warning_says_who_fills_the_disk(tmp_path, monkeypatch, before_gb, o
 def test_growth_is_unknown_without_a_recent_sample(tmp_path):
     (tmp_path / "run").mkdir()
     (tmp_path / "run" / "disk.json").write_text("[[1, ")
-    note_free_space(tmp_path, 0, {"run": 0})
+    save_free_space_sample(tmp_path, 0, {"run": 0})
     is_known = [disk_state(tmp_path, now_s).growth_bytes_per_day is not None for now_s in (60, DAY_S, 8 * DAY_S)]
     assert is_known == [False, True, False]
     assert folder_sizes(tmp_path).keys() == {"run"}
 
 
 def test_a_log_is_rotated_while_its_process_writes(tmp_path):
-    child = Child(Part("part", ("true",)), tmp_path / "part.log")
+    child = Child(ProcessSpec("part", ("true",)), tmp_path / "part.log")
     with child.log.open("ab", buffering=0) as output:
         output.truncate(size := 65 * 2**20)
         child.rotate_log()

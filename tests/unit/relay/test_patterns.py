@@ -19,9 +19,9 @@ from relay.patterns.values import (
     WINDOW_MS_MAX,
     BarTest,
     Comparison,
-    Cross,
     Direction,
     Field,
+    LevelCrossing,
     NOfM,
     Operator,
     Source,
@@ -192,8 +192,8 @@ def test_a_checked_pattern_holds_whole_numbers_and_every_condition_once():
     ticks, minutes = Source(BTC, 0), Source(BTC, 60)
     unit = 10**EXACT_DECIMALS
     assert found.conditions == (
-        Cross(ticks, -unit // 2, Direction.UP),
-        Cross(ticks, 2 * unit, Direction.UP),
+        LevelCrossing(ticks, -unit // 2, Direction.UP),
+        LevelCrossing(ticks, 2 * unit, Direction.UP),
         NOfM(2, (1, 0), 10**9),
         BarTest(minutes, (Comparison(Field.CLOSE, Operator.GREATER, Field.OPEN),)),
     )

@@ -23,13 +23,13 @@ def test_users_take_turns_within_their_limits():
 def test_parts_need_credit_and_a_silent_client_frees_its_memory():
     queue = queued("ab")
     queue.finish(queue.start_next(), ReadPart(parts=20), [memoryview(b"x")] * 20, 0)
-    assert len(list(queue.sendable(0))) == WINDOW
+    assert len(list(queue.sendable_parts(0))) == WINDOW
     for received, indexes in ((19, []), (2, [WINDOW, WINDOW + 1])):
-        queue.credit(b"peer", "a", ReadMore(received=received), 0)
-        assert [header.index for _, header, _ in queue.sendable(0)] == indexes
+        queue.grant_credit(b"peer", "a", ReadMore(received=received), 0)
+        assert [header.index for _, header, _ in queue.sendable_parts(0)] == indexes
     with pytest.raises(RetryableError):
-        queue.credit(b"peer", "b", ReadMore(received=3), 0)
+        queue.grant_credit(b"peer", "b", ReadMore(received=3), 0)
     assert queue.start_next() is None
-    queue.credit(b"peer", "b", ReadMore(read_id=1), SILENCE_NS)
-    assert list(queue.sendable(SILENCE_NS + 1)) == []
+    queue.grant_credit(b"peer", "b", ReadMore(read_id=1), SILENCE_NS)
+    assert list(queue.sendable_parts(SILENCE_NS + 1)) == []
     assert queue.start_next().user == "b"

@@ -17,6 +17,6 @@ def test_only_a_failure_that_lasts_makes_it_anew_and_then_again_after_the_same_t
 def test_whatever_goes_through_begins_the_time_anew() -> None:
     watch = ReconnectTimer(after_ns=100)
     watch.failed(0)
-    watch.worked()
+    watch.record_success()
     assert not watch.failed(150)
     assert watch.failed(250)

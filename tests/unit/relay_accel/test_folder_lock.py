@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from relay.observability.shared_counters import new_counters, read_shared_counters
-from relay.transport.segments import BEACON_PREFIX, LOCK_WAIT_S, remove_stale
+from relay.transport.segments import BEACON_PREFIX, LOCK_WAIT_S, remove_stale_segments
 from relay.transport.tick_ring import RING_TOPIC, RingReceiver, RingWriter
 from tests.support.accelerator import accelerator
 
@@ -151,7 +151,7 @@ def test_a_start_waits_once_for_all_that_the_dead_left(folder, monkeypatch):
         ra.Counters.create(f"{BEACON_PREFIX}{n}", 1, directory=folder)
     waits: list[float] = []
     monkeypatch.setattr("relay.transport.segments._open_segment", lambda *_: Held(waits))
-    remove_stale({"directory": folder})
+    remove_stale_segments({"directory": folder})
     monkeypatch.setattr("relay.observability.shared_counters._open_counter_sets", lambda _: [("", Held(waits))] * 3)
     assert new_counters("a", shared_memory=folder)[1] is not None
     assert waits == [LOCK_WAIT_S, 0.0, 0.0] * 2
@@ -162,10 +162,10 @@ def test_what_a_start_could_not_remove_is_removed_by_the_next(folder, held, monk
     for counters in left:
         make_dead(folder, counters.name)
     monkeypatch.setattr("relay.transport.segments.LOCK_WAIT_S", 0.0)
-    remove_stale({"directory": folder})
+    remove_stale_segments({"directory": folder})
     assert all(counters.is_named for counters in left)
     let_go(held)
-    remove_stale({"directory": folder})
+    remove_stale_segments({"directory": folder})
     assert not any(counters.is_named for counters in left)
 
 

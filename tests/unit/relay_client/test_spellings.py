@@ -7,7 +7,7 @@ import pytest
 
 from relay.errors import SettingsError
 from relay_client import ClientSettings
-from relay_client.live.options import topics_of
+from relay_client.live.options import parse_topics
 from relay_client.stored.flows import history_query
 
 BTC = "BTC/USDT.BINANCE"
@@ -53,6 +53,6 @@ def test_what_is_ambiguous_or_too_much_is_refused(arguments, text):
 
 
 def test_topics():
-    assert topics_of([f"{BTC.lower()}|ohlc:1m", f"{BTC}|ohlc:60", "binance|ticker24h", BTC.lower()]) == topics_of(
+    assert parse_topics([f"{BTC.lower()}|ohlc:1m", f"{BTC}|ohlc:60", "binance|ticker24h", BTC.lower()]) == parse_topics(
         [f"{BTC}|ohlc:60", "BINANCE|ticker24h", f"{BTC}|tick"]
     )

@@ -18,7 +18,7 @@ from relay.protocol.v1 import market_pb2
 from relay_client import ClientSettings, FeedState, Gap, Loss, Overrun, Repaired, Subscription, Tick
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.engine.feeds.liveness import Liveness
-from relay_client.live.batches import record_batch
+from relay_client.live.batches import ticks_to_record_batch
 from relay_client.live.event_queue import EventQueue
 from relay_client.live.options import new_plan
 from relay_client.values.tick import Origin, bar_of
@@ -168,8 +168,8 @@ def test_a_bar_keeps_absent_numbers_absent():
 
 
 def test_a_batch_holds_decimals_or_integers_and_never_floats():
-    exact = record_batch(ticks(1, 2), is_scaled=False)
-    scaled = record_batch(ticks(1, 2), is_scaled=True)
+    exact = ticks_to_record_batch(ticks(1, 2), is_scaled=False)
+    scaled = ticks_to_record_batch(ticks(1, 2), is_scaled=True)
     assert exact.column("price").to_pylist() == [Decimal("42.14"), Decimal("42.15")]
     assert str(exact.schema.field("amount").type) == "decimal128(38, 18)"
     assert scaled.column("price").to_pylist() == [4214, 4215]

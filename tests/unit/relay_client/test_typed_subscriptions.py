@@ -9,7 +9,7 @@ import pytest
 
 from relay.errors import SettingsError
 from relay_client import Bar, Book, ClientSettings, ExchangeStatistics, Gap, Quote, Tick
-from relay_client.live.options import new_plan, plan_of
+from relay_client.live.options import new_plan, plan_with_topics
 
 ROOT = Path(__file__).resolve().parents[3]
 PYRIGHT = ROOT / "clients/python/node_modules/.bin/pyright"
@@ -34,7 +34,7 @@ def test_only_topics_of_the_class_are_taken_also_later(of):
     taken = plan(TOPICS[of], of)
     for other in TOPICS.keys() - {of}:
         with pytest.raises(SettingsError, match=f"expected topics of {of.__name__}, .* yields {other.__name__}"):
-            plan_of([TOPICS[of], TOPICS[other]], start=None, like=taken)
+            plan_with_topics([TOPICS[of], TOPICS[other]], start=None, like=taken)
 
 
 def test_a_name_is_no_class():

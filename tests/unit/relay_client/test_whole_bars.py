@@ -9,7 +9,7 @@ import pytest
 from relay.model.ranges import Range
 from relay_client.common.times import from_ns
 from relay_client.engine.feeds.bar_join import BarJoin
-from relay_client.engine.feeds.bar_seed import BarSeed, start_ns_of
+from relay_client.engine.feeds.bar_seed import FirstBarCompleter, start_ns_of
 from relay_client.values.bar import Bar
 
 S, MINUTE = 10**9, 60 * 10**9
@@ -35,7 +35,7 @@ def pushed(seed, one, now_ns=T0):
 
 
 def test_the_first_bar_gets_the_trades_before_the_feed_began_and_keeps_them_when_final():
-    seed = BarSeed(T0)
+    seed = FirstBarCompleter(T0)
     assert pushed(seed, bar(range(20, 22))) == []
     asked = seed.question(T0)
     assert (pushed(seed, bar(range(20, 25))), seed.question(T0)) == ([], None)
@@ -48,7 +48,7 @@ def test_the_first_bar_gets_the_trades_before_the_feed_began_and_keeps_them_when
 
 @pytest.mark.parametrize("ids", [[20, 21, 23], [19, 20, 21, 22]], ids=["a trade is missing", "an earlier one came"])
 def test_a_bar_that_does_not_continue_the_answer_is_asked_for_again(ids):
-    seed = BarSeed(T0)
+    seed = FirstBarCompleter(T0)
     pushed(seed, bar([20, 21]))
     seed.on_answer(seed.question(T0), whole(21), T0)
     assert (seed.release(T0), pushed(seed, bar(ids))) == ([whole(21)], [])
@@ -58,7 +58,7 @@ def test_a_bar_that_does_not_continue_the_answer_is_asked_for_again(ids):
 
 
 def test_a_slow_or_failing_exchange_leaves_the_bar_marked_and_a_late_answer_corrects_it():
-    seed, seen = BarSeed(T0), bar([20, 21])
+    seed, seen = FirstBarCompleter(T0), bar([20, 21])
     pushed(seed, seen)
     asked = seed.question(T0)
     assert (seed.release(T0 + 9 * S), seed.release(T0 + 10 * S)) == ([], [seen])
@@ -70,7 +70,7 @@ def test_a_slow_or_failing_exchange_leaves_the_bar_marked_and_a_late_answer_corr
 
 
 def test_bars_from_before_the_subscription_pass_at_once():
-    seed, old = BarSeed(T0 + 5 * MINUTE), bar([3], is_final=True)
+    seed, old = FirstBarCompleter(T0 + 5 * MINUTE), bar([3], is_final=True)
     assert (pushed(seed, old), seed.question(T0), seed.is_done) == ([old], None, False)
 
 

@@ -9,9 +9,9 @@ from relay.protocol.v1 import trigger_pb2
 from relay.tables.schema import GAPS_COLUMNS
 from relay_client.pattern_builder import when
 from spark_jobs.bars.engine.builder import BarBuilder
-from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, MadeBar
-from spark_jobs.runtime.causes import is_damage, root_cause
-from spark_jobs.sink.lost_trades import SinkHoles, id_runs
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, TradeBuiltBar
+from spark_jobs.runtime.causes import is_corrupt_batch_error, root_cause
+from spark_jobs.sink.lost_trades import LostTradeTracker, id_runs
 from spark_jobs.triggers.evaluator import TriggerEvaluator
 from tests.support.feeds.logged_feed import STEP_NS, LoggedFeed, S, random_trades
 from tests.unit.spark_jobs.triggers.worlds import BASE, BTC, IDS
@@ -22,7 +22,7 @@ STEPS = 80
 def fold(builder, record):
     payload = record.payload
     if isinstance(payload, BarHeartbeat):
-        return [made for made in builder.on_heartbeat(BTC, payload) if isinstance(made, MadeBar)]
+        return [made for made in builder.on_heartbeat(BTC, payload) if isinstance(made, TradeBuiltBar)]
     if isinstance(payload, BarTrade):
         builder.on_trade(BTC, payload)
     else:
@@ -79,14 +79,14 @@ def gaps(*rows):
 
 
 def test_the_archive_misses_the_ids_after_its_newest_trade_until_they_come():
-    holes = SinkHoles({BTC: (10, 10)})
+    holes = LostTradeTracker({BTC: (10, 10)})
     assert holes.process(ticks(15, 14, 14), gaps()) == [(BTC, 11, 13, 10, 14)]
     assert holes.process(ticks(11, 12, 16), gaps(("OPEN", 11, 13))) == [(BTC, 11, 13, 10, 14)]
     assert holes.process(ticks(13), gaps(("FILLED", 11, 13))) == []
 
 
 def test_the_archive_leaves_a_gap_to_its_feed_unless_the_fill_is_lost():
-    holes = SinkHoles({})
+    holes = LostTradeTracker({})
     assert holes.process(ticks(1, 5, 9), gaps(("OPEN", 2, 4), ("OPEN", 6, 8), ("UNFILLABLE", 6, 8))) == []
     assert holes.process(ticks(2), gaps(("FILLED", 2, 4))) == [(BTC, 3, 4, 1, 5)]
     assert holes.process([], gaps(("OPEN", 3, 4), ("UNFILLABLE", 3, 4))) == []
@@ -98,5 +98,5 @@ def test_a_java_stack_trace_is_reported_by_its_cause():
         "An error occurred while calling o1.getResult.\n: org.apache.spark.SparkException: Exception thrown\n\tat a.B\n"
         f"Caused by: org.apache.spark.SparkException: Job aborted\nCaused by: org.apache.kafka.common.{cause}\n\tat c.D"
     )
-    assert (root_cause(error), is_damage(error)) == (cause, True)
-    assert (root_cause(OSError("no space\nleft")), is_damage(OSError("no space"))) == ("no space", False)
+    assert (root_cause(error), is_corrupt_batch_error(error)) == (cause, True)
+    assert (root_cause(OSError("no space\nleft")), is_corrupt_batch_error(OSError("no space"))) == ("no space", False)

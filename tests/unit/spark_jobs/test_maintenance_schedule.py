@@ -7,7 +7,7 @@ from click.testing import CliRunner
 from pydantic import ValidationError
 
 from relay.errors import SettingsError
-from relay.tables.upkeep.maintenance import MAINTAINED_TABLES, checked_names
+from relay.tables.upkeep.maintenance import MAINTAINED_TABLES, resolve_table_names
 from spark_jobs.cli import command
 from spark_jobs.maintenance_service import WorkSchedule
 from spark_jobs.runtime.settings import JobSettings
@@ -38,10 +38,10 @@ def test_what_is_switched_off_is_never_due() -> None:
 
 
 def test_tables_are_looked_after_in_one_order_and_unknown_ones_are_told() -> None:
-    assert checked_names(()) == MAINTAINED_TABLES
-    assert checked_names(("ticks", "ohlc")) == ("ohlc", "ticks")
+    assert resolve_table_names(()) == MAINTAINED_TABLES
+    assert resolve_table_names(("ticks", "ohlc")) == ("ohlc", "ticks")
     with pytest.raises(SettingsError, match=r"out of ohlc, .*, got tick"):
-        checked_names(("tick",))
+        resolve_table_names(("tick",))
 
 
 def test_ages_that_could_hit_a_commit_under_way_are_refused() -> None:

@@ -8,8 +8,8 @@ import pytest
 from ingestors.exchanges.bybit.socket import BybitTrades
 from ingestors.exchanges.deribit.socket import DeribitTrades
 from ingestors.exchanges.hyperliquid.socket import HyperliquidTrades
-from ingestors.feeds.engine.records import FeedRecords
-from ingestors.fetch.engine.past_trades import TradeWalk, columns_of
+from ingestors.feeds.engine.records import FeedRecordEncoder
+from ingestors.fetch.engine.past_trades import TradeIdRangeCursor, trades_to_column_runs
 from relay.model.ranges import Range
 from relay.protocol.v1.market_pb2 import Tick
 from spark_jobs.fetch.rows.trades import trade_rows
@@ -57,11 +57,11 @@ def trades_of(exchange):
 def test_a_live_trade_keeps_both(exchange, ids, blocks):
     rows = TickRows()
     for trade in trades_of(exchange):
-        rows.add(Tick.FromString(FeedRecords(TICKER, "one", 1, 1).tick(trade, is_backfill=False)[1:]), RECORD)
+        rows.add(Tick.FromString(FeedRecordEncoder(TICKER, "one", 1, 1).tick(trade, is_backfill=False)[1:]), RECORD)
     assert (rows.table()["exchange_trade_id"].to_pylist(), rows.table()["is_block"].to_pylist()) == (ids, blocks)
 
 
 def test_a_fetched_block_trade_is_marked():
-    [run] = columns_of(trades_of(deribit))
-    [record] = TradeWalk(Range(0, 2**62), 7, 8, quiet_until_ns=0).take(run)
+    [run] = trades_to_column_runs(trades_of(deribit))
+    [record] = TradeIdRangeCursor(Range(0, 2**62), 7, 8, quiet_until_ns=0).take(run)
     assert trade_rows(RECORD, record)["is_block"].to_pylist() == [None, True]

@@ -39,7 +39,7 @@ def export_files(recording: Recording, folder: str | os.PathLike[str], *, index_
     segments, rows = recording.catalog(), []
     for number, segment in enumerate(segments):
         path, index = _segment_path(folder, number), []
-        with _atomically(path) as file:
+        with _open_for_atomic_write(path) as file:
             for sequence, entry in enumerate(recording.replay(position=segment.start, limit=segment.messages)):
                 if sequence % index_interval == 0:
                     index.append(_INDEX_ROW.pack(sequence, file.tell(), entry.timestamp_ns, entry.stream_id))
@@ -48,9 +48,9 @@ def export_files(recording: Recording, folder: str | os.PathLike[str], *, index_
                 file.writelines((_PREFIX.pack(length, crc32(body, crc32(length))), body))
             summary = (segment.start_ns, segment.end_ns, segment.stream_id, segment.messages, segment.payload_bytes)
             rows.append(_CATALOG_ROW.pack(number, 0, file.tell(), *summary, True))
-        with _atomically(path.with_suffix(".idx")) as file:
+        with _open_for_atomic_write(path.with_suffix(".idx")) as file:
             file.writelines([_INDEX.pack(_INDEX_MAGIC, 1, number, index_interval, len(index)), *index])
-    with _atomically(folder / "catalog.zbct") as file:
+    with _open_for_atomic_write(folder / "catalog.zbct") as file:
         file.writelines([_CATALOG.pack(_CATALOG_MAGIC, 2, len(rows)), *rows])
     return sum(segment.messages for segment in segments)
 
@@ -69,14 +69,14 @@ def import_files(folder: str | os.PathLike[str], recording: Recording) -> Import
     elif not paths:
         raise invalid(f"expected files named like segment_0000000000.dat in {folder}, found none")
     for path in sorted(paths):
-        for body in _bodies(path, problems):
+        for body in _read_record_bodies(path, problems):
             time_ns, stream_id, type_id = _FIELDS.unpack_from(body)
             recording.append(body[_FIELDS.size :], stream_id=stream_id, type_id=type_id, timestamp_ns=time_ns)
             messages += 1
     return Imported(messages, problems)
 
 
-def _bodies(path: Path, problems: list[str]) -> Iterator[bytes]:
+def _read_record_bodies(path: Path, problems: list[str]) -> Iterator[bytes]:
     if not path.exists():
         problems.append(f"{path}: missing")
         return
@@ -95,7 +95,7 @@ def _segment_path(folder: Path, number: int) -> Path:
 
 
 @contextmanager
-def _atomically(path: Path) -> Iterator[BinaryIO]:
+def _open_for_atomic_write(path: Path) -> Iterator[BinaryIO]:
     temporary = path.with_suffix(".tmp")
     with temporary.open("wb") as file:
         yield file

@@ -73,7 +73,7 @@ class Recorder:
         try:
             while time.monotonic() < self._stop_by:
                 is_last, (messages, stop) = self._stopping.is_set(), self._read()
-                self._record(messages)
+                self._record_messages(messages)
                 if stop == "corrupt":
                     error = SegmentError("the recorded ring is corrupt; create it again")
                     error.code = "CORRUPT_CHANNEL"
@@ -108,7 +108,7 @@ class Recorder:
             size += batch.nbytes
         return messages, "limit"
 
-    def _record(self, messages: Messages) -> None:
+    def _record_messages(self, messages: Messages) -> None:
         now_ns, stored = time.time_ns(), 0
         try:
             while stored < len(messages):

@@ -51,7 +51,7 @@ class Replay:
         return self
 
     def __next__(self) -> Entry:
-        if not (self._ready or self._fill(None)):
+        if not (self._ready or self._fill_ready_queue(None)):
             raise StopIteration
         self._position = self._ready[0].position + 1
         self._returned += 1
@@ -74,7 +74,7 @@ class Replay:
 
     def poll_batch(self, limit: int = 1024, *, timeout: float | None = 1.0) -> list[Entry]:
         """Return up to ``limit`` entries as soon as there are any; none after the timeout or at the end."""
-        self._fill(timeout)
+        self._fill_ready_queue(timeout)
         return [next(self) for _ in range(min(limit, len(self._ready)))]
 
     def into(self, sink: Producer | Publication, *, timeout: float | None = None) -> int:
@@ -83,7 +83,7 @@ class Replay:
         If the sink raises, as it does after being full for ``timeout`` seconds, call again to continue.
         """
         count = 0
-        while self._fill(None):
+        while self._fill_ready_queue(None):
             entry = self._ready[0]
             if isinstance(sink, Producer):
                 # A ring's type ids must be positive, but a UDP recording stores session ids as type ids, which may not
@@ -95,7 +95,7 @@ class Replay:
             count += 1
         return count
 
-    def _fill(self, timeout: float | None) -> bool:
+    def _fill_ready_queue(self, timeout: float | None) -> bool:
         deadline = monotonic() + (math.inf if timeout is None else timeout)
         while not self._ready and self._left and self._next < self._end:
             wait = max(0.0, min(_WAIT_S, deadline - monotonic()))

@@ -35,14 +35,14 @@ class Message(NamedTuple):
     @property
     def id(self) -> int:
         """The publisher's 128-bit id, or else one derived from topic, partition and offset."""
-        return self._number(ID, 16) or xxh3(f"{self.topic}-{self.partition}".encode()) << 64 | self.offset
+        return self._integer_header(ID, 16) or xxh3(f"{self.topic}-{self.partition}".encode()) << 64 | self.offset
 
     @property
     def origin_timestamp_ns(self) -> int:
         """The time that the publisher gave, even if the topic stamps append times."""
-        return self._number(TIME, 8) % (1 << 63) or self.timestamp_ns
+        return self._integer_header(TIME, 8) % (1 << 63) or self.timestamp_ns
 
-    def _number(self, header: str, length: int) -> int:
+    def _integer_header(self, header: str, length: int) -> int:
         data = dict(self.raw_headers).get(header) or b""
         return int.from_bytes(data, "little") if len(data) == length else 0
 
@@ -87,7 +87,7 @@ class MessageBatch:
 
     def to_arrow(self) -> Any:
         """Return a ``pyarrow.RecordBatch`` of ``offset``, ``timestamp``, ``key`` and ``value``, without copying."""
-        pa, schema, kinds, nulls = _arrow()
+        pa, schema, kinds, nulls = _load_arrow_and_schema()
         count, start = len(self._rows), self._rows.start
 
         def column(kind: Any, buffers: list[Any]) -> Any:
@@ -101,7 +101,7 @@ class MessageBatch:
 
 
 @cache
-def _arrow() -> tuple[Any, Any, list[Any], Any]:
+def _load_arrow_and_schema() -> tuple[Any, Any, list[Any], Any]:
     """Return pyarrow, the schema of a batch, its types, and a column of nulls for batches without keys to share."""
     try:
         import pyarrow as pa  # type: ignore[import-untyped, unused-ignore]

@@ -99,7 +99,7 @@ class Publisher:
         ``message_id`` has 128 bits. A topic with ``relay.dedup.entries`` drops a message whose id it has seen.
         """
         has_headers = headers or message_id or timestamp_ns is not None
-        self._queue(
+        self._enqueue_message(
             value,
             key,
             partition,
@@ -109,7 +109,9 @@ class Publisher:
 
     def publish_message(self, message: Message, *, partition: int | None = None) -> None:
         """Queue a copy of a received message, with its key, time and headers."""
-        self._queue(message.value, message.key, partition, message.timestamp_ns // 1_000_000, list(message.raw_headers))
+        self._enqueue_message(
+            message.value, message.key, partition, message.timestamp_ns // 1_000_000, list(message.raw_headers)
+        )
 
     def publish_batch(
         self, values: Iterable[Value], *, key: bytes | None = None, partition: int | None = None
@@ -173,7 +175,7 @@ class Publisher:
                 )
         return partition
 
-    def _queue(
+    def _enqueue_message(
         self,
         value: Value,
         key: bytes | None,

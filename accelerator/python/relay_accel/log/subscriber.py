@@ -92,12 +92,12 @@ class Subscriber:
         """Add topics, which must exist."""
         if not all(isinstance(topic, str) for topic in topics):
             raise invalid("expected each topic name as an argument of its own; unpack a list with *")
-        self._refresh(sorted({*self._topics, *topics}))
+        self._refresh_assignment(sorted({*self._topics, *topics}))
 
     def unsubscribe(self, *topics: str) -> None:
         """Remove the given topics, or all."""
         self._commit_processed()
-        self._refresh([topic for topic in self._topics if topics and topic not in topics])
+        self._refresh_assignment([topic for topic in self._topics if topics and topic not in topics])
 
     def poll(self, timeout: float | None = 1.0) -> Message | None:
         """Return the next message, or None after ``timeout`` seconds.
@@ -137,7 +137,7 @@ class Subscriber:
     ) -> None:
         """Move the matching assigned partitions to an offset. A negative one counts back from the end."""
         moved = {}
-        for place, (first, end) in self._bounds(topic, partition).items():
+        for place, (first, end) in self._offset_bounds(topic, partition).items():
             if isinstance(offset, int):
                 moved[place] = max(first, end + offset) if offset < 0 else offset
             else:
@@ -147,20 +147,20 @@ class Subscriber:
                     f"expected 'first', 'end' or an offset from {first} to {end} for {place}, got {offset!r}",
                     code="OFFSET_OUT_OF_RANGE",
                 )
-        self._move(moved)
+        self._seek_to_positions(moved)
 
     def seek_to_timestamp(self, timestamp_ns: int, *, topic: str | None = None, partition: int | None = None) -> None:
         """Move the matching assigned partitions to their first message at or after a time, or else to their end."""
-        self._move(
+        self._seek_to_positions(
             {
                 place: self._offset_at_time(place, timestamp_ns, end)
-                for place, (_, end) in self._bounds(topic, partition).items()
+                for place, (_, end) in self._offset_bounds(topic, partition).items()
             }
         )
 
     def stats(self) -> dict[str, int]:
         """Return how many messages were received, and how many offsets the subscriber is behind."""
-        bounds = self._bounds(None, None) if self._positions else {}
+        bounds = self._offset_bounds(None, None) if self._positions else {}
         return {
             "messages": self._received,
             "lag": sum(end - self._positions[place] for place, (_, end) in bounds.items()),
@@ -185,11 +185,11 @@ class Subscriber:
         while True:
             if now_s >= self._refresh_s:
                 # Detect recreated topics before the commit, which would store the old topic's offsets for the new one.
-                self._rewind_recreated()
+                self._rewind_recreated_topics()
             if self._auto_commit == "after" and self._is_commit_due(now_s):
                 self._commit_processed()
             if now_s >= self._refresh_s:
-                self._refresh(self._topics)
+                self._refresh_assignment(self._topics)
             if self._row < len(self._records):
                 break
             if (
@@ -216,15 +216,15 @@ class Subscriber:
             self._positions[self._place] = self._records.offset(0)
         return found is not None
 
-    def _rewind_recreated(self) -> None:
+    def _rewind_recreated_topics(self) -> None:
         for topic, known in self._topic_ids.items():
             if (current := self._log.topic_id(topic)) != known:
                 self._topic_ids[topic], count = current, self._log.partition_count(topic)
                 self._positions = {(t, n): at for (t, n), at in self._positions.items() if t != topic or n < count}
-                self._move({place: 0 for place in self._positions if place[0] == topic})
+                self._seek_to_positions({place: 0 for place in self._positions if place[0] == topic})
                 self._auto_committed = {}  # The group's offsets were deleted with the topic.
 
-    def _refresh(self, topics: list[str]) -> None:
+    def _refresh_assignment(self, topics: list[str]) -> None:
         topic_ids = {topic: self._topic_ids.get(topic) or self._log.topic_id(topic) for topic in topics}
         if self._group is None:
             assigned = {topic: list(range(self._log.partition_count(topic))) for topic in topics}
@@ -286,7 +286,7 @@ class Subscriber:
         self._log.commit(self._group, offsets, member=self._member)
         self._known_commits.update(offsets)
 
-    def _bounds(self, topic: str | None, partition: int | None) -> dict[TopicPartition, tuple[int, int]]:
+    def _offset_bounds(self, topic: str | None, partition: int | None) -> dict[TopicPartition, tuple[int, int]]:
         places = [place for place in self._positions if topic in (None, place[0]) and partition in (None, place[1])]
         if not places:
             raise invalid(f"no assigned partition matches {topic=}, {partition=}; assigned: {sorted(self._positions)}")
@@ -304,6 +304,6 @@ class Subscriber:
                 offset = found[1].next_offset
         return end
 
-    def _move(self, positions: Mapping[TopicPartition, int]) -> None:
+    def _seek_to_positions(self, positions: Mapping[TopicPartition, int]) -> None:
         self._positions.update(positions)
         self._records, self._fetched = _NO_RECORDS, iter(())

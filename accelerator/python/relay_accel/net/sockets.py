@@ -79,7 +79,7 @@ class _Socket(UdpEndpoint):
         return self._handle.state()[0]
 
 
-class _Sending(_Socket):
+class _SendMixin(_Socket):
     def send(self, message: bytes | list[bytes] | tuple[bytes, ...]) -> int:
         """Queue bytes, or 1 to 255 parts, for the next tick; return an :class:`~relay_accel.Outcome`."""
         parts = message if isinstance(message, list | tuple) else [message]
@@ -92,31 +92,31 @@ class _Sending(_Socket):
         return self._handle.state()[1]
 
 
-class _Receiving(_Socket):
+class _ReceiveMixin(_Socket):
     def recv(self) -> list[bytes] | None:
         """Return the parts of the next message, or None."""
         return self._handle.recv()
 
 
-class Dealer(_Sending, _Receiving):
+class Dealer(_SendMixin, _ReceiveMixin):
     """Sends each message to one peer, round-robin, and receives from all. Messages may be lost or reordered."""
 
     _kind = "Dealer"
 
 
-class SafeDealer(_Sending, _Receiving):
+class SafeDealer(_SendMixin, _ReceiveMixin):
     """A dealer that resends until acknowledged and drops duplicates. Giving up is an ``undelivered`` event."""
 
     _kind = "SafeDealer"
 
 
-class Radio(_Sending):
+class Radio(_SendMixin):
     """Sends each message to every peer. Messages may be lost or reordered."""
 
     _kind = "Radio"
 
 
-class Dish(_Receiving):
+class Dish(_ReceiveMixin):
     """Receives from radios."""
 
     _kind = "Dish"

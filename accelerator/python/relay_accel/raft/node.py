@@ -137,7 +137,7 @@ class Node(Generic[T]):
         """
         self._check_may_wait()
         deadline = Deadline(timeout)
-        return self._result(self.submit(command, term=term), deadline)
+        return self._wait_for_result(self.submit(command, term=term), deadline)
 
     def submit(self, command: bytes, *, term: int | None = None) -> Future[T]:
         """Like :meth:`propose`, without waiting. ``asyncio.wrap_future`` makes the result awaitable.
@@ -147,7 +147,7 @@ class Node(Generic[T]):
         self._owner.check()
         with self._changed:
             self._raise_if_failed()
-            return self._track(self._handle.propose(command, term))
+            return self._add_pending_future(self._handle.propose(command, term))
 
     @contextmanager
     def read(self, *, timeout: float | None = None) -> Iterator[int]:
@@ -162,7 +162,7 @@ class Node(Generic[T]):
         self._wait(lambda: self._handle.read_index(ticket) is not None, deadline)
         index = self._handle.read_index(ticket) or self.status().commit
         self._wait(lambda: self._applied >= index, deadline, _BUSY)
-        with self._locking_machine(deadline):
+        with self._lock_state_machine(deadline):
             self._raise_if_failed()
             yield ticket[0]
 
@@ -209,14 +209,14 @@ class Node(Generic[T]):
         def is_appended() -> bool:
             try:
                 with self._changed:
-                    appended.append(self._track(self._handle.remove(member, heartbeat)))
+                    appended.append(self._add_pending_future(self._handle.remove(member, heartbeat)))
             except BusyError as error:
                 if error.code != "NO_MAJORITY" or time.monotonic() >= answered_by:
                     raise
             return bool(appended)
 
         self._wait(is_appended, deadline)
-        self._result(appended[0], deadline)
+        self._wait_for_result(appended[0], deadline)
 
     def fileno(self) -> int:
         """Return a descriptor that is readable when :meth:`tick` has work."""
@@ -229,7 +229,7 @@ class Node(Generic[T]):
             WedgedError: the node has stopped.
         """
         self._check_may_wait()
-        with self._locking_machine(None):
+        with self._lock_state_machine(None):
             self._tick()
 
     def close(self, *, hand_over: bool = True) -> None:
@@ -246,7 +246,7 @@ class Node(Generic[T]):
             self._applier.join()
         if self._saver is not None:
             self._saver.join()
-        with self._locking_machine(None):
+        with self._lock_state_machine(None):
             with self._changed:
                 self._handle.close()
                 abandoned = self._pop_abandoned(None)
@@ -261,7 +261,7 @@ class Node(Generic[T]):
     def _tick(self) -> None:
         self._raise_if_failed()
         try:
-            self._apply()
+            self._apply_committed_entries()
         except BaseException as error:
             # Stop the node even on KeyboardInterrupt: entries were polled but not applied, so its state is invalid.
             with self._changed:
@@ -277,7 +277,7 @@ class Node(Generic[T]):
                 self._meter.update()
         self._raise_if_failed()
 
-    def _apply(self) -> None:
+    def _apply_committed_entries(self) -> None:
         with self._changed:  # The lock ensures that every polled entry already has its future.
             steps = self._handle.poll()
         for term, index, is_snapshot, data in steps:
@@ -296,11 +296,11 @@ class Node(Generic[T]):
         if is_snapshot_due and not (self._saver and self._saver.is_alive()):
             state = snapshot_of(self._machine)
             self._saver = threading.Thread(
-                target=self._save, args=(self._applied, state), name="raft-snapshot", daemon=True
+                target=self._save_snapshot, args=(self._applied, state), name="raft-snapshot", daemon=True
             )
             self._saver.start()
 
-    def _save(self, index: int, state: bytes) -> None:
+    def _save_snapshot(self, index: int, state: bytes) -> None:
         try:
             self._handle.save_snapshot(index, state)
         except AccelError as error:
@@ -308,7 +308,7 @@ class Node(Generic[T]):
             logging.getLogger(__name__).warning("the snapshot was not saved, so the log keeps growing: %s", error)
             self._closed.wait(_SNAPSHOT_RETRY_S)
 
-    def _track(self, position: tuple[int, int]) -> Future[T]:
+    def _add_pending_future(self, position: tuple[int, int]) -> Future[T]:
         future = self._pending[position] = Future()
         future.set_running_or_notify_cancel()
         return future
@@ -327,7 +327,7 @@ class Node(Generic[T]):
             )
 
     @contextmanager
-    def _locking_machine(self, deadline: Deadline | None) -> Iterator[None]:
+    def _lock_state_machine(self, deadline: Deadline | None) -> Iterator[None]:
         is_held = self._machine_lock.acquire(blocking=deadline is None)
         while deadline is not None and not is_held:
             is_held = self._machine_lock.acquire(timeout=deadline.next_slice(_BUSY))
@@ -351,7 +351,7 @@ class Node(Generic[T]):
         if self._failure is not None:
             raise WedgedError(self._failure)
 
-    def _result(self, future: Future[T], deadline: Deadline) -> T:
+    def _wait_for_result(self, future: Future[T], deadline: Deadline) -> T:
         if self._applier is None:
             self._wait(future.done, deadline)
         # Wait on the future instead of the condition, so that later commands of the same batch do not delay the result.
@@ -372,7 +372,7 @@ class Node(Generic[T]):
                 if self._applier is not None:
                     self._changed.wait(left)
                     continue
-            with self._locking_machine(deadline):
+            with self._lock_state_machine(deadline):
                 self._poller.poll(left * 1000)
                 self._tick()
 

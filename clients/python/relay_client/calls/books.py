@@ -20,9 +20,9 @@ from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
 from relay_client.connection.context import ClientContext
 from relay_client.live.async_subscription import AsyncSubscription
-from relay_client.live.options import Plan, TopicsLike, books_plan
+from relay_client.live.options import SubscriptionPlan, TopicsLike, books_plan
 from relay_client.live.subscription import Subscription
-from relay_client.stored.books.fetching import BookFetch, fetched_book, fetched_book_updates
+from relay_client.stored.books.fetching import BookFetch, read_or_fetch_book, read_or_fetch_book_updates
 from relay_client.stored.books.flows import checked_depth
 from relay_client.stored.books.results import BookSamples, BookUpdates, QuoteSamples
 from relay_client.stored.books.samples import (
@@ -36,7 +36,7 @@ from relay_client.stored.books.samples import (
     sample_times,
 )
 from relay_client.stored.lives import with_lifetime_warnings
-from relay_client.stored.quotes.clocks import QuoteClock, clocked_records
+from relay_client.stored.quotes.clocks import QuoteClock, records_with_quote_clock
 from relay_client.stored.quotes.samples import read_quote_samples
 from relay_client.stored.requests import OnProgress
 from relay_client.stored.stored_records import StoredRecords
@@ -56,7 +56,7 @@ class BookCalls:
 
     _context: ClientContext
 
-    def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
+    def _check_tickers(self, plan: SubscriptionPlan, timeout: float | None) -> dict[str, PeerError]:
         raise NotImplementedError
 
     def books(
@@ -106,7 +106,8 @@ class BookCalls:
             at_ns = parse_time_ns(at, unit=unit, what="at")
             fetching = BookFetch(fetch, on_progress)
             return run(
-                fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout), timeout
+                read_or_fetch_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout),
+                timeout,
             )
         _check_not_fetched(fetch=fetch)
         timeout_s = _timeout_seconds(self._context, timeout)
@@ -269,9 +270,10 @@ class BookCalls:
 
         The result is held in memory; :meth:`replay` streams the same updates. ``fetch`` first fetches what is missing.
         """
-        span = _span(start, end, last, unit)
+        span = _parse_time_range(start, end, last, unit)
         return run(
-            fetched_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout), timeout
+            read_or_fetch_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout),
+            timeout,
         )
 
     def quotes(
@@ -296,7 +298,7 @@ class BookCalls:
         """
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
         reading = with_lifetime_warnings(self._context, read(self._context, ticker, QUOTE.name))
-        return run(clocked_records(self._context, reading, clock, limit), timeout)
+        return run(records_with_quote_clock(self._context, reading, clock, limit), timeout)
 
     @overload
     def quote_samples(
@@ -360,7 +362,7 @@ class AsyncBookCalls:
 
     _context: ClientContext
 
-    async def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
+    async def _check_tickers(self, plan: SubscriptionPlan, timeout: float | None) -> dict[str, PeerError]:
         raise NotImplementedError
 
     def books(
@@ -390,7 +392,7 @@ class AsyncBookCalls:
         if at is not None:
             at_ns = parse_time_ns(at, unit=unit, what="at")
             fetching = BookFetch(fetch, on_progress)
-            flow = fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout)
+            flow = read_or_fetch_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout)
             return await run_async(flow, timeout)
         _check_not_fetched(fetch=fetch)
         timeout_s = _timeout_seconds(self._context, timeout)
@@ -535,8 +537,8 @@ class AsyncBookCalls:
         on_progress: OnProgress | None = None,
     ) -> BookUpdates:
         """Return a range's first book and its updates; see :meth:`relay_client.Client.book_updates`."""
-        span = _span(start, end, last, unit)
-        flow = fetched_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
+        span = _parse_time_range(start, end, last, unit)
+        flow = read_or_fetch_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
         return await run_async(flow, timeout)
 
     async def quotes(
@@ -554,7 +556,7 @@ class AsyncBookCalls:
         """Return stored best bids and asks; see :meth:`relay_client.Client.quotes`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
         reading = with_lifetime_warnings(self._context, read(self._context, ticker, QUOTE.name))
-        return await run_async(clocked_records(self._context, reading, clock, limit), timeout)
+        return await run_async(records_with_quote_clock(self._context, reading, clock, limit), timeout)
 
     @overload
     async def quote_samples(
@@ -607,7 +609,9 @@ class AsyncBookCalls:
         return await run_async(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout), timeout)
 
 
-def _span(start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None) -> Range:
+def _parse_time_range(
+    start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None
+) -> Range:
     return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
 
 

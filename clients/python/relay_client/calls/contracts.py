@@ -14,7 +14,7 @@ from relay.model.times import TimeUnit
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.stored.fetching import span_of
+from relay_client.stored.fetching import resolve_time_range
 from relay_client.stored.lives import records_in_life, with_lifetime_warnings
 from relay_client.stored.price_candles import read_price_candles
 from relay_client.stored.stored_records import StoredRecords
@@ -46,7 +46,7 @@ class ContractCalls:
         Those that an exchange publishes after the market's stated end are returned only with ``after_end``.
         """
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
-        return run(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)), timeout)
+        return run(read(self._context, ticker, FUNDING.name, resolve_time_range(start, end, last, unit)), timeout)
 
     def open_interest(
         self,
@@ -62,7 +62,7 @@ class ContractCalls:
     ) -> StoredRecords[OpenInterest]:
         """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
         read = partial(records_in_life, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)), timeout)
+        return run(read(self._context, ticker, OPEN_INTEREST.name, resolve_time_range(start, end, last, unit)), timeout)
 
     def mark_candles(
         self,
@@ -79,7 +79,7 @@ class ContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's mark price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)), timeout)
+        return run(read(self._context, ticker, MARK.name, resolve_time_range(start, end, last, unit)), timeout)
 
     def index_candles(
         self,
@@ -96,7 +96,7 @@ class ContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's index price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)), timeout)
+        return run(read(self._context, ticker, INDEX.name, resolve_time_range(start, end, last, unit)), timeout)
 
     def derivative_tickers(
         self,
@@ -152,7 +152,9 @@ class AsyncContractCalls:
         Those that an exchange publishes after the market's stated end are returned only with ``after_end``.
         """
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)), timeout)
+        return await run_async(
+            read(self._context, ticker, FUNDING.name, resolve_time_range(start, end, last, unit)), timeout
+        )
 
     async def open_interest(
         self,
@@ -169,7 +171,7 @@ class AsyncContractCalls:
         """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
         read = partial(records_in_life, limit=limit, fetch=fetch, timeout_s=timeout)
         return await run_async(
-            read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)), timeout
+            read(self._context, ticker, OPEN_INTEREST.name, resolve_time_range(start, end, last, unit)), timeout
         )
 
     async def mark_candles(
@@ -187,7 +189,9 @@ class AsyncContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's mark price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)), timeout)
+        return await run_async(
+            read(self._context, ticker, MARK.name, resolve_time_range(start, end, last, unit)), timeout
+        )
 
     async def index_candles(
         self,
@@ -204,7 +208,9 @@ class AsyncContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's index price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)), timeout)
+        return await run_async(
+            read(self._context, ticker, INDEX.name, resolve_time_range(start, end, last, unit)), timeout
+        )
 
     async def derivative_tickers(
         self,

@@ -11,9 +11,9 @@ from relay_client.common.arguments import checked_kind, flag
 from relay_client.common.flow import Flow, run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.stored.fetching import RecordFetch, TickFetch, fetch_cost, fetch_rows, span_of
+from relay_client.stored.fetching import RecordFetch, TickFetch, estimate_fetch_cost, fetch_rows, resolve_time_range
 from relay_client.stored.requests import OnProgress
-from relay_client.ticker_lists import takes_lists
+from relay_client.ticker_lists import accept_multiple_tickers
 
 __all__ = ["AsyncFetchCalls", "FetchCalls"]
 
@@ -48,7 +48,7 @@ class FetchCalls:
                 the exchange serves no past trades.
             RetryableError: a service is unavailable, or the timeout expired. What was fetched is not fetched again.
         """
-        span = span_of(start, end, last, unit)
+        span = resolve_time_range(start, end, last, unit)
         flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
         return run(flow, timeout)
 
@@ -66,7 +66,7 @@ class FetchCalls:
         on_progress: OnProgress | None = None,
     ) -> RecordFetch:
         """Store the records of a data kind, such as "funding", that a range lacks. Otherwise like ``fetch_ticks``."""
-        span = span_of(start, end, last, unit)
+        span = resolve_time_range(start, end, last, unit)
         flow = _fetch(self._context, ticker, kind, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
         return run(flow, timeout)
 
@@ -89,7 +89,7 @@ class AsyncFetchCalls:
         on_progress: OnProgress | None = None,
     ) -> TickFetch:
         """Store the trades that a range lacks; see :meth:`relay_client.Client.fetch_ticks`."""
-        span = span_of(start, end, last, unit)
+        span = resolve_time_range(start, end, last, unit)
         flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
         return await run_async(flow, timeout)
 
@@ -107,12 +107,12 @@ class AsyncFetchCalls:
         on_progress: OnProgress | None = None,
     ) -> RecordFetch:
         """Store the records of a data kind, such as "funding", that a range lacks. Otherwise like ``fetch_ticks``."""
-        span = span_of(start, end, last, unit)
+        span = resolve_time_range(start, end, last, unit)
         flow = _fetch(self._context, ticker, kind, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
         return await run_async(flow, timeout)
 
 
-@takes_lists
+@accept_multiple_tickers
 def _fetch(
     context: ClientContext,
     ticker: str,
@@ -124,11 +124,11 @@ def _fetch(
     on_progress: OnProgress | None,
 ) -> Flow[RecordFetch]:
     if flag("dry_run", dry_run):
-        return fetch_cost(context, ticker, checked_kind(kind), span, timeout_s=timeout_s)
+        return estimate_fetch_cost(context, ticker, checked_kind(kind), span, timeout_s=timeout_s)
     return fetch_rows(context, ticker, checked_kind(kind), span, timeout_s=timeout_s, on_progress=on_progress)
 
 
-@takes_lists
+@accept_multiple_tickers
 def _fetch_ticks(context: ClientContext, ticker: str, span: Range, **options: Any) -> Flow[TickFetch]:
     done = yield from _fetch(context, ticker, TICK.name, span, **options)
     return TickFetch(done.ticker, done.ranges, done.rows, done.cost, done.warning)

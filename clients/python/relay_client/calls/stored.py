@@ -14,11 +14,16 @@ from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
-from relay_client.live.tick_player import TickPlayer, open_player, stored_topic, stored_topics
-from relay_client.stored.fetching import fetched_ticks, span_of
-from relay_client.stored.lives import batches_in_life, completeness_in_life, records_in_life, with_lifetime_warnings
-from relay_client.stored.quotes.clocks import QuoteClock, clocked_batches, clocked_records
-from relay_client.stored.quotes.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
+from relay_client.live.tick_player import TickPlayer, open_player, parse_stored_topic, parse_stored_topics
+from relay_client.stored.fetching import fetched_ticks, resolve_time_range
+from relay_client.stored.lives import (
+    batches_within_lifetime,
+    completeness_within_lifetime,
+    records_in_life,
+    with_lifetime_warnings,
+)
+from relay_client.stored.quotes.clocks import QuoteClock, batches_with_quote_clock, records_with_quote_clock
+from relay_client.stored.quotes.quoted_ticks import Markouts, checked_join, join_quotes_to_batches, join_quotes_to_ticks
 from relay_client.stored.replay.reads import ReplayClock, ReplayReads
 from relay_client.stored.requests import OnProgress
 from relay_client.stored.sized_bars import TradeBars, read_trade_bars
@@ -105,9 +110,9 @@ class StoredCalls:
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
         reading = with_lifetime_warnings(
-            self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+            self._context, read(self._context, cast("str", ticker), resolve_time_range(start, end, last, unit))
         )
-        return run(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
+        return run(join_quotes_to_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     def records(
         self,
@@ -128,8 +133,8 @@ class StoredCalls:
         The other arguments are those of :meth:`ticks`, and ``after_end`` is that of :meth:`funding`.
         """
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
-        reading = read(self._context, ticker, kind, span_of(start, end, last, unit))
-        return run(clocked_records(self._context, reading, None, limit), timeout)
+        reading = read(self._context, ticker, kind, resolve_time_range(start, end, last, unit))
+        return run(records_with_quote_clock(self._context, reading, None, limit), timeout)
 
     def batches(
         self,
@@ -156,10 +161,10 @@ class StoredCalls:
         """
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        wanted = _one_topic(topic)
-        reading = batches_in_life(self._context, wanted, read(self._context, wanted), after_end=after_end)
-        reading = clocked_batches(self._context, reading, clock)
-        return run(quoted_batches(self._context, reading, join, timeout_s=timeout), timeout)
+        wanted = _parse_single_topic(topic)
+        reading = batches_within_lifetime(self._context, wanted, read(self._context, wanted), after_end=after_end)
+        reading = batches_with_quote_clock(self._context, reading, clock)
+        return run(join_quotes_to_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
     def trade_bars(
         self,
@@ -182,7 +187,7 @@ class StoredCalls:
             size: the count, amount or value at which a bar closes.
             start, end, last, unit, timeout: as in :meth:`ticks`.
         """
-        span = span_of(start, end, last, unit)
+        span = resolve_time_range(start, end, last, unit)
         return run(read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout), timeout)
 
     def completeness(
@@ -206,7 +211,7 @@ class StoredCalls:
             RetryableError: the gateway or the tables are unavailable.
         """
         read = partial(read_completeness, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return run(completeness_in_life(self._context, kind, read(self._context, ticker, kind)), timeout)
+        return run(completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind)), timeout)
 
     def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps in a ticker's live feed whose trades were fetched afterwards."""
@@ -249,7 +254,7 @@ class StoredCalls:
             books, depth: ``TICKER|book`` yields each :class:`Book` as :meth:`books` does, instead of its updates.
             after_end: as in :meth:`history` and :meth:`funding`.
         """
-        wanted = stored_topics(
+        wanted = parse_stored_topics(
             run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout), timeout)
         )
         topics = [str(topic) for topic in wanted]
@@ -337,9 +342,9 @@ class AsyncStoredCalls:
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
         reading = with_lifetime_warnings(
-            self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+            self._context, read(self._context, cast("str", ticker), resolve_time_range(start, end, last, unit))
         )
-        return await run_async(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
+        return await run_async(join_quotes_to_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def records(
         self,
@@ -357,8 +362,8 @@ class AsyncStoredCalls:
     ) -> StoredRecords[Any]:
         """Return stored records; see :meth:`relay_client.Client.records`."""
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
-        reading = read(self._context, ticker, kind, span_of(start, end, last, unit))
-        return await run_async(clocked_records(self._context, reading, None, limit), timeout)
+        reading = read(self._context, ticker, kind, resolve_time_range(start, end, last, unit))
+        return await run_async(records_with_quote_clock(self._context, reading, None, limit), timeout)
 
     async def batches(
         self,
@@ -378,10 +383,10 @@ class AsyncStoredCalls:
         """Return a stored range for ``async for``; see :meth:`relay_client.Client.batches`."""
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        wanted = _one_topic(topic)
-        reading = batches_in_life(self._context, wanted, read(self._context, wanted), after_end=after_end)
-        reading = clocked_batches(self._context, reading, clock)
-        return await run_async(quoted_batches(self._context, reading, join, timeout_s=timeout), timeout)
+        wanted = _parse_single_topic(topic)
+        reading = batches_within_lifetime(self._context, wanted, read(self._context, wanted), after_end=after_end)
+        reading = batches_with_quote_clock(self._context, reading, clock)
+        return await run_async(join_quotes_to_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def trade_bars(
         self,
@@ -396,7 +401,7 @@ class AsyncStoredCalls:
         timeout: float | None = None,
     ) -> TradeBars:
         """Return bars by count, amount or value; see :meth:`relay_client.Client.trade_bars`."""
-        span = span_of(start, end, last, unit)
+        span = resolve_time_range(start, end, last, unit)
         return await run_async(
             read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout), timeout
         )
@@ -414,7 +419,9 @@ class AsyncStoredCalls:
     ) -> Completeness:
         """Return how complete stored ticks are; see :meth:`relay_client.Client.completeness`."""
         read = partial(read_completeness, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return await run_async(completeness_in_life(self._context, kind, read(self._context, ticker, kind)), timeout)
+        return await run_async(
+            completeness_within_lifetime(self._context, kind, read(self._context, ticker, kind)), timeout
+        )
 
     async def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps that were filled; see :meth:`relay_client.Client.filled_gaps`."""
@@ -447,7 +454,7 @@ class AsyncStoredCalls:
 
         It starts reading, and raises read errors, when it is first iterated, awaited or entered (``async with``).
         """
-        wanted = stored_topics(
+        wanted = parse_stored_topics(
             run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout), timeout)
         )
         topics = [str(topic) for topic in wanted]
@@ -476,7 +483,7 @@ class AsyncStoredCalls:
         )
 
 
-def _one_topic(topic: str) -> MarketTopic:
+def _parse_single_topic(topic: str) -> MarketTopic:
     if not isinstance(topic, str):
         raise SettingsError(f"expected one topic as text, got {type(topic).__name__}; replay() merges several")
-    return stored_topic(topic)
+    return parse_stored_topic(topic)

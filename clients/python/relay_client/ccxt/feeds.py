@@ -102,14 +102,14 @@ class WatchedTopic:
 
     def sorted_trades(self) -> list[list[Any]]:
         """Return the trades, oldest first."""
-        return sorted(self.trades.values(), key=_trade_order)
+        return sorted(self.trades.values(), key=_trade_sort_key)
 
     def is_out_of_order(self, trade: list[Any]) -> bool:
         """Return whether a trade is older than the last one in ``live_rows``."""
-        return bool(self.live_rows) and _trade_order(trade) < _trade_order(self.live_rows[-1][1])
+        return bool(self.live_rows) and _trade_sort_key(trade) < _trade_sort_key(self.live_rows[-1][1])
 
 
-def _trade_order(row: list[Any]) -> tuple[int, int, str]:
+def _trade_sort_key(row: list[Any]) -> tuple[int, int, str]:
     return row[0], len(row[1]), row[1]
 
 

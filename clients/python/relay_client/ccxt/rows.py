@@ -88,7 +88,7 @@ def quote_row(quote: Quote) -> dict[str, Any]:
         "ask": quote.ask_price,
         "askVolume": quote.ask_amount,
     }
-    return _texts(numbers) | {"timestamp": quote.time_ns // MILLISECOND_NS}
+    return _numbers_to_text(numbers) | {"timestamp": quote.time_ns // MILLISECOND_NS}
 
 
 def statistics_row(day: TickerStatistics) -> dict[str, Any]:
@@ -96,18 +96,18 @@ def statistics_row(day: TickerStatistics) -> dict[str, Any]:
     numbers = {name: getattr(day, name) for name in ("open", "high", "low", "last", "bid", "ask")}
     numbers |= {"close": day.last, "percentage": day.change_percent}
     numbers |= {"baseVolume": day.volume, "quoteVolume": day.quote_volume}
-    return _texts(numbers) | {"timestamp": round(day.time.timestamp() * 1_000)}
+    return _numbers_to_text(numbers) | {"timestamp": round(day.time.timestamp() * 1_000)}
 
 
 def derivative_row(state: DerivativeTicker) -> dict[str, Any]:
     """Return a contract's state, with numbers as text."""
     numbers = {name: getattr(state, name) for name in ("mark_price", "index_price", "funding_rate", "open_interest")}
-    return _texts(numbers) | {
+    return _numbers_to_text(numbers) | {
         "timestamp": state.time_ns // MILLISECOND_NS,
         "funding_time": state.funding_time_ns and state.funding_time_ns // MILLISECOND_NS,
         "interval": state.funding_interval_seconds,
     }
 
 
-def _texts(numbers: dict[str, Decimal | None]) -> dict[str, Any]:
+def _numbers_to_text(numbers: dict[str, Decimal | None]) -> dict[str, Any]:
     return {name: None if number is None else plain_text(number) for name, number in numbers.items()}

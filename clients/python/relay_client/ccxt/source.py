@@ -211,7 +211,7 @@ class RelaySource:
             stop_ns = min(align_down_ns(start_ns + step_ns, 60), end_ns)
             rows += self._stored_trades(ticker, start_ns, stop_ns, limit - len(rows))
             start_ns = stop_ns
-            step_ns = _next_step(step_ns, len(rows), limit)
+            step_ns = _next_fetch_span_ns(step_ns, len(rows), limit)
         return rows
 
     def _newest_trades(self, ticker: str, limit: int) -> list[Any]:
@@ -242,7 +242,7 @@ class RelaySource:
             first_ns = align_down_ns(max(start_ns - step_ns, end_ns - DAY_NS), 60)
             rows[:0] = self._stored_trades(ticker, first_ns, start_ns, None)
             start_ns = first_ns
-            step_ns = _next_step(end_ns - first_ns, len(rows), limit)
+            step_ns = _next_fetch_span_ns(end_ns - first_ns, len(rows), limit)
         return rows, start_ns
 
     def _stored_trades(self, ticker: str, start_ns: int, end_ns: int, limit: int | None) -> list[Any]:
@@ -259,20 +259,20 @@ class RelaySource:
         length_ns = (limit + 1) * DAY_NS // 3
         start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MILLISECOND_NS)
         if since is None:
-            newest = self._rates(ticker, start_ns, end_ns)
+            newest = self._fetch_funding_rates(ticker, start_ns, end_ns)
             if 0 < len(newest) < limit and newest[0][0] * MILLISECOND_NS < start_ns + DAY_NS:
                 # The rates begin at the range's start but are too few, so funding has paused. Read further back.
-                newest[:0] = self._rates(ticker, max(TIME_NS_MIN, start_ns - length_ns), start_ns)
+                newest[:0] = self._fetch_funding_rates(ticker, max(TIME_NS_MIN, start_ns - length_ns), start_ns)
             return newest[-limit:]
         rows: list[Any] = []
         while start_ns < end_ns and len(rows) < limit:
             stop_ns = min(end_ns, start_ns + length_ns)
-            rows += self._rates(ticker, start_ns, stop_ns)
+            rows += self._fetch_funding_rates(ticker, start_ns, stop_ns)
             start_ns = stop_ns
             length_ns *= 4
         return rows[:limit]
 
-    def _rates(self, ticker: str, start_ns: int, end_ns: int) -> list[Any]:
+    def _fetch_funding_rates(self, ticker: str, start_ns: int, end_ns: int) -> list[Any]:
         if start_ns >= end_ns:
             return []
         found = self._client.funding(ticker, start=start_ns, end=end_ns, unit="ns", timeout=_FETCH_TIMEOUT_S)
@@ -401,7 +401,7 @@ def _is_failure(warning: str, *harmless: str) -> bool:
     return bool(warning) and not (codes and codes <= {ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET, *harmless})
 
 
-def _next_step(step_ns: int, count: int, limit: int) -> int:
+def _next_fetch_span_ns(step_ns: int, count: int, limit: int) -> int:
     """Return the length of the next range to fetch, estimated from the trade rate so far to reach ``limit``."""
     return int(step_ns * min(16, max(1, 1.5 * (limit - count) / max(1, count))))
 

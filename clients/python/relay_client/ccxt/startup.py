@@ -48,21 +48,21 @@ class _CcxtImportHook:
         initialize = base.__init__
         patch = importlib.import_module(PATCH_MODULE)
         self._tally = patch.Tally()
-        atexit.register(self._report)
+        atexit.register(self._report_final_counts)
 
         @wraps(initialize)
         def initialize_and_attach(exchange: Any, *arguments: Any, **options: Any) -> None:
             initialize(exchange, *arguments, **options)
             if exchange.id:
                 is_simulated = self._address["is_simulated"]
-                patch.Attachment(exchange, self._answer, is_simulated=is_simulated, tally=self._tally).install()
+                patch.Attachment(exchange, self._query_relay, is_simulated=is_simulated, tally=self._tally).install()
 
         base.__init__ = initialize_and_attach
 
-    def _report(self) -> None:
-        self._answer({"call": "end"})
+    def _report_final_counts(self) -> None:
+        self._query_relay({"call": "end"})
 
-    def _answer(self, question: dict[str, Any]) -> Any:
+    def _query_relay(self, question: dict[str, Any]) -> Any:
         # Send the call counts with each request, so that most are reported even if the program is killed.
         question = question | {"counts": self._tally.take()}
         try:

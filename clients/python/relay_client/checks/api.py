@@ -26,7 +26,7 @@ from relay_client.values.verification import Verification
 if TYPE_CHECKING:
     from relay.tables.port import PrematureRange
 
-__all__ = ["AsyncBarChecks", "AsyncDataChecks", "BarChecks", "DataChecks", "Disagreement", "verified_span"]
+__all__ = ["AsyncBarChecks", "AsyncDataChecks", "BarChecks", "DataChecks", "Disagreement", "parse_verification_range"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class DataChecks:
             fetch: first ask the exchange for its 24 h volume and its candles, which are stored as by ``history``.
             timeout: seconds for the whole call.
         """
-        span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
+        span = parse_verification_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
         return run(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout), timeout)
 
     def verdicts(
@@ -116,7 +116,7 @@ class DataChecks:
                 version 1 is judged, by each exchange's default settling time.
             timeout: seconds for the whole call.
         """
-        return run(_premature(self._context, settling, timeout), timeout)
+        return run(_read_premature_ranges(self._context, settling, timeout), timeout)
 
     def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
         """Return ranges that versions before 0.3.0 stored as empty without a bar on both sides, newest first."""
@@ -142,7 +142,7 @@ class AsyncDataChecks:
         timeout: float | None = None,
     ) -> Verification:
         """See :meth:`DataChecks.verify`."""
-        span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
+        span = parse_verification_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
         return await run_async(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout), timeout)
 
     async def verdicts(
@@ -177,14 +177,14 @@ class AsyncDataChecks:
         self, *, settling: str | int | None = None, timeout: float | None = None
     ) -> Sequence[PrematureRange]:
         """See :meth:`DataChecks.premature`."""
-        return await run_async(_premature(self._context, settling, timeout), timeout)
+        return await run_async(_read_premature_ranges(self._context, settling, timeout), timeout)
 
     async def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
         """See :meth:`DataChecks.unproven`."""
         return await run_async(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout), timeout)
 
 
-def verified_span(
+def parse_verification_range(
     *, start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None, now_ns: int
 ) -> Range:
     """Return the range of a call, by default yesterday."""
@@ -230,17 +230,17 @@ def _disagreements(
     rows = yield from context.read(lambda tables: tables.disagreements(ticker, within=span), timeout_s=timeout_s)
     if not len(rows):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
-    return [_disagreement(row) for row in rows.to_pylist()]
+    return [_row_to_disagreement(row) for row in rows.to_pylist()]
 
 
-def _premature(
+def _read_premature_ranges(
     context: ClientContext, settling: str | int | None, timeout_s: float | None
 ) -> Flow[Sequence[PrematureRange]]:
     seconds = None if settling is None else checked_period(settling)
     return context.read(lambda tables: tables.premature_ranges(settling_seconds=seconds), timeout_s=timeout_s)
 
 
-def _disagreement(row: dict[str, Any]) -> Disagreement:
+def _row_to_disagreement(row: dict[str, Any]) -> Disagreement:
     names = [column.removeprefix("made_") for column in row if column.startswith("made_")]
     pairs = {name: (row[f"made_{name}"], row[f"fetched_{name}"]) for name in names}
     values = {

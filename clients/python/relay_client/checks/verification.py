@@ -12,7 +12,7 @@ from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, intersect
 from relay.tables.check_results import CheckResult
 from relay.tables.port import StoredSeries, TableReader
-from relay.tables.verify.days import batches_of, verify_days
+from relay.tables.verify.days import batch_markets_by_day, verify_days
 from relay.tables.verify.plan import MarketDay, plan_days, unmatched_error
 from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.units import DayVolume
@@ -54,20 +54,20 @@ def verify(
         days |= {(one.span, one.ticker): one for one in planned}
         if not planned:
             found.append(VerifiedDay(pattern, TICK.name, span, 0, None, (CheckResult.skipped("files", "no rows"),)))
-    fetcher = _Fetcher(context, timeout_s)
+    fetcher = _WitnessFetcher(context, timeout_s)
     if fetch:
         for series in traded.values():
             yield from fetcher.fetch(series, span)
     # One step for each batch, so that an asynchronous caller can cancel in between.
-    for batch in batches_of([days[key] for key in sorted(days)]):
-        found += yield from context.read(partial(_verified, batch=batch, fetcher=fetcher), timeout_s=timeout_s)
+    for batch in batch_markets_by_day([days[key] for key in sorted(days)]):
+        found += yield from context.read(partial(_verify_batch, batch=batch, fetcher=fetcher), timeout_s=timeout_s)
     peers = yield from context.read(partial(stored_peers, days=found), timeout_s=timeout_s)
     verification = Verification(sorted(decided(found, peers), key=lambda one: (one.ticker, one.span)))
     verification.warnings = tuple(fetcher.warnings)
     return verification
 
 
-def _verified(tables: TableReader, *, batch: Sequence[MarketDay], fetcher: _Fetcher) -> list[VerifiedDay]:
+def _verify_batch(tables: TableReader, *, batch: Sequence[MarketDay], fetcher: _WitnessFetcher) -> list[VerifiedDay]:
     """Verify a batch, and add the stored results for raw messages and daily files, which only the server checks."""
     days = verify_days(tables, batch, fetcher.volumes)
     try:
@@ -79,7 +79,7 @@ def _verified(tables: TableReader, *, batch: Sequence[MarketDay], fetcher: _Fetc
     return [one.recalling(stored.get((one.ticker, one.kind, one.span))) for one in days]
 
 
-class _Fetcher:
+class _WitnessFetcher:
     """Fetches the candles and 24 h volumes that trades are compared with. A failure only gives a warning."""
 
     def __init__(self, context: ClientContext, timeout_s: float | None) -> None:
@@ -93,13 +93,13 @@ class _Fetcher:
         """Store the candles of the traded time, and note the 24 h volume if that time is recent."""
         for both in intersect(span, [trades.span]):
             try:
-                yield from self._candles(trades.ticker, both, 60)
+                yield from self._fetch_candles(trades.ticker, both, 60)
                 if both.end_ns > time.time_ns() - 2 * DAY_NS:
-                    yield from self._day_volume(trades.ticker)
+                    yield from self._fetch_day_volume(trades.ticker)
             except RelayError as error:
                 self.warnings.append(f"witnesses of {trades.ticker}: {error}")
 
-    def _day_volume(self, ticker: str) -> Flow[None]:
+    def _fetch_day_volume(self, ticker: str) -> Flow[None]:
         exchange = ticker.rpartition(".")[2]
         if exchange not in self._statistics:
             # Set before the request, so that an exchange that fails is not asked again for each ticker.
@@ -109,11 +109,11 @@ class _Fetcher:
         if (row := self._statistics[exchange].get(ticker)) is None:
             return
         end_ns = int(row.time.timestamp()) * SECOND_NS
-        candles = yield from self._candles(ticker, Range(end_ns - _DAY_CANDLES_NS, end_ns), _DAY_CANDLES_SECONDS)
+        candles = yield from self._fetch_candles(ticker, Range(end_ns - _DAY_CANDLES_NS, end_ns), _DAY_CANDLES_SECONDS)
         if not candles.warning:
             self.volumes[ticker] = DayVolume(end_ns, row.volume, row.quote_volume, candles.to_arrow())
 
-    def _candles(self, ticker: str, span: Range, period: int) -> Flow[History]:
+    def _fetch_candles(self, ticker: str, span: Range, period: int) -> Flow[History]:
         query = history_query(
             self._context, ticker, start=span.start_ns, end=span.end_ns, last=None, period=period, limit=None, unit="ns"
         )

@@ -60,7 +60,7 @@ def command(
         raise click.UsageError("--fetch gets a past book; pass --at")
     with open_client(**options) as client:
         if follow:
-            _follow(client, ticker, depth, timeout, as_json=as_json)
+            _print_live_books(client, ticker, depth, timeout, as_json=as_json)
             return
         book = client.book(ticker, at=at, depth=depth, timeout=timeout, fetch=fetch)
         if at is None:
@@ -68,8 +68,8 @@ def command(
     click.echo(json.dumps(book.as_dict())) if as_json else table_console().print(_render_book(book))
 
 
-def _follow(client: Client, ticker: str, depth: int, timeout: int | None, *, as_json: bool) -> None:
-    from relay.observability.console import updating
+def _print_live_books(client: Client, ticker: str, depth: int, timeout: int | None, *, as_json: bool) -> None:
+    from relay.observability.console import live_display
 
     with client.books(ticker, depth=depth, timeout=timeout) as books:
         note_simulation(client)
@@ -81,7 +81,7 @@ def _follow(client: Client, ticker: str, depth: int, timeout: int | None, *, as_
                 )
                 click.echo(json.dumps(shown))
             return
-        with updating() as show:
+        with live_display() as show:
             for item in items:
                 show(_render_book(item))
 

@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from relay.model.scaled import plain_text
-from relay_client.stored.rollup import are_traded
+from relay_client.stored.rollup import has_trades_mask
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -61,16 +61,18 @@ def draw_candles(candles: Sequence[ChartCandle], *, height: int) -> list[str]:
     bottom = min(c.low for c in candles)
     lines = [[" "] * len(candles) for _ in range(height)]
     for column, candle in enumerate(candles):
-        for row in range(_row(candle.high, top, bottom, height), _row(candle.low, top, bottom, height) + 1):
+        for row in range(
+            _price_to_row(candle.high, top, bottom, height), _price_to_row(candle.low, top, bottom, height) + 1
+        ):
             lines[row][column] = _WICK
         upper = max(candle.open, candle.close)
         lower = min(candle.open, candle.close)
-        for row in range(_row(upper, top, bottom, height), _row(lower, top, bottom, height) + 1):
+        for row in range(_price_to_row(upper, top, bottom, height), _price_to_row(lower, top, bottom, height) + 1):
             lines[row][column] = _UP if candle.close >= candle.open else _DOWN
     return ["".join(line).rstrip() for line in lines]
 
 
-def _row(price: Decimal, top: Decimal, bottom: Decimal, height: int) -> int:
+def _price_to_row(price: Decimal, top: Decimal, bottom: Decimal, height: int) -> int:
     if top == bottom:
         return height // 2
     return int((top - price) * (height - 1) / (top - bottom) + Decimal("0.5"))
@@ -82,7 +84,7 @@ def _merge_bars(bars: pa.Table, columns: int) -> list[ChartCandle]:
 
     count = min(columns, len(bars))
     edges = [index * len(bars) // count for index in range(count + 1)]
-    traded = are_traded(bars)
+    traded = has_trades_mask(bars)
     candles = []
     for begin, end in pairwise(edges):
         part = bars.slice(begin, end - begin)

@@ -24,8 +24,8 @@ from relay_client.common.arguments import checked_pattern
 from relay_client.common.flow import run
 from relay_client.common.times import from_ns
 from relay_client.stored.inventory import read_series
-from relay_client.stored.lives import series_in_life
-from relay_client.stored.verdicts import read_verdict_words
+from relay_client.stored.lives import cover_holes_after_market_end
+from relay_client.stored.verdicts import read_verdict_summaries
 
 __all__ = ["command", "percent"]
 
@@ -70,12 +70,12 @@ def list_(
     """
     with open_client(**options) as client:
         found = run(read_series(client._context, tickers, kind=kind, since=since, timeout_s=timeout), timeout)
-        found = run(series_in_life(client._context, found), timeout)
-        verdicts = _verdicts(client, tickers, found, timeout)
+        found = run(cover_holes_after_market_end(client._context, found), timeout)
+        verdicts = _read_verdicts(client, tickers, found, timeout)
     if as_json:
         click.echo(json.dumps([_as_json(one, verdicts[one.ticker, one.kind]) for one in found]))
     elif found:
-        _show(found, verdicts)
+        _print_inventory(found, verdicts)
     else:
         click.echo("nothing is stored" if (tickers, kind, since) == ("*", None, None) else "nothing stored matches")
 
@@ -85,14 +85,16 @@ def percent(share: float) -> str:
     return "100 %" if share >= 1 else f"{min(math.floor(share * 10_000), 9_999) / 100:.2f} %"
 
 
-def _verdicts(client: Client, tickers: str, found: list[StoredSeries], timeout: int | None) -> _Verdicts:
+def _read_verdicts(client: Client, tickers: str, found: list[StoredSeries], timeout: int | None) -> _Verdicts:
     spans = {(one.ticker, one.kind): one.span for one in found}
     verdicts: _Verdicts = defaultdict(dict)
     if not found:
         return verdicts
     within = Range(min(one.start_ns for one in spans.values()), max(one.end_ns for one in spans.values()) + 1)
     try:
-        rows = run(read_verdict_words(client._context, checked_pattern(tickers), within, timeout_s=timeout), timeout)
+        rows = run(
+            read_verdict_summaries(client._context, checked_pattern(tickers), within, timeout_s=timeout), timeout
+        )
     except RelayError as error:
         click.echo(f"the verdicts are left out: {error}", err=True)
         return verdicts
@@ -137,7 +139,7 @@ def _sources(one: StoredSeries) -> str:
     return ", ".join(shown)
 
 
-def _show(found: list[StoredSeries], verdicts: _Verdicts) -> None:
+def _print_inventory(found: list[StoredSeries], verdicts: _Verdicts) -> None:
     from rich import box
     from rich.filesize import decimal
     from rich.table import Column, Table

@@ -42,13 +42,13 @@ def command(
     with open_client(**options) as client, suppress(KeyboardInterrupt):
         client.probe(timeout=timeout)
         for event in client.events(since=since, newest=newest, follow=follow, acknowledge=not keep, user=user):
-            click.echo(json.dumps(event.to_dict()) if as_json else _line(event.to_dict()))
+            click.echo(json.dumps(event.to_dict()) if as_json else _format_event_line(event.to_dict()))
             shown += 1
     if not shown:
         click.echo("no events; --newest 20 includes acknowledged ones", err=True)
 
 
-def _line(event: dict[str, Any]) -> str:
+def _format_event_line(event: dict[str, Any]) -> str:
     # A payload must not be able to send escape sequences to the terminal, or to forge a line.
     payload = "".join(c if c.isprintable() else ascii(c)[1:-1] for c in event["payload"])
     return f"{event['time']}  {event['priority']:<8}  {event['type']}  {payload}"

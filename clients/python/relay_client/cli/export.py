@@ -22,7 +22,7 @@ from relay_client.cli.options import check_range, connection_options, note_simul
 from relay_client.client import Client
 from relay_client.common.flow import run
 from relay_client.common.times import parse_time_ns
-from relay_client.live.tick_player import stored_topic
+from relay_client.live.tick_player import parse_stored_topic
 from relay_client.stored.books.flows import read_update_pages
 from relay_client.values.symbols import Symbol
 
@@ -85,7 +85,7 @@ def command(
     Exit codes: 0 done, also when ranges are missing (reported on standard error); 2 wrong arguments;
     3 unknown ticker, or no rows; 4 try again; 5 with --strict when something is missing.
     """
-    form = form or _format_of(output)
+    form = form or _infer_file_format(output)
     if options["last"] is not None:
         check_range(options["start"], options["last"])
     span = {name: options.pop(name) for name in ("start", "end", "last")}
@@ -106,7 +106,7 @@ def command(
     if kind == "ohlc" and not period:
         raise SettingsError("expected --period for bars, such as --period 1m")
     with open_client(**options) as client:
-        topics = _topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
+        topics = _resolve_topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
         _check_topics(topics, form)
         read = partial(client.batches, timeout=timeout, clock="stored", after_end=after_end)
         found = {topic: _open_batches(client, read, topic, span, timeout) for topic in topics}
@@ -115,7 +115,7 @@ def command(
         sources |= added
         topics = list(dict.fromkeys([*topics, *added]))
         counts = dict.fromkeys(topics, 0)
-        _write(client, sources, form, output, counts, timeout)
+        _write_export(client, sources, form, output, counts, timeout)
         _print_lifetime_warnings(sources, after_end=after_end)
         if not any(counts.values()):
             raise PeerError(
@@ -129,7 +129,7 @@ def command(
         lack = f"; missing {describe(missing)}" if missing else ""
         click.echo(f"{topic}: {count} rows{lack}", err=True)
         if missing:
-            _note_incomplete(sources[topic])
+            _warn_if_incomplete(sources[topic])
         if missing and topic in added:
             bounds = f"--start {format_ns(missing[0].start_ns)} --end {format_ns(missing[-1].end_ns)}"
             advice = f"relay data fetch {topic.ticker} --kind {topic.kind} {bounds}"
@@ -146,14 +146,14 @@ def _print_lifetime_warnings(sources: _Sources, *, after_end: bool) -> None:
             click.echo("  flat candles and funding after the end are exported only with --after-end", err=True)
 
 
-def _note_incomplete(source: StoredBatches) -> None:
+def _warn_if_incomplete(source: StoredBatches) -> None:
     if source.completeness is not None and source.completeness.incomplete_ranges:
         times = describe(source.completeness.incomplete_ranges)
         text = "the price has left the snapshot's range; the received levels are exported, but a better one may exist"
         click.echo(f"  in {times}, {text}", err=True)
 
 
-def _format_of(output: Path) -> str:
+def _infer_file_format(output: Path) -> str:
     if output.suffix == ".parquet":
         return "parquet"
     if output.name.endswith((".csv", ".csv.gz")) or str(output) == "-":
@@ -161,24 +161,24 @@ def _format_of(output: Path) -> str:
     raise SettingsError(f"expected --format, or a name that ends in .parquet, .csv or .csv.gz, got {output.name!r}")
 
 
-def _topics(client: Client, tickers: Sequence[str], default: str, timeout: int | None) -> Sequence[MarketTopic]:
+def _resolve_topics(client: Client, tickers: Sequence[str], default: str, timeout: int | None) -> Sequence[MarketTopic]:
     texts = []
     for text in tickers:
         name, _, kind = text.partition("|")
         kind = kind or default
         texts += [f"{one}|{kind}" for one in client.tickers(name, kind=kind.partition(":")[0], timeout=timeout)]
-    return list(dict.fromkeys(map(stored_topic, texts)))
+    return list(dict.fromkeys(map(parse_stored_topic, texts)))
 
 
 def _check_topics(topics: Sequence[MarketTopic], form: str) -> None:
-    from relay_client.export.layouts import check_kind, check_names
+    from relay_client.export.layouts import check_file_name_collisions, check_kind
 
     for topic in topics:
         check_kind(form, topic)
     if form == "freqtrade" and len({topic.ticker.exchange for topic in topics}) > 1:
         raise SettingsError("expected tickers of one exchange, as in a folder of freqtrade; export each by itself")
     if form == "freqtrade":
-        check_names(topics)
+        check_file_name_collisions(topics)
     if form != "freqtrade" and len({topic.kind for topic in topics}) > 1:
         raise SettingsError("expected one data kind in a file, got several; export each by itself")
 
@@ -221,14 +221,14 @@ def _with_funding_and_marks(read: _Read, sources: _Sources) -> _Sources:
     }
 
 
-def _write(
+def _write_export(
     client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int], timeout: int | None
 ) -> None:
-    from relay.model.venues import venue_of
+    from relay.model.venues import tardis_venue_name
     from relay_client.common.files import write_batches
     from relay_client.export.freqtrade_futures import FUTURES_KINDS, futures_rows
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_kind, with_unit
-    from relay_client.export.tardis import counting_without_receipt, tardis_batches
+    from relay_client.export.tardis import count_rows_without_receipt, tardis_batches
 
     names_units = any(topic.ticker.settle and _has_amounts(source.schema) for topic, source in sources.items())
 
@@ -238,13 +238,13 @@ def _write(
             clocks = Counter[str | None]()
             copies: list[int] = []
             if form == "tardis":
-                parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
+                parts = _book_update_batches(client, topic, source.span) if topic.kind == "book" else parts
                 symbol = _native_symbol(client, topic, timeout)
-                parts = _counting_clocks(topic, counting_without_receipt(parts, copies.append), clocks)
-                parts = tardis_batches(topic.kind, parts, exchange=venue_of(topic.ticker), symbol=symbol)
+                parts = _count_and_move_clock_columns(topic, count_rows_without_receipt(parts, copies.append), clocks)
+                parts = tardis_batches(topic.kind, parts, exchange=tardis_venue_name(topic.ticker), symbol=symbol)
             else:
                 parts = with_unit(parts, client.amount_unit(str(topic.ticker))) if names_units else parts
-                parts = _counting_clocks(topic, parts, clocks)
+                parts = _count_and_move_clock_columns(topic, parts, clocks)
             for rows in parts:
                 counts[topic] += len(rows)
                 yield rows
@@ -252,7 +252,7 @@ def _write(
                 noun = "updates" if topic.kind == "book" else "rows"
                 text = "have no time of receipt, so their local_timestamp repeats the exchange's time"
                 click.echo(f"{topic}: {sum(copies)} {noun} {text}", err=True)
-            _note_clocks(topic, clocks)
+            _print_clock_notes(topic, clocks)
 
     if form != "freqtrade":
         write_batches(batches(), output, "parquet" if form == "parquet" else "csv")
@@ -272,7 +272,7 @@ def _write(
         counts[topic] = write_batches(rows, freqtrade_path(output, topic), "feather")
 
 
-def _counting_clocks(
+def _count_and_move_clock_columns(
     topic: MarketTopic, batches: Iterator[pa.RecordBatch], clocks: Counter[str | None]
 ) -> Iterator[pa.RecordBatch]:
     """Move the clock columns of quotes to the end, and count rows by ``quote_clock``. Other kinds pass unchanged."""
@@ -286,7 +286,7 @@ def _counting_clocks(
         yield rows.select(sorted(rows.schema.names, key=lambda name: name in CLOCK_COLUMNS.names))
 
 
-def _note_clocks(topic: MarketTopic, clocks: Counter[str | None]) -> None:
+def _print_clock_notes(topic: MarketTopic, clocks: Counter[str | None]) -> None:
     from relay.tables.read.exchange_clock import ESTIMATED
 
     if clocks[ESTIMATED]:
@@ -300,7 +300,7 @@ def _has_amounts(columns: pa.Schema) -> bool:
     return any(word in name for name in columns.names for word in ("amount", "volume", "open_interest"))
 
 
-def _market(client: Client, topic: MarketTopic, timeout: int | None) -> Symbol | None:
+def _find_market(client: Client, topic: MarketTopic, timeout: int | None) -> Symbol | None:
     # Imported tickers may be of an exchange that the relay does not know.
     with suppress(PeerError):
         return next(iter(client.symbols(ticker=str(topic.ticker), timeout=timeout)), None)
@@ -308,11 +308,11 @@ def _market(client: Client, topic: MarketTopic, timeout: int | None) -> Symbol |
 
 
 def _native_symbol(client: Client, topic: MarketTopic, timeout: int | None) -> str:
-    market = _market(client, topic, timeout)
+    market = _find_market(client, topic, timeout)
     return market.native_symbol if market and market.native_symbol else topic.ticker.base + topic.ticker.quote
 
 
-def _update_batches(client: Client, topic: MarketTopic, span: Range) -> Iterator[pa.RecordBatch]:
+def _book_update_batches(client: Client, topic: MarketTopic, span: Range) -> Iterator[pa.RecordBatch]:
     """Yield a book's valid updates instead of its table rows, because Tardis's format cannot mark a withdrawn row."""
     for updates in run(read_update_pages(client._context, str(topic.ticker), span, timeout_s=None)):
         yield from updates.to_batches()

@@ -56,8 +56,8 @@ class BacktestExport:
         self._form = form
         self._timeout = timeout
         self._ticker = checked_ticker(tickers[0])
-        self._kinds = _kinds(form, parse_ticker(self._ticker), kinds)
-        self._span = self._range(span)
+        self._kinds = _select_data_kinds(form, parse_ticker(self._ticker), kinds)
+        self._span = self._resolve_export_range(span)
 
     def write(self, output: Path, *, strict: bool) -> bool:
         """Write the folder and print a report. With ``strict`` and missing data, write nothing and return False."""
@@ -69,20 +69,20 @@ class BacktestExport:
                 events = Events(Path(scratch))
                 missing = {kind: self._read(kind, events) for kind in self._kinds}
                 if not events.counts.total():
-                    raise self._no_rows()
-                self._report(events, missing)
+                    raise self._no_rows_error()
+                self._print_summary(events, missing)
                 if strict and any(missing.values()):
-                    self._note(f"nothing is written; {self._strict_advice(missing)}")
+                    self._print_note(f"nothing is written; {self._strict_advice(missing)}")
                     return False
                 files = Path(scratch, "files")
                 self._write_files(events, missing, files)
-                _move(files, output)
+                _move_export_to_output(files, output)
         except OSError as error:
             raise StorageError(f"cannot write {output}: {error}") from error
         note_simulation(self._client, [self._ticker])
         return True
 
-    def _range(self, given: Mapping[str, Any]) -> Range:
+    def _resolve_export_range(self, given: Mapping[str, Any]) -> Range:
         """Return the range to export. Without a start, use the stored range of the first data kind that has rows."""
         if given["start"] or given["last"]:
             return Range(*parse_range(**given, unit=None, now_ns=time.time_ns()))
@@ -93,9 +93,9 @@ class BacktestExport:
                 end_ns = parse_time_ns(given["end"], what="end") if given["end"] else whole.end_ns
                 if whole.start_ns < end_ns:
                     return Range(whole.start_ns, end_ns)
-        raise self._no_rows()
+        raise self._no_rows_error()
 
-    def _no_rows(self) -> PeerError:
+    def _no_rows_error(self) -> PeerError:
         return PeerError(
             f"expected stored rows of {self._ticker}, found none in the range; `relay data list` shows what is stored",
             code=ErrorCode.INVALID_RANGE,
@@ -119,7 +119,7 @@ class BacktestExport:
             events.add(kind, batches)
         return batches.missing
 
-    def _report(self, events: Events, missing: _Missing) -> None:
+    def _print_summary(self, events: Events, missing: _Missing) -> None:
         for kind, ranges in missing.items():
             parts = [f"{self._ticker}|{kind}: {events.counts[kind]} rows"]
             if ranges:
@@ -130,9 +130,9 @@ class BacktestExport:
                 parts.append(f"{count} messages have no time of receipt, and arrive after {events.delay_ns / 1e6:g} ms")
             click.echo("; ".join(parts), err=True)
         if events.without_side and self._form == "hftbacktest":
-            self._note(f"{events.without_side} trades have no side, and fill no order in hftbacktest")
+            self._print_note(f"{events.without_side} trades have no side, and fill no order in hftbacktest")
         if events.shift_ns:
-            self._note(f"the host's clock was behind, so {events.shift_ns / 1e6:g} ms are added to its times")
+            self._print_note(f"the host's clock was behind, so {events.shift_ns / 1e6:g} ms are added to its times")
 
     def _strict_advice(self, missing: _Missing) -> str:
         """Return advice with the options for the longest complete range, omitting kinds that are missing throughout."""
@@ -190,17 +190,17 @@ class BacktestExport:
         for what, listed in (("price", market.price_increment), ("amount", market.amount_increment)):
             steps[what] = events.step(what, listed)
             if float(steps[what]) != float(listed or 0):
-                self._note(
+                self._print_note(
                     f"the {what} step {plain_text(steps[what])} is taken from the rows; {listed or 'none'} is listed"
                 )
         ticker = parse_ticker(self._ticker)
         return Instrument(ticker, market.native_symbol, unit, steps["price"], steps["amount"], market.expires_at)
 
-    def _note(self, text: str) -> None:
+    def _print_note(self, text: str) -> None:
         click.echo(f"{self._ticker}: {text}", err=True)
 
 
-def _kinds(form: str, ticker: Ticker, given: str | None) -> list[str]:
+def _select_data_kinds(form: str, ticker: Ticker, given: str | None) -> list[str]:
     is_perpetual = ticker.settle is not None and ticker.settle == ticker.settle_asset
     possible = [kind for kind in _KINDS[form] if kind != "funding" or is_perpetual]
     wanted = {kind_name(word.strip()) for word in given.split(",")} if given else set(possible)
@@ -210,7 +210,7 @@ def _kinds(form: str, ticker: Ticker, given: str | None) -> list[str]:
     return [kind for kind in possible if kind in wanted]
 
 
-def _move(files: Path, output: Path) -> None:
+def _move_export_to_output(files: Path, output: Path) -> None:
     """Move the finished export into ``output``. Refuse if it has an earlier one, which a backtest would mix in."""
     sources = [*files.glob("data/*/*"), *files.glob("*.npz"), *files.glob("*.json")]
     targets = {source: output / source.relative_to(files) for source in sources}

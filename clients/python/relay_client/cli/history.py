@@ -77,13 +77,13 @@ def command(
         write_json(bars, sys.stdout)
     for one in each:
         if not as_json and output is None:
-            _show(one, chart=sys.stdout.isatty() and len(each) == 1 if chart is None else chart)
+            _print_bars(one, chart=sys.stdout.isatty() and len(each) == 1 if chart is None else chart)
         _print_notes(one, f"{one.query.ticker}: " if len(each) > 1 else "")
     if strict and bars.status == "PARTIAL":
         raise SystemExit(EXIT_PARTIAL)
 
 
-def _show(bars: History, *, chart: bool) -> None:
+def _print_bars(bars: History, *, chart: bool) -> None:
     from rich.console import Console
 
     from relay.observability.console import table_console
@@ -105,10 +105,10 @@ def _print_notes(bars: History, prefix: str) -> None:
     if bars.query.refresh:
         note(f"refreshed: {bars.rows_changed} of {len(bars)} rows changed")
     if bars.provisional:
-        spans = ", ".join(map(_span, bars.provisional[:_RANGES_SHOWN]))
+        spans = ", ".join(map(_format_range, bars.provisional[:_RANGES_SHOWN]))
         note(f"provisional: {spans} (the exchange may still correct these; they are fetched again)")
     if bars.missing:
-        spans = ", ".join(map(_span, bars.missing[:_RANGES_SHOWN]))
+        spans = ", ".join(map(_format_range, bars.missing[:_RANGES_SHOWN]))
         more = len(bars.missing) - _RANGES_SHOWN
         note(f"missing: {spans}" + (f" and {more} more" if more > 0 else ""))
     cause, _, life = bars.warning.partition(f"{OUTSIDE_LIFE}: ")
@@ -121,5 +121,5 @@ def _print_notes(bars: History, prefix: str) -> None:
         note(f"warning: {life.replace('after_end=True', '--after-end')}")
 
 
-def _span(span: Range) -> str:
+def _format_range(span: Range) -> str:
     return f"{format_ns(span.start_ns)} to {format_ns(span.end_ns)}"

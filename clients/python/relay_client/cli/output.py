@@ -39,10 +39,10 @@ def write_file(bars: History | Histories, path: Path) -> None:
     Raises:
         StorageError: the file cannot be written.
     """
-    from relay_client.common.files import whole_file, write_table
+    from relay_client.common.files import open_for_atomic_write, write_table
 
     if path.suffix == ".json":
-        with whole_file(path) as file, io.TextIOWrapper(file, "utf-8") as text:
+        with open_for_atomic_write(path) as file, io.TextIOWrapper(file, "utf-8") as text:
             write_json(bars, text)
     elif path.suffix == ".csv":
         write_table(bars.to_arrow().select(BAR_COLUMNS), path)
@@ -76,7 +76,7 @@ def write_json(bars: History | Histories, out: TextIO) -> None:
     }
     out.write(json.dumps(head)[:-1] + ', "bars": [')
     for index, bar in enumerate(bars):
-        row = {name: _text(getattr(bar, name)) for name in BAR_COLUMNS}
+        row = {name: _to_json_value(getattr(bar, name)) for name in BAR_COLUMNS}
         out.write((",\n" if index else "\n") + json.dumps(row))
     out.write("]}\n")
 
@@ -86,7 +86,7 @@ def ranges_json(ranges: tuple[Range, ...]) -> list[dict[str, str]]:
     return [{"start": format_ns(r.start_ns), "end": format_ns(r.end_ns)} for r in ranges]
 
 
-def _text(value: object) -> Any:
+def _to_json_value(value: object) -> Any:
     """Return a cell as a JSON value."""
     if value is None or isinstance(value, int):
         return value

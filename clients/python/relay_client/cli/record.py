@@ -71,12 +71,17 @@ def add(
     Adding a name again extends its recording. Feeds without a free slot wait, and are listed. It estimates the
     bytes a day, from what is stored of these markets or from the exchange's count of trades.
     """
-    asked: dict[str, Any] = {"kinds": _split(kinds), "bars": _split(bars), "since": since, "standby": standby}
+    asked: dict[str, Any] = {
+        "kinds": _split_on_commas(kinds),
+        "bars": _split_on_commas(bars),
+        "since": since,
+        "standby": standby,
+    }
     with open_client(**options) as client:
         if dry_run:
-            entries, before = _preview(client, tickers, asked, timeout)
+            entries, before = _preview_recordings(client, tickers, asked, timeout)
         else:
-            entries, before = _add(client, tickers, asked, timeout)
+            entries, before = _add_recordings(client, tickers, asked, timeout)
         for entry in entries:
             if "*" in entry.name:
                 markets = "market" if len(entry.tickers) == 1 else "markets"
@@ -90,7 +95,7 @@ def add(
         note_simulation(client)
 
 
-def _add(
+def _add_recordings(
     client: Client, tickers: Sequence[str], asked: Mapping[str, Any], timeout: int | None
 ) -> tuple[list[Recording], list[Recording]]:
     """Add recordings. Return them, and the recordings that existed before."""
@@ -102,17 +107,17 @@ def _add(
     for ticker in tickers:
         added = client.recordings.add(ticker, **asked, timeout=timeout)
         names.add(added.name)
-        click.echo(f"recording {added.name}: {_data_text(added)}")
+        click.echo(f"recording {added.name}: {_format_recorded_kinds(added)}")
     return _wait_until_started(client, names, timeout), before
 
 
-def _preview(
+def _preview_recordings(
     client: Client, tickers: Sequence[str], asked: Mapping[str, Any], timeout: int | None
 ) -> tuple[list[Recording], list[Recording]]:
     """Return the recordings that would be added, and the present ones."""
     entries = [run(preview(client._context, ticker, **asked, timeout_s=timeout), timeout) for ticker in tickers]
     for entry in entries:
-        click.echo(f"would record {entry.name}: {_data_text(entry)}")
+        click.echo(f"would record {entry.name}: {_format_recorded_kinds(entry)}")
     before = client.recordings.list(timeout=timeout)
     exchanges = {ticker.rpartition(".")[2] for entry in entries for ticker in entry.tickers}
     for exchange, warning in _limit_warnings([*before, *entries]).items():
@@ -153,7 +158,7 @@ def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
         rows = [asdict(entry) | {"completeness": share} for entry, share in zip(entries, shares, strict=True)]
         click.echo(json.dumps(rows, default=lambda moment: moment.isoformat().replace("+00:00", "Z")))
     elif entries:
-        _show(entries, shares)
+        _print_recordings(entries, shares)
     else:
         click.echo("nothing is recorded without a subscriber; start with: relay record add BTC/USDT.BINANCE")
     if failure is not None:
@@ -198,7 +203,7 @@ def _limit_warnings(entries: Sequence[Recording]) -> dict[str, str]:
     return limit_warnings(RecordedFeeds(entry.tickers, entry.kinds, entry.standby) for entry in entries)
 
 
-def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> None:
+def _print_recordings(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> None:
     from rich import box
     from rich.table import Table
 
@@ -208,13 +213,13 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
     for entry, share in zip(entries, shares, strict=True):
         table.add_row(
             entry.name,
-            _data_text(entry),
+            _format_recorded_kinds(entry),
             str(len(entry.tickers)),
             f"{entry.added_at:%Y-%m-%d %H:%M}",
             "settings" if entry.is_from_settings else entry.user,
-            _completeness(share),
+            _format_completeness(share),
             entry.hole_summary,
-            _state(entry),
+            _format_state(entry),
         )
     table_console().print(table)
     for entry in entries:
@@ -224,7 +229,7 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
         click.echo(warning, err=True)
 
 
-def _state(entry: Recording) -> str:
+def _format_state(entry: Recording) -> str:
     if entry.is_stalled:
         return "[red]stalled[/red]"
     if entry.problems:
@@ -232,7 +237,7 @@ def _state(entry: Recording) -> str:
     return "running, no standby" if entry.feeds_without_standby else "running"
 
 
-def _completeness(share: _Shares | None) -> str:
+def _format_completeness(share: _Shares | None) -> str:
     if share is None:
         return "unknown"
     return ", ".join(f"{name} {'too new' if one is None else percent(one)}" for name, one in share.items())
@@ -242,19 +247,19 @@ def _show_holes(entry: Recording) -> None:
     for total in entry.hole_totals:
         shown = [hole for hole in entry.holes if hole.state == total.state][:_HOLES_SHOWN]
         for hole in shown:
-            click.echo(_printable(str(hole)))
+            click.echo(_replace_unprintable(str(hole)))
         if total.count > len(shown):
             click.echo(f"{entry.name}: and {replace(total, count=total.count - len(shown))}; see list --json")
 
 
-def _printable(text: str) -> str:
+def _replace_unprintable(text: str) -> str:
     return "".join(one if one.isprintable() else " " for one in text)
 
 
 def _show_problems(entry: Recording) -> None:
     for problem in entry.problems[:_PROBLEMS_SHOWN]:
         what = f"bars of {format_period(problem.period_seconds)}" if problem.period_seconds else kind_word(problem.kind)
-        reason = _printable(problem.reason)
+        reason = _replace_unprintable(problem.reason)
         click.echo(f"{problem.ticker or entry.name} {what}".rstrip() + f": {reason}", err=True)
     if entry.problem_count > _PROBLEMS_SHOWN:
         click.echo(f"{entry.name}: {entry.problem_count - _PROBLEMS_SHOWN} more wait; see list --json", err=True)
@@ -262,12 +267,12 @@ def _show_problems(entry: Recording) -> None:
         click.echo(f"{entry.name}: {entry.standby_notice}", err=True)
 
 
-def _data_text(entry: Recording) -> str:
+def _format_recorded_kinds(entry: Recording) -> str:
     bars = f"bars of {', '.join(map(format_period, entry.periods))}" if entry.periods else ""
     since = f" since {entry.since:%Y-%m-%d %H:%M}" if entry.since else ""
     standby = ", with a standby" if entry.standby else ""
     return "; ".join(filter(None, (*entry.kinds, bars))) + since + standby
 
 
-def _split(values: Sequence[str]) -> list[str]:
+def _split_on_commas(values: Sequence[str]) -> list[str]:
     return [part.strip() for value in values for part in value.split(",")]

@@ -36,35 +36,36 @@ def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequenc
     Args:
         before: the recordings that were running already.
     """
-    wanted = _series_of(entries)
+    wanted = _recorded_series(entries)
     if not wanted:
         return
     now_s = time.time()
     failures: list[str] = []
-    found = _estimates(client, entries, wanted, int(now_s) * SECOND_NS, failures)
+    found = _estimate_growth(client, entries, wanted, int(now_s) * SECOND_NS, failures)
     yield from _growth_lines(wanted, found)
     if failures:
         yield f"  the estimate lacks {' and '.join(failures)}; try again with --dry-run"
-    past_bytes = _past_bytes(entries, found, now_s)
+    past_bytes = _estimate_backfill_bytes(entries, found, now_s)
     if past_bytes:
         yield f"the past adds up to {decimal(past_bytes)} once, for what has an estimate"
     disk = _local_disk(client, now_s)
     if disk is None:
         yield "how long the disk will last is unknown here; `relay status` on the relay's machine measures it"
         return
-    running = _series_of(before)
+    running = _recorded_series(before)
     # The measured growth includes what is running already.
     added = wanted if disk.growth_bytes_per_day is None else wanted - running
     is_whole = added <= found.keys() and (disk.growth_bytes_per_day is not None or running <= wanted)
     daily_bytes = max(disk.growth_bytes_per_day or 0, 0) + _bytes_per_day(found, added)
-    days_text = _days_text(disk.room_bytes - past_bytes, daily_bytes, is_whole)
+    days_text = _format_days_until_full(disk.room_bytes - past_bytes, daily_bytes, is_whole)
     yield f"disk: room for {decimal(disk.room_bytes)}; {days_text}"
     if disk.budget is not None and disk.budget.is_set:
         left_bytes = disk.budget.limit_bytes - disk.budget.tables_bytes - past_bytes
-        yield f"budget: {decimal(disk.budget.limit_bytes)}; {_days_text(left_bytes, daily_bytes, is_whole)}"
+        until_full = _format_days_until_full(left_bytes, daily_bytes, is_whole)
+        yield f"budget: {decimal(disk.budget.limit_bytes)}; {until_full}"
 
 
-def _series_of(entries: Iterable[Recording]) -> set[EstimatedSeries]:
+def _recorded_series(entries: Iterable[Recording]) -> set[EstimatedSeries]:
     found = set()
     for entry in entries:
         found |= {EstimatedSeries(ticker, kind) for ticker in entry.tickers for kind in entry.kinds}
@@ -72,7 +73,7 @@ def _series_of(entries: Iterable[Recording]) -> set[EstimatedSeries]:
     return found
 
 
-def _estimates(
+def _estimate_growth(
     client: Client, entries: Sequence[Recording], wanted: Collection[EstimatedSeries], now_ns: int, failures: list[str]
 ) -> dict[EstimatedSeries, Estimate]:
     # Start at midnight, so that the inventory needs to read no rows.
@@ -123,15 +124,17 @@ def _bytes_per_day(found: Mapping[EstimatedSeries, Estimate], series: Iterable[E
     return sum(found[one].bytes_per_day for one in series if one in found)
 
 
-def _past_bytes(entries: Iterable[Recording], found: Mapping[EstimatedSeries, Estimate], now_s: float) -> int:
+def _estimate_backfill_bytes(
+    entries: Iterable[Recording], found: Mapping[EstimatedSeries, Estimate], now_s: float
+) -> int:
     return sum(
-        round(_bytes_per_day(found, _series_of([entry])) * (now_s - entry.since.timestamp()) / DAY_SECONDS)
+        round(_bytes_per_day(found, _recorded_series([entry])) * (now_s - entry.since.timestamp()) / DAY_SECONDS)
         for entry in entries
         if entry.since is not None
     )
 
 
-def _days_text(room_bytes: int, daily_bytes: int, is_whole: bool) -> str:
+def _format_days_until_full(room_bytes: int, daily_bytes: int, is_whole: bool) -> str:
     if daily_bytes <= 0:
         return "how long it will last is unknown"
     days = max(room_bytes, 0) / daily_bytes

@@ -58,7 +58,7 @@ def command(
 
     Today is measured until now. --strict accepts the time before a ticker's first recording, and the last 30 s.
     """
-    span = _day(day, now_ns=time.time_ns())
+    span = _parse_day_range(day, now_ns=time.time_ns())
     with open_client(**options) as client:
         asked: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "unit": "ns", "timeout": timeout}
         found = []
@@ -67,26 +67,26 @@ def command(
             with collect_unknown_ticker(name, unknown):
                 found.append((client.completeness(name, **asked), client.checks.disagreements(name, **asked)))
     if found:
-        _show(found, span, html_file, as_json=as_json)
+        _output_reports(found, span, html_file, as_json=as_json)
     if errors := list(unknown.values()):
         raise PeerError("; ".join(map(str, errors)), code=errors[0].code)
     if strict and not all(report.is_lossless for report, _ in found):
         raise SystemExit(EXIT_LOST)
 
 
-def _show(
+def _output_reports(
     found: Sequence[tuple[Completeness, Sequence[Disagreement]]], span: Range, html_file: Path | None, *, as_json: bool
 ) -> None:
     if html_file is not None:
-        _write(html_file, _page(found, span))
+        _write(html_file, _render_html_page(found, span))
     if as_json:
         click.echo(json.dumps([_as_json(report, bars) for report, bars in found]))
     elif html_file is None:
         for report, bars in found:
-            click.echo(_text(report, bars, span))
+            click.echo(_format_text_report(report, bars, span))
 
 
-def _day(day: str | None, *, now_ns: int) -> Range:
+def _parse_day_range(day: str | None, *, now_ns: int) -> Range:
     start_ns = now_ns // DAY_NS * DAY_NS
     if day is not None:
         if len(day) != len("2026-01-31"):
@@ -104,25 +104,25 @@ def _write(path: Path, page: str) -> None:
         raise SettingsError(f"cannot write {path}: {error}; choose another file") from error
 
 
-def _percent(parts_per_million: int) -> str:
+def _format_percent(parts_per_million: int) -> str:
     return f"{parts_per_million // 10_000}.{parts_per_million % 10_000:04} %"
 
 
 def _rows(report: Completeness) -> list[tuple[str, str]]:
     ids = "none in the imported files" if report.first is None else f"{report.first} to {report.last}"
     if report.evidence == "connection":
-        covered = _percent(report.covered_parts_per_million)
+        covered = _format_percent(report.covered_parts_per_million)
         return [("evidence", "an unbroken connection"), ("stored", str(report.stored)), ("time covered", covered)]
     return [
         ("ids", ids if report.stored else "nothing stored"),
         ("expected", str(report.expected)),
         ("stored", str(report.stored)),
         ("missing", str(report.missing_count)),
-        ("time covered", _percent(report.covered_parts_per_million)),
+        ("time covered", _format_percent(report.covered_parts_per_million)),
     ]
 
 
-def _details(report: Completeness, bars: Sequence[Disagreement]) -> list[str]:
+def _detail_lines(report: Completeness, bars: Sequence[Disagreement]) -> list[str]:
     lines = [f"missing ids {m.first} to {m.last} ({m.count}): {m.cause}" for m in report.missing]
     for part in report.missing_ranges:
         if part in report.lost_ranges:
@@ -150,10 +150,10 @@ def _range_text(report: Completeness, day: Range) -> str:
     return f"{format_ns(report.span.start_ns)} to {format_ns(report.span.end_ns)}{now}"
 
 
-def _text(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str:
+def _format_text_report(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str:
     lines = [f"{report.ticker}  {_range_text(report, day)}"]
     lines += [f"  {name:<14}{value}" for name, value in _rows(report)]
-    details = _details(report, bars)
+    details = _detail_lines(report, bars)
     lines += [f"  {line}" for line in details[:_SHOWN_MAX]]
     if len(details) > _SHOWN_MAX:
         lines.append(f"  … and {len(details) - _SHOWN_MAX} more (--json lists all)")
@@ -197,9 +197,9 @@ def _as_json(report: Completeness, bars: Sequence[Disagreement]) -> dict[str, ob
     }
 
 
-def _page(reports: Sequence[tuple[Completeness, Sequence[Disagreement]]], span: Range) -> str:
+def _render_html_page(reports: Sequence[tuple[Completeness, Sequence[Disagreement]]], span: Range) -> str:
     """Return a self-contained page without scripts."""
-    sections = "".join(_section(report, bars, span) for report, bars in reports)
+    sections = "".join(_render_html_section(report, bars, span) for report, bars in reports)
     title = f"Stored ticks, {format_ns(span.start_ns)[:10]}"
     style = (
         "body{font:15px/1.5 system-ui,sans-serif;margin:2rem;max-width:60rem}table{border-collapse:collapse}"
@@ -212,10 +212,10 @@ def _page(reports: Sequence[tuple[Completeness, Sequence[Disagreement]]], span: 
     )
 
 
-def _section(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str:
+def _render_html_section(report: Completeness, bars: Sequence[Disagreement], day: Range) -> str:
     rows = "".join(f"<tr><th>{escape(name)}</th><td>{escape(value)}</td></tr>" for name, value in _rows(report))
-    details = "".join(f"<li>{escape(line)}</li>" for line in _details(report, bars))
-    share = _percent(report.covered_parts_per_million).replace(" ", "")
+    details = "".join(f"<li>{escape(line)}</li>" for line in _detail_lines(report, bars))
+    share = _format_percent(report.covered_parts_per_million).replace(" ", "")
     return (
         f"<h2>{escape(report.ticker)}</h2><p>{escape(_range_text(report, day))}</p><table>{rows}</table>"
         f'<div class="bar"><div style="width:{share}"></div></div><ul>{details}</ul>'

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from relay.access.redaction import printable
+from relay.access.redaction import escape_control_codes
 from relay.errors import SettingsError
 from relay_client.cli.options import connection_options, open_client
 
@@ -52,7 +52,7 @@ def command(program: tuple[str, ...], timeout: int | None, *, simulated: bool, *
         click.echo("relay run: the relay has served none of the program's calls", err=True)
     for outcome in ("served", "passed on", "refused"):
         if counts := calls.get(outcome):
-            methods = ", ".join(f"{printable(method)} {count:,}" for method, count in counts.most_common())
+            methods = ", ".join(f"{escape_control_codes(method)} {count:,}" for method, count in counts.most_common())
             click.echo(f"relay run: {outcome}: {methods}", err=True)
     raise SystemExit(code)
 

@@ -64,12 +64,12 @@ def command(
         batches = rows.to_batches(_BATCH_ROWS) or [pa.RecordBatch.from_pylist([], rows.schema)]
         write_batches(batches, output, "parquet" if output.suffix == ".parquet" else "csv")
     elif as_json:
-        click.echo(json.dumps([dict(zip(rows.column_names, row, strict=True)) for row in _cells(rows)]))
+        click.echo(json.dumps([dict(zip(rows.column_names, row, strict=True)) for row in _table_to_plain_rows(rows)]))
     else:
-        _show(rows)
+        _print_rows(rows)
 
 
-def _cells(rows: pa.Table) -> list[tuple[Any, ...]]:
+def _table_to_plain_rows(rows: pa.Table) -> list[tuple[Any, ...]]:
     import pyarrow as pa
 
     from relay_client.common.csv_text import as_text
@@ -81,7 +81,7 @@ def _cells(rows: pa.Table) -> list[tuple[Any, ...]]:
     return list(zip(*(values(column.combine_chunks()) for column in rows.columns), strict=True))
 
 
-def _show(rows: pa.Table) -> None:
+def _print_rows(rows: pa.Table) -> None:
     from rich import box
     from rich.table import Column, Table
     from rich.text import Text
@@ -92,7 +92,7 @@ def _show(rows: pa.Table) -> None:
         return Text("".join(one if one.isprintable() else "?" for one in ("" if cell is None else str(cell))))
 
     table = Table(*(Column(text(name), overflow="fold") for name in rows.column_names), box=box.SIMPLE_HEAD)
-    for row in _cells(rows.slice(0, _ROWS_SHOWN)):
+    for row in _table_to_plain_rows(rows.slice(0, _ROWS_SHOWN)):
         table.add_row(*map(text, row))
     table_console().print(table)
     if len(rows) > _ROWS_SHOWN:

@@ -45,7 +45,7 @@ def command(
     if as_json:
         click.echo(json.dumps(_as_json(found, rows[:limit])))
         return
-    _show(found, rows, limit)
+    _print_statistics(found, rows, limit)
 
 
 def _as_json(found: ExchangeStatistics, rows: list[TickerStatistics]) -> dict[str, object]:
@@ -53,14 +53,14 @@ def _as_json(found: ExchangeStatistics, rows: list[TickerStatistics]) -> dict[st
         "exchange": found.exchange,
         "generated_at": format_ns(found.generated_at_ns),
         "rates": {
-            rate.currency: {"usd": plain_text(rate.rate), "path": list(rate.path), "time": _text(rate.time)}
+            rate.currency: {"usd": plain_text(rate.rate), "path": list(rate.path), "time": _to_json_value(rate.time)}
             for rate in found.rates.values()
         },
-        "rows": [{name: _text(getattr(row, name)) for name in ROW_COLUMNS} for row in rows],
+        "rows": [{name: _to_json_value(getattr(row, name)) for name in ROW_COLUMNS} for row in rows],
     }
 
 
-def _show(found: ExchangeStatistics, rows: list[TickerStatistics], limit: int) -> None:
+def _print_statistics(found: ExchangeStatistics, rows: list[TickerStatistics], limit: int) -> None:
     from rich import box
     from rich.table import Table
 
@@ -74,7 +74,7 @@ def _show(found: ExchangeStatistics, rows: list[TickerStatistics], limit: int) -
         table.add_column(name, justify="left" if name == "ticker" else "right")
     for row in rows[:limit]:
         numbers = (row.last, row.change_percent, row.high, row.low, row.volume, row.usd_volume, row.trades)
-        cells = ["" if number is None else str(_text(number)) for number in numbers]
+        cells = ["" if number is None else str(_to_json_value(number)) for number in numbers]
         if row.is_estimate:
             cells[-2] = f"~{cells[-2]}"
             table.caption = "~ estimated: the exchange sends no exact quote volume"
@@ -82,7 +82,7 @@ def _show(found: ExchangeStatistics, rows: list[TickerStatistics], limit: int) -
     table_console().print(table)
 
 
-def _text(value: object) -> object:
+def _to_json_value(value: object) -> object:
     if value is None or isinstance(value, int | str):
         return value
     if isinstance(value, Decimal):

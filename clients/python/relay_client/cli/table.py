@@ -33,15 +33,15 @@ def bars_table(bars: History) -> Table:
     # Show seconds only for periods that are not whole minutes, so that the table fits 80 columns.
     clock = "%Y-%m-%d %H:%M" if query.period_seconds % 60 == 0 else "%Y-%m-%d %H:%M:%S"
     if len(bars) <= 2 * _EDGE_ROWS + 1:
-        _add(table, list(bars), clock)
+        _add_bar_rows(table, list(bars), clock)
         return table
-    _add(table, bars.head(_EDGE_ROWS), clock)
+    _add_bar_rows(table, bars.head(_EDGE_ROWS), clock)
     table.add_row("…", *["…"] * 6)
-    _add(table, bars.tail(_EDGE_ROWS), clock)
+    _add_bar_rows(table, bars.tail(_EDGE_ROWS), clock)
     return table
 
 
-def _add(table: Table, bars: list[Bar], clock: str) -> None:
+def _add_bar_rows(table: Table, bars: list[Bar], clock: str) -> None:
     for bar in bars:
         numbers = ["" if (value := getattr(bar, name)) is None else plain_text(value) for name in _NUMBERS]
         table.add_row(f"{bar.start:{clock}}", *numbers, "" if bar.trades is None else str(bar.trades))

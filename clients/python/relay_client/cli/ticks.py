@@ -70,19 +70,19 @@ def command(
                 text = f"{name}: " * (len(names) > 1) + cost.cost
                 click.echo(json.dumps({"trades": cost.trades, "cost": cost.cost}) if as_json else text)
             return
-        warnings = [_fetch(client, name, span) if fetch else "" for name in names]
+        warnings = [_fetch_ticks_with_progress(client, name, span) if fetch else "" for name in names]
         reports = [client.completeness(name, **span) for name in names]
         if output is not None:
             from relay_client.common.files import write_table
 
             write_table(client.ticks(names, **span).to_arrow(), output)
     for report, warning in zip(reports, warnings, strict=True):
-        _print(report, warning, output, as_json=as_json)
+        _print_completeness(report, warning, output, as_json=as_json)
     if strict and not all(report.is_complete for report in reports):
         raise SystemExit(_EXIT_PARTIAL)
 
 
-def _fetch(client: Client, ticker: str, span: dict[str, Any]) -> str:
+def _fetch_ticks_with_progress(client: Client, ticker: str, span: dict[str, Any]) -> str:
     with progress_bar(ticker) as show:
         printed_costs = set[str]()
 
@@ -95,7 +95,7 @@ def _fetch(client: Client, ticker: str, span: dict[str, Any]) -> str:
         return client.fetch_ticks(ticker, on_progress=on_progress, **span).warning
 
 
-def _print(report: Completeness, warning: str, output: Path | None, *, as_json: bool) -> None:
+def _print_completeness(report: Completeness, warning: str, output: Path | None, *, as_json: bool) -> None:
     from relay_client.cli.output import ranges_json
 
     if as_json:

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from relay.access.redaction import printable
+from relay.access.redaction import escape_control_codes
 from relay.errors import SettingsError
 from relay.model.ranges import describe
 from relay.tables.verify.headlines import percent_text
-from relay_client.checks.api import verified_span
+from relay_client.checks.api import parse_verification_range
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.cli.verify_summary import exchange_lines, market_lines, report_text, share_text
+from relay_client.cli.verify_summary import exchange_lines, format_checked_share, market_lines, report_text
 
 if TYPE_CHECKING:
     from relay_client.values.verification import VerifiedDay
@@ -70,7 +70,7 @@ def command(
 
     Exit codes: 0 nothing differs; 2 wrong arguments; 3 no such ticker; 4 try again; 5 something differs.
     """
-    span = verified_span(start=start, end=end, last=last, unit=None, now_ns=time.time_ns())
+    span = parse_verification_range(start=start, end=end, last=last, unit=None, now_ns=time.time_ns())
     if sys.stderr.isatty():
         click.echo(f"verifying {span}; that reads every row", err=True)
     with open_client(**options) as client:
@@ -79,12 +79,12 @@ def command(
         )
         is_simulated = report is not None and client.probe(timeout=timeout).is_simulated
     for warning in days.warnings:
-        click.echo(printable(warning), err=True)
+        click.echo(escape_control_codes(warning), err=True)
     if as_json:
         click.echo(json.dumps([day.as_json() for day in days]))
     else:
-        details = (line for day in days for line in _lines(day))
-        click.echo(printable("\n".join([*market_lines(days), "", *details, "", *exchange_lines(days)])))
+        details = (line for day in days for line in _format_day_lines(day))
+        click.echo(escape_control_codes("\n".join([*market_lines(days), "", *details, "", *exchange_lines(days)])))
     if report is not None:
         try:
             report.write_text(report_text(days, is_simulated=is_simulated), encoding="utf-8")
@@ -94,7 +94,7 @@ def command(
         raise SystemExit(EXIT_DIFFERS)
 
 
-def _lines(day: VerifiedDay) -> Iterator[str]:
+def _format_day_lines(day: VerifiedDay) -> Iterator[str]:
     rows = "" if day.rows is None else f", {day.rows:,} rows"
     digest = f", digest {day.digest}" if day.digest else ""
     yield f"{day.ticker} {day.kind} {day.span}: {day.verdict}{rows}{digest}"
@@ -107,7 +107,7 @@ def _lines(day: VerifiedDay) -> Iterator[str]:
         if result.difference_count:
             yield f"  {result.witness:<10}differences: {result.difference_count:,}"
         elif result.checked:
-            yield f"  {result.witness:<10}no difference; {share_text(day, result)}"
+            yield f"  {result.witness:<10}no difference; {format_checked_share(day, result)}"
         else:
             yield f"  {result.witness:<10}not checked: {result.skip_reason}"
         yield from (f"    {one}" for one in result.differences[:_SHOWN_MAX])

@@ -29,11 +29,11 @@ __all__ = [
     "checked_kind",
     "checked_pattern",
     "checked_period",
+    "checked_stored_kind",
     "checked_ticker",
     "flag",
     "items",
     "seconds",
-    "stored_kind",
     "text",
     "upper_case",
     "whole",
@@ -184,7 +184,7 @@ def checked_kind(kind: object) -> Kind:
         raise SettingsError(str(error), code=error.code) from error
 
 
-def stored_kind(kind: object) -> Kind:
+def checked_stored_kind(kind: object) -> Kind:
     """Like :func:`checked_kind`, but also accept the kinds in ``LATE_KINDS``, which exist only as stored rows."""
     return LATE_KINDS.get(str(canonical_kind_name(kind))) or checked_kind(kind)
 

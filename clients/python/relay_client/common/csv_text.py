@@ -21,7 +21,7 @@ def csv_header(names: Sequence[str]) -> bytes:
 
 def csv_lines(columns: Sequence[pa.Array]) -> bytes:
     """Return one line for each row; null is an empty cell."""
-    cells = [_quoted(one).fill_null("") for one in columns]
+    cells = [_to_quoted_csv_text(one).fill_null("") for one in columns]
     lines = pc.binary_join_element_wise(pc.binary_join_element_wise(*cells, ","), "", "\n")
     return bytes(pc.binary_join(pa.ListArray.from_arrays([0, len(lines)], lines), "")[0].as_buffer())
 
@@ -50,7 +50,7 @@ def _json_text(value: object) -> str:
     return plain_text(value) if isinstance(value, Decimal) else value.hex() if isinstance(value, bytes) else str(value)
 
 
-def _quoted(column: pa.Array) -> pa.Array:
+def _to_quoted_csv_text(column: pa.Array) -> pa.Array:
     text = as_text(column)
     types = pa.types
     if any(check(column.type) for check in (types.is_decimal, types.is_integer, types.is_floating, types.is_timestamp)):

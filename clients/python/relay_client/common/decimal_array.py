@@ -46,12 +46,12 @@ class DecimalDtype(pd.ArrowDtype):  # type: ignore[misc]
     __hash__ = pd.ArrowDtype.__hash__
 
 
-def _wide_operator(name: str) -> Callable[[Any, Any], Any]:
+def _make_decimal_operator(name: str) -> Callable[[Any, Any], Any]:
     def operate(self: Any, other: Any) -> Any:
         if isinstance(other, pd.Series | pd.DataFrame | pd.Index):
             return NotImplemented
-        left = _operand(self, is_divisor=name == "__rtruediv__")
-        right = _operand(other, is_divisor=name == "__truediv__")
+        left = _cast_operand(self, is_divisor=name == "__rtruediv__")
+        right = _cast_operand(other, is_divisor=name == "__truediv__")
         result = pa.array(getattr(left, name)(right))
         return DecimalArray(_to_stored_type(result)) if pa.types.is_decimal(result.type) else _ArrowArray(result)
 
@@ -66,14 +66,14 @@ class DecimalArray(_ArrowArray):  # type: ignore[misc]
         if values.type == _STORED_TYPE:
             self._dtype = DecimalDtype(_STORED_TYPE)
 
-    __add__ = _wide_operator("__add__")
-    __radd__ = _wide_operator("__radd__")
-    __sub__ = _wide_operator("__sub__")
-    __rsub__ = _wide_operator("__rsub__")
-    __mul__ = _wide_operator("__mul__")
-    __rmul__ = _wide_operator("__rmul__")
-    __truediv__ = _wide_operator("__truediv__")
-    __rtruediv__ = _wide_operator("__rtruediv__")
+    __add__ = _make_decimal_operator("__add__")
+    __radd__ = _make_decimal_operator("__radd__")
+    __sub__ = _make_decimal_operator("__sub__")
+    __rsub__ = _make_decimal_operator("__rsub__")
+    __mul__ = _make_decimal_operator("__mul__")
+    __rmul__ = _make_decimal_operator("__rmul__")
+    __truediv__ = _make_decimal_operator("__truediv__")
+    __rtruediv__ = _make_decimal_operator("__rtruediv__")
 
     def _accumulate(self, name: str, *, skipna: bool = True, **options: Any) -> Any:
         """Compute ``cumsum`` and the like in Python, because Arrow has no cumulative functions for decimals."""
@@ -92,7 +92,7 @@ class DecimalArray(_ArrowArray):  # type: ignore[misc]
         )
 
 
-def _operand(value: Any, *, is_divisor: bool) -> Any:
+def _cast_operand(value: Any, *, is_divisor: bool) -> Any:
     if not isinstance(value, _ArrowArray):
         return value
     values = pa.array(value)

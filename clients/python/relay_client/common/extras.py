@@ -8,10 +8,10 @@ from typing import Any
 from relay.errors import SettingsError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["extra"]
+__all__ = ["import_optional"]
 
 
-def extra(name: str, extra_name: str = "") -> Any:
+def import_optional(name: str, extra_name: str = "") -> Any:
     """Import an optional package.
 
     Raises:

@@ -15,10 +15,17 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from relay.errors import StorageError
-from relay.model.row_bytes import bounded_parts
+from relay.model.row_bytes import split_into_bounded_tables
 from relay_client.common.csv_text import csv_header, csv_lines
 
-__all__ = ["STANDARD_OUTPUT", "batch_writer", "encoded", "whole_file", "write_batches", "write_table"]
+__all__ = [
+    "STANDARD_OUTPUT",
+    "batch_writer",
+    "encode_file_chunks",
+    "open_for_atomic_write",
+    "write_batches",
+    "write_table",
+]
 
 STANDARD_OUTPUT = Path("-")
 _CSV_CHUNK_ROWS = 8_192
@@ -36,7 +43,9 @@ def batch_writer(file: Any, schema: pa.Schema, container: str) -> Iterator[Calla
     elif container == "csv":
 
         def write(rows: Rows) -> None:
-            for part in bounded_parts([pa.table(rows)], rows_max=_CSV_CHUNK_ROWS, bytes_max=_CSV_CHUNK_BYTES):
+            for part in split_into_bounded_tables(
+                [pa.table(rows)], rows_max=_CSV_CHUNK_ROWS, bytes_max=_CSV_CHUNK_BYTES
+            ):
                 for batch in part.to_batches():
                     file.write(csv_lines(batch.columns))
 
@@ -54,7 +63,7 @@ def write_batches(batches: Iterable[Rows], path: Path, container: str) -> int:
     if (first := next(rest, None)) is None:
         return 0
     count = 0
-    with whole_file(path, makes_folders=True) as file, batch_writer(file, first.schema, container) as write:
+    with open_for_atomic_write(path, makes_folders=True) as file, batch_writer(file, first.schema, container) as write:
         for batch in chain([first], rest):
             write(batch)
             count += len(batch)
@@ -63,17 +72,17 @@ def write_batches(batches: Iterable[Rows], path: Path, container: str) -> int:
 
 def write_table(rows: pa.Table, path: Path) -> None:
     """Write a table, even an empty one, in the file format that the path's suffix names."""
-    with whole_file(path) as file, batch_writer(file, rows.schema, path.suffix.removeprefix(".")) as write:
+    with open_for_atomic_write(path) as file, batch_writer(file, rows.schema, path.suffix.removeprefix(".")) as write:
         write(rows)
 
 
-def encoded(pages: Iterator[pa.Table], container: str) -> Iterator[bytes]:
+def encode_file_chunks(pages: Iterator[pa.Table], container: str) -> Iterator[bytes]:
     """Encode one or more tables as a single file, and yield its bytes in chunks for an HTTP response."""
     file = _Pipe()
     factor = 1 if container == "csv" else 16
     first = next(pages)
     with batch_writer(file, first.schema, container) as write:
-        for part in bounded_parts(
+        for part in split_into_bounded_tables(
             chain([first], pages), rows_max=factor * _CSV_CHUNK_ROWS, bytes_max=factor * _CSV_CHUNK_BYTES
         ):
             write(part)
@@ -82,7 +91,7 @@ def encoded(pages: Iterator[pa.Table], container: str) -> Iterator[bytes]:
 
 
 @contextmanager
-def whole_file(path: Path, *, makes_folders: bool = False) -> Iterator[Any]:
+def open_for_atomic_write(path: Path, *, makes_folders: bool = False) -> Iterator[Any]:
     """Open a file for an atomic write. A name that ends in ``.gz`` is compressed.
 
     Raises:

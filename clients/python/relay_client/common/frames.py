@@ -8,8 +8,8 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, Literal, get_args
 
 from relay.errors import SettingsError
-from relay_client.common.extras import extra
-from relay_client.common.preview import Preview, frame_order
+from relay_client.common.extras import import_optional
+from relay_client.common.preview import Preview, frame_column_order
 
 if TYPE_CHECKING:
     import duckdb
@@ -44,7 +44,7 @@ class Tabular:
             numbers: ``exact`` for Arrow-backed decimals, ``decimal`` for Python Decimals, or ``float`` for 64-bit
                 floats, which round but support all of pandas.
         """
-        pandas = extra("pandas")
+        pandas = import_optional("pandas")
         table = self._numbered(numbers)
         import pyarrow as pa
 
@@ -61,7 +61,7 @@ class Tabular:
     def to_df(self) -> pd.DataFrame:
         """Return a plain DataFrame of 64-bit floats, prices first. :meth:`to_pandas` keeps exact decimals."""
         rows = self.to_arrow()
-        floats = _map_decimal_columns(rows.select(frame_order(rows.schema)), _as_float)
+        floats = _map_decimal_columns(rows.select(frame_column_order(rows.schema)), _as_float)
         return _plain_frame(floats).set_index(self._index())
 
     def to_parquet(self, path: str | PathLike[str]) -> None:
@@ -74,7 +74,7 @@ class Tabular:
 
     def to_polars(self, *, numbers: Numbers = "exact") -> pl.DataFrame:
         """Return a polars DataFrame with decimals, or with floats for ``numbers="float"``."""
-        return extra("polars").from_arrow(self._numbered(numbers))
+        return import_optional("polars").from_arrow(self._numbered(numbers))
 
     def to_duckdb(
         self, connection: duckdb.DuckDBPyConnection | None = None, *, numbers: Numbers = "exact"
@@ -83,7 +83,7 @@ class Tabular:
 
         Decimals keep only the scale that they need, because DuckDB adds the scales of a product.
         """
-        module = extra("duckdb")
+        module = import_optional("duckdb")
         return (connection or module).from_arrow(_map_decimal_columns(self._numbered(numbers), _with_reduced_scale))
 
     def _repr_html_(self) -> str:
@@ -112,7 +112,7 @@ class Tabular:
 
 def _plain_frame(table: pa.Table) -> pd.DataFrame:
     """Convert to pandas. Times with nulls become nullable integers, since floats would round them to 256 ns."""
-    pandas = extra("pandas")
+    pandas = import_optional("pandas")
     frame = table.to_pandas()
     for name in ("received_ns", "exchange_time_ns"):
         if name in table.column_names and table[name].null_count:

@@ -15,7 +15,7 @@ from relay.observability.hosts import is_loopback
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
 from relay.tables import TableSettings
-from relay.tables.time_limits import check_time, pause_time_limit
+from relay.tables.time_limits import check_time_limit, pause_time_limit
 from relay_client.common.settings import ClientSettings
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ def table_settings(reply: request_pb2.ProbeReply, settings: ClientSettings) -> T
     if store:
         properties.setdefault("s3.endpoint", store)
     name = settings.catalog_name or reply.catalog_name or "lake"
-    return TableSettings(_with_user(uri, settings), warehouse, name, properties)
+    return TableSettings(_add_user_to_uri(uri, settings), warehouse, name, properties)
 
 
 def reader_endpoints(reply: request_pb2.ProbeReply, settings: ClientSettings) -> tuple[str, ...]:
@@ -114,7 +114,7 @@ class Lake:
 
     @contextmanager
     def _borrow_reader(self, where: _Location) -> Iterator[Tables]:
-        check_time()
+        check_time_limit()
         tables = self._acquire_reader(where)
         try:
             yield tables
@@ -160,7 +160,7 @@ class Lake:
         tables.close()
 
 
-def _with_user(uri: str, settings: ClientSettings) -> str:
+def _add_user_to_uri(uri: str, settings: ClientSettings) -> str:
     """Put the user into an SQL catalog's address; the relay publishes it without one."""
     scheme, separator, rest = uri.partition("://")
     if not settings.catalog_user or not scheme.startswith("postgresql") or "@" in rest:

@@ -10,13 +10,13 @@ from html import escape
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
-from relay.access.redaction import printable
+from relay.access.redaction import escape_control_codes
 from relay.model.scaled import plain_text
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["Preview", "frame_order", "prices_first"]
+__all__ = ["Preview", "columns_in_display_order", "frame_column_order"]
 
 _EDGE_ROWS = 5
 _COLUMNS_MAX = 12
@@ -29,21 +29,21 @@ _BOOKKEEPING = frozenset(
 )
 
 
-def prices_first(columns: pa.Schema) -> list[str]:
+def columns_in_display_order(columns: pa.Schema) -> list[str]:
     """Return the column names in display order: prices and amounts, other market data, then storage details."""
     import pyarrow as pa
 
-    def rank(field: pa.Field) -> int:
+    def column_sort_key(field: pa.Field) -> int:
         if pa.types.is_decimal(field.type):
             return 0
         return 2 if _is_bookkeeping(field.name) else 1
 
-    return [field.name for field in sorted(columns, key=rank)]
+    return [field.name for field in sorted(columns, key=column_sort_key)]
 
 
-def frame_order(columns: pa.Schema) -> list[str]:
+def frame_column_order(columns: pa.Schema) -> list[str]:
     """Return the column names with the main ones first and last, since pandas prints only the ends of a wide frame."""
-    names = prices_first(columns)
+    names = columns_in_display_order(columns)
     places = {}
     if "close" in names:
         places = {"close": -1, "quote_volume": 1, "volume": 2}
@@ -68,7 +68,9 @@ class Preview:
 
         is_cut = len(table) > 2 * _EDGE_ROWS
         edges = pa.concat_tables([table[:_EDGE_ROWS], table[-_EDGE_ROWS:]]) if is_cut else table
-        others = [name for name in prices_first(table.schema) if name not in index and not _is_bookkeeping(name)]
+        others = [
+            name for name in columns_in_display_order(table.schema) if name not in index and not _is_bookkeeping(name)
+        ]
         names = [*index, *(name for name in others if table[name].null_count < len(table))][:_COLUMNS_MAX]
         rows = [list(row) for row in zip(*(_format_cells(edges[name]) for name in names), strict=True)]
         if is_cut:
@@ -113,5 +115,5 @@ def _format_cells(column: pa.ChunkedArray) -> list[str]:
 
 
 def _truncated_text(value: object) -> str:
-    text = f"{value:.10g}" if isinstance(value, float) else " ".join(printable(str(value)).split())
+    text = f"{value:.10g}" if isinstance(value, float) else " ".join(escape_control_codes(str(value)).split())
     return text if len(text) <= _CELL_MAX else f"{text[: _CELL_MAX - 1]}…"

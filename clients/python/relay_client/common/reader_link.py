@@ -21,7 +21,7 @@ from relay.observability.hosts import is_loopback
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
-from relay.tables.time_limits import check_time, time_left_s
+from relay.tables.time_limits import check_time_limit, time_left_s
 from relay.transport import SocketKind, SocketLimits, new_context, open_socket, send
 from relay.transport.bulk import receive_bulk
 from relay.transport.handshake import RefusalCheck
@@ -127,7 +127,7 @@ class ReaderLink:
     def _receive(self, pages: dict[int, _Page]) -> Iterator[tuple[ReadPart, memoryview]]:
         heard_s = pinged_s = time.monotonic()
         while pages:
-            check_time()
+            check_time_limit()
             if frames := receive_bulk(self._socket, ceil(min(_PING_S, time_left_s()) * 1000)):
                 heard_s = time.monotonic()
                 self._refusal.on_sent()

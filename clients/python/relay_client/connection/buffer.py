@@ -87,9 +87,9 @@ class ItemBuffer:
                 self._size = len(self._items)
             else:
                 self._items.extend(items)
-                self._size += sum(map(_size, items))
+                self._size += sum(map(_message_count, items))
             over = self._size - self._items_max
-            has_dropped_updates = over > 0 and self._drop(over)
+            has_dropped_updates = over > 0 and self._handle_overflow(over)
             self._notify_reader()
             return has_dropped_updates
 
@@ -122,7 +122,7 @@ class ItemBuffer:
         """Set a callback that runs in the client's thread when items arrive or the buffer closes."""
         self._on_change = call
 
-    def pass_to(self, call: Callable[[Sequence[Any]], None]) -> None:
+    def redirect_to_callback(self, call: Callable[[Sequence[Any]], None]) -> None:
         """Stop buffering, and pass items to a callback in the client's thread.
 
         This call passes on what is already buffered. The callback must neither wait nor use the client.
@@ -154,10 +154,10 @@ class ItemBuffer:
     def _take(self, items_max: int) -> Sequence[Any] | None:
         taken: list[Any] = []
         if self._dropped and self._policy is BufferPolicy.DROP_OLDEST:
-            taken.append(self._overrun())
+            taken.append(self._take_overrun_event())
         taken += self._pop(items_max - len(taken))
         if self._dropped and not self._items:
-            taken.append(self._overrun())
+            taken.append(self._take_overrun_event())
         if self._newest:
             taken.extend(self._newest.values())
             self._newest.clear()
@@ -178,7 +178,7 @@ class ItemBuffer:
         self._size = self._size - count
         while count > 0:
             item = items.pop() if is_newest else items.popleft()
-            size = _size(item)
+            size = _message_count(item)
             if size > count and is_newest:
                 items.append(item.part(0, size - count))
                 item = item.part(size - count, size)
@@ -189,12 +189,12 @@ class ItemBuffer:
             count -= size
         return popped
 
-    def _overrun(self) -> Overrun:
+    def _take_overrun_event(self) -> Overrun:
         count = self._dropped
         self._dropped = 0
         return Overrun(count)
 
-    def _drop(self, count: int) -> bool:
+    def _handle_overflow(self, count: int) -> bool:
         if self._policy is BufferPolicy.RAISE:
             self._is_closed = True
             self._error = RetryableError(
@@ -246,7 +246,7 @@ class ItemBuffer:
             self._on_change()
 
 
-def _size(item: object) -> int:
+def _message_count(item: object) -> int:
     return len(item) if isinstance(item, PackedRows) else 1
 
 

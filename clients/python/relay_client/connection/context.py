@@ -20,7 +20,7 @@ from relay_client.common.arguments import check_choice, seconds, text, whole
 from relay_client.common.flow import Flow, call, result_of
 from relay_client.common.lake import Lake, import_table_reader
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.connection.session import GatewaySession, Pending
+from relay_client.connection.session import GatewaySession, PendingResult
 from relay_client.values.relay_info import RelayInfo
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from relay.protocol.v1.market_pb2 import Market
     from relay_client.common.lake import Tables
 
-__all__ = ["ClientContext", "Deadline", "answer_of", "open_context", "unexpected_reply_error"]
+__all__ = ["ClientContext", "Deadline", "open_context", "unexpected_reply_error", "wait_for_reply"]
 
 T = TypeVar("T")
 
@@ -57,7 +57,7 @@ class ClientContext:
 
     def read(self, function: Callable[[Tables], T], *, timeout_s: float | None) -> Flow[T]:
         """Find the tables, and return what a function reads from them, within the time limit of the running call."""
-        reply = yield from self.located(timeout_s=timeout_s)
+        reply = yield from self.fetch_probe_reply(timeout_s=timeout_s)
 
         def read() -> T:
             with self.lake.reader(reply) as tables:
@@ -67,19 +67,21 @@ class ClientContext:
 
     def probe(self, *, timeout_s: float | None) -> Flow[RelayInfo]:
         """Ask the relay about itself."""
-        answer = yield from answer_of(self.ask(request_pb2.Probe(nonce=str(uuid.uuid4())), timeout_s), self.session)
+        answer = yield from wait_for_reply(
+            self.ask(request_pb2.Probe(nonce=str(uuid.uuid4())), timeout_s), self.session
+        )
         if not isinstance(answer, request_pb2.ProbeReply):
             raise unexpected_reply_error(answer)
         return RelayInfo.of(answer)
 
-    def located(self, *, timeout_s: float | None) -> Flow[request_pb2.ProbeReply]:
+    def fetch_probe_reply(self, *, timeout_s: float | None) -> Flow[request_pb2.ProbeReply]:
         """Return the gateway's probe reply, which has the location of the tables."""
         wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
-        reply: request_pb2.ProbeReply = yield from answer_of(self.session.locate(timeout_s=wait_s), self.session)
+        reply: request_pb2.ProbeReply = yield from wait_for_reply(self.session.locate(timeout_s=wait_s), self.session)
         yield from call(lambda: import_table_reader(reply, self.settings))
         return reply
 
-    def ask(self, message: Message, timeout_s: float | None) -> Pending[Message]:
+    def ask(self, message: Message, timeout_s: float | None) -> PendingResult[Message]:
         wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
         return self.session.ask(message, timeout_s=min(wait_s, time_left_s()))
 
@@ -94,12 +96,12 @@ class Deadline:
     def reset(self, left_s: float) -> None:
         self._began = time.monotonic() + left_s - self._timeout_s
 
-    def left_s(self) -> float:
+    def remaining_s(self) -> float:
         return max(0.0, min(self._began + self._timeout_s - time.monotonic(), time_left_s()))
 
     def check(self, what: str) -> None:
         """Raise if the deadline has passed; ``what`` names the step that used up the time."""
-        if not self.left_s():
+        if not self.remaining_s():
             raise RetryableError(
                 f"{what}, and the {self._timeout_s:g} s of this call are over; allow more time",
                 code=ErrorCode.TIMEOUT,
@@ -109,7 +111,7 @@ class Deadline:
         return int(time.monotonic() - self._began)
 
 
-def answer_of(pending: Pending[Any], session: GatewaySession) -> Flow[Any]:
+def wait_for_reply(pending: PendingResult[Any], session: GatewaySession) -> Flow[Any]:
     """Wait for one answer, and drop the request if the caller stops waiting."""
     try:
         return (yield from result_of(pending.future))

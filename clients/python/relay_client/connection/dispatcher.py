@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from relay.errors import RelayError
 from relay.protocol.envelope import SBE_VERSION_FRAME, VERSION_FRAME
-from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is_broadcast_topic, is_whole_in_sbe
+from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is_broadcast_topic, is_lossless_in_sbe
 from relay_client.connection.lanes import open_lanes
 from relay_client.connection.repair_requests import Ask, RepairRequester, RepairRequests
-from relay_client.connection.topic_types import DECODE_ERRORS, PARSERS, type_of
+from relay_client.connection.topic_types import DECODE_ERRORS, PARSERS, topic_type_id
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import RepairRequest
 
@@ -155,11 +155,11 @@ class LiveFeeds:
         if feed not in self._feeds:
             self._feeds.append(feed)
         self._timer_due_ns = min(self._timer_due_ns, now_ns + _TIMER_NS)
-        return [name for name in feed.group.add(topic, start_ns=start_ns, now_ns=now_ns) if self._route(name, feed)]
+        return [name for name in feed.group.add(topic, start_ns=start_ns, now_ns=now_ns) if self._add_route(name, feed)]
 
     def remove(self, feed: DispatchTarget, topics: Sequence[Topic]) -> list[bytes]:
         """Remove topics from a subscription; return the wire topics that no subscription needs any more."""
-        gone = [name for topic in topics for name in feed.group.remove(topic) if self._unroute(name, feed)]
+        gone = [name for topic in topics for name in feed.group.remove(topic) if self._remove_route(name, feed)]
         if not feed.group.handlers and feed in self._feeds:
             self._feeds.remove(feed)
         return gone
@@ -223,7 +223,7 @@ class LiveFeeds:
         """Decode the topics that support SBE with this reader from now on, or as protobuf again."""
         self._sbe = reader
         for name, route in self._routes.items():
-            route.is_sbe = reader is not None and is_whole_in_sbe(name)
+            route.is_sbe = reader is not None and is_lossless_in_sbe(name)
 
     def expect_duplicates(self, *, on: bool) -> None:
         """Set whether the socket's messages will arrive again in the broadcast."""
@@ -253,7 +253,7 @@ class LiveFeeds:
             except DECODE_ERRORS:
                 self._count("rejected.undecodable")
 
-    def on_lapped(self) -> None:
+    def on_broadcast_overrun(self) -> None:
         """Count for each subscription that the broadcast has overwritten unread records."""
         for feed in self._feeds:
             feed.laps += 1
@@ -302,8 +302,8 @@ class LiveFeeds:
             for feed in self._feeds:
                 if type(feed.group) is FeedGroup:
                     new, old = feed.group.snapshot_requests(now_ns)
-                    begun += [name for name in new if self._route(name, feed)]
-                    ended += [name for name in old if self._unroute(name, feed)]
+                    begun += [name for name in new if self._add_route(name, feed)]
+                    ended += [name for name in old if self._remove_route(name, feed)]
         return begun, ended
 
     def _on_answered(self, now_ns: int) -> None:
@@ -347,11 +347,11 @@ class LiveFeeds:
         self._socket_keys = socket_keys
         return kept
 
-    def _route(self, name: bytes, feed: DispatchTarget) -> bool:
+    def _add_route(self, name: bytes, feed: DispatchTarget) -> bool:
         is_new = name not in self._routes
         if is_new:
-            type_id = type_of(name)
-            is_sbe = self._sbe is not None and is_whole_in_sbe(name)
+            type_id = topic_type_id(name)
+            is_sbe = self._sbe is not None and is_lossless_in_sbe(name)
             pause_ns = _BOOK_TIMER_NS if name.endswith((b"|book", b"|state:book")) else 0
             head = VERSION_FRAME + bytes((type_id,))
             self._routes[name] = _Route(type_id, PARSERS[type_id], [], head, is_sbe, pause_ns)
@@ -361,7 +361,7 @@ class LiveFeeds:
             feed.end(error)
         return is_new
 
-    def _unroute(self, name: bytes, feed: DispatchTarget) -> bool:
+    def _remove_route(self, name: bytes, feed: DispatchTarget) -> bool:
         route = self._routes[name]
         route.handlers[:] = [handler for handler in route.handlers if handler[0] is not feed]
         self._update_lane(name)

@@ -50,7 +50,7 @@ class ClientLanes:
         """Deliver records up to the first that needs Python; return its index."""
         end, runs = self._native.take(records, start, skips_foreign)
         for owner, bodies in runs:
-            self._owners[owner & ~1].take_run(bodies, is_quotes=bool(owner & 1))
+            self._owners[owner & ~1].deliver_lane_messages(bodies, is_quotes=bool(owner & 1))
         return end
 
 

@@ -20,7 +20,7 @@ from relay_client.engine.control.commands import OpenBroadcast
 if TYPE_CHECKING:
     from relay_client.connection.sbe_decoder import SbeReader
 
-__all__ = ["BroadcastRead", "Receiver"]
+__all__ = ["BroadcastReadResult", "Receiver"]
 
 _LOG = logging.getLogger(__name__)
 
@@ -32,7 +32,7 @@ _DRAIN_READS_MAX = 1_000
 """The most reads that drain the broadcast before it is closed, so that a busy gateway cannot delay closing."""
 
 
-class BroadcastRead(Enum):
+class BroadcastReadResult(Enum):
     """The result of reading the broadcast once."""
 
     FINE = "fine"
@@ -79,7 +79,7 @@ class Receiver:
         self.close()
         if offered.transport == "udp":
             return self._open_udp(offered)
-        self._open_shared(offered)
+        self._open_shared_memory(offered)
         return 0
 
     def _open_udp(self, offered: OpenBroadcast) -> int:
@@ -95,7 +95,7 @@ class Receiver:
         self._live.expect_duplicates(on=True)
         return reader.port
 
-    def _open_shared(self, offered: OpenBroadcast) -> None:
+    def _open_shared_memory(self, offered: OpenBroadcast) -> None:
         settings = self._settings
         if settings.shared_memory == SHARED_MEMORY_OFF:
             raise LookupError("shared memory is switched off")
@@ -138,7 +138,7 @@ class Receiver:
             self.poller.remove(reader.descriptor)
         if self._is_reading and is_draining:
             for _ in range(_DRAIN_READS_MAX):
-                if self.receive() is not BroadcastRead.FINE or not self._received_count:
+                if self.receive() is not BroadcastReadResult.FINE or not self._received_count:
                     break
         self._live.expect_duplicates(on=False)
         reader.close()
@@ -162,33 +162,33 @@ class Receiver:
         self._sockets_due_ns = now_ns + _SOCKET_POLL_NS
         return self.poller.wait(0)
 
-    def receive(self) -> BroadcastRead:
+    def receive(self) -> BroadcastReadResult:
         """Read one batch of records from the broadcast, and dispatch it to the feeds."""
         reader = self._reader
         now_ns = time.monotonic_ns()
         if reader is not None and self._opening_until_ns is not None:
             return self._check_stream_start(reader, is_overdue=now_ns >= self._opening_until_ns)
         if reader is None or not self._is_reading:
-            return BroadcastRead.FINE
+            return BroadcastReadResult.FINE
         records = reader.take_batch()
         self._received_count = len(records)
         if records:
             self._live.dispatch_broadcast(records, now_ns)
             self._live.flush()
         if reader.is_corrupt:
-            return BroadcastRead.CORRUPT
+            return BroadcastReadResult.CORRUPT
         if now_ns >= self._poll_due_ns:
             self._poll_due_ns = now_ns + _POLL_NS
             if not records and reader.state() is SourceState.GONE:
-                return BroadcastRead.GONE
-        return BroadcastRead.LAPPED if reader.is_lapped else BroadcastRead.FINE
+                return BroadcastReadResult.GONE
+        return BroadcastReadResult.LAPPED if reader.is_lapped else BroadcastReadResult.FINE
 
-    def _check_stream_start(self, reader: RecordSource, *, is_overdue: bool) -> BroadcastRead:
+    def _check_stream_start(self, reader: RecordSource, *, is_overdue: bool) -> BroadcastReadResult:
         if reader.state() is SourceState.LIVE:
             reader.take_batch()  # discard the records that TCP has already delivered
             self._opening_until_ns = None
-            return BroadcastRead.OPENED
+            return BroadcastReadResult.OPENED
         if is_overdue:
             self.close()
-            return BroadcastRead.SILENT
-        return BroadcastRead.FINE
+            return BroadcastReadResult.SILENT
+        return BroadcastReadResult.FINE

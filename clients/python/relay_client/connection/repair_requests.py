@@ -14,7 +14,7 @@ from relay.errors import PeerError, RelayError, SettingsError
 from relay.protocol.envelope import VERSION
 from relay.protocol.tick_batch import BATCH_PREFIX, batch_rows
 from relay.protocol.v1 import request_pb2
-from relay_client.connection.topic_types import DECODE_ERRORS, PARSERS, type_of
+from relay_client.connection.topic_types import DECODE_ERRORS, PARSERS, topic_type_id
 from relay_client.engine.feeds.rules import RepairRequest
 
 __all__ = ["Ask", "RepairRequester", "RepairRequests"]
@@ -98,7 +98,7 @@ class RepairRequests:
         feed.on_records(request, self._decode_records(request, response), response.next_from if is_more else 0, now_ns)
 
     def _decode_records(self, request: RepairRequest, response: request_pb2.ReplayResponse) -> list[Any]:
-        type_id = type_of(request.topic.encode())
+        type_id = topic_type_id(request.topic.encode())
         found = list[Any]()
         takes_batches = request.to_wire().takes_batches
         for record in response.records:

@@ -40,7 +40,7 @@ from relay.transport.handshake import RefusalCheck
 from relay_client.common.fail_fast import FAILS_FAST
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.dispatcher import DispatchTarget, LiveFeeds, Topic
-from relay_client.connection.receiver import BroadcastRead, Receiver
+from relay_client.connection.receiver import BroadcastReadResult, Receiver
 from relay_client.connection.sockets import open_sockets
 from relay_client.engine.control.commands import (
     CloseBroadcast,
@@ -60,7 +60,7 @@ from relay_client.engine.control.commands import (
 )
 from relay_client.engine.control.session import CORRELATION_BYTES, SessionEngine
 
-__all__ = ["GatewaySession", "Pending"]
+__all__ = ["GatewaySession", "PendingResult"]
 
 T = TypeVar("T")
 _BURST = 256
@@ -70,7 +70,7 @@ SessionTask = Callable[[int], Iterable[Command]]
 
 
 @dataclass(frozen=True, slots=True)
-class Pending(Generic[T]):
+class PendingResult(Generic[T]):
     """A pending result. ``future`` may be awaited from any thread or loop."""
 
     key: int
@@ -134,13 +134,13 @@ class GatewaySession:
         """The current encoding of ticks, bars and gaps: ``protobuf`` or ``sbe``."""
         return self._engine.route.encoding
 
-    def ask(self, message: Message, *, timeout_s: float) -> Pending[Message]:
+    def ask(self, message: Message, *, timeout_s: float) -> PendingResult[Message]:
         """Send a request to the gateway or the manager."""
         return self._post(lambda key, now, end: self._engine.ask(key, message, deadline_ns=end, now_ns=now), timeout_s)
 
     def watch(
         self, request_id: str, *, submitted: request_pb2.SubmitHistoricalRequest | None = None, timeout_s: float
-    ) -> Pending[request_pb2.HistoryReadyNotification]:
+    ) -> PendingResult[request_pb2.HistoryReadyNotification]:
         """Return the pending outcome of a history request. Call this before ``submitted`` is sent."""
         fails_fast = FAILS_FAST.get()
         return self._post(
@@ -150,13 +150,15 @@ class GatewaySession:
             timeout_s,
         )
 
-    def locate(self, *, timeout_s: float) -> Pending[request_pb2.ProbeReply]:
+    def locate(self, *, timeout_s: float) -> PendingResult[request_pb2.ProbeReply]:
         """Return the gateway's pending probe reply, which has the location of the tables."""
         return self._post(lambda key, now, end: self._engine.locate(key, deadline_ns=end, now_ns=now), timeout_s)
 
-    def next_update(self, *, timeout_s: float) -> Pending[market_pb2.SymbolMetadataUpdated]:
+    def next_metadata_update(self, *, timeout_s: float) -> PendingResult[market_pb2.SymbolMetadataUpdated]:
         """Return a pending result that completes at the next update of the symbol metadata."""
-        return self._post(lambda key, now, end: self._engine.next_update(key, deadline_ns=end, now_ns=now), timeout_s)
+        return self._post(
+            lambda key, now, end: self._engine.next_metadata_update(key, deadline_ns=end, now_ns=now), timeout_s
+        )
 
     def follow(self, feed: DispatchTarget, topics: Iterable[Topic], *, start_ns: int | None = None) -> None:
         """Add topics to a subscription; their items go into its buffer."""
@@ -186,7 +188,7 @@ class GatewaySession:
         with self._lock:
             self._subscriptions.discard(feed)
 
-    def forget(self, *waited: Pending[Any]) -> None:
+    def forget(self, *waited: PendingResult[Any]) -> None:
         """Stop waiting. Safe if the result has already arrived."""
         keys = [pending.key for pending in waited if self._futures.pop(pending.key, None) is not None]
         if keys and not self._closed and self._pid == os.getpid():
@@ -219,9 +221,9 @@ class GatewaySession:
         if self._shared is not None:
             self._shared.close()
 
-    def _post(self, task: Callable[[int, int, int], Iterable[Command]], timeout_s: float) -> Pending[Any]:
+    def _post(self, task: Callable[[int, int, int], Iterable[Command]], timeout_s: float) -> PendingResult[Any]:
         self.check_usable()
-        pending: Pending[Any] = Pending(next(self._keys), Future())
+        pending: PendingResult[Any] = PendingResult(next(self._keys), Future())
         deadline_ns = time.monotonic_ns() + int(timeout_s * 1_000) * MILLISECOND_NS
         with self._lock:
             self.check_usable()
@@ -303,19 +305,19 @@ class GatewaySession:
 
     def _receive_broadcast(self) -> None:
         received = self._receiver.receive()
-        if received is BroadcastRead.FINE:
+        if received is BroadcastReadResult.FINE:
             return
         now_ns = time.monotonic_ns()
-        if received is BroadcastRead.OPENED:
+        if received is BroadcastReadResult.OPENED:
             self._execute(self._engine.on_broadcast_opened(now_ns))
-        elif received is BroadcastRead.SILENT:
+        elif received is BroadcastReadResult.SILENT:
             self._execute(self._engine.on_broadcast_refused(received.value))
-        elif received is BroadcastRead.LAPPED:
-            self._live.on_lapped()
-            self._execute(self._engine.on_broadcast_lapped(now_ns))
+        elif received is BroadcastReadResult.LAPPED:
+            self._live.on_broadcast_overrun()
+            self._execute(self._engine.on_broadcast_overrun(now_ns))
         else:
             self._execute(
-                self._engine.on_broadcast_lost(received.value, now_ns, is_gone=received is BroadcastRead.GONE)
+                self._engine.on_broadcast_lost(received.value, now_ns, is_gone=received is BroadcastReadResult.GONE)
             )
 
     def _receive_all(self) -> None:
@@ -326,7 +328,7 @@ class GatewaySession:
         records = self._sub.take_batch()
         live_count = len(records)
         for frames in map(split_record, live.deliver_by_lanes(records, is_on_socket=lambda: route.transport == "tcp")):
-            if not (route.is_muted(frames[0]) or live.take(frames, now_ns)):
+            if not (route.is_delivered_by_broadcast(frames[0]) or live.take(frames, now_ns)):
                 live_count -= 1
                 self._execute(self._engine.on_published(frames, time.monotonic_ns()))
         if live_count:
@@ -348,7 +350,7 @@ class GatewaySession:
                 case Fail(key, error):
                     self._complete_future(key, error)
                 case Reconnect():
-                    self._reopen()
+                    self._reopen_sockets()
                 case _:
                     self._execute_live(command)
 
@@ -402,7 +404,7 @@ class GatewaySession:
             else:
                 future.set_result(result)
 
-    def _reopen(self) -> None:
+    def _reopen_sockets(self) -> None:
         for socket in (self._dealer, self._sub.descriptor):
             self._receiver.poller.remove(socket)
             socket.close(0)

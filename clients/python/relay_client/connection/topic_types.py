@@ -11,7 +11,7 @@ from relay.model.kinds.registry import KINDS
 from relay.protocol.registry import Channel, MessageType, channel_types
 from relay.protocol.topics import feed_type_id
 
-__all__ = ["DECODE_ERRORS", "PARSERS", "type_of"]
+__all__ = ["DECODE_ERRORS", "PARSERS", "topic_type_id"]
 
 PARSERS: dict[int, Callable[[bytes], Any]] = {
     type_id: message.FromString for type_id, message in channel_types(Channel.MARKET_DATA).items()
@@ -29,7 +29,7 @@ DECODE_ERRORS = (DecodeError, ValueError, ArithmeticError, LookupError)
 """The exceptions raised by undecodable bytes or invalid values, such as an unknown state."""
 
 
-def type_of(topic: bytes) -> int:
+def topic_type_id(topic: bytes) -> int:
     """Return the type id of a topic's messages."""
     suffix = topic.rpartition(b"|")[2]
     return feed_type_id(suffix) or _TYPE_OF[suffix.partition(b":")[0]]

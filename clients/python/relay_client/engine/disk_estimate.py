@@ -14,7 +14,7 @@ from relay.model.ranges import Range, intersect, length_ns
 if TYPE_CHECKING:
     from relay.tables.port import StoredSeries
 
-__all__ = ["Basis", "Estimate", "EstimatedSeries", "estimates"]
+__all__ = ["Estimate", "EstimateSource", "EstimatedSeries", "estimates"]
 
 _MEASURED_NS_MIN = 600 * 10**9
 """The least stored time to extrapolate from. For less, file overhead dominates the size."""
@@ -31,7 +31,7 @@ class EstimatedSeries(NamedTuple):
     period_seconds: int = 0
 
 
-class Basis(StrEnum):
+class EstimateSource(StrEnum):
     """The source of an estimate."""
 
     STORED = "measured on what is stored"
@@ -44,7 +44,7 @@ class Estimate:
     """The growth of one series."""
 
     bytes_per_day: int
-    basis: Basis
+    basis: EstimateSource
 
 
 def estimates(
@@ -62,11 +62,11 @@ def estimates(
     found = {}
     for series in wanted:
         if series.period_seconds:
-            found[series] = Estimate(_BAR_BYTES * DAY_SECONDS // series.period_seconds, Basis.PERIOD)
+            found[series] = Estimate(_BAR_BYTES * DAY_SECONDS // series.period_seconds, EstimateSource.PERIOD)
         elif series in known and (measured := _measured_bytes_per_day(known[series], within)) is not None:
-            found[series] = Estimate(measured, Basis.STORED)
+            found[series] = Estimate(measured, EstimateSource.STORED)
         elif series.kind == TICK.name and series.ticker in trades_per_day:
-            found[series] = Estimate(_TRADE_BYTES * trades_per_day[series.ticker], Basis.TRADE_COUNT)
+            found[series] = Estimate(_TRADE_BYTES * trades_per_day[series.ticker], EstimateSource.TRADE_COUNT)
     return found
 
 

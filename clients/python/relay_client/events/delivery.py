@@ -22,7 +22,7 @@ from relay_client.connection.context import ClientContext
 from relay_client.events.link import EventLink
 from relay_client.events.outbox import Outbox
 
-__all__ = ["Delivery"]
+__all__ = ["OutboxSender"]
 
 _PORT = 5570
 _HELLO_S = 1.0
@@ -33,7 +33,7 @@ _DIRECT_BURST = 100
 """The largest burst of directly delivered events. That path has no backpressure, so it must fit the smallest queue."""
 
 
-class Delivery:
+class OutboxSender:
     """Sends the outbox one batch at a time. The public methods may be called from any thread."""
 
     def __init__(self, gateways: Sequence[ClientContext], user: str, outbox: Outbox, *, trusted_network: bool) -> None:

@@ -22,13 +22,13 @@ from relay.transport.sockets import key_of, random_routing_id
 from relay_client.common.arguments import text
 from relay_client.connection.context import ClientContext
 
-__all__ = ["EventLink", "user_of"]
+__all__ = ["EventLink", "resolve_user"]
 
 _PAUSE_S = 0.05
 _PAUSE_MAX_S = 2.0
 
 
-def user_of(context: ClientContext, user: str | None = None) -> str:
+def resolve_user(context: ClientContext, user: str | None = None) -> str:
     """Return the checked user, or else the client's own."""
     if user is None:
         return key.user if (key := context.settings.own_key()) else LOCAL_USER

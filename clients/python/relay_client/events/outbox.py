@@ -24,10 +24,10 @@ class Outbox:
         self._path = Path(path).expanduser() if path else ":memory:"
         self._events_max = events_max
         self._bytes_max = bytes_max
-        with self._errors():
+        with self._translate_sqlite_errors():
             self._db = sqlite3.connect(self._path, timeout=1.0, check_same_thread=False)
             try:
-                self._prepare()
+                self._initialize_database()
                 [(count, size)] = self._db.execute("SELECT count(*), total(length(body)) FROM outbox")
             except BaseException:
                 self._db.close()
@@ -40,7 +40,7 @@ class Outbox:
 
     def check_user(self, user: str) -> None:
         """Refuse to mix users: event ids are unique only within an inbox, and a denied event blocks later ones."""
-        with self._errors():
+        with self._translate_sqlite_errors():
             newest = self._db.execute("SELECT body FROM outbox ORDER BY position DESC LIMIT 1").fetchone()
         if newest and (found := UserEvent.FromString(newest[0]).user_id) != user:
             raise SettingsError(
@@ -57,19 +57,19 @@ class Outbox:
                 "bytes); call flush() to wait for the relay, then send again",
                 code=ErrorCode.OVERLOADED,
             )
-        with self._errors(), self._db:
+        with self._translate_sqlite_errors(), self._db:
             added = self._db.execute("INSERT OR IGNORE INTO outbox VALUES (NULL, ?, ?)", (event.event_id, body))
         self._count += added.rowcount
         self._bytes += added.rowcount * len(body)
 
     def oldest(self, limit: int) -> list[UserEvent]:
-        with self._errors():
+        with self._translate_sqlite_errors():
             rows = self._db.execute("SELECT body FROM outbox ORDER BY position LIMIT ?", (limit,))
             return [UserEvent.FromString(body) for (body,) in rows]
 
     def remove(self, events: Collection[UserEvent]) -> None:
         """Remove events that :meth:`oldest` returned."""
-        with self._errors(), self._db:
+        with self._translate_sqlite_errors(), self._db:
             self._db.executemany("DELETE FROM outbox WHERE event_id = ?", [(event.event_id,) for event in events])
         self._count -= len(events)
         self._bytes -= sum(event.ByteSize() for event in events)
@@ -77,7 +77,7 @@ class Outbox:
     def close(self) -> None:
         self._db.close()
 
-    def _prepare(self) -> None:
+    def _initialize_database(self) -> None:
         self._db.execute("PRAGMA locking_mode=EXCLUSIVE")
         [found] = self._db.execute("SELECT * FROM pragma_application_id, pragma_user_version")
         if found != (_APPLICATION_ID, _VERSION) and self._db.execute("SELECT 1 FROM sqlite_master").fetchall():
@@ -91,7 +91,7 @@ class Outbox:
         """)
 
     @contextmanager
-    def _errors(self) -> Iterator[None]:
+    def _translate_sqlite_errors(self) -> Iterator[None]:
         try:
             yield
         except sqlite3.Error as error:

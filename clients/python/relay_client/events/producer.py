@@ -22,8 +22,8 @@ from relay.protocol.v1.user_event_pb2 import DeliverySpec, UserEvent
 from relay_client.common.arguments import items, seconds, text, whole
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.context import ClientContext
-from relay_client.events.delivery import Delivery
-from relay_client.events.link import user_of
+from relay_client.events.delivery import OutboxSender
+from relay_client.events.link import resolve_user
 from relay_client.events.outbox import Outbox
 from relay_client.events.values import EventType, Priority
 
@@ -63,10 +63,10 @@ class UserEvents:
         with ExitStack() as opened:
             self._outbox = opened.enter_context(closing(Outbox(outbox)))
             self._gateways = [opened.enter_context(closing(ClientContext(one))) for one in each]
-            self.user = user_of(self._gateways[0], user)
+            self.user = resolve_user(self._gateways[0], user)
             self._outbox.check_user(self.user)
             self._delivery = opened.enter_context(
-                closing(Delivery(self._gateways, self.user, self._outbox, trusted_network=trusted_network))
+                closing(OutboxSender(self._gateways, self.user, self._outbox, trusted_network=trusted_network))
             )
             self._opened = opened.pop_all()
         atexit.register(self.close)

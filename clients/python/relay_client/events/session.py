@@ -93,14 +93,14 @@ class EventSession:
                     for message in messages:
                         self._on_message(message)
                     self._send_query_if_due(time.monotonic())
-                    self._notify()
+                    self._notify_reader()
         except Exception as error:  # noqa: BLE001 - every error must reach the reader
             self._error = error if isinstance(error, RelayError) else RelayError(f"the event thread failed: {error!r}")
         finally:
             self._link.close()
             with self._lock:
                 self._has_ended = True
-                self._notify()
+                self._notify_reader()
 
     def _is_done(self) -> bool:
         if self._close_by_s is None:
@@ -108,7 +108,7 @@ class EventSession:
         is_leaving = self._link.is_open and (self._query.listen or self._is_asking)
         return time.monotonic() > self._close_by_s or not (self._pending_acks or is_leaving)
 
-    def _notify(self) -> None:
+    def _notify_reader(self) -> None:
         if (self._entries or self._has_ended) and not self._changed.done():
             self._changed.set_result(None)
 

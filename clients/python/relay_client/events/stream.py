@@ -14,7 +14,7 @@ from relay_client.common.arguments import flag, seconds, whole
 from relay_client.common.flow import Flow, run, run_async
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext
-from relay_client.events.link import user_of
+from relay_client.events.link import resolve_user
 from relay_client.events.session import EventSession
 from relay_client.events.values import UserEvent
 
@@ -112,7 +112,7 @@ class EventCalls:
             acknowledge: acknowledge each event when the next is requested; else call ``event.acknowledge()``.
             user: whose events; the key's user or ``local`` by default. With keys, an admin may name ``local``.
         """
-        query = _query(user_of(self._context, user), since, newest, follow=follow)
+        query = _build_inbox_query(resolve_user(self._context, user), since, newest, follow=follow)
         return EventStream(self, self._context, query, acknowledge=acknowledge)
 
 
@@ -131,11 +131,11 @@ class AsyncEventCalls:
         user: str | None = None,
     ) -> AsyncEventStream:
         """Return the user's events, for ``async for``; see :meth:`Client.events`."""
-        query = _query(user_of(self._context, user), since, newest, follow=follow)
+        query = _build_inbox_query(resolve_user(self._context, user), since, newest, follow=follow)
         return AsyncEventStream(self, self._context, query, acknowledge=acknowledge)
 
 
-def _query(user: str, since: TimeLike | None, newest: int | None, *, follow: bool) -> InboxQuery:
+def _build_inbox_query(user: str, since: TimeLike | None, newest: int | None, *, follow: bool) -> InboxQuery:
     query = InboxQuery(user_id=user, listen=flag("follow", follow))
     if since is not None:
         query.after = query.acknowledged_after = max(0, parse_time_ns(since, unit=None, what="since") - 1)

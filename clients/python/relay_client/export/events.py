@@ -150,32 +150,32 @@ class Events:
             for part in proved:
                 if span.start_ns < proved_ns < min(part.start_ns, span.end_ns):
                     count = int(updates["time_ns"].to_numpy().searchsorted(proved_ns))
-                    yield from _levels(updates[:count])
-                    yield _hole(proved_ns)
+                    yield from _updates_to_level_events(updates[:count])
+                    yield _clear_event_for_hole(proved_ns)
                     updates = updates[count:]
                 proved_ns = part.end_ns
-            yield from _levels(updates)
+            yield from _updates_to_level_events(updates)
         if span.start_ns < proved_ns < span.end_ns:
-            yield _hole(proved_ns)
+            yield _clear_event_for_hole(proved_ns)
 
 
-def _levels(updates: pa.Table) -> Iterator[pa.Table]:
+def _updates_to_level_events(updates: pa.Table) -> Iterator[pa.Table]:
     for start in range(0, len(updates), _UPDATES_AT_ONCE):
         part = updates.slice(start, _UPDATES_AT_ONCE)
         part = _with_column(part, "number", np.arange(len(part)))
         levels = level_table(part).select(_LEVELS.names).cast(_LEVELS)
         snapshots = part.filter(pc.equal(part["kind"], "SNAPSHOT")).select(_LEVELS.names[:4]).to_pylist()
-        rows = pa.concat_tables([_clear_events(snapshots), levels.filter(levels["side"].is_valid())])
+        rows = pa.concat_tables([_book_clear_events(snapshots), levels.filter(levels["side"].is_valid())])
         # Removals come first, so that a book which is changed level by level is never crossed in between.
         order = np.lexsort((pc.sign(rows["amount"]).fill_null(-1).to_numpy(), rows["number"].to_numpy()))
         yield rows.take(order)
 
 
-def _hole(time_ns: int) -> pa.Table:
-    return _clear_events([{"time_ns": time_ns, "received_ns": 0, "number": 0}])
+def _clear_event_for_hole(time_ns: int) -> pa.Table:
+    return _book_clear_events([{"time_ns": time_ns, "received_ns": 0, "number": 0}])
 
 
-def _clear_events(heads: Sequence[dict[str, int]]) -> pa.Table:
+def _book_clear_events(heads: Sequence[dict[str, int]]) -> pa.Table:
     return pa.Table.from_pylist([head | {"is_snapshot": True} for head in heads], _LEVELS)
 
 

@@ -39,14 +39,14 @@ def futures_rows(client: Client, topic: MarketTopic, span: Range, timeout: int |
             marks = client.mark_candles(
                 ticker, period=HOUR_SECONDS, start=start_ns, end=end_ns, unit="ns", fetch=False, timeout=timeout
             ).to_arrow()
-            parts.append(_candles(marks, {name: name for name in _PRICES}))
+            parts.append(_to_ohlcv_table(marks, {name: name for name in _PRICES}))
         else:
             rates = client.funding(ticker, start=start_ns, end=end_ns, unit="ns", fetch=False, timeout=timeout)
-            parts.append(_candles(rates.to_arrow(), {"open": "rate"}))
+            parts.append(_to_ohlcv_table(rates.to_arrow(), {"open": "rate"}))
     return pa.concat_tables(parts)
 
 
-def _candles(rows: pa.Table, sources: dict[str, str]) -> pa.Table:
+def _to_ohlcv_table(rows: pa.Table, sources: dict[str, str]) -> pa.Table:
     """Return rows as OHLCV columns, with times rounded down to the minute.
 
     freqtrade joins funding rates and mark candles on equal times, and a settlement may be some milliseconds late.

@@ -33,12 +33,14 @@ _FILE_EVENTS = 1_000_000
 def write_arrays(events: Events, folder: Path) -> None:
     """Write the events to numbered .npz files. Each appears twice: at its exchange time and at its local time."""
     # At equal times, a trade is ordered before the book update that it caused.
-    streams = [_arrays(events, kind, clock_flag) for clock_flag in (_EXCHANGE, _LOCAL) for kind in ("tick", "book")]
-    for number, data in enumerate(_files(_merged(streams))):
+    streams = [
+        _event_arrays(events, kind, clock_flag) for clock_flag in (_EXCHANGE, _LOCAL) for kind in ("tick", "book")
+    ]
+    for number, data in enumerate(_file_sized_chunks(_merge_by_time(streams))):
         np.savez_compressed(folder / f"{number:06}.npz", data=data)
 
 
-def _arrays(events: Events, kind: str, clock_flag: int) -> Iterator[_Array]:
+def _event_arrays(events: Events, kind: str, clock_flag: int) -> Iterator[_Array]:
     for rows in events.read(kind):
         if kind == "tick":
             is_buy = rows["taker_buy"]
@@ -57,11 +59,11 @@ def _arrays(events: Events, kind: str, clock_flag: int) -> Iterator[_Array]:
         yield data
 
 
-def _times(data: _Array) -> npt.NDArray[np.int64]:
+def _event_times(data: _Array) -> npt.NDArray[np.int64]:
     return np.where(data["ev"] & _EXCHANGE, data["exch_ts"], data["local_ts"])
 
 
-def _merged(streams: list[Iterator[_Array]]) -> Iterator[_Array]:
+def _merge_by_time(streams: list[Iterator[_Array]]) -> Iterator[_Array]:
     """Merge by time, and then by the order of the streams."""
     held = {stream: np.empty(0, _EVENT) for stream in streams}
     reached = dict.fromkeys(streams, 0)
@@ -72,18 +74,18 @@ def _merged(streams: list[Iterator[_Array]]) -> Iterator[_Array]:
             del reached[behind]
         else:
             held[behind] = np.concatenate([held[behind], more])
-            reached[behind] = int(_times(more)[-1])
+            reached[behind] = int(_event_times(more)[-1])
         end_ns = min(reached.values(), default=2**63 - 1)
         due = []
         for stream, data in held.items():
-            count = _times(data).searchsorted(end_ns)
+            count = _event_times(data).searchsorted(end_ns)
             due.append(data[:count])
             held[stream] = data[count:]
         merged = np.concatenate(due)
-        yield merged[np.argsort(_times(merged), kind="stable")]
+        yield merged[np.argsort(_event_times(merged), kind="stable")]
 
 
-def _files(arrays: Iterable[_Array]) -> Iterator[_Array]:
+def _file_sized_chunks(arrays: Iterable[_Array]) -> Iterator[_Array]:
     parts: list[_Array] = []
     for data in filter(len, arrays):
         parts.append(data)

@@ -15,7 +15,7 @@ from relay.model.kinds.registry import KINDS, LATE_KINDS, kind_word
 from relay.protocol.topics import MarketTopic
 from relay.tables.rows.decimal_columns import as_floats
 
-__all__ = ["check_kind", "check_names", "freqtrade_path", "freqtrade_rows", "with_kind", "with_unit"]
+__all__ = ["check_file_name_collisions", "check_kind", "freqtrade_path", "freqtrade_rows", "with_kind", "with_unit"]
 
 _KINDS = {"freqtrade": ("ohlc", "tick", "funding", "mark"), "tardis": ("tick", "quote", "book")}
 _HOURLY = {"funding": "funding_rate", "mark": "mark"}
@@ -29,7 +29,7 @@ def check_kind(form: str, topic: MarketTopic) -> None:
         raise SettingsError(f"expected {words} for {form}, got {topic}; export it as parquet or csv")
 
 
-def check_names(topics: Iterable[MarketTopic]) -> None:
+def check_file_name_collisions(topics: Iterable[MarketTopic]) -> None:
     """Refuse topics that freqtrade keeps in one file, where each would overwrite the one before."""
     owners: dict[Path, MarketTopic] = {}
     for topic in topics:

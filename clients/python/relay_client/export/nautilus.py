@@ -15,7 +15,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.formats.nautilus import missing_metadata
+from relay.files.formats.nautilus import missing_ranges_to_metadata
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.scaled import decimals_needed, plain_text
@@ -61,13 +61,13 @@ def write_catalog(events: Events, instrument: Instrument, folder: Path, *, missi
     }
     metadata = {"instrument_id": name} | {key: str(value) for key, value in precisions.items()}
     data = folder / "data"
-    sort, row = _definition(instrument, precisions)
+    sort, row = _instrument_folder_and_row(instrument, precisions)
     write_batches([row], data / sort / name / _file_name(0, 0), "parquet")
     for kind, place in _FOLDERS.items():
         if edges := [rows["local_ns"][at].as_py() for rows in events.read(kind) for at in (0, -1)]:
             path = data / place / name / _file_name(edges[0], edges[-1])
             # Only quotes need their holes in the metadata; for the other kinds, the rows themselves show them.
-            holes = missing_metadata(missing_quotes) if kind == "quote" else {}
+            holes = missing_ranges_to_metadata(missing_quotes) if kind == "quote" else {}
             write_batches(_batches(events, kind, metadata | holes), path, "parquet")
     if events.counts["book"]:
         shutil.copytree(data / _FOLDERS["book"], data / _EARLIER_BOOK_FOLDER)
@@ -92,7 +92,7 @@ def _file_name(first_ns: int, last_ns: int) -> str:
     return "_".join(texts) + ".parquet"
 
 
-def _definition(instrument: Instrument, precisions: dict[str, int]) -> tuple[str, pa.Table]:
+def _instrument_folder_and_row(instrument: Instrument, precisions: dict[str, int]) -> tuple[str, pa.Table]:
     """Return the instrument's folder and its row."""
     ticker = instrument.ticker
     cells: dict[str, Any] = {
@@ -124,7 +124,12 @@ def _definition(instrument: Instrument, precisions: dict[str, int]) -> tuple[str
 
 
 def _batches(events: Events, kind: str, metadata: dict[str, str]) -> Iterator[pa.RecordBatch]:
-    convert = {"book": _deltas, "quote": _quotes, "tick": _trades, "funding": _rates}[kind]
+    convert = {
+        "book": _book_delta_columns,
+        "quote": _quote_columns,
+        "tick": _trade_columns,
+        "funding": _funding_rate_columns,
+    }[kind]
     for rows in events.read(kind):
         columns = convert(rows)
         columns["ts_event"] = rows["time_ns"].cast(pa.uint64())
@@ -133,7 +138,7 @@ def _batches(events: Events, kind: str, metadata: dict[str, str]) -> Iterator[pa
         yield pa.record_batch(list(columns.values()), schema=pa.schema(fields, metadata))
 
 
-def _deltas(rows: pa.RecordBatch) -> _Columns:
+def _book_delta_columns(rows: pa.RecordBatch) -> _Columns:
     is_snapshot = np.asarray(rows["is_snapshot"])
     signs = pc.sign(rows["amount"]).fill_null(-1).to_numpy()
     is_last = np.diff(rows["number"].to_numpy(), append=-1) != 0
@@ -142,30 +147,30 @@ def _deltas(rows: pa.RecordBatch) -> _Columns:
     flags = np.select([is_last, is_snapshot], [_LAST_FLAG, _SNAPSHOT_FLAG], 0)
     return {
         "action": pa.array(actions, pa.uint8()),
-        "side": _sides(pc.equal(rows["side"], "bid")),
-        "price": _fixed(rows["price"]),
-        "size": _fixed(rows["amount"]),
+        "side": _side_codes(pc.equal(rows["side"], "bid")),
+        "price": _to_fixed_point(rows["price"]),
+        "size": _to_fixed_point(rows["amount"]),
         "order_id": pa.array(np.zeros(len(rows), np.uint64)),
         "flags": pa.array(flags, pa.uint8()),
         "sequence": pc.max_element_wise(rows["sequence"], 0).cast(pa.uint64()),
     }
 
 
-def _quotes(rows: pa.RecordBatch) -> _Columns:
+def _quote_columns(rows: pa.RecordBatch) -> _Columns:
     names = ("bid_price", "ask_price", "bid_amount", "ask_amount")
-    return {name.replace("amount", "size"): _fixed(rows[name]) for name in names}
+    return {name.replace("amount", "size"): _to_fixed_point(rows[name]) for name in names}
 
 
-def _trades(rows: pa.RecordBatch) -> _Columns:
+def _trade_columns(rows: pa.RecordBatch) -> _Columns:
     return {
-        "price": _fixed(rows["price"]),
-        "size": _fixed(rows["amount"]),
-        "aggressor_side": _sides(rows["taker_buy"]),
+        "price": _to_fixed_point(rows["price"]),
+        "size": _to_fixed_point(rows["amount"]),
+        "aggressor_side": _side_codes(rows["taker_buy"]),
         "trade_id": pc.coalesce(rows["exchange_trade_id"], rows["trade_number"].cast(pa.string())),
     }
 
 
-def _rates(rows: pa.RecordBatch) -> _Columns:
+def _funding_rate_columns(rows: pa.RecordBatch) -> _Columns:
     return {
         "rate": pa.array([json.dumps(plain_text(rate)) for rate in rows["rate"].to_pylist()], pa.binary()),
         "interval": pc.divide(rows["interval_seconds"], 60).cast(pa.uint16()),
@@ -173,9 +178,9 @@ def _rates(rows: pa.RecordBatch) -> _Columns:
     }
 
 
-def _sides(is_buy: pa.Array) -> pa.Array:
+def _side_codes(is_buy: pa.Array) -> pa.Array:
     return pc.if_else(is_buy, 1, 2).fill_null(0).cast(pa.uint8())
 
 
-def _fixed(numbers: pa.Array) -> pa.Array:
+def _to_fixed_point(numbers: pa.Array) -> pa.Array:
     return numbers.fill_null(Decimal(0)).cast(pa.decimal128(38, _DECIMALS_MAX)).view(pa.binary(16))

@@ -14,7 +14,7 @@ from relay.model.kinds.storage import STORED_NUMBER
 from relay.model.scaled import INT64_MAX, from_scaled
 from relay.model.venues import AGGREGATE_MARK, has_aggregate_ids
 
-__all__ = ["counting_without_receipt", "tardis_batches"]
+__all__ = ["count_rows_without_receipt", "tardis_batches"]
 
 _LEVELS = pa.schema(
     {"timestamp": pa.int64(), "local_timestamp": pa.int64(), "is_snapshot": pa.bool_(), "side": pa.string()}
@@ -33,9 +33,9 @@ def tardis_batches(
     if kind == "book":
         converted = _level_batches(batches)
     elif kind == "tick":
-        converted = (_trades(rows, AGGREGATE_MARK if has_aggregate_ids(exchange) else "") for rows in batches)
+        converted = (_trade_columns(rows, AGGREGATE_MARK if has_aggregate_ids(exchange) else "") for rows in batches)
     else:
-        converted = map(_quotes, batches)
+        converted = map(_quote_columns, batches)
     for columns in converted:
         count = len(columns["timestamp"])
         yield pa.record_batch(
@@ -43,7 +43,7 @@ def tardis_batches(
         )
 
 
-def counting_without_receipt(
+def count_rows_without_receipt(
     batches: Iterable[pa.RecordBatch], count: Callable[[int], None]
 ) -> Iterator[pa.RecordBatch]:
     """Pass batches on, and count the rows whose ``local_timestamp`` will be a copy of the exchange's time."""
@@ -57,7 +57,7 @@ def _was_live(rows: pa.RecordBatch) -> pa.Array:
     return pc.and_not(was_live, rows["backfill"]) if "backfill" in rows.schema.names else was_live
 
 
-def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
+def _timestamp_columns(rows: pa.RecordBatch) -> dict[str, pa.Array]:
     # Imported and backfilled rows get the exchange's time as their local time, because they were not received live and
     # backtests run on the local time.
     local = pc.if_else(_was_live(rows), rows["received_ns"], rows["time_ns"])
@@ -67,12 +67,12 @@ def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
     return {"timestamp": pc.divide(times, 1_000), "local_timestamp": pc.divide(local, 1_000)}
 
 
-def _trades(rows: pa.RecordBatch, id_prefix: str) -> dict[str, pa.Array]:
+def _trade_columns(rows: pa.RecordBatch, id_prefix: str) -> dict[str, pa.Array]:
     ids = pc.if_else(pc.less(rows["trade_number"], 0), None, rows["trade_number"]).cast(pa.string())
     ids = pc.binary_join_element_wise(id_prefix, ids, "")
     if "exchange_trade_id" in rows.schema.names:
         ids = pc.coalesce(rows["exchange_trade_id"], ids)
-    return _times(rows) | {
+    return _timestamp_columns(rows) | {
         "id": ids,
         "side": pc.if_else(rows["taker_buy"], "buy", "sell").fill_null("unknown"),
         "price": rows["price"],
@@ -80,12 +80,14 @@ def _trades(rows: pa.RecordBatch, id_prefix: str) -> dict[str, pa.Array]:
     }
 
 
-def _quotes(rows: pa.RecordBatch) -> dict[str, pa.Array]:
-    return _times(rows) | {name: rows[name] for name in ("ask_amount", "ask_price", "bid_price", "bid_amount")}
+def _quote_columns(rows: pa.RecordBatch) -> dict[str, pa.Array]:
+    return _timestamp_columns(rows) | {
+        name: rows[name] for name in ("ask_amount", "ask_price", "bid_price", "bid_amount")
+    }
 
 
 def _level_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, pa.Array]]:
-    levels = _levels(batches)
+    levels = _iter_book_levels(batches)
     while part := list(islice(levels, _LEVELS_AT_ONCE)):
         yield {
             field.name: pa.array(cells, field.type)
@@ -93,14 +95,14 @@ def _level_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, pa.A
         }
 
 
-def _levels(batches: Iterable[pa.RecordBatch]) -> Iterator[_Level]:
+def _iter_book_levels(batches: Iterable[pa.RecordBatch]) -> Iterator[_Level]:
     """Yield every received level.
 
     The format cannot state the price range in which a book is complete. So a snapshot's levels outside that range
     follow as updates, as in Tardis's own files, and the snapshot covers exactly the complete range.
     """
     local_us = 0
-    for (time_us, received_us, is_snapshot), rows in groupby(_rows(batches), _update_key):
+    for (time_us, received_us, is_snapshot), rows in groupby(_iter_row_dicts(batches), _update_key):
         # Make the local time strictly increasing, because readers sort and group rows by it, and updates that were
         # buffered for a snapshot arrived before that snapshot.
         local_us = max(received_us, local_us + 1)
@@ -126,7 +128,7 @@ def _row_levels(row: dict[str, Any]) -> Iterator[tuple[str, Decimal, Decimal, bo
             yield side, from_scaled(price, row["price_decimals"]), from_scaled(amount, row["amount_decimals"]), is_known
 
 
-def _rows(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, Any]]:
+def _iter_row_dicts(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, Any]]:
     for batch in batches:
         for start in range(0, len(batch), _UPDATES_AT_ONCE):
             yield from batch.slice(start, _UPDATES_AT_ONCE).to_pylist()

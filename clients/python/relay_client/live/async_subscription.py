@@ -13,10 +13,10 @@ from relay.errors import PeerError, RelayError
 from relay_client.common.arguments import batch_kind
 from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.session import GatewaySession
-from relay_client.live.callbacks import call_back_async
-from relay_client.live.cancellation import Items, Startup
+from relay_client.live.callbacks import run_callback_loop_async
+from relay_client.live.cancellation import CancelSafeIterator, ShieldedStartup
 from relay_client.live.core import Item, SubscriptionCore
-from relay_client.live.options import Plan, TopicsLike, plan_of
+from relay_client.live.options import SubscriptionPlan, TopicsLike, plan_with_topics
 from relay_client.values.feed_events import FeedEvent
 
 if TYPE_CHECKING:
@@ -38,8 +38,8 @@ class AsyncSubscription(Generic[Item]):
     def __init__(
         self,
         session: GatewaySession,
-        plan: Plan,
-        check: Callable[[Plan, float | None], Awaitable[Mapping[str, PeerError] | None]],
+        plan: SubscriptionPlan,
+        check: Callable[[SubscriptionPlan, float | None], Awaitable[Mapping[str, PeerError] | None]],
         *,
         timeout: float | None,
         context: ClientContext | None = None,
@@ -50,7 +50,7 @@ class AsyncSubscription(Generic[Item]):
         self._chunk: Iterator[Any] = iter(())
         self._data_and_events: Iterator[Any] = iter(())
         self._has_started = False
-        self._startup = Startup()
+        self._startup = ShieldedStartup()
         self._finalizer = weakref.finalize(self, self._core.close)
 
     @property
@@ -84,7 +84,7 @@ class AsyncSubscription(Generic[Item]):
         return self._core.encoding
 
     def __await__(self) -> Generator[Any, None, Self]:
-        return self._begin().__await__()
+        return self._ensure_started().__await__()
 
     def __aiter__(self) -> Self:
         return self
@@ -100,7 +100,7 @@ class AsyncSubscription(Generic[Item]):
 
     def items(self) -> AsyncIterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
-        return Items(self._next_data_or_event)
+        return CancelSafeIterator(self._next_data_or_event)
 
     def events(self) -> list[FeedEvent]:
         """Return the events that iteration has passed since the last call; the newest 10,000 are kept."""
@@ -119,28 +119,28 @@ class AsyncSubscription(Generic[Item]):
 
         async def next_batch() -> pa.RecordBatch:
             try:
-                async with asyncio.timeout(batcher.left_s) as due:
+                async with asyncio.timeout(batcher.remaining_s) as due:
                     while (taken := await self._next_items(items_max=batcher.room, keeps_runs=True)) is not None:
                         if batcher.add(core.sort(taken)):
                             break
-                        if due.when() is None and (left_s := batcher.left_s) is not None:
+                        if due.when() is None and (left_s := batcher.remaining_s) is not None:
                             due.reschedule(asyncio.get_running_loop().time() + left_s)
             except (TimeoutError, RelayError):
                 # The buffer raises its error again after the last rows have been yielded.
-                if batcher.left_s is None:
+                if batcher.remaining_s is None:
                     raise
             if (batch := batcher.flush()) is None:
                 raise StopAsyncIteration
             return batch
 
-        return Items(next_batch)
+        return CancelSafeIterator(next_batch)
 
     async def on(
         self, callback: Callable[[Item], object], *, on_event: Callable[[FeedEvent], object] | None = None
     ) -> None:
         """Pass each item to a callback, which may be ``async``, until the end. Its errors become events."""
         core = self._core
-        await call_back_async(self.items(), core.is_data, core.note, callback, on_event)
+        await run_callback_loop_async(self.items(), core.is_data, core.note, callback, on_event)
 
     async def add(
         self,
@@ -152,8 +152,8 @@ class AsyncSubscription(Generic[Item]):
     ) -> None:
         """Subscribe to more topics; see :meth:`relay_client.Subscription.add`."""
         self._core.check_start(topics, start or warmup)
-        plan = plan_of(topics, start=start, like=self._core.plan, warmup=warmup)
-        await self._begin()
+        plan = plan_with_topics(topics, start=start, like=self._core.plan, warmup=warmup)
+        await self._ensure_started()
         self._core.add(plan, await self._check(plan, timeout))
 
     def remove(self, topics: TopicsLike) -> None:
@@ -170,7 +170,7 @@ class AsyncSubscription(Generic[Item]):
         self._startup.cancel()
 
     async def __aenter__(self) -> Self:
-        return await self._begin()
+        return await self._ensure_started()
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -178,14 +178,14 @@ class AsyncSubscription(Generic[Item]):
         await self.close()
 
     @property
-    def _must_begin(self) -> bool:
+    def _needs_start(self) -> bool:
         return not self._has_started and self._finalizer.alive
 
-    async def _begin(self) -> Self:
-        unknown = await self._check(self._core.plan, self._timeout) if self._must_begin else None
+    async def _ensure_started(self) -> Self:
+        unknown = await self._check(self._core.plan, self._timeout) if self._needs_start else None
         # Another task may have started or closed the subscription while the tickers were checked.
-        if self._must_begin:
-            self._core.leave_out(unknown)
+        if self._needs_start:
+            self._core.drop_unknown_tickers(unknown)
             self._core.open()
             self._has_started = True
         return self
@@ -200,8 +200,8 @@ class AsyncSubscription(Generic[Item]):
             self._data_and_events = iter(taken)
 
     async def _next_items(self, **options: Any) -> Sequence[Any] | None:
-        while self._must_begin:
-            await self._startup.wait(self._begin)
+        while self._needs_start:
+            await self._startup.wait(self._ensure_started)
         return await take(self._core.buffer, **options)
 
 

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 from relay.errors import PeerError
 from relay.protocol.topics import feed_name
 from relay_client.common.arguments import batch_kind
-from relay_client.live.callbacks import call_back_async
-from relay_client.live.cancellation import Items, Startup
+from relay_client.live.callbacks import run_callback_loop_async
+from relay_client.live.cancellation import CancelSafeIterator, ShieldedStartup
 from relay_client.live.options import TopicsLike
 from relay_client.live.playback import Item, Playback, Source, counters_of
-from relay_client.live.tick_player import Pace, sliced, stored_topics
+from relay_client.live.tick_player import Pace, parse_stored_topics, split_batch
 from relay_client.market_flows import collect_unknown_ticker
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import FeedEvent
@@ -56,7 +56,7 @@ class AsyncTickPlayer:
         is_scaled: bool = False,
     ) -> None:
         self._pace = Pace(speed)
-        self._topics = stored_topics(topics)
+        self._topics = parse_stored_topics(topics)
         self._ticks = ticks
         self._bars = bars
         self._is_scaled = is_scaled
@@ -67,7 +67,7 @@ class AsyncTickPlayer:
         self._closed = asyncio.Event()
         self._due: Item | FeedEvent | None = None
         self._played = 0
-        self._startup = Startup()
+        self._startup = ShieldedStartup()
 
     @property
     def topics(self) -> list[str]:
@@ -85,7 +85,7 @@ class AsyncTickPlayer:
         return self._playback.warning if self._playback else ""
 
     def __await__(self) -> Generator[Any, None, AsyncTickPlayer]:
-        return self._begin().__await__()
+        return self._ensure_started().__await__()
 
     def __aiter__(self) -> AsyncTickPlayer:
         return self
@@ -108,7 +108,7 @@ class AsyncTickPlayer:
     async def _ready_playback(self) -> Playback | None:
         """Return the playback once it has an item at hand; None at the end."""
         while self._playback is None and not self._closed.is_set():
-            await self._startup.wait(self._begin)
+            await self._startup.wait(self._ensure_started)
         while (playback := self._playback) and not self._closed.is_set() and (self._reading or playback.must_read):
             # The read continues if this wait is cancelled, and the next call waits for the same read.
             reading = self._reading = self._reading or asyncio.ensure_future(asyncio.to_thread(playback.read))
@@ -135,7 +135,7 @@ class AsyncTickPlayer:
 
     def items(self) -> AsyncIterator[Item | FeedEvent]:
         """Yield data and events in their common order."""
-        return Items(self._next_data_or_event)
+        return CancelSafeIterator(self._next_data_or_event)
 
     def events(self) -> list[FeedEvent]:
         """Return the events that iteration has passed since the last call."""
@@ -153,7 +153,7 @@ class AsyncTickPlayer:
         async def next_batch() -> pa.RecordBatch:
             while not self._ready and (playback := await self._ready_playback()):
                 rows, self._ready_times = playback.take_batch(wanted, self._pace.span_ns(max_seconds))
-                self._ready += sliced(rows, max_rows)
+                self._ready += split_batch(rows, max_rows)
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._pace.wait_for_s(self._ready_times, time.monotonic_ns())):
                     await self._closed.wait()
@@ -161,14 +161,16 @@ class AsyncTickPlayer:
                 raise StopAsyncIteration
             return self._ready.popleft()
 
-        return Items(next_batch)
+        return CancelSafeIterator(next_batch)
 
     async def on(
         self, callback: Callable[[Item], object], *, on_event: Callable[[FeedEvent], object] | None = None
     ) -> None:
         """Pass each item to a callback, which may be ``async``, until the end. Its errors become events."""
         if playback := await self._ready_playback():
-            await call_back_async(self.items(), lambda i: isinstance(i, Item), playback.note, callback, on_event)
+            await run_callback_loop_async(
+                self.items(), lambda i: isinstance(i, Item), playback.note, callback, on_event
+            )
 
     def counters(self) -> Mapping[str, int]:
         """See :meth:`relay_client.TickPlayer.counters`."""
@@ -182,14 +184,14 @@ class AsyncTickPlayer:
             self._playback.close()
 
     async def __aenter__(self) -> AsyncTickPlayer:
-        return await self._begin()
+        return await self._ensure_started()
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self.close()
 
-    async def _begin(self) -> AsyncTickPlayer:
+    async def _ensure_started(self) -> AsyncTickPlayer:
         if self._playback is None and not self._closed.is_set():
             sources: list[Source] = []
             unknown: dict[str, PeerError] = {}

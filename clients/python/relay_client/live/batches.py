@@ -19,11 +19,11 @@ from relay.model.message_columns import columns_of_runs
 from relay.model.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
-from relay_client.stored.quotes.exchange_times import with_own_times
+from relay_client.stored.quotes.exchange_times import with_unestimated_clock_columns
 from relay_client.values.tick import Origin, Tick
 from relay_client.values.tick_runs import LiveRun, PackedRows, QuoteRun, RepairedRun, TickRun
 
-__all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "Batcher", "batches", "check_limits", "record_batch"]
+__all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "Batcher", "batches", "check_limits", "ticks_to_record_batch"]
 
 _TIME = pa.timestamp("ns", tz="UTC")
 _DECIMAL = pa.decimal128(38, STORED_DECIMALS)
@@ -75,7 +75,7 @@ class Batcher:
         self._rows = 0
 
     @property
-    def left_s(self) -> float | None:
+    def remaining_s(self) -> float | None:
         """Seconds until the batch is due; None while it is empty."""
         return max(0.0, self._due - time.monotonic()) if self._items else None
 
@@ -93,7 +93,7 @@ class Batcher:
             self._due = time.monotonic() + self._max_seconds
         self._items += fresh
         self._rows += sum(len(item) if isinstance(item, PackedRows) else 1 for item in fresh)
-        return self.room <= 0 or self.left_s == 0
+        return self.room <= 0 or self.remaining_s == 0
 
     def flush(self) -> pa.RecordBatch | None:
         """Return what was collected, if anything."""
@@ -102,7 +102,11 @@ class Batcher:
         self._rows = 0
         if not items:
             return None
-        return _mixed_batch(items, is_scaled=self._is_scaled) if self._kind is TICK else _kind_batch(self._kind, items)
+        return (
+            _mixed_ticks_to_batch(items, is_scaled=self._is_scaled)
+            if self._kind is TICK
+            else _records_to_batch(self._kind, items)
+        )
 
 
 def check_limits(max_rows: int, max_seconds: float) -> None:
@@ -122,7 +126,7 @@ def batches(
     """Yield one kind's items from ``take(timeout_s, items_max)`` in batches, until it returns None."""
     batcher = Batcher(kind, is_scaled=is_scaled, max_rows=max_rows, max_seconds=max_seconds)
     try:
-        while (taken := take(batcher.left_s, batcher.room)) is not None:
+        while (taken := take(batcher.remaining_s, batcher.room)) is not None:
             if batcher.add(taken):
                 yield batcher.flush()
     except RelayError:
@@ -131,7 +135,7 @@ def batches(
     yield from filter(None, [batcher.flush()])
 
 
-def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
+def ticks_to_record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
     """Return ticks as one batch."""
     messages = [tick.message for tick in ticks]
     columns = {
@@ -165,17 +169,17 @@ def _kind_of(item: object) -> Kind | None:
     return item.kind if isinstance(item, Record) else None
 
 
-def _kind_batch(kind: Kind, items: list[Any]) -> pa.RecordBatch:
-    rows = pa.concat_tables(_kind_table(kind, list(alike)) for _, alike in groupby(items, type))
+def _records_to_batch(kind: Kind, items: list[Any]) -> pa.RecordBatch:
+    rows = pa.concat_tables(_records_to_table(kind, list(alike)) for _, alike in groupby(items, type))
     if kind is QUOTE:
         flags = [not isinstance(item, QuoteRun) and item.is_time_estimated for item in items]
         counts = [len(item) if isinstance(item, QuoteRun) else 1 for item in items]
-        rows = with_own_times(rows, np.repeat(flags, counts))
+        rows = with_unestimated_clock_columns(rows, np.repeat(flags, counts))
     names = [name for name in rows.column_names if name not in PROVENANCE]
     return rows.select(names).combine_chunks().to_batches()[0]
 
 
-def _kind_table(kind: Kind, alike: list[Any]) -> pa.Table:
+def _records_to_table(kind: Kind, alike: list[Any]) -> pa.Table:
     if not isinstance(alike[0], QuoteRun):
         nowhere = [0] * len(alike)
         return kind.storage.series_table([record.message for record in alike], nowhere, nowhere)
@@ -193,13 +197,16 @@ def _exact_quote_amount(tick: market_pb2.Tick) -> Decimal | None:
     return from_scaled(units, min(tick.quote_decimals, STORED_DECIMALS)) if is_exact else None
 
 
-def _mixed_batch(items: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
-    makers: dict[type, Any] = {LiveRun: _run_batch, RepairedRun: _repaired_batch}
-    parts = [makers.get(kind, record_batch)(list(alike), is_scaled=is_scaled) for kind, alike in groupby(items, type)]
+def _mixed_ticks_to_batch(items: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
+    makers: dict[type, Any] = {LiveRun: _live_runs_to_batch, RepairedRun: _repaired_runs_to_batch}
+    parts = [
+        makers.get(kind, ticks_to_record_batch)(list(alike), is_scaled=is_scaled)
+        for kind, alike in groupby(items, type)
+    ]
     return parts[0] if len(parts) == 1 else pa.concat_batches(parts)
 
 
-def _run_batch(runs: list[LiveRun], *, is_scaled: bool) -> pa.RecordBatch:
+def _live_runs_to_batch(runs: list[LiveRun], *, is_scaled: bool) -> pa.RecordBatch:
     from relay_accel._native import _ticks
 
     schema = SCALED_COLUMNS if is_scaled else DECIMAL_COLUMNS
@@ -212,7 +219,7 @@ def _run_batch(runs: list[LiveRun], *, is_scaled: bool) -> pa.RecordBatch:
     return pa.RecordBatch.from_pydict(columns, schema=schema)
 
 
-def _repaired_batch(runs: list[RepairedRun], *, is_scaled: bool) -> pa.RecordBatch:
+def _repaired_runs_to_batch(runs: list[RepairedRun], *, is_scaled: bool) -> pa.RecordBatch:
     rows = np.frombuffer(b"".join([run.rows for run in runs]), _ROW)
     columns = {
         "ticker": pa.array([run.ticker for run in runs]).take(np.repeat(range(len(runs)), list(map(len, runs)))),
@@ -230,7 +237,7 @@ def _repaired_batch(runs: list[RepairedRun], *, is_scaled: bool) -> pa.RecordBat
     amounts = rows["amount"]
     decimals = rows["price_decimals"].astype(int) + rows["amount_decimals"]
     if decimals.max() > STORED_DECIMALS or min(prices.min(), amounts.min()) < 0:
-        return record_batch([tick for run in runs for tick in run.ticks()], is_scaled=False)
+        return ticks_to_record_batch([tick for run in runs for tick in run.ticks()], is_scaled=False)
     columns |= {
         "price": stored_numbers(prices, rows["price_decimals"], None),
         "amount": stored_numbers(amounts, rows["amount_decimals"], None),

@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 from relay_client.live.core import SubscriptionCore
 
-__all__ = ["call_back", "call_back_async", "call_catching_errors", "run_callbacks"]
+__all__ = ["call_catching_errors", "run_callback_loop", "run_callback_loop_async", "run_callbacks"]
 
 _LOG = logging.getLogger(__name__)
 
 
-def call_back(
+def run_callback_loop(
     owner: object,
     core: SubscriptionCore,
     callback: Callable[[Any], object],
@@ -67,7 +67,7 @@ def call_catching_errors(note: Callable[[FeedEvent], None], function: Callable[[
         note(CallbackFailed(repr(error)))
 
 
-async def call_back_async(
+async def run_callback_loop_async(
     items: AsyncIterator[Any],
     is_data: Callable[[Any], bool],
     note: Callable[[FeedEvent], None],
@@ -76,7 +76,7 @@ async def call_back_async(
 ) -> None:
     """Run the callbacks, which may be coroutine functions, until the items end."""
 
-    async def failure_of(function: Callable[[Any], object], item: Any) -> FeedEvent | None:
+    async def call_catching_failure(function: Callable[[Any], object], item: Any) -> FeedEvent | None:
         try:
             result = function(item)
             if isawaitable(result):
@@ -89,8 +89,8 @@ async def call_back_async(
     if not callable(callback) or not (on_event is None or callable(on_event)):
         raise SettingsError(f"expected functions as callback and on_event, got {callback!r} and {on_event!r}")
     async for item in items:
-        event = await failure_of(callback, item) if is_data(item) else item
+        event = await call_catching_failure(callback, item) if is_data(item) else item
         if event is not None and on_event is not None:
-            event = await failure_of(on_event, event)
+            event = await call_catching_failure(on_event, event)
         if event is not None:
             note(event)

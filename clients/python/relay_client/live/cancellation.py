@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, Self, TypeVar
 
-__all__ = ["Items", "Startup"]
+__all__ = ["CancelSafeIterator", "ShieldedStartup"]
 
 T = TypeVar("T")
 
 
-class Items(Generic[T]):
+class CancelSafeIterator(Generic[T]):
     """An async iterator that calls a function for each item. Unlike a generator, it survives a cancellation."""
 
     def __init__(self, next_item: Callable[[], Awaitable[T]]) -> None:
@@ -31,7 +31,7 @@ class Items(Generic[T]):
         self._is_closed = True
 
 
-class Startup:
+class ShieldedStartup:
     """Runs a first step in its own task, so that it finishes even if every wait for it times out."""
 
     def __init__(self) -> None:

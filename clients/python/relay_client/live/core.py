@@ -18,7 +18,7 @@ from relay_client.connection.session import GatewaySession
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.live.event_queue import EventQueue
-from relay_client.live.options import LiveTopic, Plan, TopicsLike, topics_of
+from relay_client.live.options import LiveTopic, SubscriptionPlan, TopicsLike, parse_topics
 from relay_client.live.whole_bars import BarHistoryStage
 from relay_client.market_flows import warn_unknown
 from relay_client.values.bar import Bar
@@ -49,7 +49,7 @@ class SubscriptionCore:
         context: used to read historical bars. Without it, live bars are delivered unchanged.
     """
 
-    def __init__(self, session: GatewaySession, plan: Plan, context: ClientContext | None = None) -> None:
+    def __init__(self, session: GatewaySession, plan: SubscriptionPlan, context: ClientContext | None = None) -> None:
         self._session = session
         self.plan = plan
         self._topics = {str(topic): topic for topic in plan.topics}
@@ -66,7 +66,7 @@ class SubscriptionCore:
         """The topics, as asked for."""
         return list(self._topics)
 
-    def leave_out(self, unknown: Mapping[str, PeerError] | None) -> None:
+    def drop_unknown_tickers(self, unknown: Mapping[str, PeerError] | None) -> None:
         """Drop the topics of tickers that no exchange lists, and report them."""
         for ticker, error in (unknown or {}).items():
             self.unknown[ticker] = error
@@ -81,27 +81,29 @@ class SubscriptionCore:
     def open(self) -> None:
         """Subscribe to the topics. The caller must have checked the tickers."""
         self._is_open = True
-        self._follow(list(self._topics.values()), self.plan)
+        self._subscribe_topics(list(self._topics.values()), self.plan)
 
-    def _follow(self, topics: list[LiveTopic], plan: Plan) -> None:
+    def _subscribe_topics(self, topics: list[LiveTopic], plan: SubscriptionPlan) -> None:
         if self._bars is not None:
             for topic in _bar_topics(topics):
                 self._bars.add(topic, plan.first_bar_ns(topic.period_seconds or 0, time.time_ns()))
             self._bars.begin()
         self._session.follow(self._feed, topics, start_ns=plan.start_ns)
 
-    def add(self, plan: Plan, unknown: Mapping[str, PeerError] | None) -> None:
+    def add(self, plan: SubscriptionPlan, unknown: Mapping[str, PeerError] | None) -> None:
         """Add topics."""
         self.unknown = {ticker: error for ticker, error in self.unknown.items() if ticker not in plan.tickers}
-        self.leave_out(unknown)
+        self.drop_unknown_tickers(unknown)
         fresh = [topic for topic in plan.topics if str(topic) not in self._topics and not self._is_unknown(topic)]
         self._topics |= {str(topic): topic for topic in fresh}
-        self._follow(fresh, plan)
+        self._subscribe_topics(fresh, plan)
 
     def remove(self, topics: TopicsLike) -> None:
         """Remove topics."""
         gone = [
-            topic for topic in topics_of(topics, self.plan.bare_kind) if self._topics.pop(str(topic), None) is not None
+            topic
+            for topic in parse_topics(topics, self.plan.default_kind)
+            if self._topics.pop(str(topic), None) is not None
         ]
         self._session.unfollow(self._feed, gone)
         if self._bars:
@@ -114,7 +116,7 @@ class SubscriptionCore:
         Raises:
             SettingsError: names the topic.
         """
-        running = [str(topic) for topic in topics_of(topics, self.plan.bare_kind) if str(topic) in self._topics]
+        running = [str(topic) for topic in parse_topics(topics, self.plan.default_kind) if str(topic) in self._topics]
         if start is not None and running:
             raise SettingsError(
                 f"expected start with a topic that has not begun, got {running[0]}, which is live already; "

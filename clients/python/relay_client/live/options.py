@@ -20,7 +20,7 @@ from relay_client.common.arguments import text as checked_text
 from relay_client.common.settings import ClientSettings
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.buffer import BufferPolicy
-from relay_client.engine.feeds.book_feed import BookShape
+from relay_client.engine.feeds.book_feed import BookDeliveryOptions
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.live.item_types import check_item_type
 
@@ -29,13 +29,13 @@ __all__ = [
     "LiveTopic",
     "NumberKind",
     "Order",
-    "Plan",
     "Policy",
+    "SubscriptionPlan",
     "TopicsLike",
     "books_plan",
     "new_plan",
-    "plan_of",
-    "topics_of",
+    "parse_topics",
+    "plan_with_topics",
 ]
 
 BUFFER_MAX = 100_000
@@ -50,7 +50,7 @@ Policy = Literal["drop_oldest", "drop_newest", "raise"]
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class SubscriptionPlan:
     """The validated arguments of ``subscribe``."""
 
     topics: tuple[LiveTopic, ...]
@@ -62,11 +62,11 @@ class Plan:
     is_conflating: bool
     rules: FeedRules
     warmup: int = 0
-    shape: BookShape | None = None
+    shape: BookDeliveryOptions | None = None
     of: type | None = None
 
     @property
-    def bare_kind(self) -> str:
+    def default_kind(self) -> str:
         """The data kind of a topic that is given as a bare ticker."""
         return "tick" if self.shape is None else "book"
 
@@ -109,7 +109,7 @@ def new_plan(
     settings: ClientSettings,
     warmup: int | None = None,
     of: type | None = None,
-) -> Plan:
+) -> SubscriptionPlan:
     """Validate the arguments of ``subscribe``, and return them as a plan.
 
     Raises:
@@ -130,7 +130,7 @@ def new_plan(
         # Conflated feeds are not repaired, since only their newest value matters.
         is_repairing=repair and not conflate and settings.repair_timeout_ms > 0,
     )
-    plan = Plan(
+    plan = SubscriptionPlan(
         topics=(),
         start_ns=None,
         is_strict=order == "strict",
@@ -141,10 +141,10 @@ def new_plan(
         rules=rules,
         of=of,
     )
-    return plan_of(topics, start=start, like=plan, warmup=warmup)
+    return plan_with_topics(topics, start=start, like=plan, warmup=warmup)
 
 
-def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: ClientSettings) -> Plan:
+def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: ClientSettings) -> SubscriptionPlan:
     """Validate the arguments of ``books``, and return them as a plan."""
     plan = new_plan(
         tickers,
@@ -157,17 +157,19 @@ def books_plan(tickers: TopicsLike, *, depth: int, conflate: bool, settings: Cli
         repair=False,
         settings=settings,
     )
-    shape = BookShape(depth, flag("conflate", conflate))
-    return plan_of(tickers, start=None, like=replace(plan, is_conflating=conflate, shape=shape))
+    shape = BookDeliveryOptions(depth, flag("conflate", conflate))
+    return plan_with_topics(tickers, start=None, like=replace(plan, is_conflating=conflate, shape=shape))
 
 
-def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: int | None = None) -> Plan:
+def plan_with_topics(
+    topics: TopicsLike, *, start: TimeLike | None, like: SubscriptionPlan, warmup: int | None = None
+) -> SubscriptionPlan:
     """Return a copy of the plan ``like`` with other topics and another start.
 
     Raises:
         SettingsError: a topic cannot be subscribed, or not from ``start``.
     """
-    parsed = topics_of(topics, like.bare_kind)
+    parsed = parse_topics(topics, like.default_kind)
     if like.of is not None:
         check_item_type(like.of, parsed)
     for topic in parsed:
@@ -200,7 +202,7 @@ def plan_of(topics: TopicsLike, *, start: TimeLike | None, like: Plan, warmup: i
     return replace(like, topics=parsed, start_ns=start_ns)
 
 
-def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike | None, like: Plan) -> int:
+def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike | None, like: SubscriptionPlan) -> int:
     if start is not None or like.is_conflating:
         raise SettingsError("expected warmup without start and conflate; leave one out", code=ErrorCode.INVALID_RANGE)
     if all(topic.kind != "ohlc" for topic in topics):
@@ -209,7 +211,7 @@ def _checked_warmup(warmup: int, topics: tuple[LiveTopic, ...], start: TimeLike 
     return whole("warmup", warmup, low=0, high=BARS_MAX, code=ErrorCode.INVALID_LIMIT)
 
 
-def topics_of(topics: TopicsLike, bare_kind: str = "tick") -> tuple[LiveTopic, ...]:
+def parse_topics(topics: TopicsLike, bare_kind: str = "tick") -> tuple[LiveTopic, ...]:
     """Return topics, each once; a bare ticker means its ticks.
 
     Raises:

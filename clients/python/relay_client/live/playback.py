@@ -42,8 +42,8 @@ class Playback:
     """
 
     def __init__(self, sources: Sequence[Source], unknown: Mapping[str, PeerError], *, is_scaled: bool = False) -> None:
-        from relay_client.live.stored_pages import pages_of_track
-        from relay_client.live.tracks import Merge, MergedSlices, pages_of_items
+        from relay_client.live.stored_pages import track_page_reader
+        from relay_client.live.tracks import MergedSlices, TrackMerger, item_page_reader
 
         if unknown and not sources:
             raise next(iter(unknown.values()))
@@ -55,14 +55,14 @@ class Playback:
         self._unreported = {_topic_of(of_topic[0]): of_topic for of_topic in holes}
         left_out = [StateChanged(t, FeedState.DOWN, FeedState.CONNECTING, f"{e.code}: {e}") for t, e in unknown.items()]
         events = heapq.merge([(0, event) for event in left_out], *map(_timed_holes, sources), key=itemgetter(0))
-        readers = [(pages_of_items(events, is_events=True), False)] + [
-            (pages_of_track(one), True)
+        readers = [(item_page_reader(events, is_events=True), False)] + [
+            (track_page_reader(one), True)
             if isinstance(one, StoredTrack)
-            else (pages_of_items(_with_play_times(one), is_events=False), False)
+            else (item_page_reader(_with_play_times(one), is_events=False), False)
             for one in sources
         ]
         self._times: list[int] = []
-        self._merge: Merge | None = Merge(readers)
+        self._merge: TrackMerger | None = TrackMerger(readers)
         self._window = MergedSlices()
         self._played = 0
         self._entries: list[Any] = []
@@ -109,7 +109,7 @@ class Playback:
             self.note(item)
         return None
 
-    def taken_ns(self) -> int:
+    def last_play_time_ns(self) -> int:
         """Return the time at which the item that :meth:`take` has just returned is played."""
         window = self._window
         if not self._times and window:
@@ -124,7 +124,7 @@ class Playback:
         Args:
             span_ns: how far from the first item the last may be; None for the whole window.
         """
-        from relay_client.live.stored_pages import batch_of
+        from relay_client.live.stored_pages import window_to_batch
 
         done, window = self._window.split(self._consumed_count)
         head, rest = window.split(len(window) if span_ns is None else window.count_within(span_ns))
@@ -136,7 +136,7 @@ class Playback:
                 for event in page.items(start, end):
                     self.note(event)
             times += [] if page.is_events else [int(page.times[start]), int(page.times[end - 1])]
-        return batch_of(head, kind, is_scaled=self._is_scaled), (min(times), max(times)) if times else None
+        return window_to_batch(head, kind, is_scaled=self._is_scaled), (min(times), max(times)) if times else None
 
     def note(self, event: FeedEvent) -> None:
         """Keep an event for :meth:`events`."""

@@ -24,22 +24,22 @@ from relay_client.stored.quotes.dated_rows import IS_ESTIMATED
 from relay_client.stored.quotes.exchange_times import with_exchange_times
 from relay_client.stored.replay.arrivals import ArrivalBuffer
 from relay_client.stored.replay.reads import StoredTrack
-from relay_client.stored.stored_records import records_of
+from relay_client.stored.stored_records import rows_to_records
 from relay_client.stored.tick_page import TickPage
 from relay_client.values.tick import Origin
 
-__all__ = ["batch_of", "pages_of_track"]
+__all__ = ["track_page_reader", "window_to_batch"]
 
 _PAGE_ROWS = 32_768
 _NextRows = Callable[[int], tuple[pa.Table, np.ndarray, int]]
 """A function that is given the previous page's end, and returns the next page's rows, play times and end."""
 
 
-def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
+def track_page_reader(track: StoredTrack) -> Callable[[int], Page]:
     """Return a reader of the track's pages."""
     kind = track.pages.kind
     decimals = track.decimals
-    next_rows = _next_rows(track)
+    next_rows = _track_row_reader(track)
     quotes = track.pages.quotes_of(track.ticker) if isinstance(track.pages, UpdatePages) else None
     books = None if track.book_depth is None else PlayedBooks(track.ticker, track.book_depth, track.unit, quotes)
 
@@ -50,7 +50,7 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
         if books is not None and len(rows):
             return Page(times, end_ns, books.add(rows), kind, rows)
         if track.dated is not None:
-            items = partial(_dated_records, kind, rows, track.unit)
+            items = partial(_records_with_estimate_marks, kind, rows, track.unit)
             return Page(times, end_ns, items, kind, rows.drop_columns(IS_ESTIMATED))
         if kind is not TICK:
             return Page(times, end_ns, partial(_records, kind, rows, track.unit), kind, rows)
@@ -63,7 +63,7 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
     return read
 
 
-def _next_rows(track: StoredTrack) -> _NextRows:
+def _track_row_reader(track: StoredTrack) -> _NextRows:
     span = track.span
     if track.arrivals is not None:
         return _retiming_reader(
@@ -104,10 +104,10 @@ def _retiming_reader(stored: _NextRows, add: Callable[[pa.Table, int], tuple[pa.
 
 
 def _records(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) -> Iterator[Any]:
-    return records_of(kind, rows.slice(start, end - start), unit)
+    return rows_to_records(kind, rows.slice(start, end - start), unit)
 
 
-def _dated_records(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) -> Iterator[Any]:
+def _records_with_estimate_marks(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) -> Iterator[Any]:
     flags = rows[IS_ESTIMATED][start:end].to_pylist()
     for record, is_estimated in zip(_records(kind, rows, unit, start, end), flags, strict=True):
         if is_estimated:
@@ -115,7 +115,7 @@ def _dated_records(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) 
         yield record
 
 
-def batch_of(window: MergedSlices, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch | None:
+def window_to_batch(window: MergedSlices, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch | None:
     """Return a window's items of one kind in the columns that a subscription gives them; None if it has none."""
     if any(page.kind is None and not page.is_events for page, _, _ in window.parts):
         batcher = Batcher(kind, is_scaled=is_scaled)
@@ -131,7 +131,7 @@ def batch_of(window: MergedSlices, kind: Kind, *, is_scaled: bool) -> pa.RecordB
         window = MergedSlices.of(parts)
     if not parts:
         return None
-    rows = pa.concat_batches([_rows(part) for part in parts])
+    rows = pa.concat_batches([_slice_to_batch(part) for part in parts])
     rows = rows.take(window.order) if len(parts) > 1 else rows
     if kind is not TICK:
         return rows.drop_columns([name for name in rows.column_names if name in PROVENANCE])
@@ -145,7 +145,7 @@ def batch_of(window: MergedSlices, kind: Kind, *, is_scaled: bool) -> pa.RecordB
     return pa.RecordBatch.from_arrays([made[n] if n in made else rows[n] for n in schema.names], schema=schema)
 
 
-def _rows(part: PageSlice) -> pa.RecordBatch:
+def _slice_to_batch(part: PageSlice) -> pa.RecordBatch:
     page, start, end = part
     [rows] = page.rows.slice(start, end - start).to_batches()  # type: ignore[union-attr]
     if page.ticks is not None and page.ticks.is_scaled:

@@ -14,9 +14,9 @@ from relay.errors import PeerError, SettingsError
 from relay_client.common.arguments import batch_kind, flag
 from relay_client.common.arguments import callback as check_callback
 from relay_client.connection.session import GatewaySession
-from relay_client.live.callbacks import call_back, run_callbacks
+from relay_client.live.callbacks import run_callback_loop, run_callbacks
 from relay_client.live.core import FeedItem, Item, SubscriptionCore
-from relay_client.live.options import Plan, TopicsLike, plan_of
+from relay_client.live.options import SubscriptionPlan, TopicsLike, plan_with_topics
 from relay_client.values.feed_events import FeedEvent
 
 if TYPE_CHECKING:
@@ -41,8 +41,8 @@ class Subscription(Generic[Item]):
     def __init__(
         self,
         session: GatewaySession,
-        plan: Plan,
-        check: Callable[[Plan, float | None], Mapping[str, PeerError] | None],
+        plan: SubscriptionPlan,
+        check: Callable[[SubscriptionPlan, float | None], Mapping[str, PeerError] | None],
         unknown: Mapping[str, PeerError] | None = None,
         context: ClientContext | None = None,
     ) -> None:
@@ -54,7 +54,7 @@ class Subscription(Generic[Item]):
         self._thread: threading.Thread | None = None
         self._is_direct = False
         self._finalizer = weakref.finalize(self, self._core.close)
-        self._core.leave_out(unknown)
+        self._core.drop_unknown_tickers(unknown)
         self._core.open()
 
     @property
@@ -173,10 +173,10 @@ class Subscription(Generic[Item]):
             if core.plan.is_conflating:
                 raise SettingsError("expected direct without conflate: nothing waits that a newer one could replace")
             self._is_direct = True
-            core.buffer.pass_to(partial(run_callbacks, self, core, callback, on_event))
+            core.buffer.redirect_to_callback(partial(run_callbacks, self, core, callback, on_event))
             return self
         self._thread = threading.Thread(
-            target=call_back, args=(self, core, callback, on_event), name="relay-subscription", daemon=True
+            target=run_callback_loop, args=(self, core, callback, on_event), name="relay-subscription", daemon=True
         )
         self._thread.start()
         return self
@@ -233,7 +233,7 @@ class Subscription(Generic[Item]):
                 :meth:`relay_client.Client.subscribe`.
         """
         self._core.check_start(topics, start or warmup)
-        plan = plan_of(topics, start=start, like=self._core.plan, warmup=warmup)
+        plan = plan_with_topics(topics, start=start, like=self._core.plan, warmup=warmup)
         self._core.add(plan, self._check(plan, timeout))
 
     def remove(self, topics: TopicsLike) -> None:

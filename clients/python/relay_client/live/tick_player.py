@@ -18,7 +18,7 @@ from relay.protocol.topics import MarketTopic, StatisticsTopic, feed_name
 from relay_client.common.arguments import batch_kind, flag, seconds
 from relay_client.common.arguments import callback as check_callback
 from relay_client.live.callbacks import call_catching_errors
-from relay_client.live.options import TopicsLike, topics_of
+from relay_client.live.options import TopicsLike, parse_topics
 from relay_client.live.playback import Item, Playback, Source, counters_of
 from relay_client.market_flows import collect_unknown_ticker
 from relay_client.values.bar import Bar
@@ -27,17 +27,17 @@ from relay_client.values.feed_events import CallbackFailed, FeedEvent
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["Pace", "TickPlayer", "open_player", "sliced", "stored_topic", "stored_topics"]
+__all__ = ["Pace", "TickPlayer", "open_player", "parse_stored_topic", "parse_stored_topics", "split_batch"]
 
 
-def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
+def parse_stored_topics(topics: TopicsLike) -> list[MarketTopic]:
     """Parse topics, and check that each names a kind of data that is stored.
 
     Raises:
         SettingsError: a topic is invalid, or has no stored form.
     """
     found = []
-    for topic in topics_of(topics):
+    for topic in parse_topics(topics):
         if isinstance(topic, StatisticsTopic) or topic.kind not in ("ohlc", *KINDS) or topic.kind == GAP.name:
             raise SettingsError(
                 f"expected topics of stored data to replay, such as quotes, books, ticks or bars, got {topic}"
@@ -46,12 +46,12 @@ def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
     return found
 
 
-def stored_topic(text: str) -> MarketTopic:
-    """Parse one topic of stored data. Unlike :func:`stored_topics`, also accept the kinds in ``LATE_KINDS``."""
+def parse_stored_topic(text: str) -> MarketTopic:
+    """Parse one topic of stored data. Unlike :func:`parse_stored_topics`, also accept the kinds in ``LATE_KINDS``."""
     ticker, _, word = text.partition("|")
     if (kind := kind_name(word)) in LATE_KINDS:
-        return MarketTopic(stored_topics(ticker)[0].ticker, kind)
-    return stored_topics(text)[0]
+        return MarketTopic(parse_stored_topics(ticker)[0].ticker, kind)
+    return parse_stored_topics(text)[0]
 
 
 def open_player(
@@ -73,7 +73,7 @@ def open_player(
         SettingsError: an argument is wrong, or a topic holds nothing that is stored.
     """
     pace = Pace(speed)
-    wanted = stored_topics(topics)
+    wanted = parse_stored_topics(topics)
     sources: list[Source] = []
     unknown: dict[str, PeerError] = {}
     for topic in wanted:
@@ -86,7 +86,7 @@ def open_player(
     return TickPlayer(sources, topics=[str(topic) for topic in wanted], pace=pace, unknown=unknown, is_scaled=is_scaled)
 
 
-def sliced(rows: pa.RecordBatch | None, rows_max: int) -> list[pa.RecordBatch]:
+def split_batch(rows: pa.RecordBatch | None, rows_max: int) -> list[pa.RecordBatch]:
     """Return rows as batches of at most this many."""
     return [] if rows is None else [rows.slice(start, rows_max) for start in range(0, len(rows), rows_max)]
 
@@ -115,7 +115,7 @@ class Pace:
         """
         if self._speed is None or isinstance(item, FeedEvent):
             return 0.0
-        return self.wait_for_s((playback.taken_ns(),) * 2, now_ns)
+        return self.wait_for_s((playback.last_play_time_ns(),) * 2, now_ns)
 
     def span_ns(self, wall_s: float) -> float | None:
         """Return the market time that is played in this many seconds; None at full speed."""
@@ -225,7 +225,7 @@ class TickPlayer:
                 continue
             playback.read()
             rows, times = playback.take_batch(wanted, self._pace.span_ns(max_seconds))
-            self._ready += sliced(rows, max_rows)
+            self._ready += split_batch(rows, max_rows)
             self._closed.wait(self._pace.wait_for_s(times, time.monotonic_ns()))
 
     def on(
@@ -244,11 +244,15 @@ class TickPlayer:
         flag("direct", direct)
         if self._thread is not None:
             raise SettingsError("expected one callback a replay, got a second; make another replay")
-        self._thread = threading.Thread(target=self._call_back, args=(callback, on_event), name="relay-on", daemon=True)
+        self._thread = threading.Thread(
+            target=self._run_callback_loop, args=(callback, on_event), name="relay-on", daemon=True
+        )
         self._thread.start()
         return self
 
-    def _call_back(self, callback: Callable[[Item], object], on_event: Callable[[FeedEvent], object] | None) -> None:
+    def _run_callback_loop(
+        self, callback: Callable[[Item], object], on_event: Callable[[FeedEvent], object] | None
+    ) -> None:
         def report(event: FeedEvent) -> None:
             if on_event is None:
                 self._playback.note(event)

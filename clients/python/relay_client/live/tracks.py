@@ -18,7 +18,7 @@ from relay.model.kinds.kind import Kind
 from relay.model.scaled import INT64_MAX
 from relay_client.stored.tick_page import TickPage, merged_ticks
 
-__all__ = ["Merge", "MergedSlices", "Page", "PageSlice", "pages_of_items"]
+__all__ = ["MergedSlices", "Page", "PageSlice", "TrackMerger", "item_page_reader"]
 
 _WINDOW_ROWS = 65_536
 _FIRST_WINDOW_ROWS = 4_096
@@ -141,7 +141,7 @@ class _Track:
         return self.at < len(self.page.times)
 
 
-class Merge:
+class TrackMerger:
     """Holds a page of each topic, and reads the next ones in the background.
 
     Args:
@@ -173,7 +173,7 @@ class Merge:
         return MergedSlices.of(parts)
 
 
-def pages_of_items(timed: Iterable[tuple[int, Any]], *, is_events: bool) -> Callable[[int], Page]:
+def item_page_reader(timed: Iterable[tuple[int, Any]], *, is_events: bool) -> Callable[[int], Page]:
     """Return a reader of pages for objects with their ascending times."""
 
     def pages() -> Iterator[Page]:

@@ -19,9 +19,9 @@ from relay.protocol.topics import MarketTopic
 from relay_client.common.flow import run
 from relay_client.connection.buffer import ItemBuffer
 from relay_client.engine.feeds.bar_join import BarJoin
-from relay_client.engine.feeds.bar_seed import BarSeed, start_ns_of
+from relay_client.engine.feeds.bar_seed import FirstBarCompleter, start_ns_of
 from relay_client.engine.stored.plan import HistoryQuery
-from relay_client.stored.flows import known_history
+from relay_client.stored.flows import read_listed_history
 from relay_client.stored.running import running_bar
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import Gap, HistoryJoined
@@ -41,10 +41,10 @@ _FINAL_CODES = (ErrorCode.NOT_IMPLEMENTED, ErrorCode.UNSUPPORTED_PERIOD, ErrorCo
 
 
 @dataclass(slots=True)
-class _Topic:
+class _BarTopicState:
     ticker: str
     period_seconds: int
-    seed: BarSeed | None
+    seed: FirstBarCompleter | None
     join: BarJoin | None
     past_count: int = 0
     missing_text: str = ""
@@ -61,7 +61,7 @@ class BarHistoryStage:
         self._context = context
         self._buffer = buffer
         self._room = max(1, items_max // 2)
-        self._topics: dict[tuple[str, int], _Topic] = {}
+        self._topics: dict[tuple[str, int], _BarTopicState] = {}
         self._lock = threading.RLock()
         self._closed = threading.Event()
         self._seeding = 0
@@ -73,9 +73,9 @@ class BarHistoryStage:
         """Add a topic of bars, with history from ``start_ns`` if that is given."""
         ticker = str(topic.ticker)
         period = topic.period_seconds or 0
-        seed = BarSeed(time.time_ns()) if period >= _SEEDED_SECONDS_MIN else None
+        seed = FirstBarCompleter(time.time_ns()) if period >= _SEEDED_SECONDS_MIN else None
         with self._lock:
-            self._topics[ticker, period] = _Topic(
+            self._topics[ticker, period] = _BarTopicState(
                 ticker, period, seed, None if start_ns is None else BarJoin(start_ns, period)
             )
 
@@ -119,7 +119,7 @@ class BarHistoryStage:
         self._closed.set()
         self._buffer.close(error)
 
-    def _deliverable_items(self, topic: _Topic, bars: list[Bar]) -> list[Any]:
+    def _deliverable_items(self, topic: _BarTopicState, bars: list[Bar]) -> list[Any]:
         now_ns = time.time_ns()
         if topic.seed is not None:
             for bar in bars:
@@ -151,9 +151,9 @@ class BarHistoryStage:
                 self._start_due_fetches(busy)
             wait_s = _TICK_S * (1 + len(busy) // 100)
 
-    def _start_due_fetches(self, busy: Sequence[_Topic]) -> None:
+    def _start_due_fetches(self, busy: Sequence[_BarTopicState]) -> None:
         now_ns = time.time_ns()
-        reads = list[tuple[_Topic, BarJoin, Range]]()
+        reads = list[tuple[_BarTopicState, BarJoin, Range]]()
         for topic in busy:
             if ready := self._deliverable_items(topic, []):
                 self._put(ready)
@@ -166,7 +166,7 @@ class BarHistoryStage:
             self._is_reading = True
             _start_thread(partial(self._deliver_history, reads))
 
-    def _fetch_running_bar(self, seed: BarSeed, bar: Bar) -> None:
+    def _fetch_running_bar(self, seed: FirstBarCompleter, bar: Bar) -> None:
         whole = None
         is_final = False
         until = int(bar.last_trade_id or 0)
@@ -186,7 +186,7 @@ class BarHistoryStage:
                 ):
                     self._put(ready)
 
-    def _deliver_history(self, reads: Sequence[tuple[_Topic, BarJoin, Range]]) -> None:
+    def _deliver_history(self, reads: Sequence[tuple[_BarTopicState, BarJoin, Range]]) -> None:
         """Deliver the history of some topics in the order of the bars' ends. A failure ends the subscription."""
         try:
             tracks = [self._read_topic_history(*read) for read in reads]
@@ -205,9 +205,11 @@ class BarHistoryStage:
             for (_, join, asked), (delivered, _) in zip(reads, tracks, strict=True):
                 join.on_delivered(asked, delivered, time.time_ns())
 
-    def _read_topic_history(self, topic: _Topic, join: BarJoin, asked: Range) -> tuple[Range, Iterator[Bar | Gap]]:
+    def _read_topic_history(
+        self, topic: _BarTopicState, join: BarJoin, asked: Range
+    ) -> tuple[Range, Iterator[Bar | Gap]]:
         query = HistoryQuery(topic.ticker, topic.period_seconds, asked.start_ns, asked.end_ns)
-        found = run(known_history(self._context, query, timeout_s=None, on_progress=None))
+        found = run(read_listed_history(self._context, query, timeout_s=None, on_progress=None))
         with self._lock:
             within = join.settled(asked, found.missing, time.time_ns())
         if missing := intersect(within, found.missing):

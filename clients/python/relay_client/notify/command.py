@@ -10,14 +10,14 @@ from pathlib import Path
 
 import click
 
-from relay.access.redaction import printable, redact
+from relay.access.redaction import escape_control_codes, redact
 from relay.config import load_settings
 from relay.errors import RetryableError
 from relay.observability import StatusServer, configure_logging
 from relay.observability.orphan import watch_parent
 from relay_client.client import Client
 from relay_client.common.settings import ClientSettings
-from relay_client.notify.destinations import Destination, destinations_of
+from relay_client.notify.destinations import Destination, urls_to_destinations
 from relay_client.notify.notices import Notice
 from relay_client.notify.service import Notifier
 from relay_client.notify.settings import NotifySettings
@@ -60,9 +60,9 @@ def command(
     )
     configure_logging(process="notify", level="INFO")
     with _plain_apprise_log():
-        destinations = destinations_of(settings.urls.get_secret_value().split())
+        destinations = urls_to_destinations(settings.urls.get_secret_value().split())
         if is_test:
-            _test(destinations)
+            _send_test_notice(destinations)
             return
     with ExitStack() as opened:
         relay = load_settings(ClientSettings, overrides=address, config_file=config)
@@ -86,7 +86,7 @@ def command(
 
 class _PlainLogHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
-        click.echo(printable(redact(record.getMessage())), err=True)
+        click.echo(escape_control_codes(redact(record.getMessage())), err=True)
 
 
 @contextmanager
@@ -103,7 +103,7 @@ def _plain_apprise_log() -> Iterator[None]:
         logger.removeHandler(handler)
 
 
-def _test(destinations: Sequence[Destination]) -> None:
+def _send_test_notice(destinations: Sequence[Destination]) -> None:
     failed = [one.name for one in destinations if not one.send(_TEST)]
     if failed:
         raise RetryableError(f"{', '.join(failed)} did not accept the message; check the address and the token")

@@ -6,10 +6,10 @@ import re
 from collections.abc import Sequence
 
 from relay.errors import SettingsError
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 from relay_client.notify.notices import Notice
 
-__all__ = ["Destination", "destinations_of"]
+__all__ = ["Destination", "urls_to_destinations"]
 
 _SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+]{0,19}(?=://)")
 
@@ -18,7 +18,7 @@ class Destination:
     """Sends notices to the service of one Apprise URL."""
 
     def __init__(self, url: str, number: int) -> None:
-        apprise = extra("apprise", "notify")
+        apprise = import_optional("apprise", "notify")
         scheme = _SCHEME.match(url)
         self.name = f"URL {number} ({scheme[0] if scheme else 'no scheme'})"
         asset = apprise.AppriseAsset(app_id="Market Relay", app_desc="Market Relay", async_mode=False)
@@ -36,7 +36,7 @@ class Destination:
         return bool(self._sender.notify(notice.body, notice.title, notify_type=kind, body_format="text"))
 
 
-def destinations_of(urls: Sequence[str]) -> list[Destination]:
+def urls_to_destinations(urls: Sequence[str]) -> list[Destination]:
     """Return a destination for each URL.
 
     Raises:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from relay.model.kinds.registry import kind_word
 from relay_client.events.values import EventType, UserEvent
 
-__all__ = ["Notice", "PendingNotices", "is_repeat", "notice_of"]
+__all__ = ["Notice", "PendingNotices", "event_to_notice", "is_repeat"]
 
 _TITLE_MAX = 100
 _BODY_MAX = 1_000
@@ -38,7 +38,7 @@ class Notice:
     is_problem: bool = False
 
     @classmethod
-    def of_text(cls, title: str, body: str, *, is_problem: bool = False) -> Notice:
+    def from_untrusted_text(cls, title: str, body: str, *, is_problem: bool = False) -> Notice:
         """Return a notice with escaped text, which can neither inject lines nor @-mention anyone in a chat."""
         spelled = _TITLE_MARKUP.sub(lambda found: f"\\x{ord(found[0]):02x}", title)
         return cls(_escape(spelled, _TITLE_MAX), _escape(body, _BODY_MAX), is_problem)
@@ -82,7 +82,7 @@ class PendingNotices:
         return Notice(f"{self.count:,} notifications", "\n".join(lines), is_problem)
 
 
-def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: False) -> Notice:
+def event_to_notice(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: False) -> Notice:
     """Return an event's notice: a sentence for the platform's own events, and the payload for any other.
 
     Args:
@@ -98,12 +98,12 @@ def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: 
         if pattern := fields.get("pattern"):
             body = f"{_truncate(str(pattern), _PATTERN_MAX)}. {body}"
         simulated = " (simulated prices)" if simulates(str(fields["ticker"])) else ""
-        return Notice.of_text(f"Alert on {fields['ticker']}{simulated}", body)
+        return Notice.from_untrusted_text(f"Alert on {fields['ticker']}{simulated}", body)
     if event.type in (EventType.EVENT_ERROR, EventType.CUSTOM) and (notice := _recording_notice(fields)) is not None:
         return notice
     text = payload if isinstance(payload, str) else shown["payload"]
     is_problem = event.type in (EventType.EVENT_ERROR, EventType.STRATEGY_ERROR, EventType.POSITION_LIQUIDATED)
-    return Notice.of_text(shown["type"], f"{shown['time']} {text}", is_problem=is_problem)
+    return Notice.from_untrusted_text(shown["type"], f"{shown['time']} {text}", is_problem=is_problem)
 
 
 def is_repeat(event: UserEvent) -> bool:
@@ -117,22 +117,24 @@ def is_repeat(event: UserEvent) -> bool:
 def _recording_notice(fields: Mapping[str, object]) -> Notice | None:
     kind = kind_word(str(fields.get("kind") or ""))
     place = f"{fields.get('ticker') or ''} {kind}".strip()
-    others = _other_recordings(fields)
+    others = _other_recordings_text(fields)
     if {"stalled_recording", "since", "reason"} <= fields.keys():
         body = f"Since {fields['since']}{place and ', '}{place}: {fields['reason']}."
         if fields.get("problems", 1) != 1:
             body += f" In all, {fields['problems']} of its series have a problem."
         title = f"Recording {fields['stalled_recording']} is stalled"
-        return Notice.of_text(title, f"{body}{others} See `relay record list`.", is_problem=True)
+        return Notice.from_untrusted_text(title, f"{body}{others} See `relay record list`.", is_problem=True)
     if {"recovered_recording", "since", "until"} <= fields.keys():
         body = f"It was stalled from {fields['since']} until {fields['until']}.{others}"
-        return Notice.of_text(f"Recording {fields['recovered_recording']} runs again", body)
+        return Notice.from_untrusted_text(f"Recording {fields['recovered_recording']} runs again", body)
     if {"incomplete_recording", "start", "end", "feeds", "seconds", "total_seconds"} <= fields.keys():
         title = f"Recording {fields['incomplete_recording']} has missing data"
-        return Notice.of_text(title, f"{_loss_text(fields, place)}{others} See `relay record list`.", is_problem=True)
+        return Notice.from_untrusted_text(
+            title, f"{_loss_text(fields, place)}{others} See `relay record list`.", is_problem=True
+        )
     if {"recording", "ticker", "reason", "trade_number"} <= fields.keys():
         title = f"Recording {fields['recording']} has a gap"
-        return Notice.of_text(title, f"{place}: {fields['reason']}.{others}", is_problem=True)
+        return Notice.from_untrusted_text(title, f"{place}: {fields['reason']}.{others}", is_problem=True)
     return None
 
 
@@ -147,7 +149,7 @@ def _loss_text(fields: Mapping[str, object], place: str) -> str:
     return text
 
 
-def _other_recordings(fields: Mapping[str, object]) -> str:
+def _other_recordings_text(fields: Mapping[str, object]) -> str:
     names = fields.get("other_recordings")
     if not isinstance(names, list) or not names:
         return ""

@@ -10,7 +10,7 @@ from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
 from relay_client.notify.notices import Notice, PendingNotices
 
-__all__ = ["Pacer"]
+__all__ = ["NoticeScheduler"]
 
 _BURST = 5
 _EVERY_NS = 30 * SECOND_NS
@@ -31,7 +31,7 @@ class _Destination:
     """The time at which the rate limit allows this destination a full burst again."""
 
 
-class Pacer:
+class NoticeScheduler:
     """Schedules the messages of each destination. One that fails or hangs delays no other, and later gets a summary."""
 
     def __init__(self, destinations: int) -> None:

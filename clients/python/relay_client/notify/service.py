@@ -21,10 +21,10 @@ from relay.observability.replaced_log import CHECKPOINTS, replacement_warning
 from relay_client.client import Client
 from relay_client.events.stream import EventStream
 from relay_client.events.values import Priority, UserEvent
-from relay_client.notify.conditions import Conditions
+from relay_client.notify.conditions import HealthNoticeTracker
 from relay_client.notify.destinations import Destination
-from relay_client.notify.notices import Notice, is_repeat, notice_of
-from relay_client.notify.pacing import Pacer
+from relay_client.notify.notices import Notice, event_to_notice, is_repeat
+from relay_client.notify.pacing import NoticeScheduler
 from relay_client.notify.verdict_watch import VerdictWatch
 from relay_client.values.relay_info import RelayInfo
 
@@ -40,7 +40,7 @@ _SEND_NS = 120 * 10**9
 _LAST_SEND_S = 15
 
 
-class _Attempt(NamedTuple):
+class _SendAttempt(NamedTuple):
     is_accepted: Future[bool]
     deadline_ns: int
 
@@ -62,15 +62,15 @@ class Notifier:
         self._destinations = destinations
         self._user = user
         self._data_folder = data_folder
-        self._pacer = Pacer(len(destinations))
+        self._pacer = NoticeScheduler(len(destinations))
         self._verdicts = None if data_folder is None else VerdictWatch(data_folder, is_daily=is_daily)
-        self._conditions = Conditions(address)
+        self._conditions = HealthNoticeTracker(address)
         self._relay: RelayInfo | None = None
         self._stopping = threading.Event()
         self._final_notice: Notice | None = None
         self._next_check_ns = 0
         self._disk_left = "the disk cannot be read"
-        self._attempts: dict[int, _Attempt] = {}
+        self._attempts: dict[int, _SendAttempt] = {}
         self.counters = Counters()
 
     def run(self) -> None:
@@ -81,9 +81,9 @@ class Notifier:
         """
         try:
             while not self._stopping.is_set():
-                self._follow()
+                self._forward_event_stream()
         except RelayError as error:
-            self._final_notice = Notice.of_text("Notifications have stopped", str(error), is_problem=True)
+            self._final_notice = Notice.from_untrusted_text("Notifications have stopped", str(error), is_problem=True)
             raise
         finally:
             self._finish_sending()
@@ -99,7 +99,7 @@ class Notifier:
             f"{self._destinations[index].name} accepts no notification; see its log" for index in self._pacer.failing
         ]
 
-    def _follow(self) -> None:
+    def _forward_event_stream(self) -> None:
         """Run the main loop on one event stream. Once connected, it survives outages, so no event is read twice."""
         with (
             suppress(RetryableError),
@@ -140,10 +140,12 @@ class Notifier:
                 _acknowledge(event)
             elif event.priority is not Priority.INFORMATIONAL:
                 self.counters.add("notify.events")
-                self._pacer.add(self._notice(event), partial(_acknowledge, replace(event, data=b"")))
+                self._pacer.add(self._event_to_notice(event), partial(_acknowledge, replace(event, data=b"")))
 
-    def _notice(self, event: UserEvent) -> Notice:
-        return notice_of(event, simulates=lambda ticker: self._relay is not None and self._relay.simulates(ticker))
+    def _event_to_notice(self, event: UserEvent) -> Notice:
+        return event_to_notice(
+            event, simulates=lambda ticker: self._relay is not None and self._relay.simulates(ticker)
+        )
 
     def _check_health(self) -> None:
         if time.monotonic_ns() < self._next_check_ns:
@@ -151,7 +153,11 @@ class Notifier:
         trouble = self._probe_relay()
         now_ns = time.monotonic_ns()
         self._next_check_ns = now_ns + _CHECK_EVERY_NS
-        new_notices = (self._conditions.on_relay(trouble, now_ns), self._disk_notice(now_ns), self._log_notice(now_ns))
+        new_notices = (
+            self._conditions.on_relay_health(trouble, now_ns),
+            self._disk_notice(now_ns),
+            self._event_log_notice(now_ns),
+        )
         for notice in filter(None, new_notices):
             self._pacer.add(notice)
         if self._verdicts is not None:
@@ -165,10 +171,10 @@ class Notifier:
             return "no answer"
         return "" if self._relay.manager_available else "its manager is unavailable"
 
-    def _log_notice(self, now_ns: int) -> Notice | None:
+    def _event_log_notice(self, now_ns: int) -> Notice | None:
         if self._data_folder is None:
             return None
-        return self._conditions.on_log(replacement_warning(self._data_folder / CHECKPOINTS), now_ns)
+        return self._conditions.on_event_log_health(replacement_warning(self._data_folder / CHECKPOINTS), now_ns)
 
     def _disk_notice(self, now_ns: int) -> Notice | None:
         if self._data_folder is None:
@@ -176,10 +182,12 @@ class Notifier:
         try:
             disk = disk_state(self._data_folder, time.time())
         except OSError as error:
-            return self._conditions.on_disk(f"the disk of {self._data_folder} cannot be read: {error.strerror}", now_ns)
+            return self._conditions.on_disk_health(
+                f"the disk of {self._data_folder} cannot be read: {error.strerror}", now_ns
+            )
         lasting = "" if disk.days_left is None else f", for about {disk.days_left:,.0f} days"
         self._disk_left = f"{disk.free_bytes / 1e9:,.1f} GB of the disk are left{lasting}"
-        return self._conditions.on_disk(disk.warning, now_ns, is_full=disk.is_full)
+        return self._conditions.on_disk_health(disk.warning, now_ns, is_full=disk.is_full)
 
     def _start_sends(self, last_for: Collection[int] = ()) -> set[int]:
         """Start the due sends and return their destinations. Each has a thread, so one that hangs delays no other."""
@@ -187,7 +195,7 @@ class Notifier:
         started = set()
         for index, notice in self._pacer.due(now_ns, last_for=last_for):
             is_accepted: Future[bool] = Future()
-            self._attempts[index] = _Attempt(is_accepted, now_ns + _SEND_NS)
+            self._attempts[index] = _SendAttempt(is_accepted, now_ns + _SEND_NS)
             arguments = (self._destinations[index], notice, is_accepted)
             threading.Thread(target=_send, args=arguments, name="relay-notify-send", daemon=True).start()
             started.add(index)

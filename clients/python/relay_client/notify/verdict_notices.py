@@ -60,13 +60,13 @@ class VerdictNotices:
             ("Candles probably follow another convention", note.conventions, False),
         ):
             for line in lines:
-                yield line, Notice.of_text(title, f"{line}. See `relay verify`.", is_problem=is_problem)
+                yield line, Notice.from_untrusted_text(title, f"{line}. See `relay verify`.", is_problem=is_problem)
         if self._is_daily and note.summary:
-            yield note.summary[:_DATE_LENGTH], Notice.of_text("The relay's day", f"{note.summary}; {disk}.")
+            yield note.summary[:_DATE_LENGTH], Notice.from_untrusted_text("The relay's day", f"{note.summary}; {disk}.")
 
     def _overdue_notices(self, day: NextVerification, now_s: float) -> dict[str, Notice]:
         if now_s < day.due_s:
-            return self._end_alarm()
+            return self._clear_overdue_alarms()
         if day.failure:
             body = f"The daily verification {day.failure}. It is tried again each hour; see the log of the jobs."
         elif now_s - max(day.due_s, self._watching_since_s) >= _OVERDUE_HOURS * HOUR_SECONDS:
@@ -76,13 +76,17 @@ class VerdictNotices:
             )
         else:
             return {}
-        return {_UNVERIFIED + day.date: Notice.of_text(f"{day.date} is not verified", body, is_problem=True)}
+        return {
+            _UNVERIFIED + day.date: Notice.from_untrusted_text(f"{day.date} is not verified", body, is_problem=True)
+        }
 
-    def _end_alarm(self) -> dict[str, Notice]:
+    def _clear_overdue_alarms(self) -> dict[str, Notice]:
         alarms = [key for key in self._seen_s if key.startswith(_UNVERIFIED)]
         if not alarms:
             return {}
         for key in alarms:
             del self._seen_s[key]
-        notice = Notice.of_text("The daily verification works again", "`relay data list` shows the verdicts.")
+        notice = Notice.from_untrusted_text(
+            "The daily verification works again", "`relay data list` shows the verdicts."
+        )
         return {f"no longer {max(alarms)}": notice}

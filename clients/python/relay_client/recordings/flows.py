@@ -20,8 +20,8 @@ from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
 from relay_client.common.arguments import checked_kind, checked_pattern, checked_period, flag, items
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_time_ns
-from relay_client.connection.context import ClientContext, answer_of, unexpected_reply_error
-from relay_client.events.link import user_of
+from relay_client.connection.context import ClientContext, unexpected_reply_error, wait_for_reply
+from relay_client.events.link import resolve_user
 from relay_client.market_flows import check_tickers, find_symbols
 from relay_client.ticker_lists import expand_tickers
 from relay_client.values.recording import Recording
@@ -60,9 +60,13 @@ def add(
 ) -> Flow[Recording]:
     """Add a recording after checking that it names a listed market."""
     context.session.check_usable()
-    entry = _recording_message(ticker, kinds, bars, since, standby=standby, notify_user=user_of(context, notify_user))
+    entry = _recording_message(
+        ticker, kinds, bars, since, standby=standby, notify_user=resolve_user(context, notify_user)
+    )
     yield from _check_listed(context, entry, timeout_s)
-    reply = yield from _ask(context, RecordingRequest(action=RecordingRequest.ADD, recording=entry), timeout_s)
+    reply = yield from _send_recording_request(
+        context, RecordingRequest(action=RecordingRequest.ADD, recording=entry), timeout_s
+    )
     if entry.standby and not reply.states[0].recording.standby:
         raise PeerError(f"{entry.name} is recorded without a standby, which needs a relay of 0.4.0 or later")
     return Recording.of(reply.states[0])
@@ -90,7 +94,9 @@ def remove(context: ClientContext, ticker: str, *, timeout_s: float | None) -> F
     """Remove a recording; return whether it existed."""
     context.session.check_usable()
     entry = recording_pb2.Recording(name=checked_pattern(ticker))
-    reply = yield from _ask(context, RecordingRequest(action=RecordingRequest.REMOVE, recording=entry), timeout_s)
+    reply = yield from _send_recording_request(
+        context, RecordingRequest(action=RecordingRequest.REMOVE, recording=entry), timeout_s
+    )
     return bool(reply.states)
 
 
@@ -99,7 +105,7 @@ def find(context: ClientContext, *, timeout_s: float | None) -> Flow[list[Record
     context.session.check_usable()
     found: list[Recording] = []
     while True:
-        reply = yield from _ask(context, RecordingRequest(offset=len(found)), timeout_s)
+        reply = yield from _send_recording_request(context, RecordingRequest(offset=len(found)), timeout_s)
         found += map(Recording.of, reply.states)
         if not (reply.next_offset and reply.states):
             return found
@@ -216,8 +222,10 @@ def _as_list(name: str, value: object) -> list[object]:
     return [value] if isinstance(value, str | int) else items(name, value)
 
 
-def _ask(context: ClientContext, request: RecordingRequest, timeout_s: float | None) -> Flow[RecordingReply]:
-    answer = yield from answer_of(context.ask(request, timeout_s), context.session)
+def _send_recording_request(
+    context: ClientContext, request: RecordingRequest, timeout_s: float | None
+) -> Flow[RecordingReply]:
+    answer = yield from wait_for_reply(context.ask(request, timeout_s), context.session)
     if not isinstance(answer, RecordingReply):
         raise unexpected_reply_error(answer)
     return answer

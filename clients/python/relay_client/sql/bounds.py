@@ -10,9 +10,9 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 
-__all__ = ["Bounds", "QueryInputs", "analyze"]
+__all__ = ["QueryInputs", "RowFilter", "analyze_query_inputs"]
 
 _Node = dict[str, Any]
 _MIRRORED_COMPARISONS = {"GREATERTHAN": "LESSTHAN", "LESSTHAN": "GREATERTHAN", "EQUAL": "EQUAL"}
@@ -24,7 +24,7 @@ _SLACK_NS = 60 * 10**9
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class RowFilter:
     """Rows of these tickers, periods and data kinds (None for any) in [start_ns, end_ns)."""
 
     tickers: frozenset[str] | None = None
@@ -49,11 +49,11 @@ class QueryInputs:
         columns: every name that may be a column, in lower case; None if it may read any.
     """
 
-    rows: Mapping[str, Sequence[Bounds]]
+    rows: Mapping[str, Sequence[RowFilter]]
     columns: frozenset[str] | None
 
 
-def analyze(connection: Any, query: str, parameters: Any, tables: Sequence[str]) -> QueryInputs:
+def analyze_query_inputs(connection: Any, query: str, parameters: Any, tables: Sequence[str]) -> QueryInputs:
     """Return what a query needs of some tables."""
     if re.fullmatch(r"\s*(describe|show)\b[^;]*;?\s*", query, re.IGNORECASE):
         return QueryInputs({}, None)
@@ -63,21 +63,21 @@ def analyze(connection: Any, query: str, parameters: Any, tables: Sequence[str])
             tree = _parse_sql(connection, query)
             if not tree["error"]:
                 return QueryInputs(
-                    _row_bounds(tree, tables, _Evaluator(connection, parameters)), _referenced_columns(tree)
+                    _row_bounds(tree, tables, _ConstantEvaluator(connection, parameters)), _referenced_columns(tree)
                 )
     return QueryInputs(
-        {table: [Bounds()] for table in tables if re.search(rf"\b{table}\b", query, re.IGNORECASE)}, None
+        {table: [RowFilter()] for table in tables if re.search(rf"\b{table}\b", query, re.IGNORECASE)}, None
     )
 
 
-def _row_bounds(tree: _Node, tables: Sequence[str], evaluate: _Evaluator) -> dict[str, list[Bounds]]:
-    found: dict[str, list[Bounds]] = {}
-    for node, parent in _nodes(tree, {}):
+def _row_bounds(tree: _Node, tables: Sequence[str], evaluate: _ConstantEvaluator) -> dict[str, list[RowFilter]]:
+    found: dict[str, list[RowFilter]] = {}
+    for node, parent in _walk_nodes(tree, {}):
         if node.get("type") != "BASE_TABLE" or (table := _table_name(node)) not in tables:
             continue
         is_alone = parent.get("from_table") is node and not node.get("column_name_alias") and not node.get("sample")
-        bounds = Bounds()
-        for column, operator, values in _conditions(parent.get("where_clause") if is_alone else None):
+        bounds = RowFilter()
+        for column, operator, values in _required_conditions(parent.get("where_clause") if is_alone else None):
             name = column[-1].lower()
             if column[:-1] in ([], [node.get("alias") or table]) and name in _FILTER_COLUMNS.get(
                 table, _SERIES_FILTER_COLUMNS
@@ -91,7 +91,7 @@ def _referenced_columns(tree: _Node) -> frozenset[str] | None:
     names: set[str] = set()
     last_names: set[str] = set()
     tables: set[str] = set()
-    for node, _ in _nodes(tree, {}):
+    for node, _ in _walk_nodes(tree, {}):
         # Each of these reads columns without naming them.
         is_open = node.get("class") in ("STAR", "POSITIONAL_REFERENCE") or node.get("ref_type") == "NATURAL"
         if is_open or node.get("type") in ("PIVOT", "SHOW_REF"):
@@ -112,7 +112,7 @@ def _referenced_columns(tree: _Node) -> frozenset[str] | None:
     return None if tables & last_names else frozenset(names)
 
 
-class _Evaluator:
+class _ConstantEvaluator:
     """Has DuckDB evaluate an expression, which fails unless it is constant."""
 
     def __init__(self, connection: Any, parameters: Any) -> None:
@@ -123,7 +123,7 @@ class _Evaluator:
 
     def __call__(self, expression: _Node, kind: str) -> Any:
         expression = copy.deepcopy(expression)
-        nodes = [node for node, _ in _nodes(expression, {})]
+        nodes = [node for node, _ in _walk_nodes(expression, {})]
         if any(
             node.get("class") in ("SUBQUERY", "COLUMN_REF") or node.get("function_name") == "random" for node in nodes
         ):
@@ -139,7 +139,7 @@ class _Evaluator:
         try:
             text = self._connection.execute("SELECT json_deserialize_sql(?::JSON)", [json.dumps(tree)]).fetchone()[0]
             return self._connection.execute(f"SELECT {value} FROM ({text})", values).fetchone()[0]  # noqa: S608
-        except extra("duckdb").Error:
+        except import_optional("duckdb").Error:
             return None
 
 
@@ -148,21 +148,21 @@ def _parse_sql(connection: Any, query: str) -> _Node:
     return tree
 
 
-def _nodes(value: Any, parent: _Node) -> Iterator[tuple[_Node, _Node]]:
+def _walk_nodes(value: Any, parent: _Node) -> Iterator[tuple[_Node, _Node]]:
     if isinstance(value, dict):
         yield value, parent
         for child in value.values():
-            yield from _nodes(child, value)
+            yield from _walk_nodes(child, value)
     elif isinstance(value, list):
         for child in value:
-            yield from _nodes(child, parent)
+            yield from _walk_nodes(child, parent)
 
 
 def _table_name(node: _Node) -> str:
     return str(node.get("table_name", "")).lower()
 
 
-def _conditions(node: _Node | None) -> Iterator[tuple[list[str], str, list[_Node]]]:
+def _required_conditions(node: _Node | None) -> Iterator[tuple[list[str], str, list[_Node]]]:
     """Yield column, comparison and values of the conditions that every row must meet."""
     if node is None:
         return
@@ -170,7 +170,7 @@ def _conditions(node: _Node | None) -> Iterator[tuple[list[str], str, list[_Node
     found: list[tuple[_Node, str, list[_Node]]] = []
     if kind == "CONJUNCTION_AND":
         for child in node["children"]:
-            yield from _conditions(child)
+            yield from _required_conditions(child)
     elif kind == "IN":
         found = [(node["children"][0], "EQUAL", node["children"][1:])]
     elif kind == "BETWEEN":
@@ -183,10 +183,10 @@ def _conditions(node: _Node | None) -> Iterator[tuple[list[str], str, list[_Node
 
 
 def _apply_condition(
-    bounds: Bounds, column: str, operator: str, evaluate: _Evaluator, nodes: Sequence[_Node]
-) -> Bounds:
+    bounds: RowFilter, column: str, operator: str, evaluate: _ConstantEvaluator, nodes: Sequence[_Node]
+) -> RowFilter:
     kind = {"ticker": "VARCHAR", "kind": "VARCHAR", "period_seconds": "BIGINT", **_TIME_TYPES}.get(column)
-    is_collated = any(node.get("class") == "COLLATE" for node, _ in _nodes(list(nodes), {}))
+    is_collated = any(node.get("class") == "COLLATE" for node, _ in _walk_nodes(list(nodes), {}))
     if kind is None or is_collated or None in (values := [evaluate(node, kind) for node in nodes]):
         return bounds
     if column in _TIME_TYPES:

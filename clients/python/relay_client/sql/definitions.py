@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from relay_client.sql.script import Statement, words_of
+from relay_client.sql.script import Statement, tokenize_sql
 
 __all__ = ["Definitions"]
 
@@ -46,5 +46,5 @@ class Definitions:
             seen |= names
             for name in sorted(names & {*self._texts, *self._prepared}):
                 found += self._prepared.get(name, ())
-                found += [word for text in self._texts.get(name, ()) for word in (";", *words_of(text))]
+                found += [word for text in self._texts.get(name, ()) for word in (";", *tokenize_sql(text))]
         return found

@@ -15,7 +15,7 @@ from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 from relay.tables.time_limits import time_limit
 from relay_client.common.arguments import callback, checked_pattern, flag, items, seconds, text
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 from relay_client.common.flow import Flow, wait
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext, Deadline
@@ -24,7 +24,7 @@ from relay_client.sql.script import steps_of
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay_client.sql.streams import Scope
+    from relay_client.sql.streams import QueryScope
     from relay_client.sql.views import Views
 
 __all__ = ["OnShare", "read_sql"]
@@ -59,9 +59,9 @@ def read_sql(
     Raises:
         RetryableError: TIMEOUT, once the query has been stopped at ``timeout_s``.
     """
-    from relay_client.sql.streams import Scope
+    from relay_client.sql.streams import QueryScope
 
-    extra("duckdb")
+    import_optional("duckdb")
     if len(text("query", query)) > _QUERY_CHARACTERS_MAX:
         raise SettingsError(
             f"expected a query of at most {_QUERY_CHARACTERS_MAX:,} characters, got {len(query):,}; pass long lists "
@@ -78,15 +78,15 @@ def read_sql(
     context.session.check_usable()
     patterns = tuple(map(checked_pattern, given))
     after_end = flag("after_end", after_end)
-    scope = Scope(context, patterns, Range(start_ns, end_ns), timeout_s, threading.Event(), after_end)
+    scope = QueryScope(context, patterns, Range(start_ns, end_ns), timeout_s, threading.Event(), after_end)
     running = _Query(scope, query, parameters)
     pool = ThreadPoolExecutor(1, "relay-sql")
-    result = pool.submit(time_limit(deadline.left_s())(running.run))
+    result = pool.submit(time_limit(deadline.remaining_s())(running.run))
     pool.shutdown(wait=False)
     try:
         while True:
-            yield from wait(result, timeout_s=min(_PROGRESS_S, deadline.left_s()))
-            if result.done() and (result.exception() is None or deadline.left_s()):
+            yield from wait(result, timeout_s=min(_PROGRESS_S, deadline.remaining_s()))
+            if result.done() and (result.exception() is None or deadline.remaining_s()):
                 return result.result()
             deadline.check("the query was stopped before its end")
             if on_progress is not None:
@@ -99,12 +99,12 @@ def read_sql(
 
 
 class _Query:
-    def __init__(self, scope: Scope, query: str, parameters: Any) -> None:
+    def __init__(self, scope: QueryScope, query: str, parameters: Any) -> None:
         self._scope = scope
         self._query = query
         self._parameters = parameters
         self._views: Views | None = None
-        self._duckdb = extra("duckdb")
+        self._duckdb = import_optional("duckdb")
 
     def share(self) -> float | None:
         with suppress(self._duckdb.Error):
@@ -135,9 +135,9 @@ class _Query:
                 self._views = Views(database, self._scope, self._query, self._parameters)
                 return StepRunner(self._views, self._scope, steps, self._parameters).run()
             except duckdb.Error as error:
-                self._fail(error)
+                self._raise_query_error(error)
 
-    def _fail(self, error: Exception) -> NoReturn:
+    def _raise_query_error(self, error: Exception) -> NoReturn:
         from relay_client.sql.views import TABLES
 
         if self._views is not None and self._views.failure is not None:

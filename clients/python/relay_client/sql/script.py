@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 
-__all__ = ["Statement", "Step", "multiplies", "quoted", "steps_of", "words_of"]
+__all__ = ["Statement", "Step", "has_risky_multiplication", "quote_identifier", "steps_of", "tokenize_sql"]
 
 _TOKEN = re.compile(rb'"[^"]*"|\d[\w.]*|[\w\x80-\xff]+|\*+|.', re.DOTALL)
 _BEFORE_STAR = frozenset({"select", "distinct", "all", "returning", "by", ",", "(", "."})
@@ -34,7 +34,7 @@ class Statement:
 
     Attributes:
         parsed: DuckDB's statement object.
-        words: its tokens, from :func:`words_of`.
+        words: its tokens, from :func:`tokenize_sql`.
     """
 
     parsed: Any
@@ -56,7 +56,7 @@ class Statement:
         return "" if is_ours and " if not exists " in found[0] else name
 
     @property
-    def makes_copy(self) -> bool:
+    def is_create_table_as(self) -> bool:
         """Whether the statement is a ``CREATE TABLE ... AS``, whose column types come from a query."""
         head = self.words[: self.words.index("as")] if "as" in self.words else ()
         # An AS inside parentheses defines a generated column instead.
@@ -112,7 +112,7 @@ def steps_of(database: Any, script: str) -> list[Step]:
     groups: list[list[Statement]] = []
     is_open = False
     for parsed in database.extract_statements(script):
-        statement = Statement(parsed, words_of(parsed.query))
+        statement = Statement(parsed, tokenize_sql(parsed.query))
         if not is_open:
             groups.append([])
         groups[-1].append(statement)
@@ -121,7 +121,7 @@ def steps_of(database: Any, script: str) -> list[Step]:
     return list(map(Step, groups))
 
 
-def multiplies(words: Sequence[str]) -> bool:
+def has_risky_multiplication(words: Sequence[str]) -> bool:
     """Return whether the tokens contain a multiplication that may overflow: no factor is a small literal or a float."""
     padded = ["", "", *words, "", "", ""]
     for at, word in enumerate(padded):
@@ -134,12 +134,12 @@ def multiplies(words: Sequence[str]) -> bool:
     return "multiply" in words
 
 
-def quoted(*names: str) -> str:
+def quote_identifier(*names: str) -> str:
     """Return a dotted SQL identifier with each part quoted."""
     return ".".join('"' + name.replace('"', '""') + '"' for name in names)
 
 
-def words_of(text: str) -> list[str]:
+def tokenize_sql(text: str) -> list[str]:
     """Return the tokens of some SQL in lower case, without comments and the text of strings."""
     words = [word for _, word in _tokens(text.encode())]
     if "query" in words or "query_table" in words:
@@ -149,7 +149,7 @@ def words_of(text: str) -> list[str]:
 
 
 def _tokens(data: bytes) -> Iterator[tuple[int, str]]:
-    for start, kind in extra("duckdb").tokenize(data.decode()):
+    for start, kind in import_optional("duckdb").tokenize(data.decode()):
         token = _TOKEN.match(data, start)
         if token and kind.name != "comment":
             yield start, token[0].strip(b'"').decode(errors="replace").lower()

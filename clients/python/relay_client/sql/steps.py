@@ -15,17 +15,17 @@ import pyarrow as pa
 
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 from relay_client.sql.copies import CopiedTables
 from relay_client.sql.definitions import Definitions
-from relay_client.sql.script import Statement, Step, multiplies
-from relay_client.sql.streams import Scope
+from relay_client.sql.script import Statement, Step, has_risky_multiplication
+from relay_client.sql.streams import QueryScope
 from relay_client.sql.views import Views
 
 __all__ = ["StepRunner"]
 
 
-class _Narrow(Enum):
+class _ScaleReduction(Enum):
     """Which tables have their decimal scale reduced while a step runs."""
 
     NOTHING = auto()
@@ -36,7 +36,7 @@ class _Narrow(Enum):
 class StepRunner:
     """Runs one script in one database."""
 
-    def __init__(self, views: Views, scope: Scope, steps: Sequence[Step], parameters: Any) -> None:
+    def __init__(self, views: Views, scope: QueryScope, steps: Sequence[Step], parameters: Any) -> None:
         self._views = views
         self._database = views.database
         self._scope = scope
@@ -44,7 +44,7 @@ class StepRunner:
         self._parameters = parameters
         self._definitions = Definitions(views.database)
         self._copies = CopiedTables(views)
-        self._duckdb = extra("duckdb")
+        self._duckdb = import_optional("duckdb")
 
     def run(self) -> pa.Table:
         """Return the result of the last statement."""
@@ -56,15 +56,15 @@ class StepRunner:
     def _run_step(self, step: Step, later: Sequence[Step]) -> pa.Table:
         words = self._with_definitions(step.words)
         is_clean = step.fails_cleanly(words)
-        attempts = [_Narrow.NOTHING, _Narrow.OUR_TABLES]
-        if step.is_transaction or self._copies.may_be_read(words):
-            attempts.append(_Narrow.COPIES_TOO)
-        if self._must_begin_narrow(step, words, later):
+        attempts = [_ScaleReduction.NOTHING, _ScaleReduction.OUR_TABLES]
+        if step.is_transaction or self._copies.mentions_copied_table(words):
+            attempts.append(_ScaleReduction.COPIES_TOO)
+        if self._must_reduce_scale_first(step, words, later):
             attempts = attempts[-1:]
         while True:
-            self._views.create_views(is_narrow=attempts[0] is not _Narrow.NOTHING)
+            self._views.create_views(is_narrow=attempts[0] is not _ScaleReduction.NOTHING)
             try:
-                return self._attempt(step, attempts[0])
+                return self._try_step(step, attempts[0])
             except self._duckdb.Error as error:
                 if self._views.failure is None and self._views.has_lost_files():
                     if not is_clean:
@@ -82,9 +82,9 @@ class StepRunner:
     def _with_definitions(self, words: Sequence[str]) -> list[str]:
         return self._definitions.expanded(words, self._views.names)
 
-    def _must_begin_narrow(self, step: Step, words: Sequence[str], later: Sequence[Step]) -> bool:
+    def _must_reduce_scale_first(self, step: Step, words: Sequence[str], later: Sequence[Step]) -> bool:
         """Return whether to reduce the scale from the start, since an overflow could not be detected or retried."""
-        if _passes_fixed_scale(step, later) and any(self._may_multiply(one.words) for one in later):
+        if _outputs_fixed_scale_decimals(step, later) and any(self._may_multiply(one.words) for one in later):
             return True
         if not self._may_multiply(step.words):
             return False
@@ -100,7 +100,7 @@ class StepRunner:
         An ``ATTACH`` with further statements may, since the attached definitions are not known yet.
         """
         hides_some = "attach" in words and words.count(";") > 1
-        return hides_some or multiplies(self._with_definitions(words))
+        return hides_some or has_risky_multiplication(self._with_definitions(words))
 
     def _passes_dry_run(self, copy: Statement) -> bool:
         """Return whether a ``COPY``'s rows can be computed with all 18 places, in a dry run that writes nothing."""
@@ -112,15 +112,17 @@ class StepRunner:
             return False
         return True
 
-    def _attempt(self, step: Step, narrow: _Narrow) -> pa.Table:
+    def _try_step(self, step: Step, narrow: _ScaleReduction) -> pa.Table:
         released_names = set(self._views.released_names)
         try:
             for statement in step.statements:
                 words = self._with_definitions(statement.words)
                 # In a transaction, reduce the scale only for multiplications: others may rename a column or make it a
                 # key.
-                is_narrow = narrow is _Narrow.COPIES_TOO and (not step.is_transaction or multiplies(words))
-                with self._copies.narrowed(words) if is_narrow else nullcontext():
+                is_narrow = narrow is _ScaleReduction.COPIES_TOO and (
+                    not step.is_transaction or has_risky_multiplication(words)
+                )
+                with self._copies.reduce_decimal_scale(words) if is_narrow else nullcontext():
                     result = self._execute(statement)
         except self._duckdb.Error:
             if step.is_transaction:
@@ -138,7 +140,7 @@ class StepRunner:
         if self._scope.stopped.is_set():
             raise InterruptedError("the query was stopped")
         self._views.release_name(statement.user_table)
-        with self._copies.tracking(statement):
+        with self._copies.track_created_tables(statement):
             relation = self._database.sql(statement.parsed, params=self._parameters_of(statement))
             result = pa.table({}) if relation is None else relation.to_arrow_table()
         self._definitions.note(statement)
@@ -148,7 +150,7 @@ class StepRunner:
         return self._parameters if statement is self._steps[-1].statements[-1] else None
 
 
-def _passes_fixed_scale(step: Step, later: Sequence[Step]) -> bool:
+def _outputs_fixed_scale_decimals(step: Step, later: Sequence[Step]) -> bool:
     """Return whether a step passes decimals to later ones at a fixed scale, as in a Parquet file or a variable."""
     if step.writes_files:
         # Look for a later read of Parquet. The target of a later COPY is not a read.

@@ -19,14 +19,19 @@ from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.quote_joins import ProvedTime
-from relay.tables.time_limits import under_this_limit
+from relay.tables.time_limits import bind_current_time_limit
 from relay_client.common.flow import run
-from relay_client.live.tick_player import stored_topic
-from relay_client.sql.bounds import Bounds
+from relay_client.live.tick_player import parse_stored_topic
+from relay_client.sql.bounds import RowFilter
 from relay_client.stored.inventory import read_series
 from relay_client.stored.lasting_proofs import Proof
-from relay_client.stored.lives import batches_in_life, may_have_ended, read_omitted_funding_ranges
-from relay_client.stored.quotes.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
+from relay_client.stored.lives import batches_within_lifetime, possibly_ended_tickers, read_omitted_funding_ranges
+from relay_client.stored.quotes.exchange_times import (
+    CLOCK_COLUMNS,
+    exchange_clock,
+    to_nullable_time_column,
+    with_exchange_times,
+)
 from relay_client.stored.record_pages import PAGE_ROWS, DistinctPages, RecordPages
 from relay_client.stored.stored_batches import read_batches
 from relay_client.stored.tick_flows import read_count
@@ -34,7 +39,7 @@ from relay_client.stored.tick_flows import read_count
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["COMPUTED_COLUMNS", "RowStream", "Scope", "omitted_funding_ranges", "stored_series"]
+__all__ = ["COMPUTED_COLUMNS", "QueryScope", "RowStream", "omitted_funding_ranges", "stored_series"]
 
 _VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", pa.int64())])
 """The columns for the end of a quote's validity: the next quote's time, or the start of a hole if earlier."""
@@ -47,7 +52,7 @@ _TICKER = pa.field("ticker", pa.dictionary(pa.int8(), pa.string()))
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class QueryScope:
     """The tickers, time range and other options that apply to every table of a query."""
 
     context: ClientContext
@@ -58,7 +63,7 @@ class Scope:
     after_end: bool
 
 
-def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> list[StoredSeries]:
+def stored_series(scope: QueryScope, kind: str | None, bounds: Sequence[RowFilter]) -> list[StoredSeries]:
     """Return the series of a kind, or of all, that a query may need."""
     since_ns = max(scope.span.start_ns, min(need.start_ns for need in bounds))
     since = format_ns(since_ns) if TIME_NS_MIN <= since_ns <= TIME_NS_MAX else None
@@ -71,10 +76,10 @@ def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> l
     return [one for one in found.values() if any(need.allows(one.ticker, one.period_seconds) for need in bounds)]
 
 
-def omitted_funding_ranges(scope: Scope, bounds: Sequence[Bounds]) -> list[tuple[str, Range]]:
+def omitted_funding_ranges(scope: QueryScope, bounds: Sequence[RowFilter]) -> list[tuple[str, Range]]:
     """Return the tickers and ranges whose funding rows a query omits, because the market had ended."""
     found = []
-    for ticker in sorted(_possibly_ended(scope, stored_series(scope, FUNDING.name, bounds))):
+    for ticker in sorted(_possibly_ended_tickers(scope, stored_series(scope, FUNDING.name, bounds))):
         needs = (Range(need.start_ns, need.end_ns) for need in bounds if need.allows(ticker, 0))
         for span in intersect(scope.span, needs):
             ended = run(read_omitted_funding_ranges(scope.context, ticker, span))
@@ -82,9 +87,9 @@ def omitted_funding_ranges(scope: Scope, bounds: Sequence[Bounds]) -> list[tuple
     return found
 
 
-def _possibly_ended(scope: Scope, series: Sequence[StoredSeries]) -> set[str]:
+def _possibly_ended_tickers(scope: QueryScope, series: Sequence[StoredSeries]) -> set[str]:
     """Return the tickers whose markets may have ended, so that rows after the end must be omitted."""
-    return set() if scope.after_end else run(may_have_ended(scope.context, {one.ticker for one in series}))
+    return set() if scope.after_end else run(possibly_ended_tickers(scope.context, {one.ticker for one in series}))
 
 
 class RowStream:
@@ -97,17 +102,22 @@ class RowStream:
     """
 
     def __init__(
-        self, scope: Scope, kind: Kind | None, columns: pa.Schema, names: Sequence[str], bounds: Sequence[Bounds]
+        self,
+        scope: QueryScope,
+        kind: Kind | None,
+        columns: pa.Schema,
+        names: Sequence[str],
+        bounds: Sequence[RowFilter],
     ) -> None:
         self._scope = scope
         self._kind = kind
         self._bounds = bounds
         self._series = stored_series(scope, BARS if kind is None else kind.name, bounds)
-        self._possibly_ended = _possibly_ended(scope, self._series) if kind is None else set()
+        self._possibly_ended = _possibly_ended_tickers(scope, self._series) if kind is None else set()
         self.schema = pa.schema([_TICKER, *(columns.field(name) for name in names if name != "ticker")])
         self.failure: BaseException | None = None
         # Carry the call's time limit over to DuckDB's threads, which request the batches.
-        self._next = under_this_limit(_next_batch)
+        self._next = bind_current_time_limit(_next_batch)
         self.sent_rows = 0
         self.expected_rows = len(bounds) * sum(map(self._expected_rows, self._series))
 
@@ -117,27 +127,27 @@ class RowStream:
     def __arrow_c_stream__(self, requested_schema: Any = None) -> Any:
         return pa.RecordBatchReader.from_batches(self.schema, self._batches()).__arrow_c_stream__(requested_schema)
 
-    def _spans(self, series: StoredSeries) -> list[Range]:
+    def _needed_ranges(self, series: StoredSeries) -> list[Range]:
         needs = [need for need in self._bounds if need.allows(series.ticker, series.period_seconds)]
         wanted = intersect(self._scope.span, (Range(need.start_ns, need.end_ns) for need in needs))
         return intersect(series.span, wanted)
 
     def _expected_rows(self, series: StoredSeries) -> int:
-        wanted_ns = sum(span.end_ns - span.start_ns for span in self._spans(series))
+        wanted_ns = sum(span.end_ns - span.start_ns for span in self._needed_ranges(series))
         return series.rows * wanted_ns // max(1, series.span.end_ns - series.span.start_ns)
 
     def _batches(self) -> Iterator[pa.RecordBatch]:
         try:
             for series in self._series:
-                for span in self._spans(series):
-                    batches = self._batches_of(series, span)
+                for span in self._needed_ranges(series):
+                    batches = self._read_series_batches(series, span)
                     while (batch := self._next(batches)) is not None:
                         yield batch
         except Exception as error:
             self.failure = error
             raise
 
-    def _batches_of(self, series: StoredSeries, span: Range) -> Iterator[pa.RecordBatch]:
+    def _read_series_batches(self, series: StoredSeries, span: Range) -> Iterator[pa.RecordBatch]:
         for rows in self._pages(series, span):
             if self._scope.stopped.is_set():
                 raise InterruptedError("the query was stopped")
@@ -150,22 +160,22 @@ class RowStream:
         context = self._scope.context
         timeout_s = self._scope.timeout_s
         if self._kind is None:
-            topic = stored_topic(f"{series.ticker}|{BARS}:{series.period_seconds}")
+            topic = parse_stored_topic(f"{series.ticker}|{BARS}:{series.period_seconds}")
             times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
             reading = read_batches(context, topic, **times, timeout_s=timeout_s)
             if series.ticker in self._possibly_ended:
-                reading = batches_in_life(context, topic, reading, after_end=False)
+                reading = batches_within_lifetime(context, topic, reading, after_end=False)
             return iter(run(reading))
-        reply = run(context.located(timeout_s=timeout_s))
+        reply = run(context.fetch_probe_reply(timeout_s=timeout_s))
         pages = DistinctPages(context, reply, self._kind)
         names = [name for name in self.schema.names[1:] if name not in COMPUTED_COLUMNS.names]
         if len(names) < len(self.schema) - 1:
             proof = Proof(context, reply, self._kind, series.ticker, series.covered)
             if not set(self.schema.names) & set(_EXCHANGE_COLUMNS.names):
-                return _with_validity(pages, proof, span, names)
+                return _with_valid_until(pages, proof, span, names)
             clock = exchange_clock(context, reply, series.ticker)
-            quotes = _with_validity(pages, proof, span, [*names, "received_ns"])
-            return (_on_exchange_clock(part, clock) for part in _growing_slices(quotes))
+            quotes = _with_valid_until(pages, proof, span, [*names, "received_ns"])
+            return (_with_exchange_time_columns(part, clock) for part in _growing_slices(quotes))
         if not names:
             return self._placeholder_pages(self._kind, series.ticker, span)
         return pages.each(series.ticker, span, names)
@@ -195,16 +205,16 @@ def _growing_slices(pages: Iterator[pa.Table]) -> Iterator[pa.Table]:
             count = min(2 * count, PAGE_ROWS * 2)
 
 
-def _on_exchange_clock(quotes: pa.Table, clock: ExchangeClock) -> pa.Table:
+def _with_exchange_time_columns(quotes: pa.Table, clock: ExchangeClock) -> pa.Table:
     until_ns = clock.times_of(quotes, quotes["valid_until_ns"].to_numpy())
-    return with_exchange_times(quotes, clock).append_column("exchange_until_ns", known_times(until_ns))
+    return with_exchange_times(quotes, clock).append_column("exchange_until_ns", to_nullable_time_column(until_ns))
 
 
-def _with_validity(pages: RecordPages, proof: Proof, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
+def _with_valid_until(pages: RecordPages, proof: Proof, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
     """Yield pages of quotes with ``valid_until``. Reads one page ahead, to find the end of each page's last quote."""
     proved = ProvedTime(proof.proved)
 
-    def finished(quotes: pa.Table, next_ns: int) -> pa.Table:
+    def add_valid_until(quotes: pa.Table, next_ns: int) -> pa.Table:
         times = quotes["time_ns"].to_numpy()
         until_ns = np.minimum(np.append(times[1:], next_ns), proved.end_after(times))
         quotes = quotes.append_column("valid_until", pa.array(until_ns // 1_000, STORED_TIME))
@@ -213,9 +223,9 @@ def _with_validity(pages: RecordPages, proof: Proof, span: Range, names: Sequenc
     waiting = None
     for page in proof.checked(pages.each(proof.ticker, span, sorted({*names, "time_ns", "number"})), span.end_ns):
         if waiting is not None:
-            yield finished(waiting, page["time_ns"][0].as_py())
+            yield add_valid_until(waiting, page["time_ns"][0].as_py())
         waiting = page
     if waiting is not None:
         end_ns = int(proved.end_after(waiting["time_ns"][-1:].to_numpy())[0])
         later = pages.each(proof.ticker, Range(span.end_ns, max(span.end_ns, end_ns)), ["time_ns"], rows=1)
-        yield finished(waiting, next((page["time_ns"][0].as_py() for page in later), end_ns))
+        yield add_valid_until(waiting, next((page["time_ns"][0].as_py() for page in later), end_ns))

@@ -15,12 +15,12 @@ from relay.model.ranges import Range, intersect
 from relay.model.scaled import INT64_MAX
 from relay.protocol.recordings import BARS
 from relay.tables.schema import OHLC_COLUMNS
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 from relay_client.common.flow import run
-from relay_client.sql.bounds import Bounds, analyze
-from relay_client.sql.holes import MISSING_COLUMNS, missing_rows
-from relay_client.sql.script import quoted
-from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, omitted_funding_ranges, stored_series
+from relay_client.sql.bounds import RowFilter, analyze_query_inputs
+from relay_client.sql.holes import MISSING_COLUMNS, missing_ranges_table
+from relay_client.sql.script import quote_identifier
+from relay_client.sql.streams import COMPUTED_COLUMNS, QueryScope, RowStream, omitted_funding_ranges, stored_series
 from relay_client.stored.result import BAR_COLUMNS
 
 __all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]
@@ -52,10 +52,10 @@ class Views:
             half changed.
     """
 
-    def __init__(self, database: Any, scope: Scope, query: str, parameters: Any) -> None:
+    def __init__(self, database: Any, scope: QueryScope, query: str, parameters: Any) -> None:
         self.database = database
         self._scope = scope
-        self._needs = analyze(database, query, parameters, list(TABLES))
+        self._needs = analyze_query_inputs(database, query, parameters, list(TABLES))
         lists_tables = _LISTS_TABLES.search(query)
         self._tables = [
             table for table in TABLES if table in self._needs.rows or table in query.lower() or lists_tables
@@ -126,20 +126,20 @@ class Views:
         self.database.execute("CREATE SCHEMA IF NOT EXISTS memory.market")
         try:
             for table in self._tables:
-                self._create(table, is_narrow=is_narrow)
-        except extra("duckdb").Error:
+                self._create_view(table, is_narrow=is_narrow)
+        except import_optional("duckdb").Error:
             if not self.has_lost_files():
                 raise
             self.create_views(is_narrow=is_narrow)
         self._is_narrow = is_narrow
 
-    def _create(self, table: str, *, is_narrow: bool) -> None:
+    def _create_view(self, table: str, *, is_narrow: bool) -> None:
         schema = TABLES[table]
-        types = self._types(schema)
+        types = self._column_types(schema)
         bounds = self._needs.rows.get(table, [])
         names = [name for name in schema.names if self._needs.columns is None or name in self._needs.columns]
         if table not in self._sources:
-            self._sources[table] = self._source(table, names, types, bounds)
+            self._sources[table] = self._source_sql_and_columns(table, names, types, bounds)
         source, present = self._sources[table]
         if is_narrow:
             if table not in self._narrow:
@@ -147,23 +147,26 @@ class Views:
                     source, [one for one in names if one in present], schema, bounds
                 )
             types |= self._narrow[table]
-        columns = [f'{quoted(name) if name in present else "NULL"}::{kind} AS "{name}"' for name, kind in types.items()]
+        columns = [
+            f'{quote_identifier(name) if name in present else "NULL"}::{kind} AS "{name}"'
+            for name, kind in types.items()
+        ]
         rows = f"SELECT {', '.join(columns)} FROM {source}"  # noqa: S608 - our own names
         for place in ("market",) if table in self.released_names else ("main", "market"):
             self.database.execute(f'CREATE OR REPLACE VIEW memory.{place}."{table}" AS {rows}')
 
-    def _types(self, schema: pa.Schema) -> dict[str, str]:
+    def _column_types(self, schema: pa.Schema) -> dict[str, str]:
         relation = self.database.from_arrow(schema.empty_table())
         return dict(zip(schema.names, map(str, relation.types), strict=True))
 
-    def _source(
-        self, table: str, names: Sequence[str], types: dict[str, str], bounds: Sequence[Bounds]
+    def _source_sql_and_columns(
+        self, table: str, names: Sequence[str], types: dict[str, str], bounds: Sequence[RowFilter]
     ) -> tuple[str, Sequence[str]]:
         """Return what to select from, and its columns."""
         if not bounds:
             return "(SELECT 1 WHERE false)", ()
         if table == _MISSING:
-            self.database.register(f"_{table}", missing_rows(self._scope, bounds))
+            self.database.register(f"_{table}", missing_ranges_table(self._scope, bounds))
             return f"_{table}", MISSING_COLUMNS.names
         conditions = []
         if table == FUNDING.storage.table:
@@ -178,21 +181,23 @@ class Views:
         stream = RowStream(self._scope, _KIND_OF_TABLE.get(table), TABLES[table], names, bounds)
         self._streams.append(stream)
         self.database.register(f"_{table}", stream)
-        return _filtered(f"_{table}", conditions), stream.schema.names
+        return _append_where_clause(f"_{table}", conditions), stream.schema.names
 
     def _parquet_source(
-        self, table: str, types: dict[str, str], bounds: Sequence[Bounds], required: Sequence[str]
+        self, table: str, types: dict[str, str], bounds: Sequence[RowFilter], required: Sequence[str]
     ) -> tuple[str, list[str]] | None:
         scope = self._scope
         kind = _KIND_OF_TABLE[table]
-        snapshot = scope.context.lake.local_snapshot(run(scope.context.located(timeout_s=scope.timeout_s)), kind)
+        snapshot = scope.context.lake.local_snapshot(
+            run(scope.context.fetch_probe_reply(timeout_s=scope.timeout_s)), kind
+        )
         if snapshot is None:
             return None
         conditions = list(required)
         allowed: Sequence[str | None] = [None]
         if scope.patterns != ("*",):
             allowed = sorted({one.ticker for one in stored_series(scope, kind.name, bounds)})
-            conditions.append(f"ticker IN ({', '.join(_literal(str(one)) for one in allowed) or 'NULL'})")
+            conditions.append(f"ticker IN ({', '.join(_sql_string_literal(str(one)) for one in allowed) or 'NULL'})")
         if scope.span != Range(0, INT64_MAX):
             conditions.append(f"time_ns >= {scope.span.start_ns} AND time_ns < {scope.span.end_ns}")
         wanted = [
@@ -207,10 +212,10 @@ class Views:
         self._files += files
         if kind is BOOK:
             # Imported here because it needs the extra `tables`, which a client that uses a reader may lack.
-            from relay.tables.read.book_proofs import repeats_in
+            from relay.tables.read.book_proofs import duplicate_row_numbers
 
             for ticker, span in dict.fromkeys(wanted):
-                repeats = repeats_in(snapshot, ticker, span)
+                repeats = duplicate_row_numbers(snapshot, ticker, span)
                 conditions += [_exclude_numbers_sql(name, numbers) for name, numbers in repeats.items() if numbers]
         # Select columns by field id, as Iceberg requires: older files lack some, and another engine may rename one.
         ids = {name: field_id for name, field_id in snapshot.field_ids if name in types}
@@ -219,20 +224,20 @@ class Views:
             for name, field_id in ids.items()
         ]
         scan = (
-            f"read_parquet([{', '.join(map(_literal, files))}], schema = MAP {{{', '.join(fields)}}}, "
+            f"read_parquet([{', '.join(map(_sql_string_literal, files))}], schema = MAP {{{', '.join(fields)}}}, "
             "hive_partitioning = false)"
         )
-        return _filtered(scan, conditions), list(ids)
+        return _append_where_clause(scan, conditions), list(ids)
 
     def _narrow_types(
-        self, source: str, names: Sequence[str], schema: pa.Schema, bounds: Sequence[Bounds]
+        self, source: str, names: Sequence[str], schema: pa.Schema, bounds: Sequence[RowFilter]
     ) -> dict[str, str]:
         decimals = [name for name in names if pa.types.is_decimal(schema.field(name).type)]
         if not decimals:
             return {}
         if source.startswith("read_parquet"):
             # Test only the rows that the query needs, since another ticker in the same file may have more decimals.
-            source = f"(FROM {source}) WHERE {' OR '.join(map(_condition, bounds))}"
+            source = f"(FROM {source}) WHERE {' OR '.join(map(_bounds_to_sql_condition, bounds))}"
         tests = [f'bool_and("{name}" = "{name}"::DECIMAL(38, {scale}))' for name in decimals for scale in _SCALES]
         answers = iter(self.database.execute(f"SELECT {', '.join(tests)} FROM {source}").fetchone())  # noqa: S608
         types = {}
@@ -251,23 +256,27 @@ def narrow_type(scale: int) -> str:
     return f"DECIMAL({_WHOLE_DIGITS + scale},{scale})"
 
 
-def _condition(need: Bounds) -> str:
+def _bounds_to_sql_condition(need: RowFilter) -> str:
     times = f"time_ns >= {need.start_ns} AND time_ns < {need.end_ns}"
-    return times if need.tickers is None else f"{times} AND ticker IN ({', '.join(map(_literal, need.tickers))})"
+    return (
+        times
+        if need.tickers is None
+        else f"{times} AND ticker IN ({', '.join(map(_sql_string_literal, need.tickers))})"
+    )
 
 
-def _filtered(source: str, conditions: Sequence[str]) -> str:
+def _append_where_clause(source: str, conditions: Sequence[str]) -> str:
     return f"{source} WHERE {' AND '.join(conditions)}" if conditions else source
 
 
 def _exclude_range_sql(ticker: str, span: Range) -> str:
-    return f"NOT (ticker = {_literal(ticker)} AND time_ns >= {span.start_ns} AND time_ns < {span.end_ns})"
+    return f"NOT (ticker = {_sql_string_literal(ticker)} AND time_ns >= {span.start_ns} AND time_ns < {span.end_ns})"
 
 
 def _exclude_numbers_sql(ticker: str, numbers: Sequence[Range]) -> str:
     repeated = " OR ".join(f"number BETWEEN {one.start_ns} AND {one.end_ns - 1}" for one in numbers)
-    return f"NOT (ticker = {_literal(ticker)} AND ({repeated}))"
+    return f"NOT (ticker = {_sql_string_literal(ticker)} AND ({repeated}))"
 
 
-def _literal(text: str) -> str:
+def _sql_string_literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"

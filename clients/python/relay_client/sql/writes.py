@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-__all__ = ["Writes"]
+__all__ = ["WriteTargets"]
 
 _BEFORE_ASSIGNMENT = ("set", ",")
 
 
-class Writes:
+class WriteTargets:
     """The tables and columns that one SQL statement writes to.
 
     Attributes:
@@ -24,9 +24,9 @@ class Writes:
         self._assigned: set[str] = set()
         for at, word in enumerate(words):
             if word in ("into", "copy", "update"):
-                self._note_table(at)
+                self._record_target_table(at)
             elif word in _BEFORE_ASSIGNMENT and "update" in words:
-                self._note_assignment(at + 1)
+                self._record_assignment(at + 1)
         self.read = {word for at, word in enumerate(words) if at not in self._targets}
 
     def columns_of(self, table: str, columns: Collection[str]) -> set[str]:
@@ -37,7 +37,7 @@ class Writes:
             found.update(listed if listed and set(listed) <= set(columns) else columns)
         return found
 
-    def _note_table(self, keyword: int) -> None:
+    def _record_target_table(self, keyword: int) -> None:
         words = self._words
         at = keyword + 1
         while words[at + 1] == ".":
@@ -50,16 +50,16 @@ class Writes:
         elif words[keyword - 1] != "merge":
             self._targets.add(at)
             self._listed.setdefault(table, []).append(self._names_in_parentheses(at + 1))
-        elif "insert" in words or not self._names_what_it_updates():
+        elif "insert" in words or not self._has_explicit_update_columns():
             self._listed.setdefault(table, []).append(())
         else:
             self._updated.add(table)
 
-    def _names_what_it_updates(self) -> bool:
+    def _has_explicit_update_columns(self) -> bool:
         words = self._words
         return all(words[at + 1] == "set" and words[at + 2] != "*" for at, one in enumerate(words) if one == "update")
 
-    def _note_assignment(self, at: int) -> None:
+    def _record_assignment(self, at: int) -> None:
         self._assigned.update(self._names_in_parentheses(at))
         if self._words[at + 1] == "=":
             self._assigned.add(self._words[at])

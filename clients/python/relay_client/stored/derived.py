@@ -14,10 +14,10 @@ from relay_client.common.flow import Flow
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.stored.outcome import RequestStatus
 from relay_client.stored.result import History
-from relay_client.stored.rollup import starts_inside
+from relay_client.stored.rollup import starts_in_ranges_mask
 from relay_client.stored.table_reads import read_history
 from relay_client.stored.tick_flows import read_reports
-from relay_client.stored.trade_bars import bars_of_trades, proved_buckets, whole_buckets
+from relay_client.stored.trade_bars import build_bars_from_trades, complete_buckets, whole_buckets
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
-__all__ = ["Derivable", "find_derivable", "with_derived"]
+__all__ = ["Derivable", "add_derived_bars", "find_derivable"]
 
 
 class Derivable(NamedTuple):
@@ -46,32 +46,32 @@ class Derivable(NamedTuple):
 def find_derivable(
     context: ClientContext, ticker: str, period: int, missing: Sequence[Range], *, now_ns: int, timeout_s: float | None
 ) -> Flow[Derivable]:
-    """Find which missing bars :func:`with_derived` can build, without reading the source rows."""
+    """Find which missing bars :func:`add_derived_bars` can build, without reading the source rows."""
     if not (lacking := intersect(Range(0, align_down_ns(now_ns, period)), missing)):
         return Derivable([], period, [], {})
     hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
 
-    def of_bars(tables: Tables) -> dict[int, SeriesCoverage]:
+    def read_source_bar_coverage(tables: Tables) -> dict[int, SeriesCoverage]:
         return {
             one: tables.series_coverage(ticker, one, within=hull)
             for one in _source_periods(tables, ticker, period, hull)
         }
 
-    found = yield from context.read(of_bars, timeout_s=timeout_s)
+    found = yield from context.read(read_source_bar_coverage, timeout_s=timeout_s)
     report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=timeout_s))[ticker]
-    settled = proved_buckets(report, lacking, period)
+    settled = complete_buckets(report, lacking, period)
     sources: dict[int, list[Range]] = {}
     left = lacking
     for seconds, shorter in found.items():
         sources[seconds] = _intersect_all(left, whole_buckets(union(shorter.delivered), period))
         left = subtract(hull, [*subtract(hull, left), *sources[seconds]])
         settled += _intersect_all(lacking, whole_buckets(union(shorter.covered), period))
-    sources[0] = proved_buckets(report, left, period) if left else []
+    sources[0] = complete_buckets(report, left, period) if left else []
     ranges = union(span for spans in sources.values() for span in spans)
     return Derivable(ranges, min(found, default=period), union(settled), sources)
 
 
-def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow[History]:
+def add_derived_bars(context: ClientContext, found: History, *, now_ns: int) -> Flow[History]:
     """Return a history with those of its missing, closed bars that the tables can supply."""
     query = found.query
     before = found
@@ -79,8 +79,8 @@ def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow
     if _missing_buckets(found, closed):
         found = yield from context.read(partial(_derive_from_bars, found=found, closed=closed), timeout_s=None)
     if lacking := _missing_buckets(found, closed):
-        made = yield from bars_of_trades(context, query, lacking, found.to_arrow().schema)
-        found = _with_bars(found, *made)
+        made = yield from build_bars_from_trades(context, query, lacking, found.to_arrow().schema)
+        found = _merge_derived_bars(found, *made)
     if found is before:
         return found
     is_short = bool(intersect(closed, found.missing))
@@ -99,8 +99,8 @@ def _derive_from_bars(tables: Tables, *, found: History, closed: Range) -> Histo
             parts = HistoryQuery(query.ticker, shorter, lacking[0].start_ns, lacking[-1].end_ns, fetch=False)
             made = read_history(tables, parts, ()).rolled_up(period)
             covered, provisional = (_intersect_all(lacking, ranges) for ranges in (made.coverage, made.provisional))
-            bars = made.to_arrow().filter(starts_inside(made.to_arrow()["start"].cast("int64"), lacking))
-            found = _with_bars(found, bars, covered, provisional)
+            bars = made.to_arrow().filter(starts_in_ranges_mask(made.to_arrow()["start"].cast("int64"), lacking))
+            found = _merge_derived_bars(found, bars, covered, provisional)
     return found
 
 
@@ -113,7 +113,9 @@ def _source_periods(tables: Tables, ticker: str, period: int, within: Range) -> 
     ]
 
 
-def _with_bars(found: History, bars: pa.Table, covered: Sequence[Range], provisional: Sequence[Range] = ()) -> History:
+def _merge_derived_bars(
+    found: History, bars: pa.Table, covered: Sequence[Range], provisional: Sequence[Range] = ()
+) -> History:
     """Add derived bars to a history. A stored bar is replaced only if it is incomplete and the new one is not."""
     import pyarrow as pa
     import pyarrow.compute as pc

@@ -22,19 +22,27 @@ from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext, Deadline
 from relay_client.engine.control.answers import error_for
-from relay_client.engine.stored.completeness import unstored_of
+from relay_client.engine.stored.completeness import unstored_ranges
 from relay_client.engine.stored.plan import merge_closest
 from relay_client.stored.outcome import Outcome
 from relay_client.stored.requests import OnProgress, RequestRun, new_request
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.stored_ticks import StoredTicks
 from relay_client.stored.tick_flows import read_completeness, read_records, read_ticks
-from relay_client.ticker_lists import takes_lists
+from relay_client.ticker_lists import accept_multiple_tickers
 
 if TYPE_CHECKING:
     from relay_client.common.lake import Tables
 
-__all__ = ["RecordFetch", "TickFetch", "fetch_cost", "fetch_rows", "fetched_records", "fetched_ticks", "span_of"]
+__all__ = [
+    "RecordFetch",
+    "TickFetch",
+    "estimate_fetch_cost",
+    "fetch_rows",
+    "fetched_records",
+    "fetched_ticks",
+    "resolve_time_range",
+]
 
 _REFUSALS = (ErrorCode.UNKNOWN_SYMBOL, ErrorCode.TOO_MANY_ROWS, ErrorCode.REQUEST_CONFLICT, ErrorCode.NOT_IMPLEMENTED)
 _SLOWEST_ROWS_PER_SECOND = 500
@@ -77,7 +85,7 @@ class RecordFetch:
     warning: str = ""
 
 
-def fetch_cost(
+def estimate_fetch_cost(
     context: ClientContext, ticker: str, kind: Kind, span: Range, *, timeout_s: float | None
 ) -> Flow[RecordFetch]:
     """Find what is missing in a range, and ask the platform for the cost of fetching it."""
@@ -88,7 +96,7 @@ def fetch_cost(
         report = yield from read_completeness(
             context, ticker, kind.name, start=span.start_ns, end=span.end_ns, last=None, unit="ns", timeout_s=timeout_s
         )
-        missing: Sequence[Range] = unstored_of(report)
+        missing: Sequence[Range] = unstored_ranges(report)
     except PeerError as error:
         if error.code != ErrorCode.UNKNOWN_SYMBOL:
             raise
@@ -134,7 +142,7 @@ def fetch_rows(
     callback("on_progress", on_progress)
     began = time.monotonic()
     try:
-        cost = yield from fetch_cost(context, ticker, kind, span, timeout_s=timeout_s)
+        cost = yield from estimate_fetch_cost(context, ticker, kind, span, timeout_s=timeout_s)
     except PeerError as error:
         # Imported rows may be of a market that no ingestor serves.
         if error.code in (ErrorCode.UNKNOWN_EXCHANGE, ErrorCode.UNKNOWN_SYMBOL) and (
@@ -142,7 +150,7 @@ def fetch_rows(
         ):
             return RecordFetch(checked_ticker(ticker), kind.name, (), 0, "", f"{error.code}: {error}")
         raise
-    reply = yield from context.located(timeout_s=timeout_s)
+    reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)
 
     def covered_ns() -> int:
         try:
@@ -168,7 +176,7 @@ def fetch_rows(
     return replace(cost, rows=rows, warning="; ".join(warnings))
 
 
-@takes_lists
+@accept_multiple_tickers
 def fetched_records(
     context: ClientContext,
     ticker: str,
@@ -200,7 +208,7 @@ def fetched_records(
     return replace(found, warning=warning) if warning else found
 
 
-@takes_lists
+@accept_multiple_tickers
 def fetched_ticks(
     context: ClientContext,
     ticker: str,
@@ -222,7 +230,9 @@ def fetched_ticks(
     return replace(found, warning=warning) if warning else found
 
 
-def span_of(start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None) -> Range:
+def resolve_time_range(
+    start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None
+) -> Range:
     """Resolve a call's time arguments once, so that its fetch and its read use the same range."""
     return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import cast
 
-from relay.access.owners import mark_of, owned_id
+from relay.access.owners import extract_owner_tag, owned_id
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.model.periods import BARS_MAX, align_down_ns, bar_count, check_bar_count
 from relay.model.ranges import Range, intersect, length_ns
@@ -21,18 +21,24 @@ from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, call, wait
 from relay_client.common.lake import import_table_reader
 from relay_client.common.times import PeriodLike, SpanLike, TimeLike, parse_range
-from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected_reply_error
+from relay_client.connection.context import ClientContext, Deadline, unexpected_reply_error, wait_for_reply
 from relay_client.engine.control.answers import error_for
 from relay_client.engine.stored.plan import HistoryQuery, plan_requests
-from relay_client.market_flows import check_readable, collect_unknown_ticker, is_stored, unknown_symbol, warn_unknown
-from relay_client.stored.derived import with_derived
-from relay_client.stored.lives import bars_in_life
+from relay_client.market_flows import (
+    check_readable,
+    collect_unknown_ticker,
+    is_stored,
+    unknown_symbol_error,
+    warn_unknown,
+)
+from relay_client.stored.derived import add_derived_bars
+from relay_client.stored.lives import bars_within_lifetime
 from relay_client.stored.outcome import Outcome, Progress, Request, RequestStatus
 from relay_client.stored.requests import PROGRESS_S, OnProgress, RequestRun, new_request
 from relay_client.stored.result import Histories, History
 from relay_client.stored.running import with_running_bar
-from relay_client.stored.table_reads import StoredCoverage, count_changes, read_history, stored_state
-from relay_client.ticker_lists import expand_tickers, is_several
+from relay_client.stored.table_reads import StoredCoverage, count_changes, read_history, read_stored_coverage
+from relay_client.ticker_lists import expand_tickers, is_list_or_pattern
 from relay_client.values.relay_info import RelayInfo
 
 __all__ = [
@@ -40,7 +46,7 @@ __all__ = [
     "histories",
     "history",
     "history_query",
-    "known_history",
+    "read_listed_history",
     "request_status",
     "submit",
     "wait_for_requests",
@@ -118,10 +124,10 @@ def history(
     wait_s = seconds("timeout", timeout_s, settings.history_timeout_seconds)
     deadline = Deadline(wait_s)
     # Use the shorter request timeout here, so that an unreachable gateway is reported early.
-    locate_s = min(deadline.left_s(), settings.request_timeout_seconds)
-    reply = yield from answer_of(context.session.locate(timeout_s=locate_s), context.session)
+    locate_s = min(deadline.remaining_s(), settings.request_timeout_seconds)
+    reply = yield from wait_for_reply(context.session.locate(timeout_s=locate_s), context.session)
     located_ns = time.monotonic_ns()
-    left_s = deadline.left_s()
+    left_s = deadline.remaining_s()
     # Importing the table libraries takes seconds on a cold machine, which the deadline does not count.
     yield from call(lambda: import_table_reader(reply, settings))
     deadline.reset(left_s)
@@ -135,11 +141,11 @@ def history(
             return replace(found, is_simulated=bool(sources - {"IMPORT"}) and not tables.is_imported(query.ticker))
 
     def plan(known: Sequence[Range]) -> list[Range]:
-        return _plan(context, query, known, reply.server_time + time.monotonic_ns() - located_ns)
+        return _plan_fetch_ranges(context, query, known, reply.server_time + time.monotonic_ns() - located_ns)
 
     if not query.fetch:
         found = yield from call(read)
-        is_partial = len(found) and any(span.start_ns < _closed_ns(reply, query) for span in found.missing)
+        is_partial = len(found) and any(span.start_ns < _closed_bars_end_ns(reply, query) for span in found.missing)
         return replace(found, status=RequestStatus.PARTIAL) if is_partial else found
     if query.refresh:
         before = yield from call(read)
@@ -153,7 +159,7 @@ def history(
     is_update = not plan(stored.delivered)
     if is_update:
         # Use at most half of the time left, so that the stored bars can still be read if the update fails.
-        deadline = Deadline(min(deadline.left_s() / 2, _UPDATE_WAIT_S))
+        deadline = Deadline(min(deadline.remaining_s() / 2, _UPDATE_WAIT_S))
     limit = None if query.limit is None else query.limit - stored.bars_covered
     try:
         outcomes = yield from _fetch(context, reply, query, deadline, on_progress, plan(stored.covered), limit=limit)
@@ -167,18 +173,18 @@ def history(
     return (yield from call(lambda: read(outcomes)))
 
 
-def known_history(
+def read_listed_history(
     context: ClientContext, query: HistoryQuery, *, timeout_s: float | None, on_progress: OnProgress | None
 ) -> Flow[History]:
     """Like :func:`history`, but omit flat bars after a market's end, and raise for an unknown ticker."""
     if query.running:
-        closed = partial(known_history, context, timeout_s=timeout_s, on_progress=on_progress)
+        closed = partial(read_listed_history, context, timeout_s=timeout_s, on_progress=on_progress)
         return (yield from with_running_bar(context, query, closed, timeout_s=timeout_s))
-    read = partial(_closed_history, context, timeout_s=timeout_s, on_progress=on_progress)
-    return (yield from bars_in_life(context, query, read))
+    read = partial(_read_closed_bars, context, timeout_s=timeout_s, on_progress=on_progress)
+    return (yield from bars_within_lifetime(context, query, read))
 
 
-def _closed_history(
+def _read_closed_bars(
     context: ClientContext, query: HistoryQuery, *, timeout_s: float | None, on_progress: OnProgress | None
 ) -> Flow[History]:
     try:
@@ -187,21 +193,21 @@ def _closed_history(
         if error.code not in _UNSERVED_CODES or query.refresh:
             raise
         stored = yield from history(context, replace(query, fetch=False), timeout_s=timeout_s, on_progress=None)
-        found = yield from with_derived(
+        found = yield from add_derived_bars(
             context, replace(stored, warning=f"{error.code}: {error}"), now_ns=time.time_ns()
         )
         if len(found) == len(stored):
             raise
         return replace(found, query=query)
     if not query.refresh:
-        found = yield from with_derived(context, found, now_ns=time.time_ns())
+        found = yield from add_derived_bars(context, found, now_ns=time.time_ns())
     if len(found) or found.coverage or found.provisional:
         return found
     refusal = next((one for one in found.requests if one.error_code == ErrorCode.UNKNOWN_SYMBOL), None)
     if not found.requests:
         yield from check_readable(context, query.ticker, timeout_s=None)
     elif refusal is not None and not (yield from is_stored(context, query.ticker, timeout_s=None)):
-        raise unknown_symbol(query.ticker, refusal.error_message)
+        raise unknown_symbol_error(query.ticker, refusal.error_message)
     return found
 
 
@@ -214,9 +220,9 @@ def histories(
     on_progress: OnProgress | None,
 ) -> Flow[History | Histories]:
     """Return the history of one ticker, or of several over the same range."""
-    if not is_several(tickers):
+    if not is_list_or_pattern(tickers):
         return (
-            yield from known_history(
+            yield from read_listed_history(
                 context, query_of(cast("str", tickers)), timeout_s=timeout_s, on_progress=on_progress
             )
         )
@@ -232,7 +238,7 @@ def histories(
     )
     queries = [replace(first, ticker=name) for name in names]
     wait_s = seconds("timeout", timeout_s, settings.history_timeout_seconds)
-    reply = yield from context.located(timeout_s=min(wait_s, settings.request_timeout_seconds))
+    reply = yield from context.fetch_probe_reply(timeout_s=min(wait_s, settings.request_timeout_seconds))
     deadline = Deadline(wait_s)
     found = Histories()
     unknown = dict[str, PeerError]()
@@ -240,16 +246,16 @@ def histories(
     if first.limit is None and first.fetch and not first.refresh:
         for query in queries[1:]:
             stored = yield from call(partial(_stored_state, context, reply, query))
-            for span in _plan(context, query, stored.covered, reply.server_time)[:1]:
-                if _plan(context, query, stored.reusable, reply.server_time):
+            for span in _plan_fetch_ranges(context, query, stored.covered, reply.server_time)[:1]:
+                if _plan_fetch_ranges(context, query, stored.reusable, reply.server_time):
                     deadline.check(f"{query.ticker} was not requested yet")
                     ahead = replace(query, start_ns=span.start_ns, end_ns=span.end_ns)
                     with collect_unknown_ticker(query.ticker, {}):
-                        yield from submit(context, ahead, request_id=None, timeout_s=deadline.left_s())
+                        yield from submit(context, ahead, request_id=None, timeout_s=deadline.remaining_s())
     for query in queries:
         deadline.check(f"{len(found)} of {len(queries)} tickers are done")
         with collect_unknown_ticker(query.ticker, unknown):
-            read = known_history(context, query, timeout_s=deadline.left_s(), on_progress=on_progress)
+            read = read_listed_history(context, query, timeout_s=deadline.remaining_s(), on_progress=on_progress)
             found[query.ticker] = yield from read
         if len(unknown) == len(queries):
             raise unknown[names[0]]
@@ -261,11 +267,11 @@ def histories(
     return found
 
 
-def _closed_ns(reply: request_pb2.ProbeReply, query: HistoryQuery) -> int:
+def _closed_bars_end_ns(reply: request_pb2.ProbeReply, query: HistoryQuery) -> int:
     return align_down_ns(reply.server_time, query.period_seconds)
 
 
-def _plan(context: ClientContext, query: HistoryQuery, known: Sequence[Range], now_ns: int) -> list[Range]:
+def _plan_fetch_ranges(context: ClientContext, query: HistoryQuery, known: Sequence[Range], now_ns: int) -> list[Range]:
     most = context.settings.requests_max
     rows_max = context.settings.rows_per_request_max
     return plan_requests(query, known, now_ns=now_ns, requests_max=most, rows_max=rows_max)
@@ -273,7 +279,9 @@ def _plan(context: ClientContext, query: HistoryQuery, known: Sequence[Range], n
 
 def _stored_state(context: ClientContext, reply: request_pb2.ProbeReply, query: HistoryQuery) -> StoredCoverage:
     with context.lake.reader(reply) as tables:
-        return stored_state(tables, query, now_ns=reply.server_time, reuse_s=context.settings.provisional_reuse_seconds)
+        return read_stored_coverage(
+            tables, query, now_ns=reply.server_time, reuse_s=context.settings.provisional_reuse_seconds
+        )
 
 
 def submit(
@@ -281,8 +289,8 @@ def submit(
 ) -> Flow[Request]:
     """Submit one request and return once it is durable."""
     span = Range(query.start_ns, query.end_ns)
-    message = _submission(context, query, span, limit=query.limit, request_id=request_id)
-    answer = yield from answer_of(context.ask(message, timeout_s), context.session)
+    message = _build_history_request(context, query, span, limit=query.limit, request_id=request_id)
+    answer = yield from wait_for_reply(context.ask(message, timeout_s), context.session)
     if not isinstance(answer, request_pb2.SubmitResponse):
         raise unexpected_reply_error(answer)
     return Request(
@@ -300,7 +308,7 @@ def submit(
 def request_status(context: ClientContext, request_id: str, *, timeout_s: float | None) -> Flow[Outcome]:
     """Ask for the state of one request."""
     query = request_pb2.RequestStatusQuery(request_id=_checked_id(request_id, context.session.mark))
-    answer = yield from answer_of(context.ask(query, timeout_s), context.session)
+    answer = yield from wait_for_reply(context.ask(query, timeout_s), context.session)
     if not isinstance(answer, request_pb2.HistoryReadyNotification):
         raise unexpected_reply_error(answer)
     if answer.error_code == ErrorCode.UNKNOWN_REQUEST:
@@ -315,7 +323,8 @@ def wait_for_requests(
     callback("on_progress", on_progress)
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds))
     waited = [
-        context.session.watch(_checked_id(r, context.session.mark), timeout_s=deadline.left_s()) for r in request_ids
+        context.session.watch(_checked_id(r, context.session.mark), timeout_s=deadline.remaining_s())
+        for r in request_ids
     ]
     try:
         while not all(w.future.done() for w in waited):
@@ -339,7 +348,7 @@ def _fetch(
     limit: int | None,
 ) -> Flow[list[Outcome]]:
     """Submit the ranges of one history and wait for all their outcomes."""
-    closed_ns = _closed_ns(reply, query)
+    closed_ns = _closed_bars_end_ns(reply, query)
     period = query.period_seconds
     wanted = Range(query.wanted.start_ns, min(query.end_ns, closed_ns))
 
@@ -356,21 +365,21 @@ def _fetch(
     requests = RequestRun(
         context, deadline, on_progress, covered_ns=covered_ns, wanted_ns=wanted_ns, rows=rows, cost=f"{rows:,} bars"
     )
-    ends = yield from requests.run([_submission(context, query, span, limit=limit) for span in ranges])
+    ends = yield from requests.run([_build_history_request(context, query, span, limit=limit) for span in ranges])
     outcomes = [Outcome.of(end).raise_for_status() for end in ends]
     if query.refresh and not all(end.refresh for end in ends):
         raise PeerError("the manager does not support refresh; upgrade it", code=ErrorCode.NOT_IMPLEMENTED)
     return outcomes
 
 
-def _submission(
+def _build_history_request(
     context: ClientContext, query: HistoryQuery, span: Range, *, limit: int | None, request_id: str | None = None
 ) -> request_pb2.SubmitHistoricalRequest:
     message = new_request(
         context, query.ticker, span, period_seconds=query.period_seconds, limit=limit, refresh=query.refresh
     )
     if request_id is not None:
-        message.request_id = _checked_id(request_id, mark_of(message.request_id))
+        message.request_id = _checked_id(request_id, extract_owner_tag(message.request_id))
     return message
 
 

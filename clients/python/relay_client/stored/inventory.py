@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
-from relay_client.common.arguments import canonical_kind_name, checked_pattern, stored_kind
+from relay_client.common.arguments import canonical_kind_name, checked_pattern, checked_stored_kind
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular
 from relay_client.common.times import TimeLike, from_ns, parse_time_ns
 from relay_client.market_flows import check_readable
-from relay_client.stored.lives import series_in_life
+from relay_client.stored.lives import cover_holes_after_market_end
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -56,7 +56,7 @@ def read_inventory(
 ) -> Flow[Inventory]:
     """Read the inventory as the public result type, whose ranges are tuples."""
     found = yield from read_series(context, tickers, kind=kind, since=since, timeout_s=timeout_s)
-    found = yield from series_in_life(context, found)
+    found = yield from cover_holes_after_market_end(context, found)
     return Inventory(map(_with_tuples, found))
 
 
@@ -71,7 +71,7 @@ def read_series(
     """Read the inventory; a single ticker that is neither stored nor listed raises UNKNOWN_SYMBOL."""
     context.session.check_usable()
     pattern = checked_pattern(tickers)
-    name = "" if kind is None else BARS if canonical_kind_name(kind) == BARS else stored_kind(kind).name
+    name = "" if kind is None else BARS if canonical_kind_name(kind) == BARS else checked_stored_kind(kind).name
     since_ns = 0 if since is None else parse_time_ns(since, what="since")
     found = yield from context.read(lambda t: t.inventory(pattern, kind=name, since_ns=since_ns), timeout_s=timeout_s)
     if not found and "*" not in pattern:

@@ -12,7 +12,7 @@ from relay.model.kinds.kind import Kind
 from relay.model.ranges import Range, describe, intersect, subtract
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
-from relay_client.stored.tick_flows import reports_of
+from relay_client.stored.tick_flows import completeness_by_ticker
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -38,7 +38,7 @@ class Proof:
             return []
         hull = Range(proved[0].start_ns, proved[-1].end_ns)
         with self.context.lake.reader(self.reply) as tables:
-            report = reports_of(tables, self.kind, [self.ticker], hull, now_ns=time.time_ns())[self.ticker]
+            report = completeness_by_ticker(tables, self.kind, [self.ticker], hull, now_ns=time.time_ns())[self.ticker]
         return subtract(hull, [*subtract(hull, proved), *subtract(hull, report.missing_ranges)])
 
     def checked(self, pages: Iterable[pa.Table], end_ns: int) -> Iterator[pa.Table]:
@@ -56,12 +56,12 @@ class Proof:
             after_ns, number = last or (times[0].as_py(), int(numbers[0]) - 1)
             last = times[-1].as_py(), int(numbers[-1])
             if number < 0 or numbers[0] != number + 1 or (np.diff(numbers) != 1).any():
-                self._check(Range(after_ns + 1, last[0]))
+                self._check_rows_still_stored(Range(after_ns + 1, last[0]))
             yield page
         if last is not None:
-            self._check(Range(last[0] + 1, end_ns))
+            self._check_rows_still_stored(Range(last[0] + 1, end_ns))
 
-    def _check(self, within: Range) -> None:
+    def _check_rows_still_stored(self, within: Range) -> None:
         if lost := self.lost(within):
             raise RetryableError(
                 f"expected the rows of {self.ticker}|{self.kind.name} that were stored when the call began, but "

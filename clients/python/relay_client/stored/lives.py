@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from relay.errors import RelayError
 from relay.model.kinds.registry import FUNDING
-from relay.model.lives import OUTSIDE_LIFE, Absence, absences_of
+from relay.model.lives import OUTSIDE_LIFE, Absence, unlisted_periods
 from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns, bar_count
 from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import TIME_NS_MAX, format_ns
@@ -18,16 +18,16 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS
 from relay.protocol.v1.market_pb2 import Market
 from relay.tables.port import StoredSeries, holes_of
-from relay.tables.time_limits import check_time
-from relay_client.common.arguments import flag, stored_kind, whole
+from relay.tables.time_limits import check_time_limit
+from relay_client.common.arguments import checked_stored_kind, flag, whole
 from relay_client.common.flow import Flow, call
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.stored.fetching import fetched_records
 from relay_client.stored.outcome import RequestStatus
 from relay_client.stored.result import History
-from relay_client.stored.rollup import starts_inside
+from relay_client.stored.rollup import starts_in_ranges_mask
 from relay_client.stored.stored_records import StoredRecords
-from relay_client.ticker_lists import map_results, takes_lists
+from relay_client.ticker_lists import accept_multiple_tickers, map_results
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -39,14 +39,14 @@ if TYPE_CHECKING:
     from relay_client.values.completeness import Completeness
 
 __all__ = [
-    "bars_in_life",
-    "batches_in_life",
-    "completeness_in_life",
-    "may_have_ended",
+    "bars_within_lifetime",
+    "batches_within_lifetime",
+    "completeness_within_lifetime",
+    "cover_holes_after_market_end",
+    "limit_report_to_lifetime",
+    "possibly_ended_tickers",
     "read_omitted_funding_ranges",
     "records_in_life",
-    "report_in_life",
-    "series_in_life",
     "settlements_outside",
     "with_lifetime_warnings",
 ]
@@ -70,22 +70,22 @@ class _Lifetime:
     is_active: bool = False
     failure: str = ""
 
-    def touching(self, span: Range) -> list[Absence]:
+    def overlapping_absences(self, span: Range) -> list[Absence]:
         """Return the periods without a listing that have already begun and overlap a range."""
         return [one for one in self.absences if one.span.start_ns <= time.time_ns() and intersect(span, [one.span])]
 
     def ended(self, span: Range) -> list[Range]:
         """Return the periods after a delisting or expiry stated by the exchange that overlap a range."""
-        return [one.span for one in self.touching(span) if one.is_stated]
+        return [one.span for one in self.overlapping_absences(span) if one.is_stated]
 
     def notes(self, span: Range) -> list[str]:
         """Return warnings about a range, each worded to follow the ticker's name."""
         if self.failure:
             return [f"may have ended, for its listing cannot be read: {self.failure}"]
-        return list(map(str, self.touching(span)))
+        return list(map(str, self.overlapping_absences(span)))
 
 
-def bars_in_life(
+def bars_within_lifetime(
     context: ClientContext, query: HistoryQuery, read: Callable[[HistoryQuery], Flow[History]]
 ) -> Flow[History]:
     """Read a history without the flat bars after the market's end, and warn of time when it was not listed."""
@@ -101,7 +101,7 @@ def bars_in_life(
     limit_max = context.settings.rows_per_request_max
     while len(kept) < query.limit and len(found) == limit < limit_max:
         # Read past the market's last end only as far as trades are stored, since years of flat candles may follow.
-        untraded = yield from _read_untraded(context, query.ticker, ended, query.wanted, query.period_seconds)
+        untraded = yield from _read_untraded_ranges(context, query.ticker, ended, query.wanted, query.period_seconds)
         skipped = intersect(query.wanted, union([*between, *_subtract_all(ended, untraded)]))
         needed = query.limit + sum(bar_count(one.start_ns, one.end_ns, query.period_seconds) for one in skipped)
         if needed <= limit:
@@ -118,11 +118,11 @@ def bars_in_life(
             kept = _apply_lifetime(replace(exact, requests=(*found.requests, *exact.requests)), life)
     elif len(found) == limit_max:
         note = f"may have later candles with trades, since only {limit_max:,} were read; use a later start"
-        kept = replace(kept, warning=_warning(kept.warning, query.ticker, [note]))
+        kept = replace(kept, warning=_append_lifetime_warning(kept.warning, query.ticker, [note]))
     return replace(kept, query=query, _bars=kept.to_arrow().slice(0, query.limit))
 
 
-def batches_in_life(
+def batches_within_lifetime(
     context: ClientContext, topic: MarketTopic, reading: Flow[StoredBatches], *, after_end: bool
 ) -> Flow[StoredBatches]:
     """Open batches without the flat bars or funding after an end that the exchange has stated.
@@ -134,13 +134,15 @@ def batches_in_life(
     ticker = str(topic.ticker)
     life = yield from _read_lifetime(context, ticker, is_fresh=False)
     ended = life.ended(found.span)
-    found = replace(found, warning=_warning("", ticker, life.notes(found.span)), ended_at_ns=_last_end_ns(ended))
+    found = replace(
+        found, warning=_append_lifetime_warning("", ticker, life.notes(found.span)), ended_at_ns=_last_end_ns(ended)
+    )
     if ended and topic.period_seconds:
-        ended = intersect(found.span, (_whole_bars(one, topic.period_seconds) for one in ended))
+        ended = intersect(found.span, (_shrink_to_whole_bars(one, topic.period_seconds) for one in ended))
         found = replace(found, missing=(yield from call(partial(_missing_bars, found, ended))))
         keep = partial(_without_flat_bars, ended=ended)
     elif ended and topic.kind == FUNDING.name:
-        ended = yield from _read_untraded(context, ticker, ended, found.span)
+        ended = yield from _read_untraded_ranges(context, ticker, ended, found.span)
         report = _clear_missing_after_end((yield from _read_funding(context, ticker, found.span)), ended).completeness
         found = replace(found, missing=report.missing_ranges, completeness=report)
         keep = partial(settlements_outside, ended=ended)
@@ -153,18 +155,18 @@ def read_omitted_funding_ranges(context: ClientContext, ticker: str, span: Range
     """Return the ranges whose funding rows are omitted, because the market had ended and had no more trades."""
     life = yield from _read_lifetime(context, ticker, is_fresh=False)
     ended = life.ended(span)
-    return (yield from _read_untraded(context, ticker, ended, span)) if ended else []
+    return (yield from _read_untraded_ranges(context, ticker, ended, span)) if ended else []
 
 
-def completeness_in_life(context: ClientContext, kind: str, reading: Flow[Completeness]) -> Flow[Completeness]:
+def completeness_within_lifetime(context: ClientContext, kind: str, reading: Flow[Completeness]) -> Flow[Completeness]:
     """Read completeness reports in which funding after a market's end is not reported as missing."""
     found = yield from reading
-    if stored_kind(kind) is not FUNDING:
+    if checked_stored_kind(kind) is not FUNDING:
         return found
-    return (yield from map_results(found, lambda report: report_in_life(context, report)))
+    return (yield from map_results(found, lambda report: limit_report_to_lifetime(context, report)))
 
 
-def report_in_life(context: ClientContext, report: Completeness) -> Flow[Completeness]:
+def limit_report_to_lifetime(context: ClientContext, report: Completeness) -> Flow[Completeness]:
     """Return a report of funding in which no time after a stated end is missing."""
     if not report.missing_ranges:
         return report
@@ -174,18 +176,18 @@ def report_in_life(context: ClientContext, report: Completeness) -> Flow[Complet
     return _clear_missing_after_end((yield from _read_funding(context, report.ticker, report.span)), ended).completeness
 
 
-def series_in_life(context: ClientContext, stored: Sequence[StoredSeries]) -> Flow[list[StoredSeries]]:
+def cover_holes_after_market_end(context: ClientContext, stored: Sequence[StoredSeries]) -> Flow[list[StoredSeries]]:
     """Return an inventory in which the holes of candles and funding after a stated end count as covered."""
     found = list(stored)
     with_holes = {index: one for index, one in enumerate(found) if one.kind in (BARS, FUNDING.name) and holes_of(one)}
-    tickers = yield from may_have_ended(context, {one.ticker for one in with_holes.values()})
+    tickers = yield from possibly_ended_tickers(context, {one.ticker for one in with_holes.values()})
     for index, series in with_holes.items():
         if series.ticker in tickers:
-            found[index] = yield from _covered_after_end(context, series)
+            found[index] = yield from _mark_covered_after_end(context, series)
     return found
 
 
-def may_have_ended(context: ClientContext, tickers: Collection[str]) -> Flow[set[str]]:
+def possibly_ended_tickers(context: ClientContext, tickers: Collection[str]) -> Flow[set[str]]:
     """Return the tickers that may have been delisted or have expired: a cheap superset of those that have."""
     if len(tickers) <= _SINGLE_READS_MAX:
         return set(tickers)
@@ -193,7 +195,7 @@ def may_have_ended(context: ClientContext, tickers: Collection[str]) -> Flow[set
     try:
         states = yield from context.read(lambda tables: tables.markets_at(now_ns), timeout_s=None)
     except RelayError:
-        check_time()
+        check_time_limit()
         return set(tickers)
     found = set()
     first_listed_ns: dict[str, int] = {}
@@ -211,7 +213,7 @@ def with_lifetime_warnings(context: ClientContext, reading: Flow[R]) -> Flow[R]:
     return (yield from map_results(found, lambda records: _with_lifetime_warning(context, records)))
 
 
-@takes_lists
+@accept_multiple_tickers
 def records_in_life(
     context: ClientContext,
     ticker: str,
@@ -226,7 +228,7 @@ def records_in_life(
     """Like :func:`fetched_records`, but warn of unlisted time, and omit funding after the market's end."""
     after_end = flag("after_end", after_end)
     read = partial(fetched_records, context, ticker, kind, span, fetch=fetch, timeout_s=timeout_s)
-    if stored_kind(kind) is not FUNDING:
+    if checked_stored_kind(kind) is not FUNDING:
         return (yield from with_lifetime_warnings(context, read(limit=limit)))
     if limit is not None:
         limit = whole("limit", limit, low=1, high=2**40, code=ErrorCode.INVALID_LIMIT)
@@ -235,20 +237,20 @@ def records_in_life(
     rows = found.to_arrow()
     notes = life.notes(span)
     if ended := life.ended(span):
-        untraded = yield from _read_untraded(context, found.ticker, ended, span)
+        untraded = yield from _read_untraded_ranges(context, found.ticker, ended, span)
         found = _clear_missing_after_end(found, untraded)
         if not after_end:
             rows = settlements_outside(rows, untraded)
             notes += _omitted_rows_note(len(found) - len(rows), "settlements")
     elif len(rows) and not life.is_active:
         notes += yield from context.read(partial(_constant_funding_warnings, found=found), timeout_s=timeout_s)
-    warning = _warning(found.warning, found.ticker, notes)
+    warning = _append_lifetime_warning(found.warning, found.ticker, notes)
     return replace(found, warning=warning, ended_at_ns=_last_end_ns(ended), _rows=rows.slice(0, limit))
 
 
 def _with_lifetime_warning(context: ClientContext, found: R) -> Flow[R]:
     life = yield from _read_lifetime(context, found.ticker, is_fresh=False)
-    warning = _warning(found.warning, found.ticker, life.notes(found.span))
+    warning = _append_lifetime_warning(found.warning, found.ticker, life.notes(found.span))
     return replace(found, warning=warning, ended_at_ns=_last_end_ns(life.ended(found.span)))
 
 
@@ -256,22 +258,22 @@ def _read_lifetime(context: ClientContext, ticker: str, *, is_fresh: bool) -> Fl
     until_s, states = context.listings.get(ticker, (0.0, ()))
     if is_fresh or time.monotonic() >= until_s:
         try:
-            states = yield from context.read(partial(_stored_states, ticker=ticker), timeout_s=None)
+            states = yield from context.read(partial(_read_listing_history, ticker=ticker), timeout_s=None)
         except RelayError as error:
-            check_time()
+            check_time_limit()
             return _Lifetime(failure=str(error))
         context.listings[ticker] = time.monotonic() + _CACHE_S, states
-    return _Lifetime(absences_of(states), bool(states) and states[-1].status == Market.ACTIVE)
+    return _Lifetime(unlisted_periods(states), bool(states) and states[-1].status == Market.ACTIVE)
 
 
-def _covered_after_end(context: ClientContext, series: StoredSeries) -> Flow[StoredSeries]:
+def _mark_covered_after_end(context: ClientContext, series: StoredSeries) -> Flow[StoredSeries]:
     life = yield from _read_lifetime(context, series.ticker, is_fresh=False)
     ended = [one for one in life.ended(series.span) if holes_of(series).inside(one)]
     if not ended:
         return series
-    empty = yield from _read_untraded(context, series.ticker, ended, series.span, series.period_seconds)
+    empty = yield from _read_untraded_ranges(context, series.ticker, ended, series.span, series.period_seconds)
     if series.period_seconds:
-        empty = [_whole_bars(one, series.period_seconds) for one in empty]
+        empty = [_shrink_to_whole_bars(one, series.period_seconds) for one in empty]
     else:
         empty = _ranges_without_due_funding(
             (yield from _read_funding(context, series.ticker, series.span)).to_arrow(), empty
@@ -283,7 +285,7 @@ def _read_funding(context: ClientContext, ticker: str, span: Range) -> Flow[Stor
     return fetched_records(context, ticker, FUNDING.name, span, limit=None, fetch=False, timeout_s=None)
 
 
-def _read_untraded(
+def _read_untraded_ranges(
     context: ClientContext, ticker: str, ended: Sequence[Range], within: Range, period_seconds: int = 0
 ) -> Flow[list[Range]]:
     """Return the part of each range after its last stored candle with trades, since an end may be postponed.
@@ -304,13 +306,13 @@ def _traded_ranges(tables: Tables, ticker: str, ended: Sequence[Range], period_s
     traded = []
     for span in ended:
         if periods := [one for one in tables.stored_periods(ticker, within=span) if not period_seconds % one]:
-            bars = tables.read_bars(ticker, max(periods), within=_whole_bars(span, max(periods)))
+            bars = tables.read_bars(ticker, max(periods), within=_shrink_to_whole_bars(span, max(periods)))
             if last_ns := pc.max(_starts_ns(bars).filter(pc.invert(_is_flat(bars)))).as_py():
                 traded.append(Range(span.start_ns, last_ns + max(periods) * SECOND_NS))
     return traded
 
 
-def _stored_states(tables: Tables, ticker: str) -> Sequence[Market]:
+def _read_listing_history(tables: Tables, ticker: str) -> Sequence[Market]:
     states = tables.market_changes(ticker)
     # Ignore the listing of an imported ticker, since a simulated listing does not apply to imported rows.
     return () if states and tables.is_imported(ticker) else states
@@ -325,14 +327,18 @@ def _apply_lifetime(found: History, life: _Lifetime) -> History:
         span = Range(span.start_ns, _starts_ns(bars)[-1].as_py() + period_ns)
     notes = life.notes(span)
     if ended := life.ended(span):
-        found = _without_ended(found, intersect(span, (_whole_bars(one, query.period_seconds) for one in ended)))
+        found = _drop_flat_bars_after_end(
+            found, intersect(span, (_shrink_to_whole_bars(one, query.period_seconds) for one in ended))
+        )
         notes += _omitted_rows_note(len(bars) - len(found), "candles without trades")
     elif not life.is_active:
         notes += _flat_candle_warnings(bars, period_ns)
-    return replace(found, warning=_warning(found.warning, query.ticker, notes), ended_at_ns=_last_end_ns(ended))
+    return replace(
+        found, warning=_append_lifetime_warning(found.warning, query.ticker, notes), ended_at_ns=_last_end_ns(ended)
+    )
 
 
-def _without_ended(found: History, ended: Sequence[Range]) -> History:
+def _drop_flat_bars_after_end(found: History, ended: Sequence[Range]) -> History:
     if not ended:
         return found
     bars = found.to_arrow()
@@ -374,7 +380,7 @@ def _last_traded_ns(bars: pa.Table, ended: Sequence[Range]) -> int:
     """
     import pyarrow.compute as pc
 
-    is_after = starts_inside(bars["start"].cast("int64"), ended)
+    is_after = starts_in_ranges_mask(bars["start"].cast("int64"), ended)
     return pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
 
 
@@ -382,14 +388,14 @@ def _without_flat_bars(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
     """Return the bars, except those without trades in the ``ended`` ranges."""
     import pyarrow.compute as pc
 
-    return bars.filter(pc.invert(pc.and_(starts_inside(bars["start"].cast("int64"), ended), _is_flat(bars))))
+    return bars.filter(pc.invert(pc.and_(starts_in_ranges_mask(bars["start"].cast("int64"), ended), _is_flat(bars))))
 
 
 def settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
     """Return the funding rows that lie outside the ``ended`` ranges."""
     import pyarrow.compute as pc
 
-    return rows.filter(pc.invert(starts_inside(pc.divide(rows["time_ns"], 1_000), ended))) if ended else rows
+    return rows.filter(pc.invert(starts_in_ranges_mask(pc.divide(rows["time_ns"], 1_000), ended))) if ended else rows
 
 
 def _ranges_without_due_funding(settlements: pa.Table, ended: Sequence[Range]) -> list[Range]:
@@ -461,7 +467,7 @@ def _starts_ns(bars: pa.Table) -> pa.ChunkedArray:
     return pc.multiply(bars["start"].cast("int64"), 1_000)
 
 
-def _whole_bars(span: Range, period_seconds: int) -> Range:
+def _shrink_to_whole_bars(span: Range, period_seconds: int) -> Range:
     start_ns = align_up_ns(span.start_ns, period_seconds)
     return Range(start_ns, max(start_ns, align_down_ns(span.end_ns, period_seconds)))
 
@@ -478,6 +484,6 @@ def _omitted_rows_note(count: int, noun: str) -> list[str]:
     return [f"has {count:,} {noun} after its end, which only after_end=True returns"] if count else []
 
 
-def _warning(other: str, ticker: str, notes: Sequence[str]) -> str:
+def _append_lifetime_warning(other: str, ticker: str, notes: Sequence[str]) -> str:
     own = f"{OUTSIDE_LIFE}: {ticker} {', and '.join(notes)}" if notes else ""
     return "; ".join(filter(None, (other, own)))

@@ -55,7 +55,7 @@ def read_symbols_at(
         states = [one for one in states if is_contract(one.market_id) == is_contract(name)]
     elif not (query.with_contracts or is_contract(query.text)):
         states = [one for one in states if not is_contract(one.market_id)]
-    first_lists = _first_lists(states)
+    first_lists = _first_market_list_times(states)
     notices = [
         f"the markets of {' '.join(key).strip()} are known only from {format_ns(since_ns)}"
         for key, since_ns in sorted(first_lists.items())
@@ -74,7 +74,7 @@ def read_symbols_at(
     return found
 
 
-def _first_lists(states: Sequence[Market]) -> dict[tuple[str, str], int]:
+def _first_market_list_times(states: Sequence[Market]) -> dict[tuple[str, str], int]:
     """Return the time of the first stored market list for each exchange and segment."""
     found: dict[tuple[str, str], int] = {}
     for market in states:

@@ -15,7 +15,7 @@ from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
 from relay_client.stored.lives import records_in_life
 from relay_client.stored.stored_records import StoredRecords
-from relay_client.ticker_lists import takes_lists
+from relay_client.ticker_lists import accept_multiple_tickers
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["read_price_candles", "rolled_up"]
 
 
-@takes_lists
+@accept_multiple_tickers
 def read_price_candles(
     context: ClientContext,
     ticker: str,
@@ -70,13 +70,15 @@ def rolled_up(rows: pa.Table, start_ns: int, seconds: int) -> pa.Table:
     found = rows.slice(0, 0)
     for period in sorted(pc.unique(rows["period_seconds"]).to_pylist()):
         if seconds % period == 0:
-            made = _merged(rows.filter(pc.field("period_seconds") == period), start_ns, seconds, seconds // period)
+            made = _merge_candles(
+                rows.filter(pc.field("period_seconds") == period), start_ns, seconds, seconds // period
+            )
             is_new = pc.invert(pc.is_in(made["time_ns"], found["time_ns"].combine_chunks()))
             found = pa.concat_tables([found, made.filter(is_new)])
     return found.sort_by("time_ns")
 
 
-def _merged(parts: pa.Table, start_ns: int, seconds: int, count: int) -> pa.Table:
+def _merge_candles(parts: pa.Table, start_ns: int, seconds: int, count: int) -> pa.Table:
     """Merge each ``count`` shorter candles into one, with the open and source of the first. Drop partial groups."""
     import numpy as np
     import pyarrow as pa

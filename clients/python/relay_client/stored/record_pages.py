@@ -12,7 +12,7 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
 from relay.protocol.v1 import request_pb2
-from relay.tables.time_limits import allowed_s, time_limit, under_this_limit
+from relay.tables.time_limits import bind_current_time_limit, time_limit, time_limit_s
 from relay_client.connection.context import ClientContext
 
 if TYPE_CHECKING:
@@ -37,15 +37,15 @@ class RecordPages:
         self._context = context
         self._reply = reply
         self.kind = kind
-        self._timeout_s = allowed_s()
+        self._timeout_s = time_limit_s()
         self._snapshot: SeriesSnapshot | None = None
 
     def read(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         """Return about this many of a range's first rows, possibly none, and the time that they reach."""
         with time_limit(self._timeout_s):
-            return self._page(ticker, span, rows, columns)
+            return self._read_page(ticker, span, rows, columns)
 
-    def _page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
+    def _read_page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         # If the snapshot's files have expired during a slow read, continue with the newest snapshot.
         with suppress(RetryableError):
             if self._snapshot is not None:
@@ -60,14 +60,14 @@ class RecordPages:
         """Like :meth:`SeriesSnapshot.before`, but also works when the tables are read through a reader process."""
         import pyarrow as pa
 
-        from relay.tables.read.rows_before import page_before
+        from relay.tables.read.rows_before import last_rows_before
 
         columns = pa.schema(map(self.kind.storage.columns.field, names))
         with suppress(RetryableError):
             if self._snapshot is not None:
                 return self._snapshot.before(ticker, span, times, PAGE_ROWS, columns)
         page, end_ns = self.read(ticker, span, PAGE_ROWS, columns)
-        return page_before(page, times, end_ns), end_ns
+        return last_rows_before(page, times, end_ns), end_ns
 
     def each(
         self, ticker: str, span: Range, names: Sequence[str] | None = None, *, rows: int | None = None
@@ -86,7 +86,7 @@ class RecordPages:
         ahead = ThreadPoolExecutor(1, "relay-pages")
         try:
             while end_ns < span.end_ns:
-                coming = ahead.submit(under_this_limit(read_from), end_ns)
+                coming = ahead.submit(bind_current_time_limit(read_from), end_ns)
                 if len(page):
                     yield page
                 page, end_ns = coming.result()
@@ -100,13 +100,13 @@ class RecordPages:
 class DistinctPages(RecordPages):
     """Pages of records without the duplicate book rows of overlapping recordings."""
 
-    def _page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
+    def _read_page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         if self.kind is not BOOK:
-            return super()._page(ticker, span, rows, columns)
+            return super()._read_page(ticker, span, rows, columns)
         if columns is not None and "number" not in columns.names:
-            page, end_ns = self._page(ticker, span, rows, columns.append(BOOK.storage.columns.field("number")))
+            page, end_ns = self._read_page(ticker, span, rows, columns.append(BOOK.storage.columns.field("number")))
             return page.select(columns.names), end_ns
-        page, end_ns = super()._page(ticker, span, rows, columns)
+        page, end_ns = super()._read_page(ticker, span, rows, columns)
         with self._context.lake.reader(self._reply) as tables:
             return without_duplicate_books(tables, BOOK, ticker, Range(span.start_ns, end_ns), page), end_ns
 

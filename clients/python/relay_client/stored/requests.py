@@ -7,14 +7,14 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from relay.access.owners import mark_of, new_id
+from relay.access.owners import extract_owner_tag, new_id
 from relay.model.ranges import Range
 from relay.observability.progress import is_interactive, progress_bar
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification, SubmitHistoricalRequest
 from relay_client.common.acting import ACTING_MARK
 from relay_client.common.flow import Flow, call, result_of, wait_for_one
 from relay_client.connection.context import ClientContext, Deadline
-from relay_client.connection.session import Pending
+from relay_client.connection.session import PendingResult
 from relay_client.stored.outcome import Progress
 
 __all__ = ["PROGRESS_S", "OnProgress", "RequestRun", "new_request"]
@@ -29,7 +29,7 @@ _CONCURRENT_REQUESTS_MAX = 2
 def new_request(context: ClientContext, ticker: str, span: Range, **fields: Any) -> SubmitHistoricalRequest:
     """Return a request with a new id."""
     client_id = context.session.client_id
-    fields = {"request_id": new_id(ACTING_MARK.get() or mark_of(client_id)), "client_id": client_id} | fields
+    fields = {"request_id": new_id(ACTING_MARK.get() or extract_owner_tag(client_id)), "client_id": client_id} | fields
     return SubmitHistoricalRequest(ticker=ticker, start_time=span.start_ns, end_time=span.end_ns, **fields)
 
 
@@ -73,12 +73,12 @@ class RequestRun:
 
     def _submit_all(self, requests: Sequence[SubmitHistoricalRequest]) -> Flow[list[HistoryReadyNotification]]:
         session = self._context.session
-        ask: Pending[Message] | None = None
-        watches: list[Pending[HistoryReadyNotification]] = []
+        ask: PendingResult[Message] | None = None
+        watches: list[PendingResult[HistoryReadyNotification]] = []
         try:
             for message in requests:
                 yield from self._wait_until_fewer_run(watches, _CONCURRENT_REQUESTS_MAX, total=len(requests))
-                left_s = self._deadline.left_s()
+                left_s = self._deadline.remaining_s()
                 watches.append(session.watch(message.request_id, submitted=message, timeout_s=left_s))
                 ask = session.ask(message, timeout_s=left_s)
                 yield from result_of(ask.future)
@@ -87,7 +87,7 @@ class RequestRun:
         finally:
             session.forget(*([ask] if ask else []), *watches)
 
-    def _wait_until_fewer_run(self, watches: Sequence[Pending[Any]], count: int, *, total: int) -> Flow[None]:
+    def _wait_until_fewer_run(self, watches: Sequence[PendingResult[Any]], count: int, *, total: int) -> Flow[None]:
         """Wait until fewer than ``count`` requests are running, and report progress meanwhile."""
         while True:
             running = [one.future for one in watches if not one.future.done()]

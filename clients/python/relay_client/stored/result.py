@@ -68,7 +68,7 @@ class History(Tabular):
     def __iter__(self) -> Iterator[Bar]:
         for batch in self._bars.to_batches(max_chunksize=_ROWS_AT_ONCE):
             for row in batch.to_pylist():
-                yield _bar(row)
+                yield _row_to_bar(row)
 
     @overload
     def __getitem__(self, index: int) -> Bar: ...
@@ -77,7 +77,7 @@ class History(Tabular):
     def __getitem__(self, index: int | slice) -> Bar | list[Bar]:
         if isinstance(index, slice):
             return [self[one] for one in range(len(self))[index]]
-        return _bar(row_at(self._bars, index))
+        return _row_to_bar(row_at(self._bars, index))
 
     def __repr__(self) -> str:
         query = self.query
@@ -97,11 +97,11 @@ class History(Tabular):
 
     def head(self, count: int) -> list[Bar]:
         """Return the first bars."""
-        return [_bar(row) for row in self._bars.slice(0, count).to_pylist()]
+        return [_row_to_bar(row) for row in self._bars.slice(0, count).to_pylist()]
 
     def tail(self, count: int) -> list[Bar]:
         """Return the last bars, ascending."""
-        return [_bar(row) for row in self._bars.slice(max(0, len(self) - count)).to_pylist()]
+        return [_row_to_bar(row) for row in self._bars.slice(max(0, len(self) - count)).to_pylist()]
 
     def rolled_up(self, period: str | int, *, origin: Origin | None = None) -> History:
         """Return bars of a longer period. One that these bars cover only in part is reported as missing.
@@ -199,7 +199,7 @@ class Histories(dict[str, History], Tabular):
         return False
 
 
-def _bar(row: dict[str, Any]) -> Bar:
+def _row_to_bar(row: dict[str, Any]) -> Bar:
     for name in _NUMBERS:
         if row[name] is not None:
             row[name] = Decimal(plain_text(row[name]))

@@ -14,7 +14,7 @@ from relay.protocol.codes import ErrorCode
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["Origin", "Rollup", "are_traded", "starts_inside"]
+__all__ = ["Origin", "Rollup", "has_trades_mask", "starts_in_ranges_mask"]
 
 Origin = str | int | timedelta
 
@@ -32,14 +32,14 @@ class Rollup:
     """
 
     def __init__(self, child_seconds: int, period: str | int, origin: Origin | None) -> None:
-        self.period_seconds = seconds = _period(period)
+        self.period_seconds = seconds = _parse_period(period)
         if seconds % child_seconds or seconds == child_seconds:
             raise SettingsError(
                 f"expected a period that is a multiple of {format_period(child_seconds)}, got {period!r}; "
                 "fetch bars of a period that divides it",
                 code=ErrorCode.INVALID_PERIOD,
             )
-        self._grid_ns = (origin_seconds(seconds) + _offset(origin, seconds, child_seconds)) * SECOND_NS
+        self._grid_ns = (origin_seconds(seconds) + _origin_offset_seconds(origin, seconds, child_seconds)) * SECOND_NS
 
     def buckets(self, ranges: Iterable[Range]) -> list[Range]:
         """Return the whole buckets inside the ranges."""
@@ -51,7 +51,7 @@ class Rollup:
         return _aggregate_bars(children, buckets, provisional, self._grid_ns, self.period_seconds)
 
 
-def are_traded(bars: pa.Table) -> pa.ChunkedArray:
+def has_trades_mask(bars: pa.Table) -> pa.ChunkedArray:
     """Return which bars had trades. Exchanges fill the other buckets with the previous close.
 
     A bar is treated as traded if ``trades`` or ``volume`` is positive, or if its volume is null.
@@ -62,18 +62,18 @@ def are_traded(bars: pa.Table) -> pa.ChunkedArray:
     return pc.or_(counted, pc.fill_null(pc.greater(bars["volume"], 0), True))
 
 
-def _period(period: str | int) -> int:
+def _parse_period(period: str | int) -> int:
     try:
         return parse_period(period)
     except PeerError as error:
         raise SettingsError(str(error), code=error.code) from error
 
 
-def _offset(origin: Origin | None, period_seconds: int, child_seconds: int) -> int:
+def _origin_offset_seconds(origin: Origin | None, period_seconds: int, child_seconds: int) -> int:
     """Return the origin in seconds."""
     if origin is None or origin == 0:
         return 0
-    offset: float = origin.total_seconds() if isinstance(origin, timedelta) else _period(origin)
+    offset: float = origin.total_seconds() if isinstance(origin, timedelta) else _parse_period(origin)
     if not (0 <= offset < period_seconds) or offset % child_seconds:
         raise SettingsError(
             f"expected an origin below {format_period(period_seconds)} and a multiple of "
@@ -98,14 +98,14 @@ def _aggregate_bars(
 
     schema = bars.schema
     starts_us = bars["start"].cast(pa.int64())
-    inside = starts_inside(starts_us, whole)
+    inside = starts_in_ranges_mask(starts_us, whole)
     bars = bars.filter(inside)
     starts_us = starts_us.filter(inside)
     period_us = period_seconds * 1_000_000
     grid_us = grid_ns // 1_000
     # No bar starts before the grid's origin in 1970, so the truncating division rounds down.
     bucket = pc.add(pc.multiply(pc.divide(pc.subtract(starts_us, grid_us), period_us), period_us), grid_us)
-    sources = _price_sources(bars, bucket)
+    sources = _price_source_mask(bars, bucket)
     prices = {
         "row": pa.array(range(bars.num_rows), pa.int64()),
         "traded_high": bars["high"],
@@ -145,21 +145,21 @@ def _aggregate_bars(
         "start": grouped["bucket"],
         "source": pa.repeat("ROLLUP", count),
         "is_final": pa.repeat(pa.scalar(True), count),
-        "is_provisional": starts_inside(grouped["bucket"], provisional),
+        "is_provisional": starts_in_ranges_mask(grouped["bucket"], provisional),
         "revision": pa.repeat(0, count),
     }
     return pa.table({field.name: columns[field.name] for field in schema}).cast(schema)
 
 
-def _price_sources(bars: pa.Table, bucket: pa.ChunkedArray) -> pa.ChunkedArray:
+def _price_source_mask(bars: pa.Table, bucket: pa.ChunkedArray) -> pa.ChunkedArray:
     """Return which bars make the prices of their bucket: those with trades, or all where none has any."""
     import pyarrow.compute as pc
 
-    traded = are_traded(bars)
+    traded = has_trades_mask(bars)
     return pc.or_(traded, pc.invert(pc.is_in(bucket, value_set=bucket.filter(traded))))
 
 
-def starts_inside(starts_us: pa.ChunkedArray, whole: Iterable[Range]) -> pa.ChunkedArray:
+def starts_in_ranges_mask(starts_us: pa.ChunkedArray, whole: Iterable[Range]) -> pa.ChunkedArray:
     """Return which bar starts, in microseconds, are in one of the ranges."""
     import pyarrow as pa
     import pyarrow.compute as pc

@@ -79,7 +79,7 @@ def with_running_bar(
     is_after_end = found.ended_at_ns is not None and bar.volume == 0 and not query.after_end
     if is_after_end or (len(found) and found[-1].start >= bar.start):
         return found
-    relay = yield from context.located(timeout_s=None)
+    relay = yield from context.fetch_probe_reply(timeout_s=None)
     return replace(
         found,
         query=query,

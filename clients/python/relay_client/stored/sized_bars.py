@@ -88,7 +88,7 @@ def read_trade_bars(
     report = (yield from read_reports(context, TICK, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
     yield from warn_if_differing(context, ticker, TICK.name, span, timeout_s)
-    reply = yield from context.located(timeout_s=timeout_s)
+    reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)
     pages = RecordPages(context, reply, TICK)
     proof = Proof(context, reply, TICK, ticker, subtract(report.span, report.missing_ranges))
 

@@ -13,14 +13,14 @@ from relay.model.ranges import Range, describe, intersect, subtract
 from relay.model.times import TimeUnit
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import request_pb2
-from relay.tables.time_limits import allowed_s, time_limit
-from relay_client.common.arguments import stored_kind
+from relay.tables.time_limits import time_limit, time_limit_s
+from relay_client.common.arguments import checked_stored_kind
 from relay_client.common.flow import Flow, call, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.market_flows import check_readable
-from relay_client.stored.derived import Derivable, find_derivable, with_derived
+from relay_client.stored.derived import Derivable, add_derived_bars, find_derivable
 from relay_client.stored.record_pages import PAGE_ROWS, DistinctPages
 from relay_client.stored.result import BAR_COLUMNS
 from relay_client.stored.table_reads import read_history
@@ -66,13 +66,13 @@ class StoredBatches:
     def __iter__(self) -> Iterator[pa.RecordBatch]:
         start_ns = self._read_span.start_ns
         while start_ns < self._read_span.end_ns:
-            batches, start_ns = self._batches(start_ns)
+            batches, start_ns = self._read_page_batches(start_ns)
             yield from batches
 
     async def __aiter__(self) -> AsyncIterator[pa.RecordBatch]:
         start_ns = self._read_span.start_ns
         while start_ns < self._read_span.end_ns:
-            batches, start_ns = await run_async(call(partial(self._batches, start_ns)))
+            batches, start_ns = await run_async(call(partial(self._read_page_batches, start_ns)))
             for batch in batches:
                 yield batch
 
@@ -95,7 +95,7 @@ class StoredBatches:
 
         return replace(self, schema=schema, _read=read)
 
-    def _batches(self, start_ns: int) -> tuple[list[pa.RecordBatch], int]:
+    def _read_page_batches(self, start_ns: int) -> tuple[list[pa.RecordBatch], int]:
         rows, end_ns = self._read(Range(start_ns, self._read_span.end_ns))
         return list(filter(len, rows.cast(self.schema).combine_chunks().to_batches())), end_ns
 
@@ -115,9 +115,9 @@ def read_batches(
     ticker = str(wanted.ticker)
     period = wanted.period_seconds
     context.session.check_usable()
-    reply = yield from context.located(timeout_s=timeout_s)
+    reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)
     if period is None:
-        kind = stored_kind(wanted.kind)
+        kind = checked_stored_kind(wanted.kind)
         report = (yield from read_reports(context, kind, [ticker], span, timeout_s=timeout_s))[ticker]
         yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
         yield from warn_if_differing(context, ticker, kind.name, span, timeout_s)
@@ -136,11 +136,11 @@ def read_batches(
     if not (served := [*found.delivered, *derivable.ranges]):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
     schema = pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS))
-    bars = partial(time_limit(allowed_s())(_bars), context, reply, wanted, derivable)
+    bars = partial(time_limit(time_limit_s())(_read_bar_page), context, reply, wanted, derivable)
     return StoredBatches(str(wanted), starts, schema, tuple(subtract(starts, served)), None, bars)
 
 
-def _bars(
+def _read_bar_page(
     context: ClientContext, reply: request_pb2.ProbeReply, topic: MarketTopic, derivable: Derivable, span: Range
 ) -> _Page:
     ticker = str(topic.ticker)
@@ -157,5 +157,5 @@ def _bars(
             end_ns = tables.nth_bar_start_ns(ticker, period, within=Range(end_ns, span.end_ns), n=1) or span.end_ns
             end_ns = min(end_ns, ahead[0].start_ns) if ahead else end_ns
     if made:
-        found = run(with_derived(context, replace(found, missing=tuple(made)), now_ns=end_ns))
+        found = run(add_derived_bars(context, replace(found, missing=tuple(made)), now_ns=end_ns))
     return found.to_arrow(), end_ns

@@ -18,7 +18,7 @@ from relay_client.values.completeness import Completeness
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["StoredRecords", "records_of"]
+__all__ = ["StoredRecords", "rows_to_records"]
 
 T = TypeVar("T")
 _ROWS_AT_ONCE = 4_096
@@ -107,13 +107,13 @@ class StoredRecords(Tabular, Generic[T]):
         return self._rows
 
     def _values(self, rows: pa.Table) -> Iterator[T]:
-        return records_of(self.kind, rows, self._unit)
+        return rows_to_records(self.kind, rows, self._unit)
 
     def _index(self) -> list[str]:
         return ["time"]
 
 
-def records_of(kind: Kind, rows: pa.Table, unit: str = "") -> Iterator[Any]:
+def rows_to_records(kind: Kind, rows: pa.Table, unit: str = "") -> Iterator[Any]:
     """Yield stored rows as the values of their kind. Only quotes take a ``unit``."""
     named = {"amount_unit": unit} if unit else {}
     for batch in rows.to_batches(max_chunksize=256):

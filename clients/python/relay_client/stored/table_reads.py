@@ -13,14 +13,14 @@ from relay.protocol.codes import ErrorCode
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.stored.outcome import Outcome, RequestStatus
 from relay_client.stored.result import BAR_COLUMNS, History
-from relay_client.stored.rollup import starts_inside
+from relay_client.stored.rollup import starts_in_ranges_mask
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
     from relay_client.common.lake import Tables
 
-__all__ = ["StoredCoverage", "count_changes", "read_history", "stored_state"]
+__all__ = ["StoredCoverage", "count_changes", "read_history", "read_stored_coverage"]
 
 _SNAPSHOT_TRIES = 20
 _SNAPSHOT_WAIT_S = 0.1
@@ -46,7 +46,7 @@ class StoredCoverage:
     bars_reusable: int = 0
 
 
-def stored_state(tables: Tables, query: HistoryQuery, *, now_ns: int, reuse_s: int) -> StoredCoverage:
+def read_stored_coverage(tables: Tables, query: HistoryQuery, *, now_ns: int, reuse_s: int) -> StoredCoverage:
     """Read the coverage of a query."""
     found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
     recent = []
@@ -55,8 +55,8 @@ def stored_state(tables: Tables, query: HistoryQuery, *, now_ns: int, reuse_s: i
         if keep_s and now_ns < min(fetch.settles_ns, fetch.fetched_ns + keep_s * SECOND_NS):
             recent.append(fetch.span)
     reusable = union([*found.covered, *recent])
-    count = _bars_before_gap(tables, query, found.covered)
-    count_reusable = _bars_before_gap(tables, query, reusable) if recent else count
+    count = _count_bars_before_gap(tables, query, found.covered)
+    count_reusable = _count_bars_before_gap(tables, query, reusable) if recent else count
     return StoredCoverage(found.covered, reusable, found.delivered, count, count_reusable)
 
 
@@ -72,7 +72,7 @@ def count_changes(before: History, after: History) -> int:
     return len(new) - kept + len(differing_bars(old, new))
 
 
-def _bars_before_gap(tables: Tables, query: HistoryQuery, covered: Sequence[Range]) -> int:
+def _count_bars_before_gap(tables: Tables, query: HistoryQuery, covered: Sequence[Range]) -> int:
     """Return how many bars lie between the start and the first gap."""
     if query.limit is None or not covered or covered[0].start_ns > query.wanted.start_ns:
         return 0
@@ -83,7 +83,9 @@ def read_history(tables: Tables, query: HistoryQuery, outcomes: Sequence[Outcome
     """Read a history from a table snapshot that includes the commits of all the given fetch outcomes."""
     found = tables.series_coverage(query.ticker, query.period_seconds, within=query.wanted)
     covered = found.covered
-    bars, snapshot_id, unseen = _bars_at_head(tables, query, [o.snapshot_id for o in outcomes if o.snapshot_id])
+    bars, snapshot_id, unseen = _read_bars_after_commits(
+        tables, query, [o.snapshot_id for o in outcomes if o.snapshot_id]
+    )
     wanted = _answered_range(query, bars)
     bars = _without_withdrawn(bars, covered)
     missing = subtract(wanted, found.delivered)
@@ -118,11 +120,13 @@ def _without_withdrawn(bars: pa.Table, covered: Sequence[Range]) -> pa.Table:
     bars = bars.set_column(bars.schema.get_field_index("is_provisional"), "is_provisional", flags)
     if not pc.any(flags).as_py():
         return bars
-    withdrawn = pc.and_(flags, starts_inside(bars["start"].cast("int64"), covered))
+    withdrawn = pc.and_(flags, starts_in_ranges_mask(bars["start"].cast("int64"), covered))
     return bars.filter(pc.invert(withdrawn)) if pc.any(withdrawn).as_py() else bars
 
 
-def _bars_at_head(tables: Tables, query: HistoryQuery, reported: Sequence[int]) -> tuple[pa.Table, int, Sequence[int]]:
+def _read_bars_after_commits(
+    tables: Tables, query: HistoryQuery, reported: Sequence[int]
+) -> tuple[pa.Table, int, Sequence[int]]:
     """Read bars, retrying until the reported snapshots are visible, since a catalog replica may lag."""
     for attempt in range(_SNAPSHOT_TRIES):
         bars, snapshot_id, unseen = tables.read_bars_since(

@@ -8,24 +8,24 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from relay.model.evidence import Run, joined, runs_of, spans_of
+from relay.model.evidence import Run, find_consecutive_runs, joined, unrefuted_spans
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, GAP, QUOTE, TICK
 from relay.model.ranges import Range
 from relay.model.times import TimeUnit
 from relay.protocol.codes import ErrorCode
 from relay.tables.read.missing import Evidence, proved_time
-from relay_client.common.arguments import checked_ticker, stored_kind, whole
+from relay_client.common.arguments import checked_stored_kind, checked_ticker, whole
 from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
-from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure
+from relay_client.engine.stored.completeness import Completeness, KnownGap, measure_completeness, unfilled_gaps
 from relay_client.market_flows import check_readable, has_simulated_rows
 from relay_client.stored.record_pages import without_duplicate_books
 from relay_client.stored.stored_records import StoredRecords
 from relay_client.stored.stored_ticks import StoredTicks
 from relay_client.stored.units import read_unit_text
 from relay_client.stored.verdicts import warn_if_differing
-from relay_client.ticker_lists import takes_lists
+from relay_client.ticker_lists import accept_multiple_tickers
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -36,14 +36,14 @@ if TYPE_CHECKING:
 
 __all__ = [
     "check_ticker_if_empty",
+    "completeness_by_ticker",
     "read_completeness",
+    "read_completeness_and_rows",
     "read_count",
     "read_filled_gaps",
-    "read_measured",
     "read_records",
     "read_reports",
     "read_ticks",
-    "reports_of",
 ]
 
 _ReportBuilder = Callable[[Evidence, list[Run], list[Run], int], Completeness]
@@ -69,7 +69,7 @@ def read_ticks(
     return cast("StoredTicks", (yield from read(context, ticker, TICK.name)))
 
 
-@takes_lists
+@accept_multiple_tickers
 def read_records(
     context: ClientContext,
     ticker: str,
@@ -83,7 +83,7 @@ def read_records(
     timeout_s: float | None,
 ) -> Flow[StoredRecords[Any]]:
     """Read the records of a kind and range, and how complete they are."""
-    found = stored_kind(kind)
+    found = checked_stored_kind(kind)
     if limit is not None:
         limit = whole("limit", limit, low=1, high=_LIMIT_MAX, code=ErrorCode.INVALID_LIMIT)
     now_ns = time.time_ns()
@@ -101,7 +101,7 @@ def read_records(
     return result(report.ticker, span, report, rows, found, is_simulated, warning, _unit=named)
 
 
-@takes_lists
+@accept_multiple_tickers
 def read_completeness(
     context: ClientContext,
     ticker: str,
@@ -115,19 +115,21 @@ def read_completeness(
 ) -> Flow[Completeness]:
     """Read how complete the ticks of a range are, from their numbers and times alone."""
     span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
-    found = stored_kind(kind)
+    found = checked_stored_kind(kind)
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, found, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_ticker_if_empty(context, report, timeout_s=timeout_s)
     return report
 
 
-@takes_lists
+@accept_multiple_tickers
 def read_filled_gaps(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[list[KnownGap]]:
     """Read the filled gaps of a ticker, without the interruptions in which nothing was traded."""
     context.session.check_usable()
     parsed = checked_ticker(ticker)
-    gaps = dict.fromkeys(_gap_rows((yield from context.read(lambda t: t.read_gaps(parsed), timeout_s=timeout_s))))
+    gaps = dict.fromkeys(
+        _table_to_known_gaps((yield from context.read(lambda t: t.read_gaps(parsed), timeout_s=timeout_s)))
+    )
     if not (filled := [gap for gap in gaps if gap.state == "FILLED" and (gap.first or 0) <= (gap.last or -1)]):
         yield from check_readable(context, parsed, timeout_s=timeout_s)
     return filled
@@ -138,7 +140,7 @@ def read_reports(
 ) -> Flow[dict[str, Completeness]]:
     """Read each ticker's completeness, mostly from file statistics. Books are rebuilt in their uncertain ranges."""
     context.session.check_usable()
-    read = partial(reports_of, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
+    read = partial(completeness_by_ticker, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
     return context.read(read, timeout_s=timeout_s)
 
 
@@ -158,7 +160,7 @@ def check_ticker_if_empty(context: ClientContext, report: Completeness, *, timeo
         yield from check_readable(context, report.ticker, timeout_s=timeout_s)
 
 
-def read_measured(
+def read_completeness_and_rows(
     tables: Tables, kind: Kind, ticker: str, span: Range, *, now_ns: int
 ) -> tuple[Completeness, pa.Table]:
     """Return a range's completeness and its rows."""
@@ -172,10 +174,10 @@ def read_measured(
         neighbors = snapshot.neighbors(ticker, span)
         rows = snapshot.read(ticker, span)
     parts = [rows.slice(start, _CACHED_ROWS) for start in range(0, len(rows), _CACHED_ROWS)]
-    runs = joined(run for part in parts for run in runs_of(part, number))
+    runs = joined(run for part in parts for run in find_consecutive_runs(part, number))
     unnumbered = len(rows) - sum(run.last - run.first + 1 for run in runs)
     return report(
-        _book_evidence(tables, snapshot, kind, ticker, span), runs, runs_of(neighbors, number), unnumbered
+        _book_evidence(tables, snapshot, kind, ticker, span), runs, find_consecutive_runs(neighbors, number), unnumbered
     ), rows
 
 
@@ -185,9 +187,9 @@ def _read_rows(
     import pyarrow as pa
 
     if limit is None:
-        report, rows = read_measured(tables, kind, ticker, span, now_ns=now_ns)
+        report, rows = read_completeness_and_rows(tables, kind, ticker, span, now_ns=now_ns)
         return report, without_duplicate_books(tables, kind, ticker, span, rows)
-    report = reports_of(tables, kind, [ticker], span, now_ns=now_ns)[ticker]
+    report = completeness_by_ticker(tables, kind, [ticker], span, now_ns=now_ns)[ticker]
     pages = []
     while span and limit > 0:
         rows, end_ns = tables.read_page(kind, ticker, within=span, rows=min(max(limit, _CACHED_ROWS), 2**31))
@@ -198,7 +200,7 @@ def _read_rows(
     return report, pa.concat_tables(pages) if pages else kind.storage.columns.empty_table()
 
 
-def reports_of(
+def completeness_by_ticker(
     tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, *, now_ns: int
 ) -> dict[str, Completeness]:
     """Return the completeness of each ticker."""
@@ -213,7 +215,7 @@ def reports_of(
             neighbors = snapshot.neighbors(ticker, span)
             (runs, unnumbered) = snapshot.runs(ticker, span)
         rebuilt = _book_evidence(tables, snapshot, kind, ticker, span)
-        found[ticker] = report(rebuilt, runs, runs_of(neighbors, kind.storage.number), unnumbered)
+        found[ticker] = report(rebuilt, runs, find_consecutive_runs(neighbors, kind.storage.number), unnumbered)
     return found
 
 
@@ -252,10 +254,10 @@ def _report_builders(
         near: list[Run],
         unnumbered: int,
     ) -> Completeness:
-        known = proved_time(kind, replace(rebuilt, runs=[*runs, *near], spans=spans_of(spans, gaps)), span)
-        folded = fold_gaps(_gap_rows(gaps))
+        known = proved_time(kind, replace(rebuilt, runs=[*runs, *near], spans=unrefuted_spans(spans, gaps)), span)
+        folded = unfilled_gaps(_table_to_known_gaps(gaps))
         incomplete = tables.read_incomplete(ticker, within=span) if kind is BOOK else []
-        return measure(
+        return measure_completeness(
             ticker,
             span,
             runs=runs,
@@ -276,7 +278,7 @@ def _report_builders(
     return found
 
 
-def _gap_rows(gaps: pa.Table) -> Iterable[KnownGap]:
+def _table_to_known_gaps(gaps: pa.Table) -> Iterable[KnownGap]:
     names = ("state", "cause", "first_number", "last_number", "from_ns", "to_ns")
     for values in zip(*(gaps[name].to_pylist() for name in names), strict=True):
         yield KnownGap(*values)

@@ -57,7 +57,7 @@ class TickPage:
         """Yield the ticks of some rows."""
         times = self.rows["time_ns"].slice(start, end - start).to_numpy().tolist()
         prices, amounts = (self.numbers(name)[start:end].tolist() for name in _NUMBERS)
-        return _ticks(times, prices, amounts, repeat(self), range(start, end))
+        return _columns_to_ticks(times, prices, amounts, repeat(self), range(start, end))
 
     def numbers(self, name: str) -> np.ndarray:
         """Return the prices or the amounts as the ticks expose them: scaled integers or Decimals."""
@@ -87,10 +87,10 @@ def merged_ticks(parts: Sequence[tuple[TickPage, int, int]], order: np.ndarray, 
     pages = np.fromiter((page for page, _, _ in parts), object).repeat([end - start for _, start, end in parts])
     rows = np.concatenate([np.arange(start, end) for _, start, end in parts])
     prices, amounts = (np.concatenate([page.numbers(n)[start:end] for page, start, end in parts]) for n in _NUMBERS)
-    return _ticks(times, *(column[order].tolist() for column in (prices, amounts, pages, rows)))
+    return _columns_to_ticks(times, *(column[order].tolist() for column in (prices, amounts, pages, rows)))
 
 
-def _ticks(*columns: Iterable[Any]) -> Iterator[Tick]:
+def _columns_to_ticks(*columns: Iterable[Any]) -> Iterator[Tick]:
     new: Any = _StoredTick
     for time_ns, price, amount, page, row in zip(*columns, strict=False):
         tick = new()
@@ -111,11 +111,11 @@ class _Columns(dict[str, list[Any]]):
         return self[name]
 
 
-def _column(name: str) -> Any:
+def _column_property(name: str) -> Any:
     return property(lambda tick: tick._page.values[name][tick._row])
 
 
-def _scaled(number: Decimal) -> tuple[int, int]:
+def _decimal_to_scaled(number: Decimal) -> tuple[int, int]:
     decimals = decimals_needed((number,))
     return int(number.scaleb(decimals, _EXACT)), decimals
 
@@ -140,10 +140,10 @@ class _StoredTick(Tick):
     _row: int
 
     origin = Origin.HISTORY
-    taker_buy = _column("taker_buy")
-    backfill = _column("backfill")
-    received_ns = _column("received_ns")
-    sequence = _column("sequence")
+    taker_buy = _column_property("taker_buy")
+    backfill = _column_property("backfill")
+    received_ns = _column_property("received_ns")
+    sequence = _column_property("sequence")
 
     @property
     def ticker(self) -> str:
@@ -178,8 +178,10 @@ class _StoredTick(Tick):
         )
         message.price, message.price_decimals = self._units("price")
         message.amount, message.amount_decimals = self._units("amount")
-        if (quote := self._page.values["quote_amount"][self._row]) is not None and _scaled(quote)[0] <= INT64_MAX:
-            message.quote_amount, message.quote_decimals = _scaled(quote)
+        if (quote := self._page.values["quote_amount"][self._row]) is not None and _decimal_to_scaled(quote)[
+            0
+        ] <= INT64_MAX:
+            message.quote_amount, message.quote_decimals = _decimal_to_scaled(quote)
         return message
 
     _message = message
@@ -188,7 +190,7 @@ class _StoredTick(Tick):
     def _units(self, name: str) -> tuple[int, int]:
         if self._page.is_scaled:
             return getattr(self, name), int(self._page.scaled[name][1][self._row])
-        return _scaled(getattr(self, name))
+        return _decimal_to_scaled(getattr(self, name))
 
     def __reduce__(self) -> tuple[object, ...]:
         return _SidelessTick if self.taker_buy is None else Tick, (self.message, self.origin, self._is_scaled)

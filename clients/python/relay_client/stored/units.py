@@ -32,7 +32,7 @@ def read_unit(context: ClientContext, ticker: str, *, timeout_s: float | None) -
         return AmountUnit.of(markets[0]).named(ticker)
     unit = usual_unit(parse_ticker(ticker))
     if unit is None:
-        unit = yield from context.read(lambda tables: _unit_of_trades(tables, ticker), timeout_s=timeout_s)
+        unit = yield from context.read(lambda tables: _infer_unit_from_trades(tables, ticker), timeout_s=timeout_s)
     return None if unit is None else unit.named(ticker)
 
 
@@ -42,7 +42,7 @@ def read_unit_text(context: ClientContext, ticker: str, *, timeout_s: float | No
     return "" if unit is None else str(unit)
 
 
-def _unit_of_trades(tables: Tables, ticker: str) -> AmountUnit | None:
+def _infer_unit_from_trades(tables: Tables, ticker: str) -> AmountUnit | None:
     """Infer the contract size from the quote amounts of the last stored trades; None unless all fit exactly.
 
     A size that came from a capture, ``--volume-unit`` or the fetch of an expired future is stored nowhere else.

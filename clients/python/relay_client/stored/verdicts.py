@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from relay.errors import RelayError
 from relay.model.ranges import Range, describe, intersect
 from relay.model.times import TIME_NS_MAX
-from relay.tables.time_limits import check_time
+from relay.tables.time_limits import check_time_limit
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client.common.caller_warnings import warn_caller
 from relay_client.common.flow import Flow
@@ -18,7 +18,7 @@ from relay_client.values.verification import DataDiffersWarning, Verification
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["read_verdict_words", "read_verdicts", "warn_if_differing"]
+__all__ = ["read_verdict_summaries", "read_verdicts", "warn_if_differing"]
 
 _CACHE_S = 60
 
@@ -35,7 +35,9 @@ def read_verdicts(
     return Verification(sorted(days, key=lambda one: (one.ticker, one.span)))
 
 
-def read_verdict_words(context: ClientContext, pattern: str, span: Range, *, timeout_s: float | None) -> Flow[pa.Table]:
+def read_verdict_summaries(
+    context: ClientContext, pattern: str, span: Range, *, timeout_s: float | None
+) -> Flow[pa.Table]:
     """Read only ``ticker``, ``kind``, ``start_ns`` and ``verdict``, which stays quick for years of many markets."""
     return context.read(lambda t: t.read_verdicts(pattern, within=span, names=["verdict"]), timeout_s=timeout_s)
 
@@ -53,7 +55,7 @@ def warn_if_differing(
                 context, ticker, Range(0, TIME_NS_MAX), verdict="differs", timeout_s=timeout_s
             )
         except RelayError as error:
-            check_time()
+            check_time_limit()
             # A failure to read verdicts only causes a warning, so that the rows stay readable.
             days = Verification()
             failure = str(error)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from relay.model.periods import format_period
 from relay.model.ranges import Range
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 from relay_client.common.times import from_ns
 from relay_client.engine.stored.plan import HistoryQuery
 
@@ -24,8 +24,8 @@ _COLORS = {"missing": "tab:red", "provisional": "tab:orange"}
 
 def plot_bars(bars: pa.Table, query: HistoryQuery, shaded: Mapping[str, Iterable[Range]]) -> Any:
     """Draw bars whose numbers are floats, and return the price axes."""
-    pyplot = extra("matplotlib.pyplot", "plot")
-    dates = extra("matplotlib.dates", "plot")
+    pyplot = import_optional("matplotlib.pyplot", "plot")
+    dates = import_optional("matplotlib.dates", "plot")
     _, (prices, volumes) = pyplot.subplots(2, sharex=True, height_ratios=(3, 1), figsize=(10, 5), layout="constrained")
     width = query.period_seconds / 86_400
     middle = dates.date2num(bars["start"].to_numpy()) + width / 2

@@ -29,7 +29,7 @@ from relay_client.common.arguments import flag
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import TimeLike
 from relay_client.engine.feeds.trigger_feed import TriggerEvent, TriggerLoss
-from relay_client.events.link import user_of
+from relay_client.events.link import resolve_user
 from relay_client.live.async_subscription import take
 from relay_client.pattern_builder import Duration
 from relay_client.triggers.flows import (
@@ -189,7 +189,7 @@ class Triggers:
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
-        request.notify_user = user_of(self._context) if flag("notify", notify) else ""
+        request.notify_user = resolve_user(self._context) if flag("notify", notify) else ""
         return run(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout), timeout)
 
     def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:
@@ -260,7 +260,7 @@ class AsyncTriggers:
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
-        request.notify_user = user_of(self._context, ACTING_USER.get() or None) if flag("notify", notify) else ""
+        request.notify_user = resolve_user(self._context, ACTING_USER.get() or None) if flag("notify", notify) else ""
         return await run_async(
             register(self._context, request, listen=flag("listen", listen), timeout_s=timeout), timeout
         )

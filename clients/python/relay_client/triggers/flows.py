@@ -17,7 +17,7 @@ from relay.errors import AccessError, PeerError, RelayError, RetryableError, Set
 from relay.model.kinds.feeds import feed_fault
 from relay.model.times import TimeUnit
 from relay.patterns.compile import PatternError, check_registration
-from relay.patterns.series import series_fault
+from relay.patterns.series import unsupported_series_reason
 from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import TriggerTopic, is_uuid_text, split_feed
 from relay.protocol.v1 import trigger_pb2
@@ -210,7 +210,7 @@ def new_registration(
     )
     compiled = check_registration(request)
     for source in compiled.sources:
-        if fault := series_fault(source.ticker):
+        if fault := unsupported_series_reason(source.ticker):
             raise PatternError("steps", fault)
     for feed in compiled.feeds:
         if fault := feed_fault(*split_feed(feed)):
@@ -229,12 +229,12 @@ def register(
     for ticker, kind in map(split_feed, check_registration(request).feeds):
         kinds.setdefault(ticker, []).append(kind)
     # Fail on any unknown ticker, since leaving one out would change the pattern's meaning.
-    if unknown := (yield from check_tickers(context, trigger.tickers, kinds=kinds, timeout_s=_left_s(deadline_s))):
+    if unknown := (yield from check_tickers(context, trigger.tickers, kinds=kinds, timeout_s=_remaining_s(deadline_s))):
         raise next(iter(unknown.values()))
     before = context.trigger_streams.get(trigger.trigger_id)
     stream = TriggerStream(context, [trigger.trigger_id]) if listen and before is None else None
     try:
-        answer = yield from _ask(context, request, deadline_s)
+        answer = yield from _send_trigger_request(context, request, deadline_s)
         if answer.status != _Ack.REGISTERED:
             raise _refusal_error(answer)
     except BaseException as error:
@@ -262,7 +262,7 @@ def cancel(context: ClientContext, trigger_id: str, *, timeout_s: float | None) 
 
 def _cancel(context: ClientContext, trigger_id: str, timeout_s: float | None) -> Flow[bool]:
     request = _Request(action=_Request.CANCEL, trigger_id=trigger_id)
-    answer = yield from _ask(context, request, _deadline_s(context, timeout_s))
+    answer = yield from _send_trigger_request(context, request, _deadline_s(context, timeout_s))
     if answer.status not in (_Ack.CANCELLED, _Ack.NOT_FOUND):
         raise _refusal_error(answer)
     stream = context.trigger_streams.pop(trigger_id, None)
@@ -277,7 +277,7 @@ def definitions(context: ClientContext, client_id: str, *, timeout_s: float | No
     found: list[Trigger] = []
     request = _Request(action=_Request.LIST, client_id=text("client_id", client_id))
     while True:
-        answer = yield from _ask(context, request, deadline_s)
+        answer = yield from _send_trigger_request(context, request, deadline_s)
         if answer.status != _Ack.LISTED:
             raise _refusal_error(answer)
         if not answer.definitions:
@@ -317,12 +317,14 @@ def _deadline_s(context: ClientContext, timeout_s: float | None) -> float:
     return time.monotonic() + seconds("timeout", timeout_s, context.settings.request_timeout_seconds)
 
 
-def _left_s(deadline_s: float) -> float:
+def _remaining_s(deadline_s: float) -> float:
     return max(0.0, deadline_s - time.monotonic())
 
 
-def _ask(context: ClientContext, request: Message, deadline_s: float) -> Flow[trigger_pb2.CEPTriggerAck]:
-    pending = context.session.ask(request, timeout_s=_left_s(deadline_s))
+def _send_trigger_request(
+    context: ClientContext, request: Message, deadline_s: float
+) -> Flow[trigger_pb2.CEPTriggerAck]:
+    pending = context.session.ask(request, timeout_s=_remaining_s(deadline_s))
     try:
         answer = yield from result_of(pending.future)
     finally:

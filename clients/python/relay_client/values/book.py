@@ -10,7 +10,14 @@ from typing import TYPE_CHECKING, Any, Literal, overload
 
 from relay.errors import PeerError, SettingsError
 from relay.model.books.cost import Cost, OrderSize, order_cost
-from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, known_counts, narrowed
+from relay.model.books.levels import (
+    UNBOUNDED,
+    Bounds,
+    PriceLevels,
+    is_best_within_bounds,
+    known_counts,
+    narrow_bounds_to_depth,
+)
 from relay.model.contracts import AmountUnit, parse_unit
 from relay.model.kinds.book.value import Level
 from relay.model.kinds.quote.value import mid_price
@@ -127,22 +134,22 @@ class Book(Tabular):
     @property
     def bids(self) -> Side:
         """Levels with ``price`` and ``amount``, the highest price first."""
-        return Side(self._levels, is_ask=False, count=self._known_counts()[0])
+        return Side(self._levels, is_ask=False, count=self._known_level_counts()[0])
 
     @property
     def asks(self) -> Side:
         """The lowest price first."""
-        return Side(self._levels, is_ask=True, count=self._known_counts()[1])
+        return Side(self._levels, is_ask=True, count=self._known_level_counts()[1])
 
     @property
     def bids_beyond(self) -> Side:
         """The received bids below :attr:`complete_range`. Each is right, but others around it may be missing."""
-        return Side(self._levels, is_ask=False, start=self._known_counts()[0])
+        return Side(self._levels, is_ask=False, start=self._known_level_counts()[0])
 
     @property
     def asks_beyond(self) -> Side:
         """The received asks above :attr:`complete_range`. Each is right, but others around it may be missing."""
-        return Side(self._levels, is_ask=True, start=self._known_counts()[1])
+        return Side(self._levels, is_ask=True, start=self._known_level_counts()[1])
 
     @property
     def amount_unit(self) -> AmountUnit | None:
@@ -174,7 +181,7 @@ class Book(Tabular):
 
         That side is empty then.
         """
-        return is_within(self._levels.best(), self._bounds)
+        return is_best_within_bounds(self._levels.best(), self._bounds)
 
     @property
     def complete_range(self) -> tuple[Decimal | None, Decimal | None]:
@@ -182,7 +189,7 @@ class Book(Tabular):
 
         It ends where the snapshot, the feed or ``depth`` has cut the book.
         """
-        bounds = narrowed(self._levels, self._bounds, self.depth)
+        bounds = narrow_bounds_to_depth(self._levels, self._bounds, self.depth)
         low, high = (None if one is None else from_scaled(one, self._levels.decimals[0]) for one in bounds)
         return low, high
 
@@ -231,7 +238,7 @@ class Book(Tabular):
 
         from relay.model.kinds.storage import STORED_NUMBER
 
-        bids, asks = self._known_counts()
+        bids, asks = self._known_level_counts()
         levels = [*self.bids, *self.asks]
         columns = {
             "side": pa.array(["bid"] * bids + ["ask"] * asks, pa.string()),
@@ -261,7 +268,7 @@ class Book(Tabular):
 
         from relay.model.kinds.storage import STORED_NUMBER
 
-        count = min(_SHOWN_LEVELS, max(self._known_counts()))
+        count = min(_SHOWN_LEVELS, max(self._known_level_counts()))
         columns = {}
         for name, side, fields in (("bid", self.bids, ("amount", "price")), ("ask", self.asks, ("price", "amount"))):
             levels = list(islice(side, count))
@@ -277,7 +284,7 @@ class Book(Tabular):
     def _equality_key(self) -> tuple[object, ...]:
         return self.ticker, self.time_ns, self.sequence, self.is_complete, self.bids, self.asks
 
-    def _known_counts(self) -> tuple[int, int]:
+    def _known_level_counts(self) -> tuple[int, int]:
         if self._counts is None:
             self._counts = known_counts(self._levels, self._bounds)
         return self._counts

@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from relay.protocol.v1 import market_pb2
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 from relay_client.common.frames import Tabular
 from relay_client.common.times import from_ns
 
@@ -106,7 +106,7 @@ class ExchangeStatistics(Tabular):
             SettingsError: MISSING_EXTRA; pyarrow is not installed.
             pyarrow.ArrowInvalid: a number has more than 18 decimals; the rows themselves hold it exactly.
         """
-        arrow: Any = extra("pyarrow")
+        arrow: Any = import_optional("pyarrow")
         number = arrow.decimal128(38, 18)
         kinds = {
             "time": arrow.timestamp("us", tz="UTC"),
@@ -125,42 +125,46 @@ def statistics_of(parts: Iterable[market_pb2.Ticker24h], *, contracts: bool = Fa
     """Combine the parts of an exchange's statistics, of which there is at least one."""
     messages = sorted(parts, key=lambda part: part.part_index)
     rates = [
-        UsdRate(r.currency, Decimal(r.usd_rate), _path(r), from_ns(r.timestamp)) for m in messages for r in m.rates
+        UsdRate(r.currency, Decimal(r.usd_rate), _conversion_path(r), from_ns(r.timestamp))
+        for m in messages
+        for r in m.rates
     ]
     rows = [row for message in messages for row in (*message.tickers, *(message.contracts if contracts else ()))]
     return ExchangeStatistics(
         exchange=messages[0].exchange_id,
         generated_at_ns=messages[0].generated_at,
-        rows=tuple(_row(row) for row in (sorted(rows, key=lambda row: row.ticker) if contracts else rows)),
+        rows=tuple(
+            _to_ticker_statistics(row) for row in (sorted(rows, key=lambda row: row.ticker) if contracts else rows)
+        ),
         rates={rate.currency: rate for rate in rates},
     )
 
 
-def _path(rate: market_pb2.QuoteCurrencyRate) -> tuple[str, ...]:
+def _conversion_path(rate: market_pb2.QuoteCurrencyRate) -> tuple[str, ...]:
     return tuple(filter(None, rate.source_ticker.split(",")))
 
 
-def _row(row: market_pb2.TickerStats) -> TickerStatistics:
+def _to_ticker_statistics(row: market_pb2.TickerStats) -> TickerStatistics:
     return TickerStatistics(
         ticker=row.ticker,
         exchange=row.exchange_id,
         base=row.base_asset,
         quote=row.quote_asset,
         time=from_ns(row.timestamp),
-        last=_number(row.last_price),
-        change_percent=_number(row.price_change_pct),
-        open=_number(row.open),
-        high=_number(row.high),
-        low=_number(row.low),
-        bid=_number(row.bid),
-        ask=_number(row.ask),
-        volume=_number(row.volume),
-        quote_volume=_number(row.quote_volume_24h),
-        usd_volume=_number(row.std_quote_volume),
+        last=_optional_decimal(row.last_price),
+        change_percent=_optional_decimal(row.price_change_pct),
+        open=_optional_decimal(row.open),
+        high=_optional_decimal(row.high),
+        low=_optional_decimal(row.low),
+        bid=_optional_decimal(row.bid),
+        ask=_optional_decimal(row.ask),
+        volume=_optional_decimal(row.volume),
+        quote_volume=_optional_decimal(row.quote_volume_24h),
+        usd_volume=_optional_decimal(row.std_quote_volume),
         trades=row.num_trades if row.HasField("num_trades") else None,
         is_estimate=row.is_estimate,
     )
 
 
-def _number(text: str) -> Decimal | None:
+def _optional_decimal(text: str) -> Decimal | None:
     return Decimal(text) if text else None

@@ -167,9 +167,9 @@ def bar_of(message: market_pb2.OHLC) -> Bar:
         low=low,
         close=close,
         volume=Decimal(message.volume or 0),
-        quote_volume=_optional(message, "quote_volume"),
-        buy_volume=_optional(message, "buy_volume"),
-        sell_volume=_optional(message, "sell_volume"),
+        quote_volume=_optional_decimal_field(message, "quote_volume"),
+        buy_volume=_optional_decimal_field(message, "buy_volume"),
+        sell_volume=_optional_decimal_field(message, "sell_volume"),
         trades=message.trades if message.HasField("trades") else None,
         first_trade_id=message.first_trade_id if message.HasField("first_trade_id") else None,
         last_trade_id=message.last_trade_id if message.HasField("last_trade_id") else None,
@@ -180,5 +180,5 @@ def bar_of(message: market_pb2.OHLC) -> Bar:
     )
 
 
-def _optional(message: market_pb2.OHLC, name: str) -> Decimal | None:
+def _optional_decimal_field(message: market_pb2.OHLC, name: str) -> Decimal | None:
     return Decimal(getattr(message, name)) if message.HasField(name) else None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from relay.tables.verify.headlines import headline
+from relay.tables.verify.headlines import format_verdict_summary
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client.common.frames import Tabular
 from relay_client.common.times import from_ns
@@ -53,7 +53,7 @@ class Verification(list[VerifiedDay], Tabular):
         )
 
     def _caption(self) -> str:
-        return headline(self)
+        return format_verdict_summary(self)
 
     def _index(self) -> list[str]:
         return ["ticker", "kind", "start"]

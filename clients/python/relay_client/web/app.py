@@ -23,7 +23,7 @@ from relay.errors import RelayError
 from relay.observability.footprint import release_freed_memory
 from relay_client.async_client import AsyncClient
 from relay_client.web.guard import Guard
-from relay_client.web.hub import Hub
+from relay_client.web.hub import SubscriptionHub
 from relay_client.web.logins import Logins
 from relay_client.web.problems import ApiError, Problem, api_error
 from relay_client.web.ranges import Ranges
@@ -58,7 +58,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
         async with client, http:
             tasks = [asyncio.create_task(monitor.run()), asyncio.create_task(_release_memory())]
             if keys:
-                tasks.append(asyncio.create_task(_maintain(keys)))
+                tasks.append(asyncio.create_task(_run_key_maintenance(keys)))
             yield
             for task in tasks:
                 task.cancel()
@@ -91,7 +91,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     if keys is not None:
         api.include_router(user_routes(keys, check_password))
     sessions = session_routes(logins, check_password, settings)
-    for router in (api, stream_routes(Hub(client, settings.topics_max), logins), sessions):
+    for router in (api, stream_routes(SubscriptionHub(client, settings.topics_max), logins), sessions):
         app.include_router(router, prefix="/api")
     app.add_route("/health", lambda _: Response('{"ready": true}', media_type="application/json"))
     for view in ("/", "/markets", "/data", "/triggers", "/system", "/reference"):
@@ -110,7 +110,7 @@ async def _release_memory() -> None:
         await asyncio.to_thread(release_freed_memory)
 
 
-async def _maintain(keys: KeysFolder) -> None:
+async def _run_key_maintenance(keys: KeysFolder) -> None:
     """Write the audit log every second, and remove expired tokens every minute."""
     try:
         for second in count():

@@ -9,7 +9,7 @@ import click
 
 from relay.config import load_settings
 from relay.observability import configure_logging
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 from relay_client.web.settings import WebSettings
 
 __all__ = ["command"]
@@ -27,7 +27,7 @@ def command(config: Path | None, parent_pid: int | None, **overrides: Any) -> No
     """
     settings = load_settings(WebSettings, overrides=overrides, config_file=config)
     for name in ("fastapi", "uvicorn", "websockets", "httpx"):
-        extra(name, "web")
+        import_optional(name, "web")
     from relay_client.web.server import serve
 
     configure_logging(process="web", level="INFO")

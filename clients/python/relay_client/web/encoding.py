@@ -117,29 +117,31 @@ def pages_response(
     if unit := summary.get("amount_unit"):
         headers["Relay-Amount-Unit"] = quote(unit, safe=" ")
     if form == "json":
-        return StreamingResponse(_json(rows, head), media_type=MEDIA_TYPES[form], headers=headers)
+        return StreamingResponse(_stream_json(rows, head), media_type=MEDIA_TYPES[form], headers=headers)
     headers["Content-Disposition"] = f'attachment; filename="{safe_name(name, form)}"'
-    body = _arrow(rows) if form == "arrow" else _file(rows, form)
+    body = _stream_arrow_ipc(rows) if form == "arrow" else _stream_csv_or_parquet(rows, form)
     return StreamingResponse(body, media_type=MEDIA_TYPES[form], headers=headers)
 
 
-def _json(pages: Iterable[pa.Table], head: str) -> Iterator[str]:
-    from relay.model.row_bytes import bounded_parts
+def _stream_json(pages: Iterable[pa.Table], head: str) -> Iterator[str]:
+    from relay.model.row_bytes import split_into_bounded_tables
 
     yield head[:-1] + ', "rows": ['
-    for index, part in enumerate(bounded_parts(pages, rows_max=_TEXT_BATCH_ROWS, bytes_max=_TEXT_BATCH_BYTES)):
+    for index, part in enumerate(
+        split_into_bounded_tables(pages, rows_max=_TEXT_BATCH_ROWS, bytes_max=_TEXT_BATCH_BYTES)
+    ):
         yield ("," if index else "") + json.dumps(plain(part.to_pylist()))[1:-1]
     yield "]}"
 
 
-def _file(pages: Iterator[pa.Table], container: str) -> Iterator[bytes | str]:
+def _stream_csv_or_parquet(pages: Iterator[pa.Table], container: str) -> Iterator[bytes | str]:
     """Yield the pages as CSV or Parquet. As this is a generator, the server runs all encoding on a worker thread."""
-    from relay_client.common.files import encoded
+    from relay_client.common.files import encode_file_chunks
 
     if container == "csv":
-        yield from (lines.decode() for lines in encoded(map(_with_iso_times, pages), container))
+        yield from (lines.decode() for lines in encode_file_chunks(map(_with_iso_times, pages), container))
     else:
-        yield from encoded(pages, container)
+        yield from encode_file_chunks(pages, container)
 
 
 def _with_iso_times(rows: pa.Table) -> pa.Table:
@@ -157,12 +159,14 @@ def _with_iso_times(rows: pa.Table) -> pa.Table:
     return rows
 
 
-def _arrow(pages: Iterator[pa.Table]) -> Iterator[memoryview]:
-    from relay.model.row_bytes import bounded_parts
+def _stream_arrow_ipc(pages: Iterator[pa.Table]) -> Iterator[memoryview]:
+    from relay.model.row_bytes import split_into_bounded_tables
 
     first = next(pages)
     yield memoryview(first.schema.serialize())
-    for part in bounded_parts(chain([first], pages), rows_max=_ARROW_BATCH_ROWS, bytes_max=_ARROW_BATCH_BYTES):
+    for part in split_into_bounded_tables(
+        chain([first], pages), rows_max=_ARROW_BATCH_ROWS, bytes_max=_ARROW_BATCH_BYTES
+    ):
         for batch in part.combine_chunks().to_batches():
             yield memoryview(batch.serialize())
     yield memoryview(b"\xff\xff\xff\xff\x00\x00\x00\x00")  # the format's end-of-stream marker

@@ -11,7 +11,7 @@ from relay.model.times import format_ns
 from relay_client.common.arguments import checked_ticker
 from relay_client.common.times import parse_time_ns
 from relay_client.events.values import EventType, UserEvent
-from relay_client.notify.notices import notice_of
+from relay_client.notify.notices import event_to_notice
 
 __all__ = ["EventText", "FiredAlert", "event_text"]
 
@@ -44,20 +44,20 @@ class EventText:
 def event_text(event: UserEvent) -> EventText:
     """Describe an event: the platform's own as `relay notify` does, and any other by its fields."""
     shown = event.to_dict()
-    notice = notice_of(event)
+    notice = event_to_notice(event)
     payload = event.payload
     fields = payload if isinstance(payload, dict) else {}
-    ticker, at = _moment(fields)
+    ticker, at = _extract_ticker_and_time(fields)
     if notice.title != shown["type"]:
-        alert = _alert(fields) if event.type is EventType.ALERT_TRIGGERED and ticker else None
+        alert = _parse_fired_alert(fields) if event.type is EventType.ALERT_TRIGGERED and ticker else None
         text = _alert_text(alert) if alert else notice.body
         return EventText(notice.title, text, notice.is_problem, ticker, at, alert)
     title = shown["type"].removeprefix("EVENT_").replace("_", " ").capitalize()
-    text = f"{_in_words(fields)}." if fields else payload if isinstance(payload, str) else shown["payload"]
+    text = f"{_format_payload(fields)}." if fields else payload if isinstance(payload, str) else shown["payload"]
     return EventText(title, text[:_TEXT_MAX], notice.is_problem, ticker, at, None)
 
 
-def _moment(fields: Mapping[str, object]) -> tuple[str | None, str | None]:
+def _extract_ticker_and_time(fields: Mapping[str, object]) -> tuple[str | None, str | None]:
     time = next((fields[name] for name in _TIME_FIELDS if name in fields), None)
     if isinstance(time, str):
         with suppress(RelayError):
@@ -65,7 +65,7 @@ def _moment(fields: Mapping[str, object]) -> tuple[str | None, str | None]:
     return None, None
 
 
-def _alert(fields: Mapping[str, object]) -> FiredAlert:
+def _parse_fired_alert(fields: Mapping[str, object]) -> FiredAlert:
     price = str(fields["price"]) if fields.get("price") else None
     return FiredAlert(str(fields["trigger_id"]), str(fields.get("pattern", "")), price, bool(fields.get("is_late")))
 
@@ -77,15 +77,15 @@ def _alert_text(alert: FiredAlert) -> str:
     return f"{pattern}The trigger {alert.trigger_id[:8]} fired{price}{late}."[:_TEXT_MAX]
 
 
-def _in_words(value: object, depth: int = 0) -> str:
+def _format_payload(value: object, depth: int = 0) -> str:
     """Return ``{"order_id": 7, "fills": [1, 2]}`` as ``order id: 7, fills: (1, 2)``."""
     if isinstance(value, dict | list):
         if depth > 3:
             return "…"
         if isinstance(value, dict):
-            parts = [f"{name.replace('_', ' ')}: {_in_words(one, depth + 1)}" for name, one in value.items()]
+            parts = [f"{name.replace('_', ' ')}: {_format_payload(one, depth + 1)}" for name, one in value.items()]
         else:
-            parts = [_in_words(one, depth + 1) for one in value]
+            parts = [_format_payload(one, depth + 1) for one in value]
         return f"({', '.join(parts)})" if depth else ", ".join(parts)
     if isinstance(value, bool):
         return "yes" if value else "no"

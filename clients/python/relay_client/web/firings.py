@@ -35,7 +35,7 @@ class RecentFirings:
         if trigger_id not in self._followers:
             if len(self._followers) >= _TRIGGERS_MAX:
                 return
-            self._followers[trigger_id] = asyncio.create_task(self._collect(trigger_id))
+            self._followers[trigger_id] = asyncio.create_task(self._collect_firings(trigger_id))
         self._listed_at[trigger_id] = time.monotonic()
         self._patterns[trigger_id] = pattern_text(trigger.pattern())
 
@@ -56,7 +56,7 @@ class RecentFirings:
     def newest(self) -> list[TriggerEvent]:
         return sorted(self._firings.values(), key=lambda event: -event.fired_at_ns)[:_FIRINGS_MAX]
 
-    async def _collect(self, trigger_id: str) -> None:
+    async def _collect_firings(self, trigger_id: str) -> None:
         async with self._client.triggers.events(trigger_id, start=datetime.now(UTC) - timedelta(days=1)) as events:
             async for event in events:
                 self._firings[trigger_id, event.match_id] = event

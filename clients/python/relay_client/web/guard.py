@@ -15,7 +15,7 @@ from relay.access.table import LOCAL
 from relay.errors import RetryableError
 from relay.observability.hosts import host_name, is_loopback
 from relay_client.common.acting import ACTING_MARK, ACTING_USER
-from relay_client.web.logins import Logins, bearer_of
+from relay_client.web.logins import Logins, bearer_token
 from relay_client.web.problems import ApiError
 from relay_client.web.rights import CALLER
 from relay_client.web.settings import WebSettings
@@ -63,7 +63,7 @@ class Guard:
             self._logins.audit("refused", HTTPConnection(scope), detail=str(error))
             return await error.response()(scope, receive, send)
 
-        async def send_guarded(message: Message) -> None:
+        async def send_with_security_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 message["headers"] = [*message["headers"], *_HEADERS]
             # Without a timeout, a client that stops reading would count against requests_max and hold its rows forever.
@@ -72,7 +72,7 @@ class Guard:
 
         self._running[key] += 1
         try:
-            return await self._app(scope, receive, send if is_socket else send_guarded)
+            return await self._app(scope, receive, send if is_socket else send_with_security_headers)
         finally:
             self._running -= Counter([key])
 
@@ -95,7 +95,9 @@ class Guard:
         origin = headers.get("origin", own)
         is_own = origin == own and headers.get("sec-fetch-site", "none") in ("none", "same-origin")
         # A site in cors_origins may use a bearer token, but never the visitor's cookie.
-        is_listed = origin in self._settings.cors_origins and (path == "/api/login" or bearer_of(request) is not None)
+        is_listed = origin in self._settings.cors_origins and (
+            path == "/api/login" or bearer_token(request) is not None
+        )
         if not (is_own or is_listed):
             raise ApiError(403, "DENIED", f"expected a request from {own}, got one from another site", "Origin")
         if path not in ("/api/session", "/api/login"):

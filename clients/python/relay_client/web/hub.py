@@ -16,7 +16,7 @@ from relay_client.web.encoding import plain
 from relay_client.web.outbox import Update
 from relay_client.web.problems import ApiError, api_error
 
-__all__ = ["Hub"]
+__all__ = ["SubscriptionHub"]
 
 Subscriber = Callable[[Update], None]
 _RETAINED = {
@@ -42,14 +42,14 @@ class _SharedFeed:
     async def _run(self) -> None:
         while True:
             try:
-                await self._forward()
+                await self._forward_updates()
                 return
             except RelayError as error:
                 self._publish("error", api_error(error, "topic").problem.model_dump())
                 # Retry even after a permanent error, because an unknown market may be listed later.
                 await asyncio.sleep(1 if isinstance(error, RetryableError) else 30)
 
-    async def _forward(self) -> None:
+    async def _forward_updates(self) -> None:
         async with self._client.subscribe(self._topic) as subscription:
             self.retained.clear()
             count = 0
@@ -68,7 +68,7 @@ class _SharedFeed:
             deliver(update)
 
 
-class Hub:
+class SubscriptionHub:
     """Subscribes a topic for its first client and unsubscribes after the last."""
 
     def __init__(self, client: AsyncClient, topics_max: int) -> None:

@@ -14,9 +14,9 @@ from relay.access.folder import KeysFolder
 from relay.access.passwords import token_hash
 from relay.access.table import LOCAL, Caller
 from relay.errors import SettingsError
-from relay_client.common.extras import extra
+from relay_client.common.extras import import_optional
 
-__all__ = ["COOKIE", "SESSION_SECONDS", "SKEW_SECONDS", "Logins", "bearer_of"]
+__all__ = ["COOKIE", "SESSION_SECONDS", "SKEW_SECONDS", "Logins", "bearer_token"]
 
 COOKIE = "relay_session"
 SESSION_SECONDS = 3600
@@ -26,7 +26,7 @@ _SESSIONS_PER_USER_MAX = 1_000
 _Lookup = Callable[[], Caller | None]
 
 
-def bearer_of(request: HTTPConnection) -> str | None:
+def bearer_token(request: HTTPConnection) -> str | None:
     """Return the token of the ``Authorization`` header."""
     scheme, _, token = request.headers.get("authorization", "").partition(" ")
     return token.strip() if scheme.lower() == "bearer" else None
@@ -51,7 +51,7 @@ class Logins:
         self.is_required = file is not None or keys is not None
         # Import jwt only if needed, because it loads the cryptography package, which costs memory.
         if self.is_required:
-            extra("jwt", "web")
+            import_optional("jwt", "web")
         self._secret = secrets.token_bytes(32)
         self._sessions: dict[str, dict[str, _Lookup]] = {}
         if file is not None and min(map(len, self._read_tokens()), default=0) < _TOKEN_LENGTH_MIN:
@@ -62,16 +62,16 @@ class Logins:
 
     def open(self, token: str) -> str | None:
         """Return a new session, or None for a wrong token."""
-        return self._open(partial(self._by_token, token.strip()))
+        return self._open_session(partial(self._caller_for_token, token.strip()))
 
-    def open_for(self, known: Caller) -> str | None:
+    def open_password_session(self, known: Caller) -> str | None:
         """Return a new session of a user whose password has been checked."""
 
         def lookup() -> Caller | None:
             user = self.keys.table().users.get(known.name) if self.keys else None
             return Caller(known.name, user) if user and user.password == known.user.password else None
 
-        return self._open(lookup)
+        return self._open_session(lookup)
 
     def close(self, session: str) -> None:
         name, session_id = self._claims(session)
@@ -87,8 +87,8 @@ class Logins:
         """Return the user of a request's bearer token or session cookie."""
         if not self.is_required:
             return LOCAL
-        if (bearer := bearer_of(request)) is not None:
-            return self._by_token(bearer) or self.holder(bearer)
+        if (bearer := bearer_token(request)) is not None:
+            return self._caller_for_token(bearer) or self.holder(bearer)
         return self.holder(request.cookies.get(COOKIE, ""))
 
     def audit(self, action: str, request: HTTPConnection, who: object = "", detail: str = "") -> None:
@@ -96,7 +96,7 @@ class Logins:
             address = request.client.host if request.client else ""
             self.keys.audit.report(action, who=str(who or ""), address=address, port="web", detail=detail)
 
-    def _open(self, lookup: _Lookup) -> str | None:
+    def _open_session(self, lookup: _Lookup) -> str | None:
         import jwt
 
         if (caller := lookup()) is None:
@@ -119,7 +119,7 @@ class Logins:
             return "", ""
         return (claims["sub"], claims["jti"]) if self._clock() < claims["exp"] + SKEW_SECONDS else ("", "")
 
-    def _by_token(self, token: str) -> Caller | None:
+    def _caller_for_token(self, token: str) -> Caller | None:
         if self.keys is not None:
             return self.keys.table().by_token(token, int(self._clock() * 1e9))
         # Comparing digests keeps the comparison's timing from revealing a token.

@@ -13,7 +13,7 @@ from starlette.exceptions import HTTPException
 from relay.access.redaction import redact
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 
-__all__ = ["ApiError", "Problem", "api_error", "parameter"]
+__all__ = ["ApiError", "Problem", "api_error", "attribute_errors_to_parameter"]
 
 _MESSAGE_MAX = 600
 _UNKNOWN = {"UNKNOWN_SYMBOL", "UNKNOWN_EXCHANGE"}
@@ -43,7 +43,7 @@ class ApiError(Exception):
 
 
 @contextmanager
-def parameter(name: str) -> Iterator[None]:
+def attribute_errors_to_parameter(name: str) -> Iterator[None]:
     """Convert SDK errors in the block into API errors that name this parameter."""
     try:
         yield

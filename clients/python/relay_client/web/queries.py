@@ -18,7 +18,7 @@ from relay_client.common.flow import run_async
 from relay_client.common.times import from_ns, parse_range, parse_time_ns
 from relay_client.stored.tick_flows import read_count
 from relay_client.web.encoding import Format
-from relay_client.web.problems import ApiError, parameter
+from relay_client.web.problems import ApiError, attribute_errors_to_parameter
 
 __all__ = [
     "BarSpan",
@@ -30,8 +30,8 @@ __all__ = [
     "SpanQuery",
     "TicksQuery",
     "file_name",
-    "iso_text",
-    "range_of",
+    "normalize_time_parameter",
+    "span_to_range",
     "stored_count",
 ]
 
@@ -44,7 +44,7 @@ def file_name(span: Mapping[str, Any], what: str) -> str:
     return f"{span['ticker']} {what} {start} {end}"
 
 
-def iso_text(field: str, text: str | None) -> str | None:
+def normalize_time_parameter(field: str, text: str | None) -> str | None:
     """Return a time parameter as the SDK takes it."""
     if text is None:
         return None
@@ -65,10 +65,10 @@ class MomentQuery(BaseModel):
 
     def moment(self) -> tuple[str, int]:
         """Return the checked ticker, and the time in nanoseconds."""
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             ticker = checked_ticker(self.ticker)
-        with parameter("at"):
-            return ticker, parse_time_ns(iso_text("at", self.at) or "", what="at")
+        with attribute_errors_to_parameter("at"):
+            return ticker, parse_time_ns(normalize_time_parameter("at", self.at) or "", what="at")
 
 
 class SpanQuery(BaseModel):
@@ -83,14 +83,14 @@ class SpanQuery(BaseModel):
 
     def span(self, now_ns: int | None = None) -> dict[str, Any]:
         """Return the checked ticker and range as arguments for the SDK."""
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             ticker = checked_ticker(self.ticker)
-        start_text = iso_text("start", self.start)
-        end_text = iso_text("end", self.end)
+        start_text = normalize_time_parameter("start", self.start)
+        end_text = normalize_time_parameter("end", self.end)
         if end_text is not None:
-            with parameter("end"):
+            with attribute_errors_to_parameter("end"):
                 parse_time_ns(end_text, what="end")
-        with parameter(self._range_field):
+        with attribute_errors_to_parameter(self._range_parameter_name):
             start, end = parse_range(
                 start=start_text, end=end_text, last=self.last, unit=None, now_ns=now_ns or time.time_ns()
             )
@@ -100,10 +100,10 @@ class SpanQuery(BaseModel):
         """Refuse a range that holds too much."""
         if found > limit:
             message = f"expected at most {limit:,} {what}, but the range has {found:,}; request it in parts"
-            raise ApiError(400, "INVALID_RANGE", message, self._range_field)
+            raise ApiError(400, "INVALID_RANGE", message, self._range_parameter_name)
 
     @property
-    def _range_field(self) -> str:
+    def _range_parameter_name(self) -> str:
         return "start" if self.last is None else "last"
 
 
@@ -128,7 +128,7 @@ class KindSpan(SpanQuery):
     def records(self) -> tuple[Kind, dict[str, Any]]:
         """Return the checked kind and range. A kind with few rows, such as funding, may span more than a day."""
         span = self.span()
-        with parameter("kind"):
+        with attribute_errors_to_parameter("kind"):
             kind = checked_kind(self.kind)
         self.check_size((span["end"] - span["start"]) // SECOND_NS, _ROW_TIMES_MAX * kind.row_seconds, "seconds")
         return kind, span
@@ -148,12 +148,12 @@ class BarSpan(SpanQuery):
 
     def bars(self, rows_max: int) -> dict[str, Any]:
         """Return the checked arguments of ``history``."""
-        with parameter("period"):
+        with attribute_errors_to_parameter("period"):
             period = checked_period(self.period)
         span = self.span(None if self.last is None else align_down_ns(time.time_ns(), period))
         count = (align_up_ns(span["end"], period) - align_up_ns(span["start"], period)) // (period * SECOND_NS)
         if not count:
-            raise ApiError(400, "INVALID_RANGE", "no bar starts in the range; widen it", self._range_field)
+            raise ApiError(400, "INVALID_RANGE", "no bar starts in the range; widen it", self._range_parameter_name)
         self.check_size(count, rows_max, "bars")
         return span | {"period": period}
 
@@ -165,11 +165,11 @@ class BarsQuery(BarSpan):
     fetch: bool = Field(True, description="Fetch missing ranges from the exchange first")
 
 
-def range_of(span: dict[str, Any]) -> Range:
+def span_to_range(span: dict[str, Any]) -> Range:
     """Return the range of :meth:`SpanQuery.span`."""
     return Range(span["start"], span["end"])
 
 
 async def stored_count(client: AsyncClient, kind: Kind, span: dict[str, Any]) -> int:
     """Return how many rows the range of :meth:`span` has, so that too many are refused before any is read."""
-    return await run_async(read_count(client._context, kind, span["ticker"], range_of(span), timeout_s=None))
+    return await run_async(read_count(client._context, kind, span["ticker"], span_to_range(span), timeout_s=None))

@@ -74,7 +74,7 @@ class Ranges:
         asked = _RANGE.fullmatch(headers.get("range", ""))
         if not is_head and not (asked and any(asked.groups())):
             return await self._app(scope, receive, send)
-        answer = await self._answer(scope, receive, is_fresh=is_head)
+        answer = await self._get_buffered_response(scope, receive, is_fresh=is_head)
         status = answer.status
         span = range(answer.size)
         extra = {}
@@ -96,7 +96,7 @@ class Ranges:
                 await send({"type": "http.response.body", "body": part, "more_body": True})
         return await send({"type": "http.response.body"})
 
-    async def _answer(self, scope: Scope, receive: Receive, *, is_fresh: bool) -> _BufferedResponse:
+    async def _get_buffered_response(self, scope: Scope, receive: Receive, *, is_fresh: bool) -> _BufferedResponse:
         oldest_s = time.monotonic() - _KEPT_SECONDS
         caller = CALLER.get(None)
         self._cache = {key: one for key, one in list(self._cache.items())[-_KEPT_MAX:] if one.made_s > oldest_s}

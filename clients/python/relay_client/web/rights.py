@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from contextvars import ContextVar
 
-from relay.access.owners import mark_of
+from relay.access.owners import extract_owner_tag
 from relay.access.table import Caller, Role
 from relay_client.common.arguments import checked_ticker
-from relay_client.web.problems import parameter
+from relay_client.web.problems import attribute_errors_to_parameter
 
-__all__ = ["CALLER", "is_visible", "require"]
+__all__ = ["CALLER", "is_visible", "require_access"]
 
 CALLER: ContextVar[Caller] = ContextVar("caller")
 """The request's user, set by ``Guard``. It has no default, so a route that was not authenticated fails."""
 
 
-def require(*roles: Role, ticker: str | None = None) -> Caller:
+def require_access(*roles: Role, ticker: str | None = None) -> Caller:
     """Return the user, or raise unless it has all the roles and may use the ticker."""
     caller = CALLER.get()
     for role in roles:
         caller.require(role)
     if ticker is not None and not caller.has_all_tickers:
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             caller.require_ticker(checked_ticker(ticker))
     return caller
 
@@ -29,4 +29,4 @@ def require(*roles: Role, ticker: str | None = None) -> Caller:
 def is_visible(trigger_id: str) -> bool:
     """Return whether the user owns a trigger, or is an admin."""
     user = CALLER.get().user
-    return Role.ADMIN in user.roles or mark_of(trigger_id) == user.mark
+    return Role.ADMIN in user.roles or extract_owner_tag(trigger_id) == user.mark

@@ -48,28 +48,32 @@ class _OrNull:
     kind: Any
 
 
-def _schema(kind: Any) -> dict[str, Any]:
+def _type_to_json_schema(kind: Any) -> dict[str, Any]:
     """Return the JSON schema of a type. A dict of types describes an object, and a list of one type an array."""
     if isinstance(kind, _OrNull):
-        return {"anyOf": [_schema(kind.kind), _SCALARS[type(None)]]}
+        return {"anyOf": [_type_to_json_schema(kind.kind), _SCALARS[type(None)]]}
     if kind is Range or is_dataclass(kind):
         kind = get_type_hints(kind)
     if isinstance(kind, dict):
         members = {
-            name.removesuffix("_ns"): _schema(datetime | None if name.endswith("_ns") else member)
+            name.removesuffix("_ns"): _type_to_json_schema(datetime | None if name.endswith("_ns") else member)
             for name, member in kind.items()
         }
         return {"type": "object", "properties": members, "required": list(members)}
     if isinstance(kind, list) or get_origin(kind) is tuple:
-        return {"type": "array", "items": _schema((get_args(kind) or kind)[0])}
+        return {"type": "array", "items": _type_to_json_schema((get_args(kind) or kind)[0])}
     if get_origin(kind) is Mapping:
-        return {"type": "object", "additionalProperties": _schema(get_args(kind)[1])}
-    return {"anyOf": [_schema(one) for one in get_args(kind)]} if isinstance(kind, UnionType) else _SCALARS[kind]
+        return {"type": "object", "additionalProperties": _type_to_json_schema(get_args(kind)[1])}
+    return (
+        {"anyOf": [_type_to_json_schema(one) for one in get_args(kind)]}
+        if isinstance(kind, UnionType)
+        else _SCALARS[kind]
+    )
 
 
-def _responses(kind: Any, *, is_table: bool = False) -> dict[int | str, dict[str, Any]]:
+def _openapi_responses(kind: Any, *, is_table: bool = False) -> dict[int | str, dict[str, Any]]:
     files: dict[str, Any] = {media: {} for media in MEDIA_TYPES.values() if is_table}
-    return {200: {"content": files | {MEDIA_TYPES["json"]: {"schema": _schema(kind)}}}}
+    return {200: {"content": files | {MEDIA_TYPES["json"]: {"schema": _type_to_json_schema(kind)}}}}
 
 
 _TICK = {
@@ -82,7 +86,7 @@ _TICK = {
     "backfill": bool,
     "quote_amount": Decimal | None,
 }
-BARS = _responses(
+BARS = _openapi_responses(
     {
         "status": str,
         "warning": str,
@@ -95,7 +99,7 @@ BARS = _responses(
     },
     is_table=True,
 )
-TICKS = _responses(
+TICKS = _openapi_responses(
     {
         "status": str,
         "missing_count": int,
@@ -106,7 +110,7 @@ TICKS = _responses(
     },
     is_table=True,
 )
-RECORDS = _responses(
+RECORDS = _openapi_responses(
     {
         "status": str,
         "missing": [Range],
@@ -126,7 +130,7 @@ _BOOK = {
     "bids": [[Decimal]],
     "asks": [[Decimal]],
 }
-BOOK = _responses(_BOOK)
+BOOK = _openapi_responses(_BOOK)
 TRADE_ROW = {"time_ns": int, "price": Decimal, "amount": Decimal, "taker_buy": bool | None}
 LIQUIDATION_ROW = {"time_ns": int, "price": Decimal, "amount": Decimal, "position_side": str}
 QUOTE_ROW = {"time_ns": int, "clock": str, **dict.fromkeys(QUOTE_NUMBERS, Decimal | None)}
@@ -137,7 +141,7 @@ DERIVATIVE_ROW = {
     "funding_time_ns": int,
 }
 _NAVIGATION_FIELDS = {"missing": _OrNull(Range), "previous_ns": int, "next_ns": int}
-MOMENT = _responses(
+MOMENT = _openapi_responses(
     {
         "ticker": str,
         "at_ns": int,
@@ -149,7 +153,7 @@ MOMENT = _responses(
         "liquidations": _OrNull({"rows": [LIQUIDATION_ROW], "missing_before": [Range], **_NAVIGATION_FIELDS}),
     }
 )
-RANGES = _responses([Range])
-SYMBOLS = _responses({"rows": [Symbol], "notices": [str]})
-STATISTICS = _responses(ExchangeStatistics)
-FIRINGS = _responses([get_type_hints(TriggerEvent) | {"pattern": str, "is_simulated": bool}])
+RANGES = _openapi_responses([Range])
+SYMBOLS = _openapi_responses({"rows": [Symbol], "notices": [str]})
+STATISTICS = _openapi_responses(ExchangeStatistics)
+FIRINGS = _openapi_responses([get_type_hints(TriggerEvent) | {"pattern": str, "is_simulated": bool}])

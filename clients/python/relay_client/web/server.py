@@ -29,13 +29,13 @@ class _TimedProtocol(H11Protocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._expect_request()
+        self._start_request_timeout()
 
     def on_response_complete(self) -> None:
-        self._expect_request()
+        self._start_request_timeout()
         super().on_response_complete()
 
-    def _expect_request(self) -> None:
+    def _start_request_timeout(self) -> None:
         previous = self.cycle
 
         def expire() -> None:

@@ -41,12 +41,14 @@ def record_snippets(ticker: str, kind: Kind, span: Range, file: str) -> Snippets
     result, call = _CALLS.get(kind.name, ("rows", "records"))
     more = {"kind": _string_literal(kind.name)} if call == "records" else {}
     order = f"time_ns, {kind.storage.number}"
-    sql = f"SELECT *\nFROM {kind.storage.table}\n{_where(ticker, 'time', span)}\nORDER BY {order}"
-    python = _python(result, call, ticker, _range(span) | more)
+    sql = f"SELECT *\nFROM {kind.storage.table}\n{_where_clause(ticker, 'time', span)}\nORDER BY {order}"
+    python = _python_snippet(result, call, ticker, _range_arguments(span) | more)
     if kind is BOOK:
-        python = _batches("rows", f"{ticker}|book", span, "The stored rows. book_updates() begins with the whole book.")
+        python = _batches_snippet(
+            "rows", f"{ticker}|book", span, "The stored rows. book_updates() begins with the whole book."
+        )
     options = [] if kind is TICK else ["--kind", kind.name]
-    return Snippets(python, sql, _export(ticker, options, span, file))
+    return Snippets(python, sql, _export_command(ticker, options, span, file))
 
 
 def bar_snippets(
@@ -66,23 +68,25 @@ def bar_snippets(
         has_partial_trades: some trades of a missing bar may be stored.
     """
     name = format_period(period)
-    arguments = _range(span) | {"period": _string_literal(name), "fetch": "False"}
-    python = _python("bars", "history", ticker, arguments)
+    arguments = _range_arguments(span) | {"period": _string_literal(name), "fetch": "False"}
+    python = _python_snippet("bars", "history", ticker, arguments)
     if has_partial_trades:
         note = "history() also makes incomplete bars where trades are missing."
-        python = _batches("bars", f"{ticker}|ohlc:{name}", span, note)
-    command = _export(ticker, ["--period", name], span, file)
+        python = _batches_snippet("bars", f"{ticker}|ohlc:{name}", span, note)
+    command = _export_command(ticker, ["--period", name], span, file)
     return Snippets(python, _bar_query(ticker, period, span, sources), command)
 
 
 def book_snippets(ticker: str, at_ns: int) -> Snippets:
     """Return the snippets that read the book at one time."""
     at = format_ns(at_ns)
-    python = _python("book", "book", ticker, {"at": _string_literal(at), "depth": str(_BOOK_DEPTH)}, shown="book")
+    python = _python_snippet(
+        "book", "book", ticker, {"at": _string_literal(at), "depth": str(_BOOK_DEPTH)}, shown="book"
+    )
     return Snippets(python, None, shlex.join(["relay", "book", ticker, "--at", at, "--depth", str(_BOOK_DEPTH)]))
 
 
-def _python(result: str, call: str, ticker: str, arguments: dict[str, str], shown: str = "") -> str:
+def _python_snippet(result: str, call: str, ticker: str, arguments: dict[str, str], shown: str = "") -> str:
     lines = [
         "from relay_client import Client",
         "",
@@ -96,13 +100,13 @@ def _python(result: str, call: str, ticker: str, arguments: dict[str, str], show
     return "\n".join(lines)
 
 
-def _batches(result: str, topic: str, span: Range, note: str) -> str:
-    code = _python(result, "batches", topic, _range(span), shown=f'"missing:", {result}.missing')
+def _batches_snippet(result: str, topic: str, span: Range, note: str) -> str:
+    code = _python_snippet(result, "batches", topic, _range_arguments(span), shown=f'"missing:", {result}.missing')
     reading, _, ending = code.rpartition("\n")
     return f"# {note}\n{reading}\n    frame = {result}.to_reader().read_pandas()\nprint(frame)\n{ending}"
 
 
-def _range(span: Range) -> dict[str, str]:
+def _range_arguments(span: Range) -> dict[str, str]:
     return {"start": _string_literal(format_ns(span.start_ns)), "end": _string_literal(format_ns(span.end_ns))}
 
 
@@ -110,7 +114,7 @@ def _string_literal(value: str) -> str:
     return json.dumps(value, ensure_ascii=False)
 
 
-def _export(ticker: str, options: Sequence[str], span: Range, file: str) -> str:
+def _export_command(ticker: str, options: Sequence[str], span: Range, file: str) -> str:
     times = ["--start", format_ns(span.start_ns), "--end", format_ns(span.end_ns)]
     return " \\\n  ".join(map(shlex.join, [["relay", "export", ticker, *options], times, ["--output", file]]))
 
@@ -118,7 +122,7 @@ def _export(ticker: str, options: Sequence[str], span: Range, file: str) -> str:
 def _bar_query(ticker: str, period: int, span: Range, sources: Mapping[int, Sequence[Range]]) -> str:
     whole = Range(align_up_ns(span.start_ns, period), align_up_ns(span.end_ns, period))
     columns = ", ".join(_BAR_COLUMNS)
-    stored = f"FROM ohlc\n{_where(ticker, 'start', whole)}\n  AND period_seconds = {period}"
+    stored = f"FROM ohlc\n{_where_clause(ticker, 'start', whole)}\n  AND period_seconds = {period}"
     made = [_derived_bars_sql(ticker, period, part, ranges) for part, ranges in sources.items() if ranges]
     if not made:
         return f"SELECT {columns}\n{stored}\nORDER BY start"
@@ -137,12 +141,12 @@ def _derived_bars_sql(ticker: str, period: int, part: int, ranges: Sequence[Rang
         prices = ["arg_min(open, start)", "max(high)", "min(low)", "arg_max(close, start)"]
         values = [f"coalesce({one} FILTER (trades > 0 OR volume IS DISTINCT FROM 0), {one})" for one in prices]
         values += ["CASE WHEN count(volume) = count(*) THEN sum(volume) END", "bool_or(incomplete)"]
-        rows = f"FROM ohlc\n{_where(ticker, column, hull)}\n  AND period_seconds = {part}"
+        rows = f"FROM ohlc\n{_where_clause(ticker, column, hull)}\n  AND period_seconds = {part}"
     else:
         column = "time"
         order = "ORDER BY time_ns, trade_number"
         values = [f"first(price {order})", "max(price)", "min(price)", f"last(price {order})", "sum(amount)", "false"]
-        rows = f"FROM ticks\n{_where(ticker, column, hull)}"
+        rows = f"FROM ticks\n{_where_clause(ticker, column, hull)}"
     for hole in subtract(hull, ranges):
         rows += f"\n  AND NOT ({column} >= '{format_ns(hole.start_ns)}' AND {column} < '{format_ns(hole.end_ns)}')"
     origin = format_ns(origin_seconds(period) * SECOND_NS)
@@ -151,7 +155,7 @@ def _derived_bars_sql(ticker: str, period: int, part: int, ranges: Sequence[Rang
     return f"SELECT\n  {columns}\n{rows}\nGROUP BY 1"
 
 
-def _where(ticker: str, column: str, span: Range) -> str:
+def _where_clause(ticker: str, column: str, span: Range) -> str:
     literal = ticker.replace("'", "''")
     lines = [f"WHERE ticker = '{literal}'"]
     if span.start_ns % 1_000 or span.end_ns % 1_000:

@@ -12,7 +12,7 @@ from relay.model.ranges import Range, subtract, union
 from relay_client.common.flow import Flow, call
 from relay_client.connection.context import ClientContext
 from relay_client.market_flows import check_readable, has_simulated_rows
-from relay_client.stored.books.flows import open_book_rows, open_quotes, read_incomplete
+from relay_client.stored.books.flows import open_book_rows, open_quotes, read_incomplete_ranges
 from relay_client.stored.lasting_proofs import Proof
 from relay_client.stored.lives import read_omitted_funding_ranges, settlements_outside
 from relay_client.stored.outcome import RequestStatus
@@ -47,7 +47,7 @@ def spool_records(
     from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
     ticker = report.ticker
-    reply = yield from context.located(timeout_s=None)
+    reply = yield from context.fetch_probe_reply(timeout_s=None)
     clock = exchange_clock(context, reply, ticker)
     imported: list[bool] = []
     counts: list[int] = []
@@ -90,7 +90,7 @@ def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[Stor
             yield updates
 
     spool = yield from call(lambda: Spool(pages(), BOOK.storage.columns))
-    incomplete = yield from read_incomplete(context, ticker, span, None)
+    incomplete = yield from read_incomplete_ranges(context, ticker, span, None)
     found = yield from _book_rows(context, ticker, span, spool, union([*subtract(span, proved), *incomplete]))
     if spool.rows and incomplete:
         found.summary["status"] = RequestStatus.PARTIAL

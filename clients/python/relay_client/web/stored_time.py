@@ -16,7 +16,17 @@ from relay.tables.port import StoredSeries
 from relay_client.common.times import from_ns, parse_time_ns
 from relay_client.values.recording import RecordingHole
 
-__all__ = ["ALL", "Cell", "State", "StateRange", "cells_of", "columns_of", "day_ns", "enclosing_period", "spans_of"]
+__all__ = [
+    "ALL",
+    "Cell",
+    "State",
+    "StateRange",
+    "build_calendar_cells",
+    "calendar_columns",
+    "day_start_ns",
+    "enclosing_period",
+    "split_into_state_ranges",
+]
 
 State = Literal["stored", "provisional", "lost", "missing", "waiting", "fetching", "absent"]
 """The state of a time range. ``missing``: a hole that no recording reports; ``absent``: before or after all rows."""
@@ -65,7 +75,7 @@ class _RangeSet:
         return bisect_right(self.edges, time_ns) % 2 == 1
 
 
-def day_ns(day: date) -> int:
+def day_start_ns(day: date) -> int:
     """Return the start of a UTC day."""
     return (day - date(1970, 1, 1)).days * DAY_NS
 
@@ -82,14 +92,14 @@ def enclosing_period(found: Sequence[StoredSeries], today: date) -> str:
     return ALL
 
 
-def columns_of(within: str, found: Sequence[StoredSeries], today: date) -> dict[str, Range]:
+def calendar_columns(within: str, found: Sequence[StoredSeries], today: date) -> dict[str, Range]:
     """Return by name the hours of a day, the days of a month, the months of a year, or ``ALL`` stored years.
 
     Raises:
         ValueError: the month has no such day.
     """
     if within.count("-") == 2:
-        first_ns = day_ns(date.fromisoformat(within))
+        first_ns = day_start_ns(date.fromisoformat(within))
         edges = pairwise(range(first_ns, first_ns + 25 * HOUR_NS, HOUR_NS))
         return {f"{within}T{hour:02}": Range(*own) for hour, own in enumerate(edges)}
     if within == ALL:
@@ -104,10 +114,12 @@ def columns_of(within: str, found: Sequence[StoredSeries], today: date) -> dict[
     else:
         starts = [date(int(within) + months // 12, months % 12 + 1, 1) for months in range(13)]
         length = len("2024-03")
-    return {start.isoformat()[:length]: Range(day_ns(start), day_ns(end)) for start, end in pairwise(starts)}
+    return {
+        start.isoformat()[:length]: Range(day_start_ns(start), day_start_ns(end)) for start, end in pairwise(starts)
+    }
 
 
-def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]) -> list[StateRange]:
+def split_into_state_ranges(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]) -> list[StateRange]:
     """Divide ``within`` into ranges of one state and source. ``holes`` are those of all recordings and series."""
     name = (series.ticker, series.period_seconds or series.kind)
     own = [hole for hole in holes if (hole.ticker, hole.period_seconds or hole.kind) == name]
@@ -116,7 +128,7 @@ def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]
     states: list[tuple[_RangeSet, State, RecordingHole | None]] = [
         (_RangeSet(within, series.covered), "stored", None),
         (_RangeSet(within, [*series.provisional, *series.from_ticks]), "provisional", None),
-        *((_RangeSet(within, [_range_of(hole)]), hole.state, hole) for hole in own),
+        *((_RangeSet(within, [_hole_to_range(hole)]), hole.state, hole) for hole in own),
         (_RangeSet(within, series.missing), "missing", None),
         (_RangeSet(within, [within]), "absent", None),
     ]
@@ -134,14 +146,16 @@ def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]
     return spans
 
 
-def cells_of(series: StoredSeries, columns: Sequence[Range], holes: Iterable[RecordingHole], now_ns: int) -> list[Cell]:
+def build_calendar_cells(
+    series: StoredSeries, columns: Sequence[Range], holes: Iterable[RecordingHole], now_ns: int
+) -> list[Cell]:
     """Return a cell for each of some consecutive ranges."""
     whole = Range(columns[0].start_ns, min(columns[-1].end_ns, now_ns))
-    spans = spans_of(replace(series, sources=()), whole, holes) if whole else []
-    return [_cell(spans, column, now_ns) for column in columns]
+    spans = split_into_state_ranges(replace(series, sources=()), whole, holes) if whole else []
+    return [_build_calendar_cell(spans, column, now_ns) for column in columns]
 
 
-def _cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
+def _build_calendar_cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
     length_ns = column.end_ns - column.start_ns
     stored_ns = 0
     slices: list[State] = ["absent"] * _SLICES
@@ -157,7 +171,7 @@ def _cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
         for at in range(from_start_ns * _SLICES // length_ns, (to_end_ns - 1) * _SLICES // length_ns + 1):
             if _WORST_FIRST.index(state) < _WORST_FIRST.index(slices[at]):
                 slices[at] = state
-                times_ns[at] = max(times_ns[at], _inside_ns(span.within))
+                times_ns[at] = max(times_ns[at], _just_after_start_ns(span.within))
     worst = next((state for state in _HOLES if state in slices), None)
     parts = tuple((state, len(list(run))) for state, run in groupby(slices))
     firsts = accumulate((count for _, count in parts[:-1]), initial=0)
@@ -165,7 +179,7 @@ def _cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
     return Cell(stored_ns / max(1, min(length_ns, now_ns - column.start_ns)), worst, parts, times)
 
 
-def _inside_ns(span: Range) -> int:
+def _just_after_start_ns(span: Range) -> int:
     """Return a time just after a range's start, because a hole can start at the timestamp of the last stored row."""
     return span.start_ns + min(MILLISECOND_NS, (span.end_ns - span.start_ns) // 2)
 
@@ -182,7 +196,7 @@ def _can_merge(last: StateRange, span: StateRange) -> bool:
     return (span.state, span.hole) == (last.state, last.hole) and has_same_sources
 
 
-def _range_of(hole: RecordingHole) -> Range:
+def _hole_to_range(hole: RecordingHole) -> Range:
     return Range(parse_time_ns(hole.start, what="start"), parse_time_ns(hole.end, what="end"))
 
 

@@ -90,7 +90,7 @@ class SystemReport(BaseModel):
 
 
 async def read_system(http: httpx.AsyncClient, urls: Mapping[str, str], folder: Path | None = None) -> SystemReport:
-    pages = await asyncio.gather(*(_status(http, url) for url in urls.values()))
+    pages = await asyncio.gather(*(_fetch_status_page(http, url) for url in urls.values()))
     report = summarize(dict(zip(urls, pages, strict=True)))
     with suppress(OSError):
         report.disk = await asyncio.to_thread(disk_state, folder, time.time()) if folder else None
@@ -151,28 +151,28 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         for name, feed in page.get("tickers", {}).items()
         if feed["state"] != "UP"
     ]
-    recordings = [_recording(one) for page in answers for one in page.get("failing_recordings", ())]
+    recordings = [_recording_failure(one) for page in answers for one in page.get("failing_recordings", ())]
 
-    def total(name: str) -> int | None:
+    def sum_counter(name: str) -> int | None:
         counters = (page.get("counters", {}) for page in answers if page.get("role", "leader") == "leader")
         values = [found[name] for found in counters if name in found]
         return sum(values) if values else None
 
     return SystemReport(
         processes=[_process(name, page) for name, page in pages.items()],
-        exchanges=[_exchange(name, found) for name, found in sorted(feeds.items())],
+        exchanges=[_exchange_health(name, found) for name, found in sorted(feeds.items())],
         lag=sorted(lag, key=lambda one: (one.topic, one.job)),
-        free_slots=total("slots.free"),
-        busy_slots=total("jobs.running"),
-        unfinished_requests=total("manager.jobs.unfinished"),
-        queued_jobs=total("manager.jobs.queued"),
+        free_slots=sum_counter("slots.free"),
+        busy_slots=sum_counter("jobs.running"),
+        unfinished_requests=sum_counter("manager.jobs.unfinished"),
+        queued_jobs=sum_counter("manager.jobs.queued"),
         messages=sum(published) if feeds else None,
         rows=sum(archived) if archived else None,
         failures=[*recordings, *failures][:_FAILURES_MAX],
     )
 
 
-def _recording(failing: Mapping[str, Any]) -> FeedFailure:
+def _recording_failure(failing: Mapping[str, Any]) -> FeedFailure:
     feed = f"{failing['ticker'] or failing['name']} {failing['kind']}".strip()
     return FeedFailure(feed=feed, state="RECORDING", reason=failing["reason"])
 
@@ -187,7 +187,7 @@ def _process(name: str, page: Mapping[str, Any] | None) -> ProcessHealth:
     return ProcessHealth(name=name, title=part_title(name), health=health, role=page.get("role", ""), error=error)
 
 
-def _exchange(name: str, feeds: list[Mapping[str, Any]]) -> ExchangeHealth:
+def _exchange_health(name: str, feeds: list[Mapping[str, Any]]) -> ExchangeHealth:
     return ExchangeHealth(
         name=name,
         tickers=len(feeds),
@@ -199,7 +199,7 @@ def _exchange(name: str, feeds: list[Mapping[str, Any]]) -> ExchangeHealth:
     )
 
 
-async def _status(http: httpx.AsyncClient, url: str) -> dict[str, Any] | None:
+async def _fetch_status_page(http: httpx.AsyncClient, url: str) -> dict[str, Any] | None:
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             if (parts := urlsplit(url)).scheme != "tcp":

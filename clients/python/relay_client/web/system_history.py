@@ -71,10 +71,10 @@ class SystemHistory:
                 break
             if not chosen or chosen[-1].time_s - sample.time_s >= seconds / _POINTS_MAX:
                 chosen.append(sample)
-        return [_point(before, sample) for before, sample in pairwise(reversed(chosen))]
+        return [_samples_to_point(before, sample) for before, sample in pairwise(reversed(chosen))]
 
 
-def _point(before: _Sample, sample: _Sample) -> SystemPoint:
+def _samples_to_point(before: _Sample, sample: _Sample) -> SystemPoint:
     def rate(old: int | None, new: int | None) -> float | None:
         # The counters are sums over the processes that answered, so there is no rate if one has restarted or a
         # different set has answered.

@@ -40,12 +40,12 @@ _BASES = ("BTC", "ETH", "SOL", "DOGE", "PEPE", "BTTC", "MATIC", "POL")
 _UNITS_NS = {"MILLISECOND": 10**6, "MICROSECOND": 10**3}
 
 
-def _feeds(markets: Mapping[str, MarketSource]) -> dict[str, MarketFeed]:
+def _feeds_by_name(markets: Mapping[str, MarketSource]) -> dict[str, MarketFeed]:
     feeds = (MarketFeed(native_name(symbol), source) for symbol, source in markets.items())
     return {feed.name.lower(): feed for feed in feeds}
 
 
-def _session(
+def _open_socket_session(
     feeds: Mapping[str, MarketFeed], limits: SessionLimits, request: web.Request
 ) -> SocketSession | web.Response:
     is_wrapped = "streams" not in request.match_info and request.path.endswith("/stream")
@@ -66,15 +66,15 @@ def _usdm_session(feeds: Mapping[str, MarketFeed], limits: SessionLimits, reques
     return UsdmSession(feeds, limits=limits, streams=streams, is_market=request.path.endswith("/market/stream"))
 
 
-def _read_usdm(value: object) -> Iterator[CapturedTrade]:
+def _parse_captured_usdm_trades(value: object) -> Iterator[CapturedTrade]:
     """Read captured USD-M aggregates. Each single trade becomes one aggregate; off-book trades are skipped."""
     if isinstance(value, dict) and (event := value.get("data", value)).get("X", "MARKET") == "MARKET":
-        for _, row, _ in _read_captured(value):
+        for _, row, _ in _parse_captured_trades(value):
             number = row.trade_id if event["e"] == "aggTrade" else 0
             yield unified(event["s"], is_contract=True), replace(row, trade_id=number), False
 
 
-def _read_captured(value: object) -> Iterator[CapturedTrade]:
+def _parse_captured_trades(value: object) -> Iterator[CapturedTrade]:
     """Read ``trade`` events, and ``aggTrade`` events with their aggregate ids."""
     if isinstance(value, dict) and (event := value.get("data", value)).get("e") in ("trade", "aggTrade"):
         number = event["t" if event["e"] == "trade" else "a"]
@@ -88,10 +88,10 @@ STAND_INS = (
         (*(f"{base}/USDT" for base in _BASES), "XRP/ETH"),
         BinanceRest,
         {"binance": _PATHS["socket_url"], "binance-sbe": _PATHS["sbe_socket_url"]},
-        _feeds,
-        _session,
+        _feeds_by_name,
+        _open_socket_session,
         socket_tails=("/ws", "/ws/{streams:.+}", "/stream"),
-        read_captured=_read_captured,
+        read_captured=_parse_captured_trades,
         reads=lambda url: not is_usdm(url) and "//dstream" not in url,
         serves=lambda symbol: not is_contract(symbol),
         published=_PUBLISHED,
@@ -101,10 +101,10 @@ STAND_INS = (
         ("BTC/USDT:USDT", "ETH/USDT:USDT", "BTC/USDC:USDC"),
         UsdmRest,
         {"binance-usdm": _PATHS["usdm_socket_url"]},
-        _feeds,
+        _feeds_by_name,
         _usdm_session,
         socket_tails=("/public/stream", "/market/stream", "/stream"),
-        read_captured=_read_usdm,
+        read_captured=_parse_captured_usdm_trades,
         reads=is_usdm,
         serves=is_contract,
         published=_PUBLISHED,

@@ -11,15 +11,15 @@ from relay.model.periods import MICROSECOND_NS, MILLISECOND_NS, WEEK_ORIGIN_SECO
 
 __all__ = [
     "RequestedRange",
-    "bounds_of",
-    "check_known",
     "failure",
-    "grid_of",
-    "integer_of",
-    "limit_of",
+    "integer_parameter",
+    "parse_bar_grid",
+    "parse_page_limit",
+    "parse_time_bounds",
     "refused",
-    "symbol_of",
-    "unit_ns_of",
+    "reject_unknown_parameters",
+    "required_symbol",
+    "response_time_unit_ns",
 ]
 
 _MICROSECONDS_FROM = 10**14
@@ -48,7 +48,7 @@ def refused(code: int, message: str) -> RefusedCall:
     return RefusedCall(failure(400, code, message))
 
 
-def check_known(call: RestRequest, *known: str) -> None:
+def reject_unknown_parameters(call: RestRequest, *known: str) -> None:
     """Refuse parameters that the endpoint does not read."""
     read = sum(name in known for name in call.parameters)
     sent = len(call.parameters)
@@ -56,7 +56,7 @@ def check_known(call: RestRequest, *known: str) -> None:
         raise refused(-1104, f"Not all sent parameters were read; read '{read}' parameter(s) but was sent '{sent}'.")
 
 
-def symbol_of(call: RestRequest) -> str:
+def required_symbol(call: RestRequest) -> str:
     """Return the mandatory symbol, as sent."""
     name = call.parameters.get("symbol", "")
     if not name:
@@ -67,7 +67,7 @@ def symbol_of(call: RestRequest) -> str:
     return name
 
 
-def grid_of(call: RestRequest) -> Grid:
+def parse_bar_grid(call: RestRequest) -> Grid:
     """Return the bar grid of the mandatory ``interval``, in the requested ``timeZone``."""
     interval = call.parameters.get("interval", "")
     if not interval:
@@ -92,24 +92,24 @@ def _zone_seconds(call: RestRequest) -> int:
     raise refused(-1130, "Data sent for parameter 'timeZone' is not valid.")
 
 
-def bounds_of(call: RestRequest) -> RequestedRange:
+def parse_time_bounds(call: RestRequest) -> RequestedRange:
     """Parse ``startTime`` and ``endTime``, in ms or us by magnitude. Return no bounds under ``ignores_start``."""
-    start = _instant(call, "startTime")
-    end = _instant(call, "endTime")
+    start = _parse_time_parameter(call, "startTime")
+    end = _parse_time_parameter(call, "endTime")
     bounds = RequestedRange(None if start is None else start[0], None if end is None else end[1])
     return RequestedRange(None, None) if call.ignores_start else bounds
 
 
-def _instant(call: RestRequest, name: str) -> tuple[int, int] | None:
+def _parse_time_parameter(call: RestRequest, name: str) -> tuple[int, int] | None:
     """Return the first and last nanosecond of a time parameter, since an end includes its whole ms or us."""
-    value = integer_of(call, name)
+    value = integer_parameter(call, name)
     if value is None:
         return None
     unit_ns = MICROSECOND_NS if value >= _MICROSECONDS_FROM else MILLISECOND_NS
     return value * unit_ns, (value + 1) * unit_ns - 1
 
 
-def integer_of(call: RestRequest, name: str) -> int | None:
+def integer_parameter(call: RestRequest, name: str) -> int | None:
     """Return a whole number, None when it was not sent."""
     text = call.parameters.get(name)
     if text is None:
@@ -120,15 +120,15 @@ def integer_of(call: RestRequest, name: str) -> int | None:
     return int(text)
 
 
-def limit_of(call: RestRequest) -> int:
+def parse_page_limit(call: RestRequest) -> int:
     """Return the page size: 500 by default, never above 1,000."""
-    limit = integer_of(call, "limit")
+    limit = integer_parameter(call, "limit")
     if limit == 0:
         raise refused(-1130, "Data sent for parameter 'limit' is not valid.")
     return min(limit or _LIMIT, _LIMIT_MAX)
 
 
-def unit_ns_of(call: RestRequest) -> int:
+def response_time_unit_ns(call: RestRequest) -> int:
     """Return the unit of times in the answer, in nanoseconds."""
     unit = call.headers.get("x-mbx-time-unit", "MILLISECOND").upper()
     if unit not in ("MILLISECOND", "MICROSECOND"):

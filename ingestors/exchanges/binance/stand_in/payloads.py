@@ -11,7 +11,7 @@ __all__ = [
     "AGGREGATE_OFFSET",
     "PLACES",
     "agg_trade_row",
-    "binance_day",
+    "binance_24h_statistics",
     "kline_row",
     "native_name",
     "symbol_entry",
@@ -143,7 +143,7 @@ def symbol_entry(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]
     }
 
 
-def binance_day(day: DayWindow) -> dict[str, object]:
+def binance_24h_statistics(day: DayWindow) -> dict[str, object]:
     """Return a row of ``ticker/24hr``."""
     listing = day.listing
     price = listing.price_decimals

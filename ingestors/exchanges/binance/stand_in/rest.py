@@ -9,20 +9,20 @@ from typing import Protocol
 
 from ingestors.exchanges.binance.stand_in.books import depth_answer
 from ingestors.exchanges.binance.stand_in.parameters import (
-    bounds_of,
-    check_known,
     failure,
-    grid_of,
-    integer_of,
-    limit_of,
+    integer_parameter,
+    parse_bar_grid,
+    parse_page_limit,
+    parse_time_bounds,
     refused,
-    symbol_of,
-    unit_ns_of,
+    reject_unknown_parameters,
+    required_symbol,
+    response_time_unit_ns,
 )
 from ingestors.exchanges.binance.stand_in.payloads import (
     AGGREGATE_OFFSET,
     agg_trade_row,
-    binance_day,
+    binance_24h_statistics,
     kline_row,
     native_name,
     symbol_entry,
@@ -90,16 +90,16 @@ class BinanceRest:
 
     def admit(self, call: RestRequest) -> RestResponse | None:
         """Count the path's weight: 429 above the limit, and 418 if requests continue."""
-        if self._window.banned_seconds(wall_ns=call.wall_ns) == 0:
+        if self._window.ban_remaining_seconds(wall_ns=call.wall_ns) == 0:
             self._window.spend(self._weight(call), wall_ns=call.wall_ns)
-        banned = self._window.banned_seconds(wall_ns=call.wall_ns)
+        banned = self._window.ban_remaining_seconds(wall_ns=call.wall_ns)
         if banned:
             until_ms = call.wall_ns // MILLISECOND_NS + banned * 1_000
             text = f"Way too much request weight used; IP banned until {until_ms}. "
             return _rate_limit_response(
                 418, banned, text + "Please use WebSocket Streams for live updates to avoid bans."
             )
-        seconds = self._window.refused_seconds(wall_ns=call.wall_ns)
+        seconds = self._window.retry_after_seconds(wall_ns=call.wall_ns)
         if seconds:
             limit = self._limits.binance_weight_per_minute
             text = f"Too much request weight used; current limit is {limit} request weight per 1 MINUTE. "
@@ -119,22 +119,22 @@ class BinanceRest:
         return _weight(call)
 
     def _time(self, call: RestRequest) -> RestResponse:
-        check_known(call)
-        return json_answer({"serverTime": call.now_ns // unit_ns_of(call)})
+        reject_unknown_parameters(call)
+        return json_answer({"serverTime": call.now_ns // response_time_unit_ns(call)})
 
     def _depth(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "limit")
-        book = self._market(symbol_of(call), call).book
-        limit = min(integer_of(call, "limit") or 100, 5_000)
+        reject_unknown_parameters(call, "symbol", "limit")
+        book = self._market(required_symbol(call), call).book
+        limit = min(integer_parameter(call, "limit") or 100, 5_000)
         return RestResponse(200, self._depth_answer(book.fetched(call.visible.until_ns - 1, limit)))
 
     def _depth_answer(self, book: BookStep) -> bytes:
         return depth_answer(book)
 
     def _best_prices(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol")
+        reject_unknown_parameters(call, "symbol")
         if "symbol" in call.parameters:
-            return json_answer(self._best_row(symbol_of(call), call))
+            return json_answer(self._best_row(required_symbol(call), call))
         names = [name for name, source in self._markets.items() if source.listing.listed_ns <= call.now_ns]
         return json_answer([self._best_row(name, call) for name in names])
 
@@ -143,12 +143,12 @@ class BinanceRest:
         return {"symbol": symbol, **dict(zip(("bidPrice", "bidQty", "askPrice", "askQty"), texts, strict=True))}
 
     def _exchange_info(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "symbols", "permissions", "symbolStatus", "showPermissionSets")
+        reject_unknown_parameters(call, "symbol", "symbols", "permissions", "symbolStatus", "showPermissionSets")
         if "symbol" in call.parameters and "symbols" in call.parameters:
             raise refused(-1128, "Combination of optional parameters invalid.")
         listings = [source.listing for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
         if "symbol" in call.parameters:
-            listings = [self._market(symbol_of(call), call).listing]
+            listings = [self._market(required_symbol(call), call).listing]
         elif "symbols" in call.parameters:
             names = re.findall(r'[^\[\]",\s]+', call.parameters["symbols"])
             listings = [self._market(name, call).listing for name in names]
@@ -158,7 +158,7 @@ class BinanceRest:
         return json_answer(
             {
                 "timezone": "UTC",
-                "serverTime": call.now_ns // unit_ns_of(call),
+                "serverTime": call.now_ns // response_time_unit_ns(call),
                 "rateLimits": [
                     {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "intervalNum": 1, "limit": weight},
                     {"rateLimitType": "RAW_REQUESTS", "interval": "MINUTE", "intervalNum": 5, "limit": 61_000},
@@ -169,10 +169,10 @@ class BinanceRest:
         )
 
     def _klines(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "interval", "startTime", "endTime", "timeZone", "limit")
-        source = self._market(symbol_of(call), call)
-        grid = grid_of(call)
-        unit_ns = unit_ns_of(call)
+        reject_unknown_parameters(call, "symbol", "interval", "startTime", "endTime", "timeZone", "limit")
+        source = self._market(required_symbol(call), call)
+        grid = parse_bar_grid(call)
+        unit_ns = response_time_unit_ns(call)
         rows = [
             kline_row(row, source.listing, end_ns=grid.step_ns(grid.floor_ns(row.start_ns), 1), unit_ns=unit_ns)
             for row in bent(_candles(call, source, grid), call)
@@ -180,35 +180,39 @@ class BinanceRest:
         return json_answer(rows)
 
     def _agg_trades(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "fromId", "startTime", "endTime", "limit")
-        source = self._market(symbol_of(call), call)
-        bounds = bounds_of(call)
+        reject_unknown_parameters(call, "symbol", "fromId", "startTime", "endTime", "limit")
+        source = self._market(required_symbol(call), call)
+        bounds = parse_time_bounds(call)
         if "fromId" in call.parameters and (bounds.start_ns is not None or bounds.end_ns is not None):
             raise refused(-1128, "Combination of optional parameters invalid.")
         end = source.position_at(call.visible.until_ns)
         if bounds.end_ns is not None:
             end = min(end, source.position_at(bounds.end_ns + 1))
         offset = self.aggregate_offset
-        start = _from_id(call, source, offset) if bounds.start_ns is None else source.position_at(bounds.start_ns)
+        start = (
+            _from_id_position(call, source, offset) if bounds.start_ns is None else source.position_at(bounds.start_ns)
+        )
         return _trade_page(call, source, start=start, end=end, row=partial(agg_trade_row, offset=offset))
 
     def _trades(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "limit")
-        source = self._market(symbol_of(call), call)
+        reject_unknown_parameters(call, "symbol", "limit")
+        source = self._market(required_symbol(call), call)
         return _trade_page(call, source, start=None, end=source.position_at(call.visible.until_ns), row=trade_row)
 
     def _historical_trades(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "fromId", "limit")
-        source = self._market(symbol_of(call), call)
+        reject_unknown_parameters(call, "symbol", "fromId", "limit")
+        source = self._market(required_symbol(call), call)
         end = source.position_at(call.visible.until_ns)
-        return _trade_page(call, source, start=_from_id(call, source), end=end, row=trade_row)
+        return _trade_page(call, source, start=_from_id_position(call, source), end=end, row=trade_row)
 
     def _day(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "type")
+        reject_unknown_parameters(call, "symbol", "type")
         if "symbol" in call.parameters:
-            return json_answer(binance_day(day_window(self._market(symbol_of(call), call), now_ns=call.now_ns)))
+            return json_answer(
+                binance_24h_statistics(day_window(self._market(required_symbol(call), call), now_ns=call.now_ns))
+            )
         listed = [source for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
-        return json_answer([binance_day(day_window(source, now_ns=call.now_ns)) for source in listed])
+        return json_answer([binance_24h_statistics(day_window(source, now_ns=call.now_ns)) for source in listed])
 
     def _market(self, name: str, call: RestRequest) -> MarketSource:
         source = self._markets.get(name)
@@ -231,8 +235,8 @@ def _rate_limit_response(status: int, seconds: int, message: str) -> RestRespons
 
 def _candles(call: RestRequest, source: MarketSource, grid: Grid) -> list[Candle]:
     """Return the oldest candles from the requested start or, without a start, the newest up to the end."""
-    bounds = bounds_of(call)
-    limit = limit_of(call)
+    bounds = parse_time_bounds(call)
+    limit = parse_page_limit(call)
     visible = call.visible
     end_ns = visible.until_ns if bounds.end_ns is None else bounds.end_ns + 1
     choose = newest_candles if bounds.start_ns is None else oldest_candles
@@ -248,16 +252,16 @@ def _candles(call: RestRequest, source: MarketSource, grid: Grid) -> list[Candle
     )
 
 
-def _from_id(call: RestRequest, source: MarketSource, offset: int = 0) -> int | None:
-    from_id = integer_of(call, "fromId")
+def _from_id_position(call: RestRequest, source: MarketSource, offset: int = 0) -> int | None:
+    from_id = integer_parameter(call, "fromId")
     return None if from_id is None or call.ignores_start else source.position_of(max(0, from_id - offset))
 
 
 def _trade_page(
     call: RestRequest, source: MarketSource, *, start: int | None, end: int, row: _TradeRow
 ) -> RestResponse:
-    limit = limit_of(call)
-    unit_ns = unit_ns_of(call)
+    limit = parse_page_limit(call)
+    unit_ns = response_time_unit_ns(call)
     first = max(end - limit, 0) if start is None else start
     trades = bent(source.trades(first, min(first + limit, end)), call)
     return json_answer([row(trade, source.listing, unit_ns=unit_ns) for trade in trades])

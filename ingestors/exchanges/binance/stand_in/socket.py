@@ -71,7 +71,7 @@ class BinanceSession(SocketSession):
 
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
         """Answer a control message."""
-        return self._enforce_message_rate(moment) or [self._answer(text, moment)]
+        return self._enforce_message_rate(moment) or [self._handle_control_message(text, moment)]
 
     def ponged(self, payload: bytes, moment: Moment) -> Sequence[ToSend]:
         """Accept a pong that repeats the last ping. Unsolicited pongs count as messages too."""
@@ -107,7 +107,7 @@ class BinanceSession(SocketSession):
         for kind in _KINDS:
             stream = f"{low}@{kind}"
             if stream in self._streams:
-                texts += self._events(feed, trades, stream, moment)
+                texts += self._encode_trade_events(feed, trades, stream, moment)
         return texts
 
     def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
@@ -140,7 +140,9 @@ class BinanceSession(SocketSession):
             feed.leave(self)
             feed.book.leave(self)
 
-    def _events(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], stream: str, moment: Moment) -> list[bytes]:
+    def _encode_trade_events(
+        self, feed: MarketFeed, trades: Sequence[SimulatedTrade], stream: str, moment: Moment
+    ) -> list[bytes]:
         listing = feed.source.listing
         unit_ns = self._unit_ns
         price = number_writer(listing.price_decimals, PLACES)
@@ -174,14 +176,14 @@ class BinanceSession(SocketSession):
             else []
         )
 
-    def _answer(self, text: bytes, moment: Moment) -> ToSend:
+    def _handle_control_message(self, text: bytes, moment: Moment) -> ToSend:
         try:
             asked = msgspec.json.decode(text)
         except msgspec.DecodeError:
-            return _failure(3, "Invalid JSON: expected value at line 1 column 1", None)
+            return _encode_error(3, "Invalid JSON: expected value at line 1 column 1", None)
         wrong = _request_error(asked)
         if wrong is not None:
-            return _failure(*wrong)
+            return _encode_error(*wrong)
         number = asked.get("id")
         method = asked["method"]
         streams = asked.get("params")
@@ -234,5 +236,5 @@ def _request_error(asked: object) -> tuple[int, str, int | None] | None:
     return None
 
 
-def _failure(code: int, text: str, number: int | None) -> bytes:
+def _encode_error(code: int, text: str, number: int | None) -> bytes:
     return msgspec.json.encode({"error": {"code": code, "msg": text}, "id": number})

@@ -10,12 +10,12 @@ import msgspec
 
 from ingestors.exchanges.binance.stand_in.books import book_event
 from ingestors.exchanges.binance.stand_in.parameters import (
-    bounds_of,
-    check_known,
-    grid_of,
-    integer_of,
+    integer_parameter,
+    parse_bar_grid,
+    parse_time_bounds,
     refused,
-    symbol_of,
+    reject_unknown_parameters,
+    required_symbol,
 )
 from ingestors.exchanges.binance.stand_in.payloads import PLACES, symbol_entry
 from ingestors.exchanges.binance.stand_in.rest import BinanceRest
@@ -105,8 +105,8 @@ class UsdmRest(BinanceRest):
         return super()._klines(call)
 
     def _open_interest(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol")
-        name = symbol_of(call)
+        reject_unknown_parameters(call, "symbol")
+        name = required_symbol(call)
         amount = open_interest(self._market(name, call), call.now_ns)
         return json_answer({"symbol": name, "openInterest": amount, "time": call.now_ns // MILLISECOND_NS})
 
@@ -115,22 +115,26 @@ class UsdmRest(BinanceRest):
         return json_answer([{"symbol": name, "fundingIntervalHours": one} for name, one in hours.items() if one != 8])
 
     def _funding_rates(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "startTime", "endTime", "limit")
-        source = self._market(symbol_of(call), call)
-        bounds = bounds_of(call)
+        reject_unknown_parameters(call, "symbol", "startTime", "endTime", "limit")
+        source = self._market(required_symbol(call), call)
+        bounds = parse_time_bounds(call)
         span = (bounds.start_ns or 0) // MILLISECOND_NS, (bounds.end_ns or call.now_ns) // MILLISECOND_NS
-        found = islice(settlements(source, span, now_ns=call.now_ns), min(integer_of(call, "limit") or 100, 1_000))
-        return json_answer([{"symbol": symbol_of(call), "fundingTime": at, "fundingRate": rate} for at, rate in found])
+        found = islice(
+            settlements(source, span, now_ns=call.now_ns), min(integer_parameter(call, "limit") or 100, 1_000)
+        )
+        return json_answer(
+            [{"symbol": required_symbol(call), "fundingTime": at, "fundingRate": rate} for at, rate in found]
+        )
 
     def _price_candles(self, key: str, call: RestRequest) -> RestResponse:
-        check_known(call, key, "interval", "startTime", "endTime", "limit")
+        reject_unknown_parameters(call, key, "interval", "startTime", "endTime", "limit")
         source = self._market(call.parameters.get(key, ""), call)
-        grid = grid_of(call)
+        grid = parse_bar_grid(call)
         edge_ns = grid.floor_ns(call.now_ns)
         period_ms = (grid.step_ns(edge_ns, 1) - edge_ns) // MILLISECOND_NS
         if period_ms < 60_000:
             raise refused(-1120, "Invalid interval.")
-        length_ms = min(integer_of(call, "limit") or 500, 1_500) * period_ms
+        length_ms = min(integer_parameter(call, "limit") or 500, 1_500) * period_ms
         start_ms, end_ms = _span_ms(call)
         if "startTime" in call.parameters:
             start_ms = max(start_ms, source.listing.listed_ns // MILLISECOND_NS)
@@ -143,16 +147,18 @@ class UsdmRest(BinanceRest):
         return json_answer([[*row, "0"] for row in rows])
 
     def _interest_samples(self, call: RestRequest) -> RestResponse:
-        check_known(call, "symbol", "period", "startTime", "endTime", "limit")
+        reject_unknown_parameters(call, "symbol", "period", "startTime", "endTime", "limit")
         if _span_ms(call)[0] < call.now_ns // MILLISECOND_NS - 30 * 86_400_000:
             raise refused(-1130, "parameter 'startTime' is invalid.")
-        samples = interest_samples(self._market(symbol_of(call), call), _span_ms(call), now_ns=call.now_ns)
+        samples = interest_samples(self._market(required_symbol(call), call), _span_ms(call), now_ns=call.now_ns)
         rows = [{"sumOpenInterest": amount, "sumOpenInterestValue": "1000", "timestamp": at} for at, amount in samples]
-        return json_answer(rows[-min(integer_of(call, "limit") or 30, 500) :])
+        return json_answer(rows[-min(integer_parameter(call, "limit") or 30, 500) :])
 
 
 def _span_ms(call: RestRequest) -> tuple[int, int]:
-    return integer_of(call, "startTime") or 0, integer_of(call, "endTime") or call.now_ns // MILLISECOND_NS
+    return integer_parameter(call, "startTime") or 0, integer_parameter(
+        call, "endTime"
+    ) or call.now_ns // MILLISECOND_NS
 
 
 class UsdmSession(BinanceSession):

@@ -33,17 +33,17 @@ def archive_answer(market: MarketSource | None, call: RestRequest) -> RestRespon
     if market is None or found is None:
         return ABSENT
     span = (ended_day if call.parts["period"] == "daily" else ended_month)(found[2], call, market)
-    content = _content(market, what, found[1], span)
+    content = _build_archive_zip(market, what, found[1], span)
     return file_answer(f"{hashlib.sha256(content).hexdigest()}  {what}.zip\n".encode() if found[3] else content)
 
 
 @lru_cache(maxsize=2)
-def _content(market: MarketSource, what: str, symbol: str, span: Range) -> bytes:
+def _build_archive_zip(market: MarketSource, what: str, symbol: str, span: Range) -> bytes:
     span_ms = span.start_ns // MILLISECOND_NS, span.end_ns // MILLISECOND_NS - 1
     if what == "aggTrades":
-        lines = _trades(market, span)
+        lines = _trade_csv_lines(market, span)
     elif what == "metrics":
-        lines = _metrics(market, symbol, span)
+        lines = _metrics_csv_lines(market, symbol, span)
     elif what == "fundingRate":
         lines = ["calc_time,funding_interval_hours,last_funding_rate"]
         for time_ms, rate in settlements(market, span_ms, now_ns=span.end_ns):
@@ -55,7 +55,7 @@ def _content(market: MarketSource, what: str, symbol: str, span: Range) -> bytes
     return zipped(f"{symbol}-{what}.csv", "\n".join([*lines, ""]).encode())
 
 
-def _trades(market: MarketSource, span: Range) -> list[str]:
+def _trade_csv_lines(market: MarketSource, span: Range) -> list[str]:
     """Return the CSV lines of trades. Distant rows are interleaved, and some are duplicated."""
     rows = []
     for one in trades_of(market, span):
@@ -65,7 +65,7 @@ def _trades(market: MarketSource, span: Range) -> list[str]:
     return [header, *rows[::2], *rows[1::2], *rows[::100]]
 
 
-def _metrics(market: MarketSource, symbol: str, span: Range) -> list[str]:
+def _metrics_csv_lines(market: MarketSource, symbol: str, span: Range) -> list[str]:
     """Return a day's CSV lines, which end with midnight's state. Newer files label each state five minutes early."""
     span_ms = span.start_ns // MILLISECOND_NS + 1, span.end_ns // MILLISECOND_NS
     early_ms = _SAMPLE_MS if span.start_ns >= _RELABELLED_NS else 0

@@ -28,14 +28,14 @@ class WeightWindow:
         self.used += weight
         if self.used > self._limits.binance_weight_per_minute:
             self._refusals += 1
-            if self._refusals > self._limits.binance_refusals_max and not self.banned_seconds(wall_ns=wall_ns):
+            if self._refusals > self._limits.binance_refusals_max and not self.ban_remaining_seconds(wall_ns=wall_ns):
                 self._banned_until_ns = wall_ns + self._limits.binance_ban_seconds * SECOND_NS
 
-    def banned_seconds(self, *, wall_ns: int) -> int:
+    def ban_remaining_seconds(self, *, wall_ns: int) -> int:
         """Return how long the ban still lasts, rounded up; 0 without one."""
         return max(-((wall_ns - self._banned_until_ns) // SECOND_NS), 0)
 
-    def refused_seconds(self, *, wall_ns: int) -> int:
+    def retry_after_seconds(self, *, wall_ns: int) -> int:
         """Return seconds until the minute is over when the weight is exceeded, else 0."""
         if self.used <= self._limits.binance_weight_per_minute:
             return 0

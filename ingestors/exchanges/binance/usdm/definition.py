@@ -10,7 +10,7 @@ from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.usdm.archive import open_bars, trades_advice
 from ingestors.exchanges.binance.usdm.past import PAST
-from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, book_sync
+from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmStatePoller, book_sync
 from ingestors.exchanges.binance.usdm.socket import (
     UsdmBooks,
     UsdmFastBooks,
@@ -42,7 +42,7 @@ def _open_rest(context: _Context) -> RestSide:
     return RestSide(UsdmAdapter(host), host.gate, host)
 
 
-def _is_listed(config: ExchangeConfig[BinanceSettings]) -> bool:
+def _has_usdm_contracts(config: ExchangeConfig[BinanceSettings]) -> bool:
     """Return whether contracts are listed. Another spot host, such as Binance.US, may have none."""
     return config.own.is_main_market or "usdm_url" in config.own.model_fields_set
 
@@ -65,7 +65,7 @@ def _open_quotes(_context: _Context, _host: HostClient) -> LiveSide:
 
 
 def _open_derivatives(context: _Context, host: HostClient) -> LiveSide:
-    return LiveSide(_URL, UsdmMarks, SteadyState(UsdmPolls(host, clock=context.clock)), "json markPrice")
+    return LiveSide(_URL, UsdmMarks, SteadyState(UsdmStatePoller(host, clock=context.clock)), "json markPrice")
 
 
 USDM = ExchangeDefinition(
@@ -81,6 +81,6 @@ USDM = ExchangeDefinition(
     past=PAST,
     unlisted_past={BARS: lambda context, _rest: open_bars(context)},
     busy_symbol="BTC/USDT:USDT",
-    is_listed=_is_listed,
+    is_listed=_has_usdm_contracts,
     best_prices=partial(open_best_prices, "/fapi/v1/ticker/bookTicker"),
 )

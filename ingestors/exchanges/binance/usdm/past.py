@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from ingestors.engine.values import Listing
-from ingestors.exchanges.binance.usdm.archive import open_files
+from ingestors.exchanges.binance.usdm.archive import open_archive_sources
 from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
 from ingestors.exchanges.numbers import as_list, as_object, number, whole
 from ingestors.exchanges.past.contract_rows import open_interest, price_candle, read_page
@@ -28,18 +28,21 @@ _SAMPLES_KEPT_SECONDS = 30 * 86_400 - 3_600
 """How long samples are kept, less a margin: an older start is refused, and the limit moves while a job runs."""
 
 
-async def _rows(rest: RestSide, path: str, query: dict[str, str | int], within: Range, *, weight: int) -> list[Any]:
+async def _fetch_rows(
+    rest: RestSide, path: str, query: dict[str, str | int], within: Range, *, weight: int
+) -> list[Any]:
     assert rest.host is not None  # noqa: S101 - this segment opens one
     bounds = {"startTime": within.start_ns // MILLISECOND_NS, "endTime": (within.end_ns - 1) // MILLISECOND_NS}
     return as_list((await rest.host.get(path, query | bounds, weight=weight)).json, path)
 
 
 # "Get Funding Rate History": [{"symbol": "BTCUSDT", "fundingTime": 1700006400000, "fundingRate": "0.0001"}]
-async def _funding(rest: RestSide, listing: Listing, within: Range) -> Sequence[Settlement]:
+async def _fetch_funding(rest: RestSide, listing: Listing, within: Range) -> Sequence[Settlement]:
     query: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS}
     # The weight represents the endpoint's limit of 100 requests a minute.
     rows = [
-        as_object(row, "a settlement") for row in await _rows(rest, "/fapi/v1/fundingRate", query, within, weight=24)
+        as_object(row, "a settlement")
+        for row in await _fetch_rows(rest, "/fapi/v1/fundingRate", query, within, weight=24)
     ]
     return [
         Settlement(
@@ -52,43 +55,46 @@ async def _funding(rest: RestSide, listing: Listing, within: Range) -> Sequence[
 
 
 # "Open Interest Statistics": [{"sumOpenInterest": "80.5", "sumOpenInterestValue": "2900", "timestamp": 17…}]
-async def _open_interest(rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
+async def _fetch_open_interest(rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
     query: dict[str, str | int] = {"symbol": listing.native_symbol, "period": "5m", "limit": _SAMPLE_ROWS}
     # The endpoint allows 200 requests a minute.
-    rows = await _rows(rest, "/futures/data/openInterestHist", query, within, weight=12)
+    rows = await _fetch_rows(rest, "/futures/data/openInterestHist", query, within, weight=12)
     return read_page(
         rows, lambda row: open_interest(row["timestamp"], row["sumOpenInterest"], row["sumOpenInterestValue"])
     )
 
 
 # "Mark Price Kline/Candlestick Data", and the same of the index: [[1700006400000, "5", "7", "4", "6", "0", …]]
-async def _candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
+async def _fetch_price_candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
     query: dict[str, str | int] = {"interval": "1m", "limit": _PAGE_ROWS}
     if kind is MARK:
         query["symbol"] = listing.native_symbol
     else:
         query["pair"] = listing.native_symbol.partition("_")[0]
-    rows = await _rows(rest, f"/fapi/v1/{kind.name}PriceKlines", query, within, weight=5)
+    rows = await _fetch_rows(rest, f"/fapi/v1/{kind.name}PriceKlines", query, within, weight=5)
     return read_page(rows, partial(price_candle, kind))
 
 
 def _open_funding(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    return [*open_files(FUNDING, context), FundingPages(partial(_funding, rest), _PAGE_ROWS)]
+    return [*open_archive_sources(FUNDING, context), FundingPages(partial(_fetch_funding, rest), _PAGE_ROWS)]
 
 
-def _open_samples(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    api = GridPages(partial(_open_interest, rest), OPEN_INTEREST.row_seconds, _SAMPLE_ROWS, _SAMPLES_KEPT_SECONDS)
-    return [*open_files(OPEN_INTEREST, context), api]
+def _open_interest_sources(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
+    api = GridPages(partial(_fetch_open_interest, rest), OPEN_INTEREST.row_seconds, _SAMPLE_ROWS, _SAMPLES_KEPT_SECONDS)
+    return [*open_archive_sources(OPEN_INTEREST, context), api]
 
 
 def _open_candles(kind: Kind, context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    return [*open_files(kind, context), GridPages(partial(_candles, kind, rest), kind.row_seconds, _PAGE_ROWS)]
+    return [
+        *open_archive_sources(kind, context),
+        GridPages(partial(_fetch_price_candles, kind, rest), kind.row_seconds, _PAGE_ROWS),
+    ]
 
 
 PAST: OpenSources = {
-    TICK.name: lambda context, _rest: open_files(TICK, context),
+    TICK.name: lambda context, _rest: open_archive_sources(TICK, context),
     FUNDING.name: _open_funding,
-    OPEN_INTEREST.name: _open_samples,
+    OPEN_INTEREST.name: _open_interest_sources,
     MARK.name: partial(_open_candles, MARK),
     INDEX.name: partial(_open_candles, INDEX),
 }

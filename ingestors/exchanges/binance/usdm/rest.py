@@ -10,7 +10,7 @@ from typing import Any
 from ingestors.clock import Clock
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing, ListingStatus
-from ingestors.exchanges.binance.books import snapshots_from
+from ingestors.exchanges.binance.books import book_sync_for_endpoint
 from ingestors.exchanges.binance.fills import read_aggregate
 from ingestors.exchanges.binance.rest import BinanceAdapter, Endpoints
 from ingestors.exchanges.definition import BookSync
@@ -27,7 +27,7 @@ from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 
-__all__ = ["SEGMENT", "UsdmAdapter", "UsdmFiller", "UsdmPolls", "book_sync"]
+__all__ = ["SEGMENT", "UsdmAdapter", "UsdmFiller", "UsdmStatePoller", "book_sync"]
 
 SEGMENT = "usdm"
 _ENDPOINTS = Endpoints("/fapi/v1", klines_weight=5, trades_weight=20, statistics_weight=40)
@@ -118,7 +118,7 @@ class UsdmFiller:
         return as_list((await self._host.get("/fapi/v1/aggTrades", query, weight=20)).json, "aggTrades")
 
 
-class UsdmPolls:
+class UsdmStatePoller:
     """Polls the fields that no stream has: open interest and the funding interval."""
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
@@ -157,4 +157,4 @@ class UsdmPolls:
 
 def book_sync(host: HostClient, clock: Clock, depth: int) -> BookSync:
     """Return how books get their snapshots, of at most 1,000 levels."""
-    return snapshots_from(host, clock, "/fapi/v1/depth", _DEPTH_WEIGHTS, min(depth, max(_DEPTH_WEIGHTS)))
+    return book_sync_for_endpoint(host, clock, "/fapi/v1/depth", _DEPTH_WEIGHTS, min(depth, max(_DEPTH_WEIGHTS)))

@@ -9,7 +9,7 @@ from typing import Any, ClassVar, Generic, Literal, TypeVar
 import msgspec
 
 from ingestors.engine.values import Listing
-from ingestors.exchanges.binance.books import OtherStream
+from ingestors.exchanges.binance.books import NonTradeStreamProtocol
 from ingestors.exchanges.binance.socket import LIMITS, BinanceProtocol
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.exchanges.quotes import make_quote
@@ -87,7 +87,7 @@ class UsdmTrades(BinanceProtocol):
         return "/market/stream"
 
 
-class _Stream(OtherStream):
+class _UsdmStreamProtocol(NonTradeStreamProtocol):
     name: ClassVar[str]
     path: ClassVar[str] = "/market/stream"
     decoder: ClassVar[msgspec.json.Decoder[Any]]
@@ -114,7 +114,7 @@ class _Stream(OtherStream):
         raise NotImplementedError
 
 
-class UsdmBooks(_Stream):
+class UsdmBooks(_UsdmStreamProtocol):
     """Book deltas. Each names its predecessor in ``pu``."""
 
     name = "depth@100ms"
@@ -134,7 +134,7 @@ class UsdmFastBooks(UsdmBooks):
     name = "depth@0ms"
 
 
-class UsdmQuotes(_Stream):
+class UsdmQuotes(_UsdmStreamProtocol):
     """Reads USD-M quotes, which have the exchange's time, unlike spot quotes."""
 
     name = "bookTicker"
@@ -148,7 +148,7 @@ class UsdmQuotes(_Stream):
         return Messages(scale.ticker, (quote,))
 
 
-class UsdmMarks(_Stream):
+class UsdmMarks(_UsdmStreamProtocol):
     """Mark price, index price and funding, each second. A dated contract has no funding time."""
 
     name = "markPrice@1s"
@@ -167,7 +167,7 @@ class UsdmMarks(_Stream):
         return Messages(scale.ticker, (message,))
 
 
-class UsdmLiquidations(_Stream):
+class UsdmLiquidations(_UsdmStreamProtocol):
     """Liquidations, at most one a second. ``S`` is the side of the order that closed the position."""
 
     name = "forceOrder"

@@ -38,7 +38,7 @@ class BybitRest(PlainRest):
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
         return {
-            "/v5/market/time": lambda call: _answer(call, []),
+            "/v5/market/time": lambda call: _success_response(call, []),
             "/v5/market/instruments-info": self._instruments,
             "/v5/market/kline": self._bars,
             "/v5/market/tickers": self._tickers,
@@ -88,7 +88,7 @@ class BybitRest(PlainRest):
                     row["deliveryTime"] = f"{own.expiry.timestamp():.0f}000" if own.expiry else "0"
                     row |= {"contractType": kind, "settleCoin": own.settle, "fundingInterval": 480}
                 rows.append(row)
-        return _answer(call, rows)
+        return _success_response(call, rows)
 
     def _bars(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -97,7 +97,9 @@ class BybitRest(PlainRest):
         span = int(query.get("start", 0)), int(query.get("end", call.now_ns // MILLISECOND_NS)) + 1
         limit = min(int(query.get("limit", 200)), 1_000)
         rows = self._candles(source, call, seconds, span, limit, newest="end" in query or "start" not in query)
-        return _answer(call, [[str(row.start_ms), *row[1:6], _turnover(source, row)] for row in reversed(rows)])
+        return _success_response(
+            call, [[str(row.start_ms), *row[1:6], _turnover(source, row)] for row in reversed(rows)]
+        )
 
     def _tickers(self, call: RestRequest) -> RestResponse:
         rows = []
@@ -109,7 +111,7 @@ class BybitRest(PlainRest):
             row |= dict(zip(names, best_texts(source, call.now_ns), strict=True))
             # ccxt tells contracts from spot markets by this field.
             rows.append(row | {"openInterestValue": "0"} if source.listing.settle else row)
-        return _answer(call, rows)
+        return _success_response(call, rows)
 
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -118,18 +120,18 @@ class BybitRest(PlainRest):
             {"symbol": query["symbol"], "fundingRate": rate, "fundingRateTimestamp": str(time_ms)}
             for time_ms, rate in settlements(self._requested_market(call), span, now_ns=call.now_ns)
         ]
-        return _answer(call, rows[::-1][: min(int(query.get("limit", 200)), 200)])
+        return _success_response(call, rows[::-1][: min(int(query.get("limit", 200)), 200)])
 
     def _price_candles(self, call: RestRequest, *, is_index: bool) -> RestResponse:
         span = int(call.parameters["start"]), int(call.parameters["end"])
         rows = price_candles(self._requested_market(call), span, now_ns=call.now_ns, is_index=is_index)
-        return _answer(call, [[str(start_ms), *prices] for start_ms, *prices in rows[::-1][:1_000]])
+        return _success_response(call, [[str(start_ms), *prices] for start_ms, *prices in rows[::-1][:1_000]])
 
     def _interest_samples(self, call: RestRequest) -> RestResponse:
         span = int(call.parameters["startTime"]), int(call.parameters["endTime"])
         samples = interest_samples(self._requested_market(call), span, now_ns=call.now_ns)
         rows = [{"openInterest": f"{2 * Decimal(amount):f}", "timestamp": str(at)} for at, amount in samples]
-        return _answer(call, rows[::-1][:200])
+        return _success_response(call, rows[::-1][:200])
 
     def _books_file(self, call: RestRequest) -> RestResponse:
         symbol = call.parts["symbol"]
@@ -162,7 +164,7 @@ class BybitRest(PlainRest):
             }
             for one in reversed(self._trades(source, call, count))
         ]
-        return _answer(call, rows)
+        return _success_response(call, rows)
 
 
 def _turnover(source: MarketSource, row: CandleTexts) -> str:
@@ -170,6 +172,6 @@ def _turnover(source: MarketSource, row: CandleTexts) -> str:
     return f"{Decimal(row.volume) / (Decimal(row.close) or 1):.8f}" if is_inverse(source.listing) else row.value
 
 
-def _answer(call: RestRequest, rows: object) -> RestResponse:
+def _success_response(call: RestRequest, rows: object) -> RestResponse:
     result = {"category": call.parameters.get("category", ""), "list": rows}
     return json_answer({"retCode": 0, "retMsg": "OK", "result": result, "time": call.now_ns // MILLISECOND_NS})

@@ -41,9 +41,11 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
             message = _MESSAGES.decode(data)
             if message.channel != "l2_data":
                 return super().on_message(data, received_ns)
-            changes = [change for event in message.events for change in self._changes(message, event, received_ns)]
+            changes = [
+                change for event in message.events for change in self._parse_book_changes(message, event, received_ns)
+            ]
         except (*UNREADABLE, *BAD) as error:
-            return self._declined(data, received_ns, error)
+            return self._handle_undecoded_message(data, received_ns, error)
         return self._check_sequence(message.sequence_num, changes)
 
     def _check_sequence(self, number: int, events: Sequence[FeedEvent]) -> Sequence[FeedEvent]:
@@ -55,7 +57,7 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
             return (Leave(LostCause.SEQUENCE, f"{number - expected} messages are missing before sequence {number}"),)
         return events
 
-    def _changes(self, message: _Message, event: _Event, received_ns: int) -> list[BookChange]:
+    def _parse_book_changes(self, message: _Message, event: _Event, received_ns: int) -> list[BookChange]:
         levels = bytes(event.updates)
         is_snapshot = event.type == "snapshot"
         at = levels.rfind(_TIME_KEY)
@@ -66,7 +68,7 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
         scales = self._scales.get(event.product_id, {}).values()
         return [BookChange(scale.ticker, levels, None, time_ns, received_ns, is_snapshot) for scale in scales]
 
-    def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
+    def _handle_undecoded_message(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
         if head_text(data, b"channel") != "l2_data":
             return super().on_message(data, received_ns)
         text = f"unreadable message: {error}; {excerpt(data)}"

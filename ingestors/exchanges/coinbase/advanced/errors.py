@@ -11,7 +11,7 @@ __all__ = ["DEFAULT_LIMITS", "DIALECT"]
 DEFAULT_LIMITS = BudgetLimits(weight_per_minute=600, burst_weight=10)
 
 
-def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
+def _classify_error_body(answer: HttpAnswer) -> OutcomeKind | None:
     body = answer.json if isinstance(answer.json, dict) else {}
     text = f"{body.get('error_details', '')} {body.get('message', '')}".lower()
     if answer.status == 400 and "granularity" in text:
@@ -21,4 +21,4 @@ def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
     return None
 
 
-DIALECT = Dialect(_body_kind)
+DIALECT = Dialect(_classify_error_body)

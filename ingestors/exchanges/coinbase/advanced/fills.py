@@ -40,11 +40,15 @@ class CoinbaseAdvancedFiller:
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
-        newest = await self._trades(listing, {"limit": 1})
+        newest = await self._fetch_trades(listing, {"limit": 1})
         if not newest:
             return
         end = newest[-1].number if last is None else last
-        start_ns = after_time_ns if after_time_ns > 0 else await self._start_before(listing, first, newest[-1].time_ns)
+        start_ns = (
+            after_time_ns
+            if after_time_ns > 0
+            else await self._find_time_before_trade(listing, first, newest[-1].time_ns)
+        )
         start = start_ns // SECOND_NS
         seconds = 60
         reached = first - 1
@@ -52,13 +56,13 @@ class CoinbaseAdvancedFiller:
             if reached >= end or start > newest[-1].time_ns // SECOND_NS:
                 break
             window = {"start": start, "end": start + seconds, "limit": _PAGE_ROWS_MAX}
-            trades = await self._trades(listing, window)
+            trades = await self._fetch_trades(listing, window)
             if len(trades) >= _PAGE_ROWS_MAX and trades[0].number > reached + 1:
                 if seconds > 1:
                     seconds //= 2
                     continue
                 # Both bounds are inclusive, so this window spans two seconds. Fetch its first second separately.
-                head = await self._trades(listing, {**window, "end": start})
+                head = await self._fetch_trades(listing, {**window, "end": start})
                 trades = [*(t for t in head if t.number < trades[0].number), *trades]
             rows = [t for t in trades if reached < t.number <= end]
             if rows:
@@ -73,12 +77,12 @@ class CoinbaseAdvancedFiller:
             raise not_shown(reached, end)
 
     async def newest(self, listing: Listing) -> int | None:
-        trades = await self._trades(listing, {"limit": 1})
+        trades = await self._fetch_trades(listing, {"limit": 1})
         return trades[-1].number if trades else None
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
         """Return the first trade at or after a time, by paging on from the preceding trade, which is cheap to find."""
-        before = await self._trades(listing, {"start": 0, "end": time_ns // SECOND_NS - 1, "limit": 1})
+        before = await self._fetch_trades(listing, {"start": 0, "end": time_ns // SECOND_NS - 1, "limit": 1})
         first = before[-1].number + 1 if before else 0
         async with aclosing(self._pages(listing, first, time_ns - SECOND_NS)) as pages:
             async for page in pages:
@@ -90,23 +94,23 @@ class CoinbaseAdvancedFiller:
         async for page in self.fill(listing, first=first, last=None, after_time_ns=after_ns):
             yield page
 
-    async def _start_before(self, listing: Listing, first: int, newest_ns: int) -> int:
+    async def _find_time_before_trade(self, listing: Listing, first: int, newest_ns: int) -> int:
         """Search backwards for a time before the trade with the id ``first``."""
         for step_ns in STEPS_BACK_NS:
             end = max(0, newest_ns - step_ns) // SECOND_NS
-            trades = await self._trades(listing, {"start": 0, "end": end, "limit": 1})
+            trades = await self._fetch_trades(listing, {"start": 0, "end": end, "limit": 1})
             if not trades or trades[-1].number <= first:
                 return end * SECOND_NS
         return 0
 
-    async def _trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:
+    async def _fetch_trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:
         path = f"/api/v3/brokerage/market/products/{listing.native_symbol}/ticker"
         answer = await self._host.get(path, {name: str(value) for name, value in params.items()}, endpoint="ticker")
         rows = as_list(as_object(answer.json, "a ticker").get("trades"), "trades")
-        return read_rows(rows, _advanced_trade, listing=listing, received_ns=self._clock.wall_ns())[0]
+        return read_rows(rows, _parse_trade, listing=listing, received_ns=self._clock.wall_ns())[0]
 
 
-def _advanced_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
+def _parse_trade(row: Mapping[str, Any], scale: Scale, received_ns: int) -> LiveTrade:
     return make_trade(
         scale,
         whole(row["trade_id"]),

@@ -62,7 +62,7 @@ class CoinbaseAdvancedAdapter:
 
     async def markets(self) -> Listings:
         """Return the spot products."""
-        return read_listings(await self._products(), self._listing, name_key="product_id")
+        return read_listings(await self._fetch_products(), self._listing, name_key="product_id")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Fetch a page of candles. Both bounds of the endpoint are inclusive."""
@@ -78,7 +78,7 @@ class CoinbaseAdvancedAdapter:
             endpoint="candles",
         )
         rows = as_list(as_object(answer.json, "candles").get("candles"), "candles")
-        return read_bars(rows, _bar, start_ns=lambda row: whole(row["start"]) * SECOND_NS)
+        return read_bars(rows, _parse_bar, start_ns=lambda row: whole(row["start"]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Always raise: the endpoint drops a window's oldest trades, so it cannot prove completeness."""
@@ -106,7 +106,7 @@ class CoinbaseAdvancedAdapter:
         known = by_native_symbol(listings)
 
         async def fetch() -> StatisticsPage:
-            entries = await self._products()
+            entries = await self._fetch_products()
             read = partial(read_advanced_product, time_ns=now_ns())
             spot = ((str(entry.get("product_id")), entry) for entry in entries if _is_spot(entry))
             return read_statistics(spot, known, read)
@@ -116,7 +116,7 @@ class CoinbaseAdvancedAdapter:
     async def close(self) -> None:
         await self._host.close()
 
-    async def _products(self) -> list[Any]:
+    async def _fetch_products(self) -> list[Any]:
         answer = await self._host.get(f"{_BASE}/market/products", {"product_type": "SPOT"})
         return as_list(as_object(answer.json, "products").get("products"), "products")
 
@@ -147,7 +147,7 @@ def _is_spot(entry: Mapping[str, Any]) -> bool:
     return bool(entry.get("product_type", "SPOT") == "SPOT")
 
 
-def _bar(row: Mapping[str, Any]) -> FetchedBar:
+def _parse_bar(row: Mapping[str, Any]) -> FetchedBar:
     return FetchedBar(
         start_ns=whole(row["start"]) * SECOND_NS,
         open=number(row["open"]),

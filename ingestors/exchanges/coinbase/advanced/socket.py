@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import msgspec
 
 from ingestors.engine.values import Listing
-from ingestors.exchanges.coinbase.refusals import UnnamedRefusals
-from ingestors.exchanges.coinbase.socket import is_bought, named_products
+from ingestors.exchanges.coinbase.refusals import RefusedProductFinder
+from ingestors.exchanges.coinbase.socket import is_bought, pop_refused_products
 from ingestors.exchanges.trade_parsing import (
     BAD,
     UNREADABLE,
@@ -74,19 +74,19 @@ class _Message(msgspec.Struct):
     message: str = ""
 
 
-class _LooseEvent(msgspec.Struct):
+class _EventWithRawTrades(msgspec.Struct):
     type: str = ""
     trades: list[msgspec.Raw] = []
 
 
-class _LooseMessage(msgspec.Struct):
+class _MessageWithRawTrades(msgspec.Struct):
     channel: str = ""
     sequence_num: int | None = None
-    events: list[_LooseEvent] = []
+    events: list[_EventWithRawTrades] = []
 
 
 _MESSAGES = msgspec.json.Decoder(_Message)
-_LOOSE = msgspec.json.Decoder(_LooseMessage)
+_LOOSE = msgspec.json.Decoder(_MessageWithRawTrades)
 _ROWS = msgspec.json.Decoder(_Row)
 
 
@@ -101,7 +101,7 @@ class CoinbaseAdvancedProtocol:
     def __init__(self) -> None:
         self._scales: dict[str, dict[str, Scale]] = {}
         self._pending: dict[str, Listing] = {}
-        self._unnamed_refusals = UnnamedRefusals(self._pending)
+        self._unnamed_refusals = RefusedProductFinder(self._pending)
         self._to_unsubscribe: dict[str, Listing] = {}
         self._to_resubscribe: list[Listing] = []
         self._sequence: int | None = None
@@ -119,22 +119,24 @@ class CoinbaseAdvancedProtocol:
         """Subscribe to the products and to heartbeats, without which a quiet connection is closed."""
         for listing in listings:
             self._pending[listing.native_symbol] = listing
-            for name in _names(listing):
+            for name in _product_ids(listing):
                 self._scales.setdefault(name, {})[listing.native_symbol] = Scale.of(listing)
-        return [_request("subscribe", self._channel, listings), *self._heartbeats()]
+        return [_encode_subscription_request("subscribe", self._channel, listings), *self._due_heartbeat_requests()]
 
     def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
         for listing in listings:
-            self._forget(listing)
+            self._remove_listing(listing)
             self._to_unsubscribe[listing.native_symbol] = listing
         self._to_resubscribe = [one for one in self._to_resubscribe if one not in listings]
         # Unsubscribing one name of a shared book may end the other too, so wait until neither is needed.
         unused = [
-            one for one in self._to_unsubscribe.values() if not any(self._scales.get(name) for name in _names(one))
+            one
+            for one in self._to_unsubscribe.values()
+            if not any(self._scales.get(name) for name in _product_ids(one))
         ]
         for listing in unused:
             del self._to_unsubscribe[listing.native_symbol]
-        return [_request("unsubscribe", self._channel, unused)] if unused else []
+        return [_encode_subscription_request("unsubscribe", self._channel, unused)] if unused else []
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         """Return a message's events. An older sequence number is ignored, and a gap ends the connection."""
@@ -147,7 +149,7 @@ class CoinbaseAdvancedProtocol:
                 return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
             message = loose
         if message.type == "error":
-            return self._refused(message)
+            return self._on_subscription_refused(message)
         lost = 0
         if message.sequence_num is not None:
             expected = message.sequence_num if self._sequence is None else self._sequence + 1
@@ -158,9 +160,9 @@ class CoinbaseAdvancedProtocol:
         events: list[FeedEvent] = []
         if message.channel == _TRADES == self._channel:
             for event in message.events:
-                self._trades(event, received_ns, events)
+                self._parse_trades(event, received_ns, events)
         elif message.channel == "subscriptions":
-            events += self._subscribed(message)
+            events += self._on_subscribe_ack(message)
         events += bad
         if lost:
             text = f"{lost} messages are missing before sequence {message.sequence_num}"
@@ -173,15 +175,18 @@ class CoinbaseAdvancedProtocol:
         self._to_resubscribe = []
         if again:
             return self.subscribe(again)
-        alone = [_request("subscribe", self._channel, [listing]) for listing in self._unnamed_refusals.take_due()]
-        return alone + self._heartbeats() if self._scales else []
+        alone = [
+            _encode_subscription_request("subscribe", self._channel, [listing])
+            for listing in self._unnamed_refusals.take_due()
+        ]
+        return alone + self._due_heartbeat_requests() if self._scales else []
 
-    def _heartbeats(self) -> list[bytes]:
+    def _due_heartbeat_requests(self) -> list[bytes]:
         is_wanted = self._wants_heartbeats
         self._wants_heartbeats = False
-        return [_request("subscribe", "heartbeats", ())] if is_wanted else []
+        return [_encode_subscription_request("subscribe", "heartbeats", ())] if is_wanted else []
 
-    def _trades(self, event: _Event, received_ns: int, events: list[FeedEvent]) -> None:
+    def _parse_trades(self, event: _Event, received_ns: int, events: list[FeedEvent]) -> None:
         by_ticker: dict[str, list[LiveTrade]] = {}
         for row in reversed(event.trades):
             for scale in self._scales.get(row.product_id, {}).values():
@@ -212,17 +217,17 @@ class CoinbaseAdvancedProtocol:
             received_ns=received_ns,
         )
 
-    def _subscribed(self, message: _Message) -> Sequence[FeedEvent]:
+    def _on_subscribe_ack(self, message: _Message) -> Sequence[FeedEvent]:
         named = {name for event in message.events for name in (event.subscriptions or {}).get(self._channel, ())}
-        confirmed = [listing for listing in self._pending.values() if named.intersection(_names(listing))]
+        confirmed = [listing for listing in self._pending.values() if named.intersection(_product_ids(listing))]
         for listing in confirmed:
             del self._pending[listing.native_symbol]
         refused = self._unnamed_refusals.on_confirmed() if confirmed else []
         return [*(Subscribed(str(listing.ticker)) for listing in confirmed), *refused]
 
-    def _refused(self, message: _Message) -> Sequence[FeedEvent]:
+    def _on_subscription_refused(self, message: _Message) -> Sequence[FeedEvent]:
         text = f"Coinbase refused the subscription: {message.message}"
-        named = [] if is_rate_error(text) else named_products(text, self._pending)
+        named = [] if is_rate_error(text) else pop_refused_products(text, self._pending)
         if self._pending and not named and not is_rate_error(text):
             events = self._unnamed_refusals.on_error(text)
             self._wants_heartbeats |= any(isinstance(event, RequestRejected) for event in events)
@@ -234,12 +239,12 @@ class CoinbaseAdvancedProtocol:
         self._to_resubscribe += self._pending.values()
         self._pending.clear()
         for listing in named:
-            self._forget(listing)
+            self._remove_listing(listing)
         return [Refused(str(listing.ticker), ErrorCode.UNKNOWN_SYMBOL, text) for listing in named]
 
-    def _forget(self, listing: Listing) -> None:
+    def _remove_listing(self, listing: Listing) -> None:
         self._pending.pop(listing.native_symbol, None)
-        for name in _names(listing):
+        for name in _product_ids(listing):
             self._scales.get(name, {}).pop(listing.native_symbol, None)
 
     def _decode_per_trade(self, data: bytes, bad: list[BadMessage]) -> _Message | None:
@@ -252,14 +257,14 @@ class CoinbaseAdvancedProtocol:
         return _Message(loose.channel, loose.sequence_num, events)
 
 
-def _names(listing: Listing) -> tuple[str, ...]:
+def _product_ids(listing: Listing) -> tuple[str, ...]:
     """Return the product ids under which a listing's trades may come."""
     if listing.alias_of is None:
         return (listing.native_symbol,)
     return listing.native_symbol, listing.alias_of.rpartition(".")[0].replace("/", "-")
 
 
-def _request(kind: str, channel: str, listings: Sequence[Listing]) -> bytes:
+def _encode_subscription_request(kind: str, channel: str, listings: Sequence[Listing]) -> bytes:
     request: dict[str, object] = {"type": kind, "channel": channel}
     if listings:
         request["product_ids"] = [listing.native_symbol for listing in listings]

@@ -33,12 +33,12 @@ _PUBLISHED = PublishedLimits(
 _SYMBOLS = ("BTC/USD", "ETH/USD", "SOL/USD", "XRP/USD", "DOGE/USD", "SHIB/USD", "BTC/USDC")
 
 
-def _feeds(markets: Mapping[str, MarketSource]) -> dict[str, MarketFeed]:
+def _feeds_by_name(markets: Mapping[str, MarketSource]) -> dict[str, MarketFeed]:
     feeds = (MarketFeed(symbol.replace("/", "-"), source) for symbol, source in markets.items())
     return {feed.name: feed for feed in feeds}
 
 
-def _read_captured(value: object) -> Iterator[CapturedTrade]:
+def _parse_captured_trades(value: object) -> Iterator[CapturedTrade]:
     if isinstance(value, dict) and value.get("type") in ("match", "last_match"):
         buys = value["side"] == "sell"  # Coinbase sends the maker's side
         time_ns = parse_iso_ns(value["time"])
@@ -46,7 +46,7 @@ def _read_captured(value: object) -> Iterator[CapturedTrade]:
         yield value["product_id"].replace("-", "/"), row, value["type"] == "last_match"
 
 
-def _read_advanced(value: object) -> Iterator[CapturedTrade]:
+def _parse_captured_advanced_trades(value: object) -> Iterator[CapturedTrade]:
     if isinstance(value, dict) and value.get("channel") == "market_trades":
         for event in value.get("events", ()):
             for one in event.get("trades", ()):
@@ -62,9 +62,9 @@ STAND_INS = (
         _SYMBOLS,
         CoinbaseRest,
         {"coinbase": _PATHS["socket_url"]},
-        _feeds,
+        _feeds_by_name,
         lambda feeds, limits, _: CoinbaseSession(feeds, limits=limits),
-        read_captured=_read_captured,
+        read_captured=_parse_captured_trades,
         published=_PUBLISHED,
     ),
     StandIn(
@@ -72,9 +72,9 @@ STAND_INS = (
         _SYMBOLS,
         CoinbaseAdvancedRest,
         {"coinbase-advanced": _PATHS["advanced_socket_url"]},
-        _feeds,
+        _feeds_by_name,
         lambda feeds, limits, _: CoinbaseAdvancedSession(feeds, limits=limits),
-        read_captured=_read_advanced,
+        read_captured=_parse_captured_advanced_trades,
         published=_PUBLISHED,
     ),
 )

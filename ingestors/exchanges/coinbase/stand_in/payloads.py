@@ -5,10 +5,10 @@ from __future__ import annotations
 from ingestors.simulation.day_window import DayWindow
 from ingestors.simulation.number_text import shortest_text
 
-__all__ = ["coinbase_day"]
+__all__ = ["coinbase_24h_statistics"]
 
 
-def coinbase_day(day: DayWindow) -> dict[str, object]:
+def coinbase_24h_statistics(day: DayWindow) -> dict[str, object]:
     """Return ``products/{id}/stats``."""
     price = day.listing.price_decimals
     size = day.listing.size_decimals

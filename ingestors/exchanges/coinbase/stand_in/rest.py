@@ -6,10 +6,10 @@ from collections.abc import Mapping
 
 import msgspec
 
-from ingestors.exchanges.coinbase.stand_in.payloads import coinbase_day
+from ingestors.exchanges.coinbase.stand_in.payloads import coinbase_24h_statistics
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.books.stream import best_texts
-from ingestors.simulation.candle_conventions import float_volume
+from ingestors.simulation.candle_conventions import volume_with_float_noise
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
@@ -75,22 +75,22 @@ class CoinbaseRest:
 
     def _products(self, call: RestRequest) -> RestResponse:
         listings = [source.listing for source in self._markets.values()]
-        return json_answer([_product(x, now_ns=call.now_ns) for x in listings if x.listed_ns <= call.now_ns])
+        return json_answer([_product_entry(x, now_ns=call.now_ns) for x in listings if x.listed_ns <= call.now_ns])
 
     def _one_product(self, call: RestRequest) -> RestResponse:
-        return json_answer(_product(self._market(call).listing, now_ns=call.now_ns))
+        return json_answer(_product_entry(self._require_market(call).listing, now_ns=call.now_ns))
 
     def _best_levels(self, call: RestRequest) -> RestResponse:
-        bid, bid_amount, ask, ask_amount = best_texts(self._market(call), call.now_ns)
+        bid, bid_amount, ask, ask_amount = best_texts(self._require_market(call), call.now_ns)
         return json_answer({"bids": [[bid, bid_amount, 1]], "asks": [[ask, ask_amount, 1]]})
 
     def _candles(self, call: RestRequest) -> RestResponse:
-        source = self._market(call)
+        source = self._require_market(call)
         granularity = call.parameters.get("granularity", "60")
         if not granularity.isascii() or not granularity.isdigit() or int(granularity) not in _GRANULARITIES:
-            raise _refused("Unsupported granularity")
+            raise _bad_request_error("Unsupported granularity")
         grid = FixedGrid(int(granularity))
-        start_ns, end_ns = _range(call, grid)
+        start_ns, end_ns = _requested_candle_range(call, grid)
         if start_ns // (grid.period_seconds * SECOND_NS) % _EARLIER_ROW_EVERY == 0:
             start_ns = grid.step_ns(start_ns, -1)  # rows before the start may be returned
         rows = newest_candles(
@@ -105,16 +105,16 @@ class CoinbaseRest:
         return json_answer([_candle_row(row, source.listing) for row in reversed(bent(rows, call))])
 
     def _trades(self, call: RestRequest) -> RestResponse:
-        source = self._market(call)
-        limit = _integer(call, "limit", default=_TRADES_MAX)
+        source = self._require_market(call)
+        limit = _integer_parameter(call, "limit", default=_TRADES_MAX)
         if not 1 <= limit <= _TRADES_MAX:
-            raise _refused("Invalid limit")
+            raise _bad_request_error("Invalid limit")
         end = source.position_at(call.visible.until_ns)
         start = 0
         if "after" in call.parameters and not call.ignores_start:
-            end = min(end, source.position_of(_integer(call, "after", default=0)))
+            end = min(end, source.position_of(_integer_parameter(call, "after", default=0)))
         if "before" in call.parameters and not call.ignores_start:
-            start = source.position_of(_integer(call, "before", default=0) + 1)
+            start = source.position_of(_integer_parameter(call, "before", default=0) + 1)
         trades = source.trades(max(end - limit, start), end)
         headers = {}
         if trades:
@@ -124,20 +124,20 @@ class CoinbaseRest:
 
     def _all_stats(self, call: RestRequest) -> RestResponse:
         listed = {name: one for name, one in self._markets.items() if one.listing.listed_ns <= call.now_ns}
-        days = {name: coinbase_day(day_window(one, now_ns=call.now_ns)) for name, one in listed.items()}
+        days = {name: coinbase_24h_statistics(day_window(one, now_ns=call.now_ns)) for name, one in listed.items()}
         return json_answer({name: {"stats_24hour": day} for name, day in days.items()})
 
     def _stats(self, call: RestRequest) -> RestResponse:
-        return json_answer(coinbase_day(day_window(self._market(call), now_ns=call.now_ns)))
+        return json_answer(coinbase_24h_statistics(day_window(self._require_market(call), now_ns=call.now_ns)))
 
-    def _market(self, call: RestRequest) -> MarketSource:
+    def _require_market(self, call: RestRequest) -> MarketSource:
         source = self._markets.get(call.parts["product"])
         if source is None or source.listing.listed_ns > call.now_ns:
             raise RefusedCall(self.failure(404))
         return source
 
 
-def _range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
+def _requested_candle_range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
     """Return the start times of the first and last requested candle.
 
     ``start`` or ``end`` without the other is ignored, and more than 300 candles are refused.
@@ -147,18 +147,18 @@ def _range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
     if not start or not end or call.ignores_start:
         last_ns = grid.floor_ns(call.now_ns)
         return grid.step_ns(last_ns, 1 - _CANDLES_MAX), last_ns
-    start_ns = grid.floor_ns(_instant_ns(start, "start"))
-    end_ns = grid.floor_ns(_instant_ns(end, "end"))
+    start_ns = grid.floor_ns(_parse_time_parameter(start, "start"))
+    end_ns = grid.floor_ns(_parse_time_parameter(end, "end"))
     if end_ns < start_ns:
-        raise _refused("end must be after start")
+        raise _bad_request_error("end must be after start")
     if (end_ns - start_ns) // (grid.period_seconds * SECOND_NS) + 1 > _CANDLES_MAX:
-        raise _refused(
+        raise _bad_request_error(
             "granularity too small for the requested time range. Count of aggregations requested exceeds 300"
         )
     return start_ns, end_ns
 
 
-def _instant_ns(text: str, name: str) -> int:
+def _parse_time_parameter(text: str, name: str) -> int:
     if text.isascii() and text.isdigit() and len(text) <= 12:
         return int(text) * SECOND_NS
     for form in (text, f"{text}Z"):
@@ -166,22 +166,22 @@ def _instant_ns(text: str, name: str) -> int:
             return parse_iso_ns(form)
         except PeerError:
             continue
-    raise _refused(f"Invalid {name}")
+    raise _bad_request_error(f"Invalid {name}")
 
 
-def _integer(call: RestRequest, name: str, *, default: int) -> int:
+def _integer_parameter(call: RestRequest, name: str, *, default: int) -> int:
     text = call.parameters.get(name)
     if text is None:
         return default
     if not (text.isascii() and text.isdigit() and len(text) <= 18):
-        raise _refused(f"Invalid {name}")
+        raise _bad_request_error(f"Invalid {name}")
     return int(text)
 
 
 def _candle_row(row: Candle, listing: SimulatedListing) -> list[object]:
     """Return a candle in Coinbase's unusual column order: time, low, high, open, close, volume."""
     prices = (row.low_units, row.high_units, row.open_units, row.close_units)
-    noisy = float_volume(listing, row)
+    noisy = volume_with_float_noise(listing, row)
     return [
         row.start_ns // SECOND_NS,
         *(json_number(price, listing.price_decimals) for price in prices),
@@ -199,7 +199,7 @@ def _trade_row(trade: SimulatedTrade, listing: SimulatedListing) -> dict[str, ob
     }
 
 
-def _product(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]:
+def _product_entry(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]:
     halted = listing.halted_ns is not None and listing.halted_ns <= now_ns
     name = listing.symbol.replace("/", "-")
     return {
@@ -224,5 +224,5 @@ def _product(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]:
     }
 
 
-def _refused(message: str) -> RefusedCall:
+def _bad_request_error(message: str) -> RefusedCall:
     return RefusedCall(json_answer({"message": message}, status=400))

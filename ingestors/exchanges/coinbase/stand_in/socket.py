@@ -48,19 +48,19 @@ class CoinbaseSession(PlainSession):
             asked = None
         kind = asked.get("type") if isinstance(asked, dict) else None
         if not isinstance(asked, dict) or kind not in ("subscribe", "unsubscribe"):
-            return [_failure("Malformed JSON" if kind is None else "Invalid type", str(kind))]
+            return [_encode_error("Malformed JSON" if kind is None else "Invalid type", str(kind))]
         wanted = _products_by_channel(asked)
         if not wanted:
-            return [_failure("Failed to subscribe", "channels and product_ids must be given")]
+            return [_encode_error("Failed to subscribe", "channels and product_ids must be given")]
         for channel, products in wanted.items():
             if channel not in _CHANNELS:
-                return [_failure("Failed to subscribe", f"{channel} is not a valid channel")]
+                return [_encode_error("Failed to subscribe", f"{channel} is not a valid channel")]
             for product in products:
                 if product not in self._feeds or not self._feeds[product].is_listed(moment.now_ns):
-                    return [_failure("Failed to subscribe", f"{product} is not a valid product")]
+                    return [_encode_error("Failed to subscribe", f"{product} is not a valid product")]
         if kind == "unsubscribe":
             self._unsubscribe(wanted)
-            return [self._subscriptions()]
+            return [self._encode_subscriptions()]
         return self._subscribe(wanted, moment)
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
@@ -71,7 +71,7 @@ class CoinbaseSession(PlainSession):
         if moment.wall_ns - self._heartbeat_ns < self._limits.heartbeat_ms * MILLISECOND_NS:
             return ()
         self._heartbeat_ns = moment.wall_ns
-        return [self._heartbeat(product, moment) for product in self._products["heartbeat"]]
+        return [self._encode_heartbeat(product, moment) for product in self._products["heartbeat"]]
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
         """Return a ``match`` for each trade."""
@@ -104,7 +104,7 @@ class CoinbaseSession(PlainSession):
             repeats += self.booked(stream, stream.state, moment)
         for channel, products in wanted.items():
             self._products[channel].update(dict.fromkeys(products))
-        return [self._subscriptions(), *repeats]
+        return [self._encode_subscriptions(), *repeats]
 
     def _unsubscribe(self, wanted: Mapping[str, Sequence[str]]) -> None:
         for channel, products in wanted.items():
@@ -115,7 +115,7 @@ class CoinbaseSession(PlainSession):
                 elif channel == "level2_batch":
                     self._feeds[product].book.leave(self)
 
-    def _subscriptions(self) -> bytes:
+    def _encode_subscriptions(self) -> bytes:
         channels = [
             {"name": channel, "product_ids": list(products), "account_ids": None}
             for channel, products in self._products.items()
@@ -123,7 +123,7 @@ class CoinbaseSession(PlainSession):
         ]
         return msgspec.json.encode({"type": "subscriptions", "channels": channels})
 
-    def _heartbeat(self, product: str, moment: Moment) -> bytes:
+    def _encode_heartbeat(self, product: str, moment: Moment) -> bytes:
         feed = self._feeds[product]
         if feed.sessions:
             newest = feed.newest(1)
@@ -145,18 +145,18 @@ class CoinbaseSession(PlainSession):
 def _products_by_channel(asked: Mapping[str, object]) -> dict[str, list[str]]:
     """Return the requested products by channel. A channel's own ``product_ids`` override the message's."""
     channels = asked.get("channels")
-    everywhere = _names(asked.get("product_ids"))
+    everywhere = _string_items(asked.get("product_ids"))
     wanted: dict[str, list[str]] = {}
     if isinstance(channels, list):
         for channel in channels:
             if isinstance(channel, str):
                 wanted[channel] = everywhere
             elif isinstance(channel, dict) and isinstance(channel.get("name"), str):
-                wanted[channel["name"]] = _names(channel.get("product_ids")) or everywhere
+                wanted[channel["name"]] = _string_items(channel.get("product_ids")) or everywhere
     return wanted if all(wanted.values()) else {}
 
 
-def _names(value: object) -> list[str]:
+def _string_items(value: object) -> list[str]:
     return [name for name in value if isinstance(name, str)] if isinstance(value, list) else []
 
 
@@ -179,5 +179,5 @@ def _match_messages(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: st
     return texts
 
 
-def _failure(message: str, reason: str) -> bytes:
+def _encode_error(message: str, reason: str) -> bytes:
     return msgspec.json.encode({"type": "error", "message": message, "reason": reason})

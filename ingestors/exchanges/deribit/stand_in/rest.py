@@ -50,8 +50,8 @@ class DeribitRest(PlainRest):
         """Return the handlers by path."""
         currencies = [{"currency": code, "coin_type": code} for code in ("BTC", "ETH", "USDC", "USDT")]
         methods: dict[str, Handler] = {
-            "get_time": lambda call: _answer(call.now_ns // MILLISECOND_NS),
-            "get_currencies": lambda _: _answer(currencies),
+            "get_time": lambda call: _success_response(call.now_ns // MILLISECOND_NS),
+            "get_currencies": lambda _: _success_response(currencies),
             "get_instruments": self._instruments,
             "get_tradingview_chart_data": self._bars,
             "get_book_summary_by_currency": self._summaries,
@@ -86,7 +86,7 @@ class DeribitRest(PlainRest):
                 rows.append(
                     row | {"settlement_currency": own.settle, "settlement_period": period} if own.settle else row
                 )
-        return _answer(rows)
+        return _success_response(rows)
 
     def _bars(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -98,7 +98,7 @@ class DeribitRest(PlainRest):
         chart: dict[str, object] = {"status": "ok" if rows else "no_data", "ticks": [row.start_ms for row in rows]}
         chart |= {name: [_raw_number(getattr(row, name)) for row in rows] for name in ("open", "high", "low", "close")}
         volumes = [_volumes(source.listing, row) for row in rows]
-        return _answer(chart | {"volume": [one[0] for one in volumes], "cost": [one[1] for one in volumes]})
+        return _success_response(chart | {"volume": [one[0] for one in volumes], "cost": [one[1] for one in volumes]})
 
     def _summaries(self, call: RestRequest) -> RestResponse:
         rows = []
@@ -110,12 +110,12 @@ class DeribitRest(PlainRest):
                 row: dict[str, object] = {"instrument_name": name, "creation_timestamp": day.start_ms}
                 row |= {"last": _raw_number(day.close), "high": _raw_number(day.high), "low": _raw_number(day.low)}
                 rows.append(row | dict(zip(("volume", "volume_usd"), _volumes(source.listing, day), strict=True)))
-        return _answer(rows)
+        return _success_response(rows)
 
     def _ticker(self, call: RestRequest) -> RestResponse:
         texts = best_texts(self._market(call.parameters.get("instrument_name"), call), call.now_ns)
         names = "best_bid_price", "best_bid_amount", "best_ask_price", "best_ask_amount"
-        return _answer(dict(zip(names, map(_raw_number, texts), strict=True)))
+        return _success_response(dict(zip(names, map(_raw_number, texts), strict=True)))
 
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -129,7 +129,7 @@ class DeribitRest(PlainRest):
             }
             for time_ms, rate in settlements(source, span, now_ns=call.now_ns, is_hourly=True)
         ]
-        return _answer(rows[-744:])
+        return _success_response(rows[-744:])
 
     def _history(self, call: RestRequest) -> RestResponse:
         """Return past trades. As at the exchange, a long answer is unsorted, has a stray trade, and lacks one."""
@@ -144,7 +144,7 @@ class DeribitRest(PlainRest):
         if len(trades) > _FLAWLESS_ROWS_MAX:
             trades = [*trades[1::2], *trades[:_FLAWLESS_ROWS_MAX:2], *trades[_FLAWLESS_ROWS_MAX + 2 :: 2]]
             trades += self._trades(source, call, 1, start)
-        return _answer({"trades": [trade_row(name, one) for one in trades], "has_more": False})
+        return _success_response({"trades": [trade_row(name, one) for one in trades], "has_more": False})
 
     def _last_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -155,7 +155,9 @@ class DeribitRest(PlainRest):
         start = source.position_of(int(query["start_seq"])) if "start_seq" in query else max(0, visible - count)
         end = min(start + count, visible)
         trades = [trade_row(name, one) for one in self._trades(source, call, max(0, end - start), end)]
-        return _answer({"trades": trades if query.get("sorting") == "asc" else trades[::-1], "has_more": end < visible})
+        return _success_response(
+            {"trades": trades if query.get("sorting") == "asc" else trades[::-1], "has_more": end < visible}
+        )
 
 
 def _volumes(listing: SimulatedListing, row: CandleTexts) -> tuple[msgspec.Raw, msgspec.Raw]:
@@ -169,5 +171,5 @@ def _raw_number(text: str) -> msgspec.Raw:
     return msgspec.Raw(text.encode())
 
 
-def _answer(result: object) -> RestResponse:
+def _success_response(result: object) -> RestResponse:
     return json_answer({"jsonrpc": "2.0", "result": result})

@@ -64,9 +64,11 @@ class HyperliquidRest(PlainRest):
             case "perpDexs":
                 return json_answer([None])
             case "metaAndAssetCtxs" if not asked.get("dex"):
-                return json_answer(self._perpetuals(call))
+                return json_answer(self._perpetual_meta_and_contexts(call))
             case "spotMeta" | "spotMetaAndAssetCtxs" as query:
-                return json_answer(self._spot(call)[0] if query == "spotMeta" else self._spot(call))
+                return json_answer(
+                    self._spot_meta_and_contexts(call)[0] if query == "spotMeta" else self._spot_meta_and_contexts(call)
+                )
             case "candleSnapshot":
                 return self._charge_rows_and_answer(self._bars(asked["req"], call), call, rows_per_weight=60)
             case "fundingHistory":
@@ -90,12 +92,12 @@ class HyperliquidRest(PlainRest):
         prices = {"prevDayPx": day.open, "markPx": day.close, "midPx": day.close}
         return prices | {"dayNtlVlm": day.value, "dayBaseVlm": day.volume}
 
-    def _perpetuals(self, call: RestRequest) -> list[object]:
+    def _perpetual_meta_and_contexts(self, call: RestRequest) -> list[object]:
         listed = {name: one for name, one in self._listed(call).items() if one.listing.settle}
         universe = [{"name": name, "szDecimals": one.listing.size_decimals} for name, one in listed.items()]
         return [{"universe": universe}, [self._context(one, call) for one in listed.values()]]
 
-    def _spot(self, call: RestRequest) -> list[object]:
+    def _spot_meta_and_contexts(self, call: RestRequest) -> list[object]:
         listed = {name: one for name, one in self._listed(call).items() if not one.listing.settle}
         assets = {"USDC": 8} | {one.listing.base: one.listing.size_decimals for one in listed.values()}
         tokens = [{"name": name, "szDecimals": size, "index": at} for at, (name, size) in enumerate(assets.items())]

@@ -58,13 +58,13 @@ class HyperliquidSession(ChannelSession):
 
     def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:  # noqa: ARG002 - the base's signature
         bids, asks = level_texts(view, _LEVEL)
-        return _message("l2Book", name, view, f'"levels":[[{bids}],[{asks}]]')
+        return _encode_levels_message("l2Book", name, view, f'"levels":[[{bids}],[{asks}]]')
 
     def _quote(self, name: str, best: BookStep) -> bytes:
         bid, ask = level_texts(best, _LEVEL)
-        return _message("bbo", name, best, f'"bbo":[{bid or "null"},{ask or "null"}]')
+        return _encode_levels_message("bbo", name, best, f'"bbo":[{bid or "null"},{ask or "null"}]')
 
 
-def _message(channel: str, name: str, step: BookStep, levels: str) -> bytes:
+def _encode_levels_message(channel: str, name: str, step: BookStep, levels: str) -> bytes:
     time_ms = step.time_ns // MILLISECOND_NS
     return f'{{"channel":"{channel}","data":{{"coin":"{name}","time":{time_ms},{levels}}}}}'.encode()

@@ -23,7 +23,7 @@ _PUBLISHED = PublishedLimits(handshakes=Rate(150, 600), ban_seconds=600)
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "SOL/USDT", "XRP/ETH", "BTC/USD", "ETH/USD", "SOL/USD", "XRP/USD", "DOGE/USD")
 
 
-def _read_captured(value: object) -> Iterator[CapturedTrade]:
+def _parse_captured_trades(value: object) -> Iterator[CapturedTrade]:
     """Read the trades of WebSocket version 2, and those of version 1, which have no ids."""
     if isinstance(value, dict) and value.get("channel") == "trade":
         for one in value.get("data", ()):
@@ -35,10 +35,10 @@ def _read_captured(value: object) -> Iterator[CapturedTrade]:
     elif isinstance(value, list) and value[-2] == "trade":
         symbol = "/".join(ASSET_ALIASES.get(asset, asset) for asset in value[-1].split("/"))
         for price, size, time, side, *_ in value[1]:
-            yield symbol, captured_row(0, _seconds_ns(time), price, size, taker_buy=side == "b"), False
+            yield symbol, captured_row(0, _seconds_text_to_ns(time), price, size, taker_buy=side == "b"), False
 
 
-def _seconds_ns(text: str) -> int:
+def _seconds_text_to_ns(text: str) -> int:
     whole, _, fraction = text.partition(".")
     return int(whole) * SECOND_NS + int(fraction.ljust(9, "0")[:9])
 
@@ -51,7 +51,7 @@ STAND_INS = (
         {"kraken": _PATHS["socket_url"]},
         lambda markets: {symbol: MarketFeed(symbol, source) for symbol, source in markets.items()},
         lambda feeds, limits, _: KrakenSession(feeds, limits=limits),
-        read_captured=_read_captured,
+        read_captured=_parse_captured_trades,
         published=_PUBLISHED,
     ),
 )

@@ -30,7 +30,7 @@ class BookView:
         before = self._shown
         view = self._shown = whole.best(self._depth)
         if step is None or step.is_snapshot or before is None or before.decimals != view.decimals:
-            return [_message(stream.name, "snapshot", view, view)]
+            return [_encode_book_message(stream.name, "snapshot", view, view)]
         bids, asks = (
             {price: 0 for price in old if price not in exists}
             | {price: sent.get(price, amount) for price, amount in new.items() if price not in old or price in sent}
@@ -39,7 +39,11 @@ class BookView:
                 (before.asks, view.asks, whole.asks, step.asks),
             )
         )
-        return [_message(stream.name, "update", view._replace(bids=bids, asks=asks), view)] if bids or asks else []
+        return (
+            [_encode_book_message(stream.name, "update", view._replace(bids=bids, asks=asks), view)]
+            if bids or asks
+            else []
+        )
 
 
 def ticker_message(stream: BookStream, kind: str) -> bytes:
@@ -58,7 +62,7 @@ def ticker_message(stream: BookStream, kind: str) -> bytes:
     return f'{{"channel":"ticker","type":"{kind}","data":[{{{row}}}]}}'.encode()
 
 
-def _message(name: str, kind: str, sent: BookStep, view: BookStep) -> bytes:
+def _encode_book_message(name: str, kind: str, sent: BookStep, view: BookStep) -> bytes:
     bids, asks = level_texts(sent, _LEVEL, (0, _LOT_PLACES))
     lots = 10 ** max(0, _LOT_PLACES - view.decimals[1])
     checked = [*list(view.asks.items())[:10], *list(view.bids.items())[:10]]

@@ -10,7 +10,7 @@ from ingestors.simulation.number_text import fixed_text, ratio_units, seconds_nu
 from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade
 from relay.model.periods import SECOND_NS
 
-__all__ = ["asset_pair", "kraken_day", "ohlc_row", "trade_row"]
+__all__ = ["asset_pair", "kraken_24h_statistics", "ohlc_row", "trade_row"]
 
 _LOT_PLACES = 8
 _TRADE_PRICE_PLACES = 5
@@ -84,7 +84,7 @@ def asset_pair(names: PairNames, listing: SimulatedListing, *, now_ns: int) -> d
     }
 
 
-def kraken_day(day: DayWindow) -> dict[str, object]:
+def kraken_24h_statistics(day: DayWindow) -> dict[str, object]:
     """Return an entry of ``Ticker``. In each ``[today, last 24 hours]`` field, both values are the same."""
     price = day.listing.price_decimals
     size = day.listing.size_decimals

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from email.utils import formatdate
 
 from ingestors.exchanges.kraken.stand_in.names import PairNames, pair_names
-from ingestors.exchanges.kraken.stand_in.payloads import asset_pair, kraken_day, ohlc_row, trade_row
+from ingestors.exchanges.kraken.stand_in.payloads import asset_pair, kraken_24h_statistics, ohlc_row, trade_row
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.candle_pages import newest_candles
@@ -62,7 +62,7 @@ class KrakenRest:
         if bucket is None:
             bucket = CallBucket(per_second=self._limits.kraken_per_second, burst=self._limits.kraken_burst)
             self._buckets[key] = bucket
-        return None if bucket.take(wall_ns=call.wall_ns) else _error("EAPI:Rate limit exceeded")
+        return None if bucket.take(wall_ns=call.wall_ns) else _error_response("EAPI:Rate limit exceeded")
 
     def headers(self) -> Mapping[str, str]:
         """Return no extra headers."""
@@ -72,41 +72,46 @@ class KrakenRest:
         """Return ``{"error": [code]}``, with HTTP 200 unless a status is given."""
         usual = {429: "EAPI:Rate limit exceeded", 418: "EGeneral:Temporary lockout", 404: "EGeneral:Unknown method"}
         text = str(code) if code is not None else message or usual.get(status, "EService:Unavailable")
-        return _error(text, status=200 if status in (0, 404) else status)
+        return _error_response(text, status=200 if status in (0, 404) else status)
 
     def _time(self, call: RestRequest) -> RestResponse:
         seconds = call.now_ns // SECOND_NS
         text = formatdate(seconds, usegmt=True)
         short_year = text[:12] + text[14:].replace("GMT", "+0000")
-        return _result({"unixtime": seconds, "rfc1123": short_year})
+        return _success_response({"unixtime": seconds, "rfc1123": short_year})
 
     def _system_status(self, call: RestRequest) -> RestResponse:
-        return _result({"status": "online", "timestamp": format_ns(call.now_ns // SECOND_NS * SECOND_NS)})
+        return _success_response({"status": "online", "timestamp": format_ns(call.now_ns // SECOND_NS * SECOND_NS)})
 
     def _asset_pairs(self, call: RestRequest) -> RestResponse:
         pairs = [pair for pair in self._pairs if pair[1].listing.listed_ns <= call.now_ns]
         if "pair" in call.parameters:
-            pairs = [self._pair(name, call) for name in call.parameters["pair"].split(",")]
-        result = {_key(names, call): asset_pair(names, source.listing, now_ns=call.now_ns) for names, source in pairs}
-        return _result(result)
+            pairs = [self._require_pair(name, call) for name in call.parameters["pair"].split(",")]
+        result = {
+            _pair_result_key(names, call): asset_pair(names, source.listing, now_ns=call.now_ns)
+            for names, source in pairs
+        }
+        return _success_response(result)
 
     def _ticker(self, call: RestRequest) -> RestResponse:
         pairs = [pair for pair in self._pairs if pair[1].listing.listed_ns <= call.now_ns]
         if "pair" in call.parameters:
-            pairs = [self._pair(name, call) for name in call.parameters["pair"].split(",")]
+            pairs = [self._require_pair(name, call) for name in call.parameters["pair"].split(",")]
         entries = {}
         for names, source in pairs:
             bid, _, ask, _ = best_texts(source, call.now_ns)
             best = {"a": [ask, "1", "1.000"], "b": [bid, "1", "1.000"]}
-            entries[_key(names, call)] = best | kraken_day(day_window(source, now_ns=call.now_ns))
-        return _result(entries)
+            entries[_pair_result_key(names, call)] = best | kraken_24h_statistics(
+                day_window(source, now_ns=call.now_ns)
+            )
+        return _success_response(entries)
 
     def _ohlc(self, call: RestRequest) -> RestResponse:
-        names, source = self._pair(call.parameters.get("pair", ""), call)
-        minutes = _integer(call, "interval", default=1)
+        names, source = self._require_pair(call.parameters.get("pair", ""), call)
+        minutes = _integer_parameter(call, "interval", default=1)
         if minutes not in _INTERVAL_MINUTES:
-            raise _invalid()
-        since_ns = 0 if call.ignores_start else _integer(call, "since", default=0) * SECOND_NS
+            raise _invalid_arguments_error()
+        since_ns = 0 if call.ignores_start else _integer_parameter(call, "since", default=0) * SECOND_NS
         grid = FixedGrid(minutes * 60)
         visible = call.visible
         flat = source.listing.symbol not in _ABSENT_WHEN_EMPTY
@@ -126,13 +131,13 @@ class KrakenRest:
         rows = bent([row for row in newest if row.start_ns > since_ns], call)
         last_ns = closed[-1].start_ns if closed else since_ns
         shaped = [ohlc_row(row, source.listing) for row in rows]
-        return _result({_key(names, call): shaped, "last": last_ns // SECOND_NS})
+        return _success_response({_pair_result_key(names, call): shaped, "last": last_ns // SECOND_NS})
 
     def _trades(self, call: RestRequest) -> RestResponse:
-        names, source = self._pair(call.parameters.get("pair", ""), call)
-        count = _integer(call, "count", default=_TRADES_MAX)
+        names, source = self._require_pair(call.parameters.get("pair", ""), call)
+        count = _integer_parameter(call, "count", default=_TRADES_MAX)
         if not 1 <= count <= _TRADES_MAX:
-            raise _invalid()
+            raise _invalid_arguments_error()
         end = source.position_at(call.visible.until_ns)
         since_ns = _since_ns(call)
         if since_ns is None or call.ignores_start:
@@ -141,14 +146,14 @@ class KrakenRest:
             trades = _page_after(source, since_ns, count=count, end=end)
         last_ns = trades[-1].time_ns if trades else since_ns or call.now_ns
         rows = [trade_row(trade, source.listing) for trade in bent(trades, call)]
-        return _result({_key(names, call): rows, "last": str(last_ns)})
+        return _success_response({_pair_result_key(names, call): rows, "last": str(last_ns)})
 
-    def _pair(self, name: str, call: RestRequest) -> tuple[PairNames, MarketSource]:
+    def _require_pair(self, name: str, call: RestRequest) -> tuple[PairNames, MarketSource]:
         if not name:
-            raise _invalid()
+            raise _invalid_arguments_error()
         pair = self._by_name.get(name)
         if pair is None or pair[1].listing.listed_ns > call.now_ns:
-            raise RefusedCall(_error("EQuery:Unknown asset pair"))
+            raise RefusedCall(_error_response("EQuery:Unknown asset pair"))
         return pair
 
 
@@ -164,30 +169,30 @@ def _page_after(source: MarketSource, since_ns: int, *, count: int, end: int) ->
 def _since_ns(call: RestRequest) -> int | None:
     if "since" not in call.parameters:
         return None
-    since = _integer(call, "since", default=0)
+    since = _integer_parameter(call, "since", default=0)
     return since * SECOND_NS if since < _SECONDS_BELOW else since
 
 
-def _integer(call: RestRequest, name: str, *, default: int) -> int:
+def _integer_parameter(call: RestRequest, name: str, *, default: int) -> int:
     text = call.parameters.get(name)
     if text is None:
         return default
     if not (text.isascii() and text.isdigit() and len(text) <= 20):
-        raise _invalid()
+        raise _invalid_arguments_error()
     return int(text)
 
 
-def _key(names: PairNames, call: RestRequest) -> str:
+def _pair_result_key(names: PairNames, call: RestRequest) -> str:
     return names.display if call.parameters.get("assetVersion") == "1" else names.key
 
 
-def _result(result: object) -> RestResponse:
+def _success_response(result: object) -> RestResponse:
     return json_answer({"error": [], "result": result})
 
 
-def _error(text: str, *, status: int = 200) -> RestResponse:
+def _error_response(text: str, *, status: int = 200) -> RestResponse:
     return json_answer({"error": [text]}, status=status)
 
 
-def _invalid() -> RefusedCall:
-    return RefusedCall(_error("EGeneral:Invalid arguments"))
+def _invalid_arguments_error() -> RefusedCall:
+    return RefusedCall(_error_response("EGeneral:Invalid arguments"))

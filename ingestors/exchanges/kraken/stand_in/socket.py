@@ -55,7 +55,7 @@ class KrakenSession(PlainSession):
         method = asked.get("method")
         number = asked.get("req_id")
         if method == "ping":
-            return [_acknowledged({"method": "pong"}, moment, number)]
+            return [_encode_ack({"method": "pong"}, moment, number)]
         parameters = asked.get("params")
         symbols = parameters.get("symbol") if isinstance(parameters, dict) else None
         error = None
@@ -68,7 +68,7 @@ class KrakenSession(PlainSession):
         elif not isinstance(symbols, list) or not symbols or not all(isinstance(name, str) for name in symbols):
             error = "Symbol(s) not found"
         if error is not None or not isinstance(parameters, dict) or not isinstance(symbols, list):
-            return [_refusal(moment, error=error or "Malformed request", method=method, number=number)]
+            return [_encode_refusal(moment, error=error or "Malformed request", method=method, number=number)]
         self._sent_ns = moment.wall_ns
         answers: list[ToSend] = []
         for name in symbols:
@@ -137,19 +137,19 @@ class KrakenSession(PlainSession):
         feed = self._feeds.get(name)
         if feed is None or not feed.is_listed(moment.now_ns):
             text = f"Currency pair not supported {name}"
-            return [_refusal(moment, error=text, method=method, number=number, symbol=name)]
+            return [_encode_refusal(moment, error=text, method=method, number=number, symbol=name)]
         result: dict[str, object] = {"channel": parameters["channel"], "symbol": name}
         if parameters["channel"] != "trade":
-            answer = _acknowledged({"method": method, "result": result, "success": True}, moment, number)
+            answer = _encode_ack({"method": method, "result": result, "success": True}, moment, number)
             return [answer, *self._on_book_request(feed.book, method, parameters, moment)]
         wants_snapshot = parameters.get("snapshot", False) is True
         if method == "unsubscribe":
             feed.leave(self)
-            return [_acknowledged({"method": method, "result": result, "success": True}, moment, number)]
+            return [_encode_ack({"method": method, "result": result, "success": True}, moment, number)]
         self._has_subscribed = True
         feed.join(self, now_ns=moment.now_ns)
         result["snapshot"] = wants_snapshot
-        answers: list[ToSend] = [_acknowledged({"method": method, "result": result, "success": True}, moment, number)]
+        answers: list[ToSend] = [_encode_ack({"method": method, "result": result, "success": True}, moment, number)]
         if wants_snapshot:
             answers += self.snapshot(feed, feed.newest(self._limits.snapshot_trades), moment)
         return answers
@@ -176,17 +176,17 @@ def _trade_message(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str
     return f'{{"channel":"trade","type":"{kind}","data":[{",".join(rows)}]}}'.encode()
 
 
-def _acknowledged(answer: dict[str, object], moment: Moment, number: object) -> bytes:
+def _encode_ack(answer: dict[str, object], moment: Moment, number: object) -> bytes:
     if number is not None:
         answer["req_id"] = number
     answer["time_in"] = answer["time_out"] = iso_microseconds(moment.now_ns)
     return msgspec.json.encode(answer)
 
 
-def _refusal(moment: Moment, *, error: str, method: object, number: object, symbol: str | None = None) -> bytes:
+def _encode_refusal(moment: Moment, *, error: str, method: object, number: object, symbol: str | None = None) -> bytes:
     answer: dict[str, object] = {"error": error, "success": False}
     if method is not None:
         answer["method"] = method
     if symbol is not None:
         answer["symbol"] = symbol
-    return _acknowledged(answer, moment, number)
+    return _encode_ack(answer, moment, number)

@@ -19,36 +19,36 @@ from ingestors.simulation.records import MarketSource, SimulatedListing
 from relay.model.periods import DAY_NS, MILLISECOND_NS
 from relay.model.ranges import Range
 
-__all__ = ["FILE_NAME", "content_of", "indexed_names", "stem_of"]
+__all__ = ["FILE_NAME", "available_file_names", "build_archive_file", "file_name_prefix"]
 
 FILE_NAME = re.compile(r"(.+)-(trades|fundingrates|L2orderbook-400lv)-([\d-]+)\.(?:zip|tar\.gz)")
 _UTC_OFFSET_NS = DAY_NS // 3
 _NAMES = {"1": "trades-%Y-%m-%d.zip", "3": "fundingrates-%Y-%m.zip", "4": "L2orderbook-400lv-%Y-%m-%d.tar.gz"}
 
 
-def stem_of(name: str, listing: SimulatedListing) -> str:
+def file_name_prefix(name: str, listing: SimulatedListing) -> str:
     """Return the prefix of a market's file names. All futures of a family share their files."""
     return f"{name.rpartition('-')[0]}-futureschain" if listing.expiry else name
 
 
-def indexed_names(stem: str, markets: Mapping[str, MarketSource], call: RestRequest) -> Iterator[str]:
+def available_file_names(stem: str, markets: Mapping[str, MarketSource], call: RestRequest) -> Iterator[str]:
     """Yield the files of some markets that exist for the days of a query."""
     times = range(
         int(call.parameters["begin"]) * MILLISECOND_NS, int(call.parameters["end"]) * MILLISECOND_NS + 1, DAY_NS
     )
     days = (datetime.fromtimestamp((time_ns + _UTC_OFFSET_NS) // 10**9, UTC) for time_ns in times)
     for file in dict.fromkeys(f"{stem}-{day.strftime(_NAMES[call.parameters['module']])}" for day in days):
-        if _spans_of(file, markets, call):
+        if _file_range_by_market(file, markets, call):
             yield file
 
 
-def content_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> bytes:
+def build_archive_file(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> bytes:
     """Return the content of a named file. The markets' trades share one CSV table; each book is a separate member."""
-    spans = _spans_of(file, markets, call)
+    spans = _file_range_by_market(file, markets, call)
     if not spans:
         raise RefusedCall(ABSENT)
     if "-L2orderbook-" in file:
-        return _books(tuple((name, markets[name], span) for name, span in spans.items()))
+        return _build_books_tarball(tuple((name, markets[name], span) for name, span in spans.items()))
     if "-trades-" in file:
         lines = ["instrument_name,trade_id,side,price,size,created_time"]
         trades = [(name, one) for name, span in spans.items() for one in trades_of(markets[name], span)]
@@ -64,7 +64,7 @@ def content_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest
     return zipped(file.replace(".zip", ".csv"), "\n".join([*lines, ""]).encode())
 
 
-def _spans_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> dict[str, Range]:
+def _file_range_by_market(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> dict[str, Range]:
     """Return the file's time range for each market that was listed during it."""
     found = FILE_NAME.fullmatch(file)
     if found is None:
@@ -78,7 +78,7 @@ def _spans_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest)
 
 
 @lru_cache(maxsize=4)
-def _books(members: tuple[tuple[str, MarketSource, Range], ...]) -> bytes:
+def _build_books_tarball(members: tuple[tuple[str, MarketSource, Range], ...]) -> bytes:
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, market, day in members:

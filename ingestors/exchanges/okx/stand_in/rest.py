@@ -6,7 +6,12 @@ from collections.abc import Mapping
 from decimal import Decimal
 from functools import partial
 
-from ingestors.exchanges.okx.stand_in.archive import FILE_NAME, content_of, indexed_names, stem_of
+from ingestors.exchanges.okx.stand_in.archive import (
+    FILE_NAME,
+    available_file_names,
+    build_archive_file,
+    file_name_prefix,
+)
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.archive_files import ABSENT, file_answer
 from ingestors.simulation.books.stream import best_texts
@@ -43,7 +48,7 @@ class OkxRest(PlainRest):
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
         return {
-            "/api/v5/public/time": lambda call: _answer([{"ts": str(call.now_ns // MILLISECOND_NS)}]),
+            "/api/v5/public/time": lambda call: _success_response([{"ts": str(call.now_ns // MILLISECOND_NS)}]),
             "/api/v5/public/instruments": self._instruments,
             "/api/v5/market/candles": self._bars,
             "/api/v5/market/history-candles": self._bars,
@@ -64,7 +69,7 @@ class OkxRest(PlainRest):
 
     def _names_of_type(self, call: RestRequest) -> list[str]:
         wanted = call.parameters.get("instType")
-        return [name for name, one in self._listed(call).items() if wanted == _type_of(one.listing)]
+        return [name for name, one in self._listed(call).items() if wanted == _instrument_type(one.listing)]
 
     def _instruments(self, call: RestRequest) -> RestResponse:
         rows = []
@@ -74,7 +79,7 @@ class OkxRest(PlainRest):
             row = {"instId": name, "instType": call.parameters["instType"], "state": "live", "tickSz": price}
             row |= {"lotSz": amount, "minSz": amount, "listTime": str(own.listed_ns // MILLISECOND_NS)}
             if own.settle:
-                size = _size_of(own)
+                size = _contract_size(own)
                 asset = own.quote if is_inverse(own) else own.base
                 row |= {"uly": f"{own.base}-{own.quote}", "settleCcy": own.settle, "baseCcy": "", "quoteCcy": ""}
                 row |= {"ctVal": f"{size:f}", "ctValCcy": asset, "ctMult": "1"}
@@ -82,7 +87,7 @@ class OkxRest(PlainRest):
             else:
                 row |= {"baseCcy": own.base, "quoteCcy": own.quote}
             rows.append(row)
-        return _answer(rows)
+        return _success_response(rows)
 
     def _bars(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -90,7 +95,9 @@ class OkxRest(PlainRest):
         seconds = parse_period(query.get("bar", "1m").removesuffix("utc").lower())
         span = int(query.get("before", -1)) + 1, int(query.get("after", call.now_ns // MILLISECOND_NS + 1))
         rows = self._candles(source, call, seconds, span, min(int(query.get("limit", 100)), 300), newest=True)
-        return _answer([[str(row.start_ms), *row[1:6], *_volumes(source.listing, row), "1"] for row in reversed(rows)])
+        return _success_response(
+            [[str(row.start_ms), *row[1:6], *_volumes(source.listing, row), "1"] for row in reversed(rows)]
+        )
 
     def _tickers(self, call: RestRequest) -> RestResponse:
         rows = []
@@ -101,7 +108,7 @@ class OkxRest(PlainRest):
             row |= {"open24h": day.open, "high24h": day.high, "low24h": day.low, "vol24h": day.volume}
             row |= dict(zip(("bidPx", "bidSz", "askPx", "askSz"), best_texts(source, call.now_ns), strict=True))
             rows.append(row | {"volCcy24h": _volumes(source.listing, day)[0]})
-        return _answer(rows)
+        return _success_response(rows)
 
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -112,40 +119,40 @@ class OkxRest(PlainRest):
             {"instId": query["instId"], "fundingTime": str(time_ms), "fundingRate": rate, "realizedRate": rate}
             for time_ms, rate in settlements(source, span, now_ns=call.now_ns)
         ]
-        return _answer(rows[::-1][: int(query.get("limit", 400))])
+        return _success_response(rows[::-1][: int(query.get("limit", 400))])
 
     def _price_candles(self, call: RestRequest, *, is_index: bool) -> RestResponse:
         query = call.parameters
         source = self._market(f"{query.get('instId')}-SWAP" if is_index else query.get("instId"), call)
         span = int(query["before"]) + 1, int(query["after"]) - 1
         rows = price_candles(source, span, now_ns=call.now_ns, is_index=is_index)
-        return _answer([[str(start_ms), *prices, "1"] for start_ms, *prices in rows[::-1][:100]])
+        return _success_response([[str(start_ms), *prices, "1"] for start_ms, *prices in rows[::-1][:100]])
 
     def _interest_samples(self, call: RestRequest) -> RestResponse:
         query = call.parameters
         span = max(int(query["begin"]) + 1, call.now_ns // MILLISECOND_NS - 1_440 * 300_000), int(query["end"]) - 1
         samples = interest_samples(self._market(query.get("instId"), call), span, now_ns=call.now_ns)
-        return _answer([[str(time_ms), amount, "1", "1000"] for time_ms, amount in samples[::-1][:100]])
+        return _success_response([[str(time_ms), amount, "1", "1000"] for time_ms, amount in samples[::-1][:100]])
 
     def _index(self, call: RestRequest) -> RestResponse:
         query = call.parameters
         suffix = "futureschain" if query.get("instType") == "FUTURES" else query.get("instType")
         stem = query.get("instIdList") or f"{query.get('instFamilyList')}-{suffix}"
-        names = indexed_names(stem, self._markets_with_stem(stem, call), call)
+        names = available_file_names(stem, self._markets_with_stem(stem, call), call)
         files = [{"filename": one, "url": f"http://{call.headers['host']}/{self.name}/cdn/{one}"} for one in names]
-        return _answer([{"dateAggrType": query.get("dateAggrType"), "details": [{"groupDetails": files}]}])
+        return _success_response([{"dateAggrType": query.get("dateAggrType"), "details": [{"groupDetails": files}]}])
 
     def _file(self, call: RestRequest) -> RestResponse:
         found = FILE_NAME.fullmatch(call.parts["file"])
         return (
             ABSENT
             if found is None
-            else file_answer(content_of(found[0], self._markets_with_stem(found[1], call), call))
+            else file_answer(build_archive_file(found[0], self._markets_with_stem(found[1], call), call))
         )
 
     def _markets_with_stem(self, stem: str, call: RestRequest) -> dict[str, MarketSource]:
         """Return by name the markets whose files begin with a stem."""
-        return {name: one for name, one in self._listed(call).items() if stem_of(name, one.listing) == stem}
+        return {name: one for name, one in self._listed(call).items() if file_name_prefix(name, one.listing) == stem}
 
     def _past_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -156,14 +163,14 @@ class OkxRest(PlainRest):
             after = int(query["after"])
             end = source.position_at(after * MILLISECOND_NS) if query.get("type") == "2" else source.position_of(after)
         trades = self._trades(source, call, min(int(query.get("limit", 100)), 100), end)
-        return _answer([trade_row(name, trade) for trade in reversed(trades)])
+        return _success_response([trade_row(name, trade) for trade in reversed(trades)])
 
 
-def _type_of(listing: SimulatedListing) -> str:
+def _instrument_type(listing: SimulatedListing) -> str:
     return "FUTURES" if listing.expiry else "SWAP" if listing.settle else "SPOT"
 
 
-def _size_of(listing: SimulatedListing) -> Decimal:
+def _contract_size(listing: SimulatedListing) -> Decimal:
     return listing.contract_size or (_INVERSE_SIZE if is_inverse(listing) else _LINEAR_SIZE)
 
 
@@ -172,10 +179,10 @@ def _volumes(listing: SimulatedListing, row: CandleTexts) -> tuple[str, str]:
     if not listing.settle:
         return row.value, row.value
     if not is_inverse(listing):
-        return f"{Decimal(row.volume) * _size_of(listing):f}", f"{Decimal(row.value) * _size_of(listing):f}"
-    dollars = Decimal(row.volume) * _size_of(listing)
+        return f"{Decimal(row.volume) * _contract_size(listing):f}", f"{Decimal(row.value) * _contract_size(listing):f}"
+    dollars = Decimal(row.volume) * _contract_size(listing)
     return f"{dollars / (Decimal(row.close) or 1):.8f}", f"{dollars:f}"
 
 
-def _answer(data: object) -> RestResponse:
+def _success_response(data: object) -> RestResponse:
     return json_answer({"code": "0", "msg": "", "data": data})

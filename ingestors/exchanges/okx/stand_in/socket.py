@@ -38,7 +38,7 @@ class OkxSession(ChannelSession):
         action = asked.get("op")
         arguments = asked.get("args")
         if action not in ("subscribe", "unsubscribe") or not isinstance(arguments, list):
-            return [_error("60012", "Invalid request")]
+            return [_encode_error("60012", "Invalid request")]
         answers: list[ToSend] = []
         for argument in (one if isinstance(one, dict) else {} for one in arguments):
             channel = str(argument.get("channel"))
@@ -53,7 +53,7 @@ class OkxSession(ChannelSession):
             kind = _KINDS.get(channel)
             feed = self._feed(name, moment)
             if kind is None or feed is None or (kind == "tick") != self._is_business:
-                answers.append(_error("60018", f"Wrong URL or channel:{channel},instId:{name} doesn't exist."))
+                answers.append(_encode_error("60018", f"Wrong URL or channel:{channel},instId:{name} doesn't exist."))
                 continue
             answers.append(msgspec.json.encode({"event": action, "arg": argument, "connId": "a4d3ae55"}))
             answers += self._follow(kind, feed, moment, is_on=action == "subscribe")
@@ -67,7 +67,7 @@ class OkxSession(ChannelSession):
             case "liquidation-orders":
                 return argument.get("instType") in ("SWAP", "FUTURES")
             case "index-tickers":
-                return any(name == _index_of(own) for own in contracts)
+                return any(name == _index_symbol(own) for own in contracts)
             case "open-interest":
                 return name in contracts
             case "funding-rate":
@@ -91,7 +91,7 @@ class OkxSession(ChannelSession):
             ("mark-price", name, {"markPx": state.price}),
             ("open-interest", name, {"oi": state.open_interest}),
             ("funding-rate", name, funding),
-            ("index-tickers", _index_of(name), {"idxPx": state.price}),
+            ("index-tickers", _index_symbol(name), {"idxPx": state.price}),
         )
         return [
             msgspec.json.encode(
@@ -107,21 +107,23 @@ class OkxSession(ChannelSession):
 
     def _book(self, name: str, sent: BookStep, view: BookStep) -> bytes:  # noqa: ARG002 - the base's signature
         action, previous = ("snapshot", -1) if sent.is_snapshot else ("update", sent.previous)
-        return _message("books", name, sent, f'"action":"{action}",', f'"checksum":0,"prevSeqId":{previous},')
+        return _encode_levels_message(
+            "books", name, sent, f'"action":"{action}",', f'"checksum":0,"prevSeqId":{previous},'
+        )
 
     def _quote(self, name: str, best: BookStep) -> bytes:
-        return _message("bbo-tbt", name, best)
+        return _encode_levels_message("bbo-tbt", name, best)
 
 
-def _index_of(name: str) -> str:
+def _index_symbol(name: str) -> str:
     return "-".join(name.split("-")[:2])
 
 
-def _message(channel: str, name: str, step: BookStep, action: str = "", link: str = "") -> bytes:
+def _encode_levels_message(channel: str, name: str, step: BookStep, action: str = "", link: str = "") -> bytes:
     bids, asks = level_texts(step, _LEVEL, (-1, -1))
     row = f'"asks":[{asks}],"bids":[{bids}],"ts":"{step.time_ns // MILLISECOND_NS}",{link}"seqId":{step.sequence}'
     return f'{{"arg":{{"channel":"{channel}","instId":"{name}"}},{action}"data":[{{{row}}}]}}'.encode()
 
 
-def _error(code: str, text: str) -> bytes:
+def _encode_error(code: str, text: str) -> bytes:
     return msgspec.json.encode({"event": "error", "code": code, "msg": text})

@@ -41,14 +41,14 @@ class BarFiles:
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - rows prove the time
         """Emit a file's wanted bars as one record."""
-        record, left_out = await asyncio.to_thread(self._record, path, wanted)
+        record, left_out = await asyncio.to_thread(self._read_bars_record, path, wanted)
         await self._task.emit(record)
         return left_out
 
     async def finish(self) -> None:
         """Do nothing: each file is independent."""
 
-    def _record(self, path: Path, wanted: Sequence[Range]) -> tuple[PastRows, Counter[str]]:
+    def _read_bars_record(self, path: Path, wanted: Sequence[Range]) -> tuple[PastRows, Counter[str]]:
         ticker = self._task.listing.ticker
         period_seconds = self._task.period_seconds
         period_ns = period_seconds * SECOND_NS
@@ -85,14 +85,14 @@ def read_bars(path: Path, ticker: Ticker, period_seconds: int) -> tuple[list[Fet
 
 
 def _to_fetched_bars(rows: pa.RecordBatch) -> Iterator[FetchedBar]:
-    prices = [_numbers(rows[name]) for name in _PRICES]
-    volumes, values, bought = (_numbers(rows[name]) for name in _SUMS[:-1])
+    prices = [_column_to_decimals(rows[name]) for name in _PRICES]
+    volumes, values, bought = (_column_to_decimals(rows[name]) for name in _SUMS[:-1])
     sold = map(EXACT.subtract, volumes, bought)
     counts = rows["trades"].to_numpy().tolist()
     return map(FetchedBar, rows["time"].to_numpy().tolist(), *prices, volumes, values, bought, sold, counts)
 
 
-def _numbers(column: pa.Array) -> list[Decimal]:
+def _column_to_decimals(column: pa.Array) -> list[Decimal]:
     # Reduce to 8 decimals if possible: with all 18, the prices of a batch would not fit one integer scale.
     with suppress(pa.ArrowInvalid):
         column = column.cast(_EIGHT_DECIMALS)

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask
-from ingestors.fetch.engine.past_books import BookRecords
-from relay.files.book_messages import UNPACKING_ERRORS, BookMessages, book_content, line_blocks
-from relay.files.books import losses_in
+from ingestors.fetch.engine.past_books import BookRecordBuilder
+from relay.files.book_messages import UNPACKING_ERRORS, BookMessages, line_blocks, open_book_content
+from relay.files.books import problem_counts
 from relay.files.content import FileContent
 from relay.files.source import OtherMarketError
 from relay.model.books.validity import CROSSED_NS
@@ -33,9 +33,9 @@ class BookFiles:
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - rows prove the time
         """Replay the book from the file's start to the last wanted time. A truncated file is used up to the damage."""
         listing = self._task.listing
-        records = BookRecords(str(listing.ticker), wanted)
+        records = BookRecordBuilder(str(listing.ticker), wanted)
         try:
-            content = await asyncio.to_thread(book_content, path, listing.ticker, symbol=listing.exchange_id)
+            content = await asyncio.to_thread(open_book_content, path, listing.ticker, symbol=listing.exchange_id)
             book = BookMessages(content, listing.ticker, records.add, symbol=listing.exchange_id)
             # Verify the checksum first, because damaged bytes may unpack to valid lines, and stored rows never change.
             with suppress(EOFError):
@@ -52,12 +52,12 @@ class BookFiles:
             await self._task.emit(record)
         if damage:
             raise ArchiveError(damage)
-        return losses_in(book.counts)
+        return problem_counts(book.counts)
 
     async def finish(self) -> None:
         """Do nothing: each file is independent."""
 
-    async def _replay(self, content: FileContent, book: BookMessages, records: BookRecords, until_ns: int) -> str:
+    async def _replay(self, content: FileContent, book: BookMessages, records: BookRecordBuilder, until_ns: int) -> str:
         with content.open() as text:
             blocks = line_blocks(text)
             while book.time_ns < until_ns:

@@ -95,9 +95,9 @@ class Downloads:
             await asyncio.to_thread(self._prepare_folder)
             download = Download(url, self._folder)
             async with self._client(url) as http:
-                await self._save(http, download)
+                await self._download_and_verify(http, download)
         except httpx.HTTPError as error:
-            raise self._unreachable(error, url) from error
+            raise self._unreachable_error(error, url) from error
         except OSError as error:
             text = f"cannot keep {name_of(url)} in {self._folder}: {error}; make room there"
             raise PeerError(text, code=ErrorCode.STORAGE) from error
@@ -122,7 +122,7 @@ class Downloads:
             async with self._client(url) as http:
                 return await _first_bytes(http, url)
         except httpx.HTTPError as error:
-            raise self._unreachable(error, url) from error
+            raise self._unreachable_error(error, url) from error
 
     async def version_of(self, url: str) -> str:
         """Return a file's present ``ETag``, with one small request. It raises as :meth:`get` does."""
@@ -131,7 +131,7 @@ class Downloads:
                 _check_status(response)
                 return str(response.headers.get("ETag", ""))
         except httpx.HTTPError as error:
-            raise self._unreachable(error, url) from error
+            raise self._unreachable_error(error, url) from error
 
     def _client(self, url: str) -> httpx.AsyncClient:
         transport = self._transport or transport_for(url, self._proxy_url)
@@ -139,7 +139,7 @@ class Downloads:
         headers = {"User-Agent": USER_AGENT, "Accept-Encoding": "identity"}
         return httpx.AsyncClient(transport=transport, timeout=30, headers=headers)
 
-    def _unreachable(self, error: httpx.HTTPError, url: str) -> PeerError:
+    def _unreachable_error(self, error: httpx.HTTPError, url: str) -> PeerError:
         return PeerError(describe_failure(error, url, proxy_for(url, self._proxy_url)), code=ErrorCode.UNAVAILABLE)
 
     def _prepare_folder(self) -> None:
@@ -150,10 +150,10 @@ class Downloads:
                 if folder.stat().st_mtime < time.time() - _ABANDONED_SECONDS:
                     shutil.rmtree(folder)
 
-    async def _save(self, http: httpx.AsyncClient, download: Download) -> None:
+    async def _download_and_verify(self, http: httpx.AsyncClient, download: Download) -> None:
         stated = await _first_bytes(http, f"{download.url}.CHECKSUM") if self._has_checksums else None
         with download.path.open("w+b") as target:
-            download.version = await _copy(http, download.url, target)
+            download.version = await _download_with_resume(http, download.url, target)
             if stated is None:
                 return
             target.seek(0)
@@ -162,7 +162,7 @@ class Downloads:
             raise ArchiveError("its checksum differs")
 
 
-async def _copy(http: httpx.AsyncClient, url: str, target: IO[bytes]) -> str:
+async def _download_with_resume(http: httpx.AsyncClient, url: str, target: IO[bytes]) -> str:
     """Download a file and return its version. A broken download resumes if the version is unchanged."""
     version = ""
     for tries_left in reversed(range(_TRIES)):

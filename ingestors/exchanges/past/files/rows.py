@@ -11,7 +11,7 @@ from typing import Any, ClassVar
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.port import PastTask, rows_record
-from ingestors.fetch.engine.funding import Settlement, settlements_of
+from ingestors.fetch.engine.funding import Settlement, funding_rows_and_coverage
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.series import SeriesOptions, SeriesReader
@@ -25,7 +25,7 @@ __all__ = ["FundingFiles", "IndexFiles", "MarkFiles", "OpenInterestFiles"]
 _RECORD_ROWS_MAX = 2_000
 
 
-class _GridFiles:
+class _FixedIntervalFileReader:
     """The ``FileReader`` for rows at fixed intervals. Only the intervals that have a row are recorded as complete."""
 
     kind: ClassVar[Kind]
@@ -35,7 +35,7 @@ class _GridFiles:
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - rows prove the time
         step_ns = self.kind.row_seconds * SECOND_NS
-        messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, self.kind)
+        messages, left_out = await asyncio.to_thread(_read_distinct_rows, path, self._task.listing, self.kind)
         on_grid = (one for one in messages if not one.timestamp % step_ns)
         kept = [one for one in on_grid if intersect(Range(one.timestamp, one.timestamp + step_ns), wanted)]
         for start in range(0, len(kept), _RECORD_ROWS_MAX):
@@ -48,19 +48,19 @@ class _GridFiles:
         """Do nothing: each file is independent."""
 
 
-class OpenInterestFiles(_GridFiles):
+class OpenInterestFiles(_FixedIntervalFileReader):
     """Reads open interest. A sample is stored at the time that it describes, even if the file labels it earlier."""
 
     kind = OPEN_INTEREST
 
 
-class MarkFiles(_GridFiles):
+class MarkFiles(_FixedIntervalFileReader):
     """Reads one-minute candles of the mark price."""
 
     kind = MARK
 
 
-class IndexFiles(_GridFiles):
+class IndexFiles(_FixedIntervalFileReader):
     """Reads one-minute candles of the index price."""
 
     kind = INDEX
@@ -77,7 +77,7 @@ class FundingFiles:
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - see finish
         """Collect a file's settlements in memory, for :meth:`finish` to emit. There are few of them."""
-        messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, FUNDING)
+        messages, left_out = await asyncio.to_thread(_read_distinct_rows, path, self._task.listing, FUNDING)
         self._listed += [Settlement(one.timestamp, Decimal(one.rate), one.is_special) for one in messages]
         self._stated_ns |= {one.timestamp: one.interval_seconds * SECOND_NS for one in messages if not one.is_special}
         return left_out
@@ -85,14 +85,16 @@ class FundingFiles:
     async def finish(self) -> None:
         """Emit the settlements as if an API had returned them."""
         for within in self._ranges:
-            found, proved = settlements_of(set(self._listed), within, settled_ns=0, stated_ns=self._stated_ns)
+            found, proved = funding_rows_and_coverage(
+                set(self._listed), within, settled_ns=0, stated_ns=self._stated_ns
+            )
             while len(found) > _RECORD_ROWS_MAX:
                 await self._task.emit(rows_record("", found[:_RECORD_ROWS_MAX], ()))
                 del found[:_RECORD_ROWS_MAX]
             await self._task.emit(rows_record("", found, proved))
 
 
-def _messages(path: Path, listing: Listing, kind: Kind) -> tuple[list[Any], Counter[str]]:
+def _read_distinct_rows(path: Path, listing: Listing, kind: Kind) -> tuple[list[Any], Counter[str]]:
     """Return a file's rows by time, each once, and how many were left out, by reason."""
     options = ReadOptions(kind=kind.name, symbol=listing.exchange_id)
     file = MarketFile(path, listing.ticker, options, skip_bad_rows=True)

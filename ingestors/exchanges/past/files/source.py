@@ -25,8 +25,8 @@ from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, describe, intersect, subtract, union
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.past_rows import covered_by
-from relay.protocol.recordings import no_past_text
+from relay.protocol.past_rows import covered_ranges
+from relay.protocol.recordings import no_history_error_prefix
 from relay.protocol.v1.market_pb2 import PastRows
 
 __all__ = ["NEIGHBORS_NS", "FileReader", "FileSource", "SwitchedOff", "days_of", "months_of"]
@@ -99,14 +99,14 @@ class FileSource:
         before_ns, after_ns = self.reach_ns
         start_ns = max(self.first_ns, ranges[0].start_ns - after_ns)
         hull = Range(start_ns, min(now_ns + 1, ranges[-1].end_ns + before_ns))
-        touched = [file for file in self.files(task, hull) if self._ranges_needing(file, ranges)] if hull else []
+        touched = [file for file in self.files(task, hull) if self._ranges_served_by_file(file, ranges)] if hull else []
         ended = [file for file in touched if file.span.end_ns <= now_ns]
         worthy = [file for file in ended if self._is_worth_downloading(file, ranges, now_ns)]
         served = union(part for file in worthy for part in intersect(file.span, ranges))
         # Also read the files that hold only the neighbors of wanted rows.
-        taken = [file for file in ended if not self.api_ns or self._ranges_needing(file, served)]
+        taken = [file for file in ended if not self.api_ns or self._ranges_served_by_file(file, served)]
         cost = f"{self.noun} from {task.exchange.name}, in {counted(len(taken), 'archive file')}"
-        fetch = _Fetch(self, task, served if self.api_ns else ranges, now_ns)
+        fetch = _FileFetchAttempt(self, task, served if self.api_ns else ranges, now_ns)
         return PastPlan(served, 0, cost, partial(fetch.run, taken, [one for one in touched if one not in ended]))
 
     async def for_unlisted(self, task: PastTask, ranges: Sequence[Range]) -> FileSource | None:
@@ -151,7 +151,7 @@ class FileSource:
         """Return a file's time range, widened by ``reach_ns``."""
         return Range(file.span.start_ns - self.reach_ns[0], file.span.end_ns + self.reach_ns[1])
 
-    def _ranges_needing(self, file: ArchiveFile, ranges: Sequence[Range]) -> list[Range]:
+    def _ranges_served_by_file(self, file: ArchiveFile, ranges: Sequence[Range]) -> list[Range]:
         return intersect(self.reach_of(file), ranges)
 
     def _is_worth_downloading(self, file: ArchiveFile, ranges: Sequence[Range], now_ns: int) -> bool:
@@ -160,7 +160,7 @@ class FileSource:
         return sum(one.end_ns - one.start_ns for one in intersect(file.span, ranges)) >= self.worth_ns
 
 
-class _Fetch:
+class _FileFetchAttempt:
     """One attempt at reading the planned files."""
 
     def __init__(self, source: FileSource, task: PastTask, ranges: Sequence[Range], now_ns: int) -> None:
@@ -238,7 +238,7 @@ class _Fetch:
 
     async def _on_record(self, record: PastRows) -> None:
         record.source = self._source.name
-        covered = covered_by(record)
+        covered = covered_ranges(record)
         self._missing = [part for within in self._missing for part in subtract(within, covered)]
         await self._emit(record)
 
@@ -284,7 +284,7 @@ class SwitchedOff:
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:  # noqa: ARG002 - the port's signature
         """Raise NOT_IMPLEMENTED."""
-        text = no_past_text(task.exchange.name, self.noun)
+        text = no_history_error_prefix(task.exchange.name, self.noun)
         raise PeerError(f"{text}. {self.advice}", code=ErrorCode.NOT_IMPLEMENTED)
 
 

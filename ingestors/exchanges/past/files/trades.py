@@ -20,7 +20,7 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask, with_unit
 from ingestors.exchanges.trade_parsing import Scale
-from ingestors.fetch.engine.past_trades import TradeColumns, TradeWalk, unnumbered_records
+from ingestors.fetch.engine.past_trades import TradeColumns, TradeIdRangeCursor, unnumbered_records
 from relay.files.contracts import has_contract_size
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
@@ -52,7 +52,7 @@ class UnnumberedTradeFiles:
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:
         """Emit a file's wanted trades, with times cut to the millisecond as on the exchange's socket."""
         from_ns = span.start_ns
-        async for rows in _on_thread(_sorted_trades(path, self._task.listing, span)):
+        async for rows in _iterate_in_thread(_sorted_trades(path, self._task.listing, span)):
             trades = cut_to_milliseconds(rows)
             until_ns = trades["time"][-1].as_py() + MILLISECOND_NS
             await self._emit(trades, intersect(Range(from_ns, until_ns), wanted))
@@ -74,10 +74,10 @@ class UnnumberedTradeFiles:
     def _without_repeats(self, rows: pa.Table) -> tuple[TradeColumns, list[str]]:
         ids = rows["exchange_trade_id"]
         if ids.null_count or not len(rows):
-            return _columns(rows, self._task.listing), []
+            return _to_trade_columns(rows, self._task.listing), []
         _, firsts = np.unique(ids.combine_chunks().dictionary_encode().indices.to_numpy(), return_index=True)
         rows = rows.take(firsts)
-        return _columns(rows, self._task.listing), rows["exchange_trade_id"].to_pylist()
+        return _to_trade_columns(rows, self._task.listing), rows["exchange_trade_id"].to_pylist()
 
 
 class NumberedTradeFiles:
@@ -88,12 +88,14 @@ class NumberedTradeFiles:
 
     def __init__(self, task: PastTask, ranges: Sequence[Range]) -> None:
         self._task = task
-        self._walks = [TradeWalk(within, 0, INT64_MAX, quiet_until_ns=0, is_start_proved=False) for within in ranges]
+        self._walks = [
+            TradeIdRangeCursor(within, 0, INT64_MAX, quiet_until_ns=0, is_start_proved=False) for within in ranges
+        ]
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - ids prove the time
         """Emit a file's trades without duplicates. An id that two different trades share is left out."""
         try:
-            async for rows in _on_thread(_sorted_trades(path, self._task.listing)):
+            async for rows in _iterate_in_thread(_sorted_trades(path, self._task.listing)):
                 for run in await asyncio.to_thread(_sorted_runs, rows, self._task.listing):
                     await self._emit_run(run)
                 if not self._walks:
@@ -141,13 +143,13 @@ def _consecutive_runs(rows: pa.Table, listing: Listing) -> list[TradeColumns]:
     if rows["id"].null_count:
         raise ArchiveError("expected an id for each trade")
     numbers = rows["id"].to_numpy()
-    trades = _columns(rows, listing)
+    trades = _to_trade_columns(rows, listing)
     cuts = [0, *(np.flatnonzero(np.diff(numbers) != 1) + 1).tolist(), len(numbers)]
     parts = ((start, end) for start, end in pairwise(cuts) if start < end)
     return [trades.part(start, end)._replace(first=int(numbers[start])) for start, end in parts]
 
 
-async def _on_thread(chunks: Iterator[pa.Table]) -> AsyncIterator[pa.Table]:
+async def _iterate_in_thread(chunks: Iterator[pa.Table]) -> AsyncIterator[pa.Table]:
     while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
         yield chunk
 
@@ -180,7 +182,7 @@ def _sorted_trades(path: Path, listing: Listing, span: Range | None = None) -> I
                     yield rows.sort_by([("time", "ascending"), ("order", "ascending")])
 
 
-def _columns(rows: pa.Table, listing: Listing) -> TradeColumns:
+def _to_trade_columns(rows: pa.Table, listing: Listing) -> TradeColumns:
     scale = Scale.of(listing)
     prices, price_decimals = _units(rows["price"], scale.price_decimals)
     amounts, amount_decimals = _units(rows["amount"], scale.amount_decimals)

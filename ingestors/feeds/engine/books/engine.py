@@ -15,11 +15,11 @@ from collections.abc import Callable, Sequence
 from ingestors.feeds.engine.books.buffer import DeltaBuffer
 from ingestors.feeds.engine.books.replacement import ReplacementMessages
 from ingestors.feeds.engine.books.schedule import SNAPSHOT_NS, BookAction, SnapshotSchedule
-from ingestors.feeds.engine.clock_steps import ForwardClockSteps
+from ingestors.feeds.engine.clock_steps import ForwardClockStepDetector
 from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import BookChange
 from relay.model.books.journal import BookJournal, RunState
-from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrowed
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrow_bounds_to_depth
 from relay.model.books.validity import CROSSED
 from relay.model.periods import SECOND_NS
 from relay.model.scaled import INT64_MAX
@@ -72,7 +72,7 @@ class BookEngine:
         self._connection = 0
         self._freshness: ConnectionFreshness | None = None
         self._ended = ""
-        self._steps = ForwardClockSteps()
+        self._steps = ForwardClockStepDetector()
         journal.may_cross = False
         self._first_sequence: int | None = None
         self.refresh_prices = 0, INT64_MAX
@@ -133,9 +133,9 @@ class BookEngine:
         if self._freshness is not None:
             self.journal.set_stale(self._freshness.check(monotonic_ns))
             self.breaks += bool(self.journal.stale_reason)
-            self.journal.on_lead(self._freshness.lead_ns(monotonic_ns, now_ns))
+            self.journal.set_clock_lead(self._freshness.lead_ns(monotonic_ns, now_ns))
 
-    def prove_quiet(self, now_ns: int) -> None:
+    def record_unchanged_time(self, now_ns: int) -> None:
         """Store the time up to which the book is known to be unchanged, if the exchange's time is known."""
         if self._freshness is None or not (exchange_ns := self._freshness.exchange_ns):
             return
@@ -177,7 +177,7 @@ class BookEngine:
         journal = self.journal
         if journal.levels is not None and (self._is_fetched or change.connection == self._connection):
             self._on_delta(journal.levels, change)
-            self._catch_up(change.received_ns)
+            self._apply_replacement_deltas(change.received_ns)
         if self._is_fetched and (self._schedule.wants_refresh or journal.levels is None):
             self._buffer_delta(change)
         elif self._is_fetched and self._is_recorded:
@@ -261,7 +261,11 @@ class BookEngine:
 
     def _on_delta(self, levels: PriceLevels, change: BookChange) -> None:
         journal = self.journal
-        if change.previous is not None and change.previous != journal.sequence and not self._overlaps(change):
+        if (
+            change.previous is not None
+            and change.previous != journal.sequence
+            and not self._accept_overlapping_delta(change)
+        ):
             return
         journal.advance(change.time_ns, change.received_ns)
         if fault := _apply_change(levels, change):
@@ -292,14 +296,14 @@ class BookEngine:
             self._apply_snapshot(book[0], book[1:])
         return is_consumed
 
-    def _catch_up(self, received_ns: int) -> None:
+    def _apply_replacement_deltas(self, received_ns: int) -> None:
         """Apply the buffered deltas of a connection that is ahead, or they would be lost when the old one closes."""
         journal = self.journal
-        while journal.levels is not None and (change := self._replacement.take_reached(journal.sequence or 0)):
+        while journal.levels is not None and (change := self._replacement.pop_applicable_delta(journal.sequence or 0)):
             change.received_ns = received_ns
             self._on_delta(journal.levels, change)
 
-    def _overlaps(self, change: BookChange) -> bool:
+    def _accept_overlapping_delta(self, change: BookChange) -> bool:
         """Return whether an out-of-sequence delta still applies. Missing updates invalidate the book."""
         journal = self.journal
         current = journal.sequence or 0
@@ -317,7 +321,7 @@ class BookEngine:
         elif change.connection == self._connection or change.received_ns - journal.received_ns > REPLACED_NS:
             self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
         else:
-            self._replacement.add_ahead(change)
+            self._replacement.buffer_future_delta(change)
         return False
 
     def _join_snapshot(self, snapshot: BookChange) -> None:
@@ -326,7 +330,7 @@ class BookEngine:
         later = self._buffer.after(number)
         if journal.levels is not None:
             if number <= (journal.sequence or 0):
-                self._refresh(snapshot, later)
+                self._replace_book_from_snapshot(snapshot, later)
         elif later and min(change.previous or 0 for change in later) > number:
             self._reject_snapshot("the exchange's snapshot is older than its stream", snapshot.received_ns)
         elif later:
@@ -336,13 +340,13 @@ class BookEngine:
             for change in later:
                 self.on_change(change)
 
-    def _refresh(self, snapshot: BookChange, later: list[BookChange]) -> None:
+    def _replace_book_from_snapshot(self, snapshot: BookChange, later: list[BookChange]) -> None:
         """Bring a snapshot up to the book's sequence and replace the book with it, without a gap."""
         journal = self.journal
         levels = PriceLevels(*self._decimals)
         number = snapshot.sequence or 0
         fault = _apply_change(levels, snapshot)
-        bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
+        bounds = narrow_bounds_to_depth(levels, UNBOUNDED, snapshot.limit)
         decimals = levels.decimals
         for change in later:
             if (change.previous or 0) <= number < (change.sequence or 0) <= (journal.sequence or 0):
@@ -371,7 +375,7 @@ class BookEngine:
         levels = PriceLevels(*self._decimals)
         journal = self.journal
         fault = _apply_change(levels, snapshot)
-        bounds = UNBOUNDED if fault else narrowed(levels, UNBOUNDED, snapshot.limit)
+        bounds = UNBOUNDED if fault else narrow_bounds_to_depth(levels, UNBOUNDED, snapshot.limit)
         if fault := fault or _apply_deltas(levels, snapshot, deltas):
             if journal.levels is None:
                 self._schedule.on_failed()

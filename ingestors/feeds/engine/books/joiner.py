@@ -23,14 +23,14 @@ from relay.protocol.deadlines import HOLD_NS
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.work_pb2 import FeedCut
 
-__all__ = ["BookJoiner", "state_name"]
+__all__ = ["BookJoiner", "book_state_id"]
 
 _FULL_BOOK_KINDS = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
 _UNREPORTED_ROWS_MAX = 1_000_000
 """The row numbers to skip after a dead predecessor's last logged position: more than fit in one lease."""
 
 
-def state_name(sequence: int | None, levels: PriceLevels | None) -> bytes:
+def book_state_id(sequence: int | None, levels: PriceLevels | None) -> bytes:
     """Return a book state's identity: its sequence, plus the best levels in case connections number differently."""
     if sequence is None or levels is None:
         return b""
@@ -152,7 +152,9 @@ class _BufferedBook:
             return None
         held = list(self._rows)
         start = next(index for index, row in enumerate(held) if row.timestamp > cut.time)
-        whole = self._full_book_at(held[:start], held[start], cut.time) if start else self._unchanged_since(cut, held)
+        whole = (
+            self._full_book_at(held[:start], held[start], cut.time) if start else self._backdate_book_to_cut(cut, held)
+        )
         rows = [*whole, *held[start:]]
         offset = cut.number + 1 - rows[0].number
         if not (whole and cut.is_whole):
@@ -171,14 +173,14 @@ class _BufferedBook:
             return []
         return self._snapshot(run, following, time_ns)
 
-    def _unchanged_since(self, cut: FeedCut, held: Sequence[BookUpdate]) -> list[BookUpdate]:
+    def _backdate_book_to_cut(self, cut: FeedCut, held: Sequence[BookUpdate]) -> list[BookUpdate]:
         """Return the first held book as of an earlier cut, if the predecessor had that very state then."""
         first = held[0]
         if not _begins_full_book(first) or not first.HasField("sequence") or first.timestamp - cut.time > CHECKPOINT_NS:
             return []
         last = next(index for index, row in enumerate(held) if not row.more)
         parts = held[: last + 1]
-        is_same = state_name(first.sequence, _levels_after(parts)) == cut.last
+        is_same = book_state_id(first.sequence, _levels_after(parts)) == cut.last
         return self._snapshot(parts, first, cut.time) if is_same else []
 
     def _snapshot(self, run: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from relay.model.books.journal import BookJournal
-from relay.model.books.levels import is_within
+from relay.model.books.levels import is_best_within_bounds
 from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["BookQuotes"]
@@ -21,7 +21,7 @@ class BookQuotes:
     def is_known(self) -> bool:
         """Whether the book's best levels are certainly the exchange's."""
         levels = self._journal.levels
-        return levels is not None and is_within(levels.best(), self._journal.bounds)
+        return levels is not None and is_best_within_bounds(levels.best(), self._journal.bounds)
 
     def take(self) -> Quote | None:
         """Return a quote if the best levels have changed since the last call."""

@@ -42,13 +42,13 @@ class ReplacementMessages:
         """Drop all buffered messages."""
         self._waiting.clear()
 
-    def add_ahead(self, delta: BookChange) -> None:
+    def buffer_future_delta(self, delta: BookChange) -> None:
         """Keep a delta that the book has not reached yet."""
         self._waiting.append(delta)
         if len(self._waiting) > BUFFERED_MAX:
             self._waiting.popleft()
 
-    def take_reached(self, sequence: int) -> BookChange | None:
+    def pop_applicable_delta(self, sequence: int) -> BookChange | None:
         """Return the next delta that was ahead, if a book at this sequence has reached it."""
         if not self._waiting or self._waiting[0].is_snapshot or (self._waiting[0].previous or 0) > sequence:
             return None

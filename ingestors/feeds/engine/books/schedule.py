@@ -50,7 +50,7 @@ class SnapshotSchedule:
     def on_connected(self, now_ns: int) -> None:
         """Set the snapshot's deadline, now that the ticker is subscribed."""
         self.is_connected = True
-        self._due_ns = now_ns if self._is_fetched else now_ns + max(SNAPSHOT_NS, self._pause_ns())
+        self._due_ns = now_ns if self._is_fetched else now_ns + max(SNAPSHOT_NS, self._retry_backoff_ns())
 
     def on_disconnected(self) -> None:
         """Stop requesting snapshots until :meth:`on_connected`."""
@@ -67,7 +67,7 @@ class SnapshotSchedule:
         if was_valid and now_ns - self._valid_ns >= _SETTLED_NS:
             self._failures = 0
         self.wants_refresh = False
-        due_ns = now_ns + self._pause_ns()
+        due_ns = now_ns + self._retry_backoff_ns()
         self._due_ns = due_ns if was_valid or self._is_fetched else min(due_ns, self._due_ns)
         self._failures += was_valid
 
@@ -84,7 +84,7 @@ class SnapshotSchedule:
     def on_refresh_failed(self, now_ns: int) -> None:
         """Back off after a failed snapshot of a book that is still valid."""
         self._failures += 1
-        self._due_ns = now_ns + max(_REFRESH_NS, self._pause_ns())
+        self._due_ns = now_ns + max(_REFRESH_NS, self._retry_backoff_ns())
 
     def begin_fetch(self) -> None:
         """Record that a snapshot request has started."""
@@ -99,8 +99,8 @@ class SnapshotSchedule:
             self.begin_fetch()
             return BookAction.FETCH
         self._failures += 1
-        self._due_ns = now_ns + max(SNAPSHOT_NS, self._pause_ns())
+        self._due_ns = now_ns + max(SNAPSHOT_NS, self._retry_backoff_ns())
         return BookAction.RESUBSCRIBE
 
-    def _pause_ns(self) -> int:
+    def _retry_backoff_ns(self) -> int:
         return backoff_ns(SECOND_NS // 8, self._failures, max_ns=_RETRY_MAX_NS) if self._failures else 0

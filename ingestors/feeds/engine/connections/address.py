@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
-from ingestors.feeds.engine.connections.lifetime import Lifetime
-from ingestors.feeds.engine.connections.reconnect import ConnectGate, Rank
+from ingestors.feeds.engine.connections.lifetime import ConnectionLifetimeEstimator
+from ingestors.feeds.engine.connections.reconnect import ConnectGate, ConnectPriority
 from ingestors.feeds.engine.values import LiveLimits
 from relay.model.periods import MINUTE_NS, SECOND_NS
 
@@ -47,7 +47,7 @@ class AddressBudget:
     def __init__(self, limits: LiveLimits) -> None:
         self._limits = limits
         self.gate = ConnectGate(limits)
-        self.lifetime = Lifetime(limits.lifetime_ns)
+        self.lifetime = ConnectionLifetimeEstimator(limits.lifetime_ns)
         self._connections: set[Hashable] = set()
         self._subscriptions: set[Hashable] = set()
         self._overlaps: dict[Hashable, int] = {}
@@ -71,7 +71,7 @@ class AddressBudget:
         return AddressUse(
             len(self._connections),
             len(self._subscriptions) + sum(self._overlaps.values()),
-            self.gate.attempts_ns,
+            self.gate.recent_attempt_times_ns,
             self.gate.paused_until_ns,
             tuple(self._by_second.items()),
         )
@@ -102,29 +102,35 @@ class AddressBudget:
         kind would hold back the pings that prove another kind's books current, or the reverse.
         """
         if self._limits.is_rate_shared:
-            if not self._has_rate(now_ns, key, is_ping=is_ping):
+            if not self._is_within_message_rate(now_ns, key, is_ping=is_ping):
                 return False
             (self._pings if is_ping else self._texts).append(now_ns)
             if self._limits.messages_per_minute_max is not None:
                 second_ns = now_ns - now_ns % SECOND_NS + SECOND_NS
                 self._by_second[second_ns] = self._by_second.get(second_ns, 0) + 1
         if not is_ping:
-            self._started(key)
+            self._clear_starting_state(key)
         return True
 
-    def connect(self, key: Hashable, rank: Rank, now_ns: int, *, overlap: int = 0, endpoint: Hashable = None) -> bool:
+    def connect(
+        self, key: Hashable, rank: ConnectPriority, now_ns: int, *, overlap: int = 0, endpoint: Hashable = None
+    ) -> bool:
         """Return whether a connection may be opened now, and count it if so. Ask at every tick until it may.
 
         Args:
             overlap: how many subscriptions it repeats of a connection that it replaces.
             endpoint: the same for the connections of one kind and segment.
         """
-        if not self._has_subscriptions(overlap) or (self._has_neighbors and self._reports < _REPORTS_UNTIL_KNOWN):
+        if not self._has_subscription_capacity(overlap) or (
+            self._has_neighbors and self._reports < _REPORTS_UNTIL_KNOWN
+        ):
             return False
-        room = self._connection_room()
+        room = self._free_connection_slots()
         if self._limits.subscribe_within_ns is not None and self._limits.is_rate_shared:
             # Open only as many connections as can subscribe within half of the exchange's deadline.
-            in_time = _three_quarters(self._rate()) * self._limits.subscribe_within_ns // (2 * SECOND_NS)
+            in_time = (
+                _three_quarters(self._messages_per_second_share()) * self._limits.subscribe_within_ns // (2 * SECOND_NS)
+            )
             room = min(room, max(1, in_time) - len(self._starting))
         if not self.gate.admits(key, rank, now_ns, room=room, endpoint=endpoint):
             return False
@@ -136,7 +142,7 @@ class AddressBudget:
     def obstacle(self, now_ns: int) -> str:
         """Return why no connection can be opened; empty if connections are merely queued."""
         limits = self._limits
-        if self._connection_room() <= 0:
+        if self._free_connection_slots() <= 0:
             return (
                 f"the exchange allows an address {limits.connections_max} connections, and all are in use; raise "
                 "ingestor.socket_tickers_max, or run another ingestor from another address"
@@ -145,7 +151,7 @@ class AddressBudget:
             return self.gate.failure
         if now_ns < self.gate.paused_until_ns:
             return "the exchange has refused this address; waiting for the end of its pause"
-        if limits.connects_window_ns > SECOND_NS and self.gate.window_room(now_ns) <= 0:
+        if limits.connects_window_ns > SECOND_NS and self.gate.remaining_attempts(now_ns) <= 0:
             return (
                 f"the exchange allows an address {limits.connects_max} new connections in "
                 f"{limits.connects_window_ns // SECOND_NS} s; waiting for the next"
@@ -155,7 +161,9 @@ class AddressBudget:
     def has_spare_attempts(self, now_ns: int) -> bool:
         """Return whether optional connections may be opened: at least half of the allowed attempts are unused."""
         is_refused = bool(self.gate.failure) or now_ns < self.gate.paused_until_ns
-        return not is_refused and self.gate.window_room(now_ns) >= self._limits.connects_max // 2 // self._sharers
+        return (
+            not is_refused and self.gate.remaining_attempts(now_ns) >= self._limits.connects_max // 2 // self._sharers
+        )
 
     def opened(self, key: Hashable, now_ns: int) -> None:
         """Record that a connection has opened."""
@@ -171,7 +179,7 @@ class AddressBudget:
         """Release the budget of a connection that has closed, failed to open, or been cancelled."""
         self.gate.finished(key, now_ns)
         self._connections.discard(key)
-        self._started(key)
+        self._clear_starting_state(key)
         self.end_overlap(key)
 
     def subscribe(self, key: Hashable) -> str:
@@ -190,29 +198,29 @@ class AddressBudget:
         """Release the budget of a subscription."""
         self._subscriptions.discard(key)
 
-    def _started(self, key: Hashable) -> None:
+    def _clear_starting_state(self, key: Hashable) -> None:
         self._starting.discard(key)
         if key in self._unsubscribed:
             self._unsubscribed.remove(key)
 
-    def _connection_room(self) -> int:
+    def _free_connection_slots(self) -> int:
         most = self._limits.connections_max
         return self._limits.connects_max if most is None else most - len(self._connections) - self._others.connections
 
-    def _has_subscriptions(self, count: int) -> bool:
+    def _has_subscription_capacity(self, count: int) -> bool:
         most = self._limits.subscriptions_max
         return not count or most is None or self.use.subscriptions + self._others.subscriptions + count <= most
 
-    def _rate(self) -> int:
+    def _messages_per_second_share(self) -> int:
         return max(1, self._limits.messages_per_second_max // self._sharers)
 
-    def _has_rate(self, now_ns: int, key: Hashable, *, is_ping: bool) -> bool:
+    def _is_within_message_rate(self, now_ns: int, key: Hashable, *, is_ping: bool) -> bool:
         for sent in (self._texts, self._pings):
             while sent and sent[0] <= now_ns - SECOND_NS:
                 sent.popleft()
-        most = self._rate()
+        most = self._messages_per_second_share()
         room = most - len(self._texts) - len(self._pings)
-        if room <= 0 or not self._has_minute_room(now_ns, is_ping=is_ping):
+        if room <= 0 or not self._is_within_minute_limit(now_ns, is_ping=is_ping):
             return False
         waiting = self._unsubscribed
         if is_ping:
@@ -220,7 +228,7 @@ class AddressBudget:
         ahead = waiting.index(key) if key in waiting else len(waiting)
         return ahead < min(room, _three_quarters(most) - len(self._texts))
 
-    def _has_minute_room(self, now_ns: int, *, is_ping: bool) -> bool:
+    def _is_within_minute_limit(self, now_ns: int, *, is_ping: bool) -> bool:
         if (most := self._limits.messages_per_minute_max) is None:
             return True
         since_ns = now_ns - MINUTE_NS

@@ -75,7 +75,7 @@ class Drain:
         passed: list[PlanCommand] = []
         for command in commands:
             if isinstance(command, _BUFFERED_EVENTS) and command.ticker in self.joined_ns:
-                self._held.setdefault(command.ticker, []).append(_as_held(command, are_timely=are_timely))
+                self._held.setdefault(command.ticker, []).append(_mark_as_held(command, are_timely=are_timely))
                 self._sizes[command.ticker] += _size(command)
                 if isinstance(command, Messages) and command.ticker not in self._reached:
                     self._set_target_sequence(command)
@@ -137,7 +137,7 @@ class Drain:
                 self.target_sequences.setdefault(event.ticker, sequence)
 
 
-def _as_held(event: PlanCommand, *, are_timely: bool) -> PlanCommand:
+def _mark_as_held(event: PlanCommand, *, are_timely: bool) -> PlanCommand:
     if isinstance(event, Messages):
         return Messages(event.ticker, event.messages, was_held=True, are_timely=are_timely)
     return event

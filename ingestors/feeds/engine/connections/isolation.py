@@ -8,12 +8,12 @@ from ingestors.engine.values import Listing
 from ingestors.feeds.engine.connections.commands import LiveProtocol
 from ingestors.feeds.engine.values import BadMessage, FeedEvent, LiveLimits
 
-__all__ = ["IsolatedBooks"]
+__all__ = ["FaultIsolatingProtocol"]
 
 _HEAD_BYTES = 1_024
 
 
-class IsolatedBooks:
+class FaultIsolatingProtocol:
     """Wraps a protocol so that a bad message fails only its own ticker, if its first bytes name one."""
 
     def __init__(self, protocol: LiveProtocol, *, bytes_max: int) -> None:
@@ -56,10 +56,10 @@ class IsolatedBooks:
         events = self._protocol.on_message(data, received_ns)
         for event in events:
             if type(event) is BadMessage:
-                return [charged for one in events for charged in self._per_ticker(one, too_large)]
+                return [charged for one in events for charged in self._attribute_error_to_tickers(one, too_large)]
         return events
 
-    def _per_ticker(self, event: FeedEvent, too_large: str) -> Sequence[FeedEvent]:
+    def _attribute_error_to_tickers(self, event: FeedEvent, too_large: str) -> Sequence[FeedEvent]:
         if type(event) is not BadMessage:
             return (event,)
         return [BadMessage(one, too_large or event.text) for one in ([event.ticker] if event.ticker else self._tickers)]

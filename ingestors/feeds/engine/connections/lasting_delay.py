@@ -6,14 +6,14 @@ from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.deadlines import FAR_BEHIND_NS
 
-__all__ = ["LastingDelay"]
+__all__ = ["SustainedDelayTracker"]
 
 _WATCHED_NS = 10 * SECOND_NS
 _WATCHED_MAX_NS = 900 * SECOND_NS
 _BACKOFF_RESET_NS = 60 * SECOND_NS
 
 
-class LastingDelay:
+class SustainedDelayTracker:
     """Tracks how long a connection has been far behind. Times are monotonic.
 
     Args:
@@ -30,9 +30,9 @@ class LastingDelay:
         self._behind_ns: int | None = None
         self.is_replaced = False
 
-    def of_successor(self) -> LastingDelay:
+    def state_for_successor(self) -> SustainedDelayTracker:
         """Return the state with which the connection's successor begins."""
-        return LastingDelay(self._replacements + self.is_replaced)
+        return SustainedDelayTracker(self._replacements + self.is_replaced)
 
     def on_own_backlog(self) -> None:
         """Restart the wait while the ingestor itself is behind, because another connection would add load."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-__all__ = ["Lifetime"]
+__all__ = ["ConnectionLifetimeEstimator"]
 
 _SHORTEST_NS = 15 * 60 * 10**9
 _CLOSES = 3
@@ -12,7 +12,7 @@ _SPREAD_SHARE = 8
 """Connection ages that differ by less than 1/N are treated as equal."""
 
 
-class Lifetime:
+class ConnectionLifetimeEstimator:
     """Learns the lifetime from three closes in a row at a similar age. A wrong guess only costs reconnects.
 
     Attributes:
@@ -35,7 +35,7 @@ class Lifetime:
         if len(self._ages_ns) == _CLOSES and max(self._ages_ns) - shortest_ns <= shortest_ns // _SPREAD_SHARE:
             self.ns = min(shortest_ns, self.ns or shortest_ns)
 
-    def on_lived(self, age_ns: int) -> None:
+    def on_still_open(self, age_ns: int) -> None:
         """Discard the recorded ages if a connection has lived much longer, since those closes had another cause."""
         longest_ns = max(self._ages_ns, default=0)
         if age_ns > longest_ns + longest_ns // _SPREAD_SHARE:

@@ -29,7 +29,7 @@ class ConnectionOverlaps:
 
     def begin(self, old: ConnectionState, ticker: str, now_ns: int) -> None:
         """Decide whether to buffer a ticker's events, now that a successor has confirmed its subscription."""
-        if self._note_backlog(old, now_ns):
+        if self._check_still_draining(old, now_ns):
             old.drain.joined_ns[ticker] = now_ns
         elif self._rules.tracks_freshness and old.freshness is not None and old.freshness.check(now_ns):
             # The feed now judges delays by the successor, so a late state of the old connection would look current.
@@ -50,7 +50,7 @@ class ConnectionOverlaps:
         # If a connection was late from its start, only the comparison with a successor shows the delay.
         leads_ns = [old.delay_ns(now_ns) - one.delay_ns(now_ns) for one in self.successors(old)]
         lag_ns = max(old.lag_ns(now_ns), old.backlog_ns(now_ns), max(leads_ns, default=0))
-        self._note_backlog(old, now_ns)
+        self._check_still_draining(old, now_ns)
         commands: list[PlanCommand] = []
         old.drain.compare(lambda ticker: self._watches[ticker].sequence())
         for ticker in old.drain.drained(now_ns, lag_ns):
@@ -87,7 +87,7 @@ class ConnectionOverlaps:
         old.confirmed.discard(ticker)
         self._watches[ticker].serving.discard(old.number)
 
-    def _note_backlog(self, old: ConnectionState, now_ns: int) -> bool:
+    def _check_still_draining(self, old: ConnectionState, now_ns: int) -> bool:
         """Return whether a replaced connection is late and still delivers, which is worth waiting for."""
         if old.backlog_ns(now_ns) < STALE_NS:
             return False

@@ -30,7 +30,7 @@ from ingestors.feeds.engine.connections.commands import (
 )
 from ingestors.feeds.engine.connections.drain import Drain
 from ingestors.feeds.engine.connections.overlap import ConnectionOverlaps
-from ingestors.feeds.engine.connections.reconnect import Rank, retry_wait_ns
+from ingestors.feeds.engine.connections.reconnect import ConnectPriority, retry_wait_ns
 from ingestors.feeds.engine.connections.splitting import SplitPolicy
 from ingestors.feeds.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.feeds.engine.connections.ticker_watch import TickerWatch
@@ -105,7 +105,7 @@ class ConnectionPlan:
         )
 
     @property
-    def open_connections(self) -> int:
+    def open_connection_count(self) -> int:
         """How many connections are open."""
         return sum(connection.phase is ConnectionPhase.OPEN for connection in self._connections.values())
 
@@ -115,7 +115,7 @@ class ConnectionPlan:
         Args:
             offset_ns: the wall clock minus the monotonic one. It has fallen if the clock was set back since the frame.
         """
-        serving = self._serving(ticker)
+        serving = self._serving_connections(ticker)
         if len(serving) > 1:
             serving = [one for one in serving if ticker in one.drain.joined_ns] or serving
         alive_ns = 0
@@ -123,14 +123,14 @@ class ConnectionPlan:
             alive_ns = max(alive_ns, min(connection.alive_wall_ns, connection.active_ns + offset_ns))
         return alive_ns
 
-    def numbers_of(self, ticker: str) -> list[int]:
+    def connection_numbers(self, ticker: str) -> list[int]:
         """Return the connections on which a ticker is subscribed."""
-        return [connection.number for connection in self._serving(ticker)]
+        return [connection.number for connection in self._serving_connections(ticker)]
 
     def delay_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late messages arrive on a ticker's connection."""
         delay_ns = 0
-        for connection in self._serving(ticker):
+        for connection in self._serving_connections(ticker):
             delay_ns = max(delay_ns, connection.delay_ns(now_ns))
         return delay_ns
 
@@ -155,7 +155,7 @@ class ConnectionPlan:
         # Trades are accepted even before their subscription is confirmed, but states are not.
         return not self._rules.tracks_freshness or bool(self._connections[connection.replaces].drain.joined_ns)
 
-    def is_repeating(self, number: int) -> bool:
+    def is_duplicating_predecessor(self, number: int) -> bool:
         """Return whether a connection repeats the one that it replaces, and its feeds have no use for repeats."""
         connection = self._connections.get(number)
         if connection is None or connection.replaces is None:
@@ -204,17 +204,17 @@ class ConnectionPlan:
 
     def remove(self, ticker: str) -> list[PlanCommand]:
         """Remove a market."""
-        return self._drop(ticker, is_refused=False)
+        return self._remove_ticker(ticker, is_refused=False)
 
     def resubscribe(self, ticker: str, now_ns: int) -> list[PlanCommand]:
         """Subscribe a market again, as after a stall, unless that is under way."""
-        if not (serving := self._serving(ticker)):
+        if not (serving := self._serving_connections(ticker)):
             return []
         watch = self._watches[ticker]
         if now_ns - watch.trade_ns >= self._rules.settled_ns:
             watch.stalls = 0
         watch.trade_ns = now_ns
-        return self._stall(watch, serving, now_ns)
+        return self._resubscribe_stalled_ticker(watch, serving, now_ns)
 
     def on_opened(self, number: int, received_ns: int, now_ns: int) -> list[PlanCommand]:
         """Subscribe the tickers of a connection that has opened."""
@@ -242,10 +242,15 @@ class ConnectionPlan:
         if outcome.is_unreachable or outcome.kind is OutcomeKind.MAINTENANCE:
             # The whole exchange is down. The host's gate backs off, so this connection need not.
             connection.failures = 0
-        commands = self._lost(connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=outcome.wait_ns or 0)
+        commands = self._on_connection_lost(
+            connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=outcome.wait_ns or 0
+        )
         if outcome.kind is OutcomeKind.BLOCKED:
-            for ticker in [one for one in connection.listings if not self._serving(one)]:
-                commands += [Refused(ticker, outcome.code, outcome.message), *self._drop(ticker, is_refused=True)]
+            for ticker in [one for one in connection.listings if not self._serving_connections(one)]:
+                commands += [
+                    Refused(ticker, outcome.code, outcome.message),
+                    *self._remove_ticker(ticker, is_refused=True),
+                ]
         return commands
 
     def on_read(self, number: int, read_ns: int, messages: int = 0) -> bool:
@@ -308,7 +313,7 @@ class ConnectionPlan:
                 break
             if type(event) is BookChange:
                 if event.ticker in connection.listings:
-                    commands += self._confirm(connection, event.ticker) if event.is_snapshot else ()
+                    commands += self._confirm_subscription(connection, event.ticker) if event.is_snapshot else ()
                     commands.append(connection.on_book(event, now_ns))
             elif type(event) is not Trades:
                 commands += self._on_event(connection, event, now_ns)
@@ -326,7 +331,7 @@ class ConnectionPlan:
             return []
         if connection.phase is ConnectionPhase.OPEN:
             self._address.lifetime.on_closed(now_ns - connection.opened_ns, now_ns)
-        return self._lost(connection, LostCause.DISCONNECT, text, now_ns)
+        return self._on_connection_lost(connection, LostCause.DISCONNECT, text, now_ns)
 
     def on_poll(self, ticker: str, last_number: int | None, now_ns: int, reached: int | None = None) -> None:
         """Record a silent market's newest trade id from REST; None if it has no trades."""
@@ -360,17 +365,17 @@ class ConnectionPlan:
                 commands += self._overlaps.release_due(connection, now_ns, is_behind=is_behind)
             # Close it even while the ingestor is behind, because the overlap's load could keep the ingestor behind.
             if connection.is_replaced(now_ns - waited_ns):
-                commands += self._retire(connection)
+                commands += self._close_unneeded_connection(connection)
             elif connection.phase is ConnectionPhase.OPEN:
                 self._overlaps.schedule_close(connection, now_ns - waited_ns)
-                commands += self._maintain(connection, now_ns, is_behind=is_behind)
+                commands += self._maintain_connection(connection, now_ns, is_behind=is_behind)
             elif connection.due_ns <= now_ns:
                 commands += self._connect(connection, now_ns)
         sweep_ns = self._rules.sweep_ns * min(1 + len(self._watches) // _SWEPT_TICKERS, _SWEEP_FACTOR_MAX)
         if not is_behind and now_ns - self._swept_ns >= sweep_ns:
             self._swept_ns = now_ns
             for ticker, connections in self._due_tickers(now_ns).items():
-                commands += self._sweep(ticker, connections, now_ns)
+                commands += self._check_ticker_deadlines(ticker, connections, now_ns)
         return commands
 
     def close(self) -> list[PlanCommand]:
@@ -382,7 +387,7 @@ class ConnectionPlan:
         self._watches.clear()
         return [CloseSocket(number, "closed") for number in numbers]
 
-    def _serving(self, ticker: str) -> list[ConnectionState]:
+    def _serving_connections(self, ticker: str) -> list[ConnectionState]:
         watch = self._watches.get(ticker)
         return [] if watch is None else [self._connections[number] for number in watch.serving]
 
@@ -392,7 +397,7 @@ class ConnectionPlan:
         For kinds without a state, the first call starts the pings.
         """
         trackers = []
-        for connection in self._serving(ticker):
+        for connection in self._serving_connections(ticker):
             connection.freshness = connection.freshness or ConnectionFreshness(now_ns, connection.number)
             trackers.append(connection.freshness)
         return trackers
@@ -403,37 +408,37 @@ class ConnectionPlan:
             return self._leave(connection, Leave(LostCause.DISCONNECT, "the attempt to connect did not end"), now_ns)
         if connection.window.is_paused(now_ns) and self._limits.subscribe_within_ns is not None:
             return []
-        rank = Rank(connection.replaces is None, not self._rules.has_books, connection.activity)
+        rank = ConnectPriority(connection.replaces is None, not self._rules.has_books, connection.activity)
         overlap = 0 if connection.replaces is None else len(connection.listings)
         if not self._address.connect(connection.key, rank, now_ns, overlap=overlap, endpoint=self):
-            self._explain_wait(connection, now_ns)
+            self._report_blocking_reason(connection, now_ns)
             return []
         connection.phase = ConnectionPhase.OPENING
         connection.due_ns = now_ns + self._rules.open_ns
         return [OpenSocket(connection.number, connection.protocol.endpoint(tuple(connection.listings.values())))]
 
-    def _explain_wait(self, connection: ConnectionState, now_ns: int) -> None:
+    def _report_blocking_reason(self, connection: ConnectionState, now_ns: int) -> None:
         obstacle = self._address.obstacle(now_ns)
         if obstacle and obstacle != connection.obstacle:
             connection.obstacle = obstacle
             for ticker in connection.listings:
                 self._watches[ticker].on_failed(obstacle)
 
-    def _maintain(self, connection: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
+    def _maintain_connection(self, connection: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
         if not is_behind and connection.is_silent(now_ns):
             return self._leave(connection, Leave(LostCause.SILENCE, "the connection is silent"), now_ns)
         if connection.end_ns is not None and connection.end_ns <= now_ns:
             self._hand_over(connection, due_ns=now_ns)
         if is_behind:
             connection.delay.on_own_backlog()
-            return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
+            return [*connection.send_due(now_ns), *connection.take_due_ping(now_ns)]
         if not connection.is_in_handover and connection.delay.is_due(connection.backlog_ns(now_ns), now_ns):
-            for tickers in self._splits.groups_of_late(connection):
+            for tickers in self._splits.groups_for_late_connection(connection):
                 self._add_successor(connection, tickers, due_ns=now_ns)
         if connection.traffic.is_due(now_ns):
             for tickers in self._splits.groups_by_traffic(connection, now_ns):
                 self._add_successor(connection, tickers, due_ns=now_ns)
-        return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
+        return [*connection.send_due(now_ns), *connection.take_due_ping(now_ns)]
 
     def _due_tickers(self, now_ns: int) -> dict[str, list[ConnectionState]]:
         """Return the tickers of which a deadline may have passed, each with its open connections."""
@@ -442,7 +447,9 @@ class ConnectionPlan:
         due = [ticker for ticker, watch in self._watches.items() if watch.next_check_ns <= now_ns or ticker in awaiting]
         return {ticker: [one for one in connections if ticker in one.listings] for ticker in due}
 
-    def _sweep(self, ticker: str, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
+    def _check_ticker_deadlines(
+        self, ticker: str, connections: Sequence[ConnectionState], now_ns: int
+    ) -> list[PlanCommand]:
         if not connections:
             return []
         watch = self._watches[ticker]
@@ -452,7 +459,7 @@ class ConnectionPlan:
         if is_unconfirmed := is_unconfirmed and not watch.serving:
             watch.fault = watch.fault or "the exchange does not confirm the subscription"
         if is_unconfirmed or watch.is_stalled(now_ns, rules):
-            return self._stall(watch, connections, now_ns)
+            return self._resubscribe_stalled_ticker(watch, connections, now_ns)
         poll_ns = watch.next_poll_ns(rules)
         watch.next_check_ns = poll_ns if watch.behind_ns is None else 0
         if watch.serving and poll_ns <= now_ns:
@@ -461,7 +468,9 @@ class ConnectionPlan:
             return [PollLatest(watch.listing, 0 if is_urgent else watch.polls)]
         return []
 
-    def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
+    def _resubscribe_stalled_ticker(
+        self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int
+    ) -> list[PlanCommand]:
         """Report a stalled ticker and resubscribe it, on a new connection if that has failed before."""
         ticker = str(watch.listing.ticker)
         # Use the newest connection, because an older one is being replaced.
@@ -483,7 +492,7 @@ class ConnectionPlan:
         if self._rules.has_local_numbers and event.ticker in connection.unsubscribed:
             # Drop the trades of the old subscription, because no id would reveal a loss before the new one.
             return []
-        commands = [] if event.ticker in connection.confirmed else self._confirm(connection, event.ticker)
+        commands = [] if event.ticker in connection.confirmed else self._confirm_subscription(connection, event.ticker)
         if not event.is_snapshot:
             connection.on_trade(event.trades[-1].time_ns, received_ns, now_ns)
         if event.ticker in connection.confirmed:
@@ -496,17 +505,17 @@ class ConnectionPlan:
         if isinstance(event, Leave):
             return self._leave(connection, event, now_ns)
         if isinstance(event, RequestRejected):
-            return self._rejected(connection, event, now_ns)
+            return self._on_request_rejected(connection, event, now_ns)
         if event.ticker and event.ticker not in connection.listings:
             return []
         if isinstance(event, Subscribed):
-            return self._confirm(connection, event.ticker)
+            return self._confirm_subscription(connection, event.ticker)
         if isinstance(event, Refused):
-            return [event, *self._drop(event.ticker, is_refused=True)]
+            return [event, *self._remove_ticker(event.ticker, is_refused=True)]
         if isinstance(event, LatestTrade):
             watch = self._watches[event.ticker]
             watch.active_ns = now_ns
-            watch.on_evidence(event.last_number, now_ns)
+            watch.on_exchange_trade_seen(event.last_number, now_ns)
         return self._on_messages(connection, event, now_ns) if isinstance(event, Messages) else [event]
 
     def _on_messages(self, connection: ConnectionState, event: Messages, now_ns: int) -> list[PlanCommand]:
@@ -514,9 +523,13 @@ class ConnectionPlan:
         if event.ticker not in connection.confirmed:
             # Until a new subscription is confirmed, messages may be those of the old one.
             return []
-        return [event if connection.may_repeat(now_ns) else Messages(event.ticker, event.messages, are_new=True)]
+        return [
+            event if connection.may_deliver_duplicates(now_ns) else Messages(event.ticker, event.messages, are_new=True)
+        ]
 
-    def _rejected(self, connection: ConnectionState, event: RequestRejected, now_ns: int) -> list[PlanCommand]:
+    def _on_request_rejected(
+        self, connection: ConnectionState, event: RequestRejected, now_ns: int
+    ) -> list[PlanCommand]:
         """Handle a rejected request. Replace the connection only if no subscription on it succeeds."""
         connection.on_rejected(now_ns)
         for ticker in connection.awaiting:
@@ -531,10 +544,10 @@ class ConnectionPlan:
         if leave.is_planned:
             self._hand_over(connection, due_ns=now_ns + leave.wait_ns)
             return []
-        lost = self._lost(connection, leave.cause, leave.text, now_ns, wait_ns=leave.wait_ns)
+        lost = self._on_connection_lost(connection, leave.cause, leave.text, now_ns, wait_ns=leave.wait_ns)
         return [CloseSocket(connection.number, leave.text), *lost]
 
-    def _confirm(self, connection: ConnectionState, ticker: str) -> list[PlanCommand]:
+    def _confirm_subscription(self, connection: ConnectionState, ticker: str) -> list[PlanCommand]:
         connection.awaiting.pop(ticker, None)
         connection.unsubscribed.discard(ticker)
         if not connection.awaiting:
@@ -545,7 +558,7 @@ class ConnectionPlan:
             return []
         connection.confirmed.add(ticker)
         is_new = connection.number not in watch.serving
-        for old in self._serving(ticker) if is_new else ():
+        for old in self._serving_connections(ticker) if is_new else ():
             self._overlaps.begin(old, ticker, connection.active_ns)
         watch.serving.add(connection.number)
         watch.fault = ""
@@ -559,13 +572,13 @@ class ConnectionPlan:
             commands.append(Replaced(ticker))
         return commands
 
-    def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
+    def _remove_ticker(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
         self._watches.pop(ticker, None)
         commands: list[PlanCommand] = []
         for connection in tuple(self._connections.values()):
             connection.drop(ticker, is_refused=is_refused)
             if not connection.listings:
-                commands += self._retire(connection)
+                commands += self._close_unneeded_connection(connection)
         return commands
 
     def _hand_over(self, connection: ConnectionState, *, due_ns: int) -> None:
@@ -578,22 +591,22 @@ class ConnectionPlan:
         successor = self._new_connection({ticker: old.listings[ticker] for ticker in tickers}, due_ns=due_ns)
         successor.replaces = old.number
         successor.usual_activity = old.activity
-        successor.delay = old.delay.of_successor()
+        successor.delay = old.delay.state_for_successor()
         old.successors.add(successor.number)
 
-    def _retire(self, connection: ConnectionState) -> list[PlanCommand]:
+    def _close_unneeded_connection(self, connection: ConnectionState) -> list[PlanCommand]:
         """Close a connection that is not needed any more."""
-        self._forget(connection, self._now_ns)
+        self._remove_connection(connection, self._now_ns)
         for ticker in connection.listings:
             self._watches[ticker].serving.discard(connection.number)
         is_waiting = connection.phase is ConnectionPhase.WAITING
         return [] if is_waiting else [CloseSocket(connection.number, "not needed any more")]
 
-    def _lost(
+    def _on_connection_lost(
         self, connection: ConnectionState, cause: LostCause, text: str, now_ns: int, *, wait_ns: int = 0
     ) -> list[PlanCommand]:
         """Handle a lost connection: its tickers use another one, or get a new one after the retry wait."""
-        old = self._forget(connection, now_ns)
+        old = self._remove_connection(connection, now_ns)
         followed = connection.books | connection.confirmed if self._rules.tracks_freshness else connection.books
         commands: list[PlanCommand] = []
         for ticker in connection.listings:
@@ -621,11 +634,11 @@ class ConnectionPlan:
             old.retire_ns = None
         return commands
 
-    def _forget(self, connection: ConnectionState, now_ns: int) -> ConnectionState | None:
+    def _remove_connection(self, connection: ConnectionState, now_ns: int) -> ConnectionState | None:
         """Remove a connection, also from its handover; return its predecessor."""
         del self._connections[connection.number]
         if connection.phase is ConnectionPhase.OPEN:
-            self._address.lifetime.on_lived(now_ns - connection.opened_ns)
+            self._address.lifetime.on_still_open(now_ns - connection.opened_ns)
         self._address.disconnect(connection.key, now_ns)
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
         if old is not None:

@@ -15,7 +15,7 @@ from ingestors.feeds.engine.values import LiveLimits
 from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
 
-__all__ = ["ConnectGate", "Rank", "retry_wait_ns"]
+__all__ = ["ConnectGate", "ConnectPriority", "retry_wait_ns"]
 
 _REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED, OutcomeKind.MAINTENANCE)
 _MARGIN_SHARE = 10
@@ -37,7 +37,7 @@ def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
     return _with_jitter(backoff_ns(rules.retry_ns, failures - 2, max_ns=rules.retry_max_ns), jitter)
 
 
-class Rank(NamedTuple):
+class ConnectPriority(NamedTuple):
     """A waiting connection's priority; the highest connects first.
 
     Attributes:
@@ -53,7 +53,7 @@ class Rank(NamedTuple):
 
 class _WaitingConnection(NamedTuple):
     endpoint: Hashable
-    rank: Rank
+    rank: ConnectPriority
     asked_ns: int
 
 
@@ -104,7 +104,7 @@ class ConnectGate:
         self.paused_until_ns = 0
 
     @property
-    def attempts_ns(self) -> tuple[int, ...]:
+    def recent_attempt_times_ns(self) -> tuple[int, ...]:
         """The times of the recent attempts that the exchange has counted, or may yet count."""
         return (*self._reached, *self._trying.values())
 
@@ -114,7 +114,9 @@ class ConnectGate:
         self._sharers = sharers
         self.paused_until_ns = max(self.paused_until_ns, paused_until_ns)
 
-    def admits(self, key: Hashable, rank: Rank, now_ns: int, *, room: int, endpoint: Hashable = None) -> bool:
+    def admits(
+        self, key: Hashable, rank: ConnectPriority, now_ns: int, *, room: int, endpoint: Hashable = None
+    ) -> bool:
         """Return whether an attempt may go now. Ask at every tick until it may; then :meth:`finished` must follow.
 
         Args:
@@ -125,7 +127,7 @@ class ConnectGate:
         if failing is not None and now_ns < max(failing.closed_until_ns, failing.backoff_until_ns):
             return False
         self._asking[key] = _WaitingConnection(endpoint, rank, now_ns)
-        room = min(room, self.window_room(now_ns))
+        room = min(room, self.remaining_attempts(now_ns))
         if self._failures:
             is_probing = any(now_ns - began_ns < self._probe_timeout_ns for began_ns in self._trying.values())
             room = min(room, 0 if is_probing or now_ns < self._probe_ns else 1)
@@ -142,7 +144,7 @@ class ConnectGate:
         self._endpoints[key] = endpoint
         return True
 
-    def window_room(self, now_ns: int) -> int:
+    def remaining_attempts(self, now_ns: int) -> int:
         """Return how many attempts the exchange's window has room for."""
         since_ns = now_ns - self._limits.connects_window_ns
         while self._reached and self._reached[0] <= since_ns:
@@ -207,7 +209,7 @@ class ConnectGate:
             self._probe_timeout_ns = _PROBE_NS
             self._probe_ns = now_ns + min(retry_ns, sustained_ns)
 
-    def _priority(self, asking: _WaitingConnection) -> tuple[int, Rank]:
+    def _priority(self, asking: _WaitingConnection) -> tuple[int, ConnectPriority]:
         """Return a waiting connection's sort key; the highest goes first."""
         failing = self._failing.get(asking.endpoint)
         if failing is not None and (failing.is_alone or self._failures):

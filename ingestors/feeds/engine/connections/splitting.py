@@ -50,15 +50,15 @@ class SplitPolicy:
         """Measure a connection's traffic. Return two groups if it should be split now, and otherwise none."""
         traffic = connection.traffic
         traffic.measure({ticker: self._watches[ticker].count() for ticker in connection.listings}, now_ns)
-        if traffic.may_be_split and self._can_split(connection) and self._is_safe(connection, now_ns):
-            return traffic.halves(list(connection.listings))
+        if traffic.may_be_split and self._can_split(connection) and self._is_safe_to_replace(connection, now_ns):
+            return traffic.split_by_traffic(list(connection.listings))
         return []
 
-    def groups_of_late(self, connection: ConnectionState) -> Sequence[Sequence[str]]:
+    def groups_for_late_connection(self, connection: ConnectionState) -> Sequence[Sequence[str]]:
         """Return one group for a connection that stays far behind, or two if its throughput may be the cause."""
         tickers = list(connection.listings)
         if connection.traffic.is_busy and self._can_split(connection):
-            return connection.traffic.halves(tickers)
+            return connection.traffic.split_by_traffic(tickers)
         return [tickers]
 
     def _can_split(self, connection: ConnectionState) -> bool:
@@ -66,7 +66,7 @@ class SplitPolicy:
         has_room = len(self._connections) < needed + _EXTRA_CONNECTIONS_MAX
         return self._is_enabled and has_room and len(connection.listings) > 1
 
-    def _is_safe(self, connection: ConnectionState, now_ns: int) -> bool:
+    def _is_safe_to_replace(self, connection: ConnectionState, now_ns: int) -> bool:
         """Return whether replacing the connection now is unlikely to cause a gap."""
         if self._behind_ns is not None and now_ns - self._behind_ns < WINDOW_NS:
             return False

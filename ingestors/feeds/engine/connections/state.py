@@ -11,9 +11,9 @@ from ingestors.engine.values import Listing
 from ingestors.feeds.engine.connections.address import AddressBudget
 from ingestors.feeds.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
 from ingestors.feeds.engine.connections.drain import Drain
-from ingestors.feeds.engine.connections.lasting_delay import LastingDelay
-from ingestors.feeds.engine.connections.traffic import Traffic
-from ingestors.feeds.engine.freshness import ConnectionFreshness, Transits
+from ingestors.feeds.engine.connections.lasting_delay import SustainedDelayTracker
+from ingestors.feeds.engine.connections.traffic import TrafficMeter
+from ingestors.feeds.engine.freshness import ConnectionFreshness, TransitTimeTracker
 from ingestors.feeds.engine.values import BookChange, Messages
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.protocol.backoff import backoff_ns
@@ -118,7 +118,7 @@ class ConnectionState:
     failures: int = 0
     due_ns: int = 0
     obstacle: str = ""
-    traffic: Traffic = field(default_factory=Traffic)
+    traffic: TrafficMeter = field(default_factory=TrafficMeter)
     usual_activity: int = 0
     replaces: int | None = None
     successors: set[int] = field(default_factory=set)
@@ -138,10 +138,10 @@ class ConnectionState:
     drain: Drain = field(default_factory=Drain)
     freshness: ConnectionFreshness | None = None
     has_states: bool = False
-    delay: LastingDelay = field(default_factory=LastingDelay)
+    delay: SustainedDelayTracker = field(default_factory=SustainedDelayTracker)
     repeats_until_ns: int = 0
     _outbox: deque[bytes] = field(default_factory=deque)
-    _transits: Transits = field(default_factory=Transits)
+    _transits: TransitTimeTracker = field(default_factory=TransitTimeTracker)
     _is_rejected: bool = False
     _is_pinged: bool = False
 
@@ -199,7 +199,7 @@ class ConnectionState:
         of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < STALE_NS else 0
         return of_trades_ns if self.freshness is None else self.freshness.delay_ns
 
-    def may_repeat(self, now_ns: int) -> bool:
+    def may_deliver_duplicates(self, now_ns: int) -> bool:
         """Return whether another connection may have delivered its next message."""
         return self.is_in_handover or now_ns - self.backlog_ns(now_ns) < self.repeats_until_ns
 
@@ -301,9 +301,9 @@ class ConnectionState:
             self._outbox.extend(self.protocol.subscribe(fresh))
         self._outbox.extend(self.protocol.on_timer(now_ns))
         commands: list[PlanCommand] = []
-        if self.freshness is not None and self.freshness.is_ping_due(now_ns) and self._may_ping(now_ns):
+        if self.freshness is not None and self.freshness.is_ping_due(now_ns) and self._acquire_ping_permit(now_ns):
             commands.append(SendPing(self.number, self.freshness.on_ping(now_ns)))
-        if self.drain.joined_ns and self.drain.is_ping_due and self._may_ping(now_ns):
+        if self.drain.joined_ns and self.drain.is_ping_due and self._acquire_ping_permit(now_ns):
             commands.append(SendPing(self.number, self.drain.on_ping(now_ns)))
         while self._outbox and self.window.take(self.key, now_ns):
             commands.append(SendText(self.number, self._outbox.popleft()))
@@ -312,11 +312,11 @@ class ConnectionState:
             self.awaiting = dict.fromkeys(self.awaiting, now_ns)
         return commands
 
-    def ping_due(self, now_ns: int) -> list[PlanCommand]:
+    def take_due_ping(self, now_ns: int) -> list[PlanCommand]:
         """Return a ping once the connection has been silent for half of the silence limit."""
         is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
         # A server may answer only the newest ping, and a replaced connection waits for the answer to its own.
-        if self._is_pinged or self.drain.joined_ns or not is_due or not self._may_ping(now_ns):
+        if self._is_pinged or self.drain.joined_ns or not is_due or not self._acquire_ping_permit(now_ns):
             return []
         self._is_pinged = True
         return [SendPing(self.number)]
@@ -327,5 +327,5 @@ class ConnectionState:
             return True
         return now_ns - self.active_ns >= self.protocol.limits.silence_ns
 
-    def _may_ping(self, now_ns: int) -> bool:
+    def _acquire_ping_permit(self, now_ns: int) -> bool:
         return self.window.take(self.key, now_ns, is_ping=True)

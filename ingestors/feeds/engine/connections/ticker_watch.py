@@ -102,14 +102,14 @@ class TickerWatch:
         elif self.newest is not None and number < self.newest < LOCAL_NUMBERS.start:
             self.newest = number - 1
             self.evidence = 0
-        self.on_evidence(number, now_ns)
+        self.on_exchange_trade_seen(number, now_ns)
 
     def on_poll_failed(self) -> None:
         """Record a failed poll, so that the next one is sooner."""
         self.is_unanswered = True
         self.next_check_ns = 0
 
-    def on_evidence(self, number: int, now_ns: int) -> None:
+    def on_exchange_trade_seen(self, number: int, now_ns: int) -> None:
         """Record that the exchange has a trade with this number."""
         self.evidence = max(self.evidence, number)
         self.next_check_ns = 0

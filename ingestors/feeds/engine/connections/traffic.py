@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-__all__ = ["BUSY_MESSAGES", "WINDOW_NS", "Traffic"]
+__all__ = ["BUSY_MESSAGES", "WINDOW_NS", "TrafficMeter"]
 
 BUSY_MESSAGES = 2_000
 """The messages a second at which a connection gets no further market, and becomes a candidate for a split."""
@@ -15,7 +15,7 @@ _PART_SHARE = 8
 """A group of markets needs at least 1/N of the messages to get its own connection."""
 
 
-class Traffic:
+class TrafficMeter:
     """Measures one connection in windows of time.
 
     Attributes:
@@ -59,7 +59,7 @@ class Traffic:
         self._earlier_messages = self.messages
         self._earlier_counts = counts
 
-    def halves(self, tickers: list[str]) -> tuple[list[str], list[str]]:
+    def split_by_traffic(self, tickers: list[str]) -> tuple[list[str], list[str]]:
         """Return two parts that are about equally busy. The second is empty if there is only one market."""
         parts: tuple[list[str], list[str]] = ([], [])
         loads = [0, 0]

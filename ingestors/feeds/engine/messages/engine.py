@@ -24,18 +24,18 @@ from ingestors.feeds.engine.messages.numbering import Numbering
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
 from ingestors.feeds.engine.messages.staleness import StateStaleness
 from ingestors.feeds.engine.ordering import OutOfSequence, Sequencer
-from ingestors.feeds.engine.quiet import QuietTime
+from ingestors.feeds.engine.quiet import QuietTimeTracker
 from relay.model.books.validity import TimestampCheck
 from relay.model.scaled import INT64_MAX
 
-__all__ = ["MessageEngine", "NextState"]
+__all__ = ["LaneAcceptConditions", "MessageEngine"]
 
 _WITNESS_AGE_MAX_NS = 10**9
 """How much older than its request a witness's answer may be."""
 _WAITING = "waiting for the exchange's first message since the subscription"
 
 
-class NextState(NamedTuple):
+class LaneAcceptConditions(NamedTuple):
     """The conditions under which a lane may number and store the next message.
 
     Attributes:
@@ -66,7 +66,7 @@ class MessageEngine:
     ) -> None:
         self._sends_changes_only = sends_changes_only
         self._margin_ns = quiet_ns
-        self._quiet = QuietTime()
+        self._quiet = QuietTimeTracker()
         self.order = MessageOrder(make_sequencer)
         self.joiner = MessageJoiner(self.order)
         self.numbering = Numbering(self.order, self._quiet)
@@ -120,7 +120,7 @@ class MessageEngine:
         return 0 if self.staleness.freshness is None else self.staleness.freshness.exchange_ns
 
     @property
-    def expected(self) -> NextState | None:
+    def expected(self) -> LaneAcceptConditions | None:
         """The conditions for a lane to take messages; None if the engine must handle the next one."""
         numbering = self.numbering
         timestamps = self.order.timestamps
@@ -130,7 +130,7 @@ class MessageEngine:
         if is_joining or self._is_unproved or numbering.is_undecided or timestamps.is_suspect:
             return None
         number = (numbering.last_number or 0) if numbering.is_unbroken else 0
-        return NextState(number, *after, numbering.newest_ns, timestamps.leads)
+        return LaneAcceptConditions(number, *after, numbering.newest_ns, timestamps.leads)
 
     def advance(self, last: Any, newest_ns: int, leads: tuple[int, int] | None, late: Iterable[Any] = ()) -> None:
         """Record the messages that a lane has handled under the conditions of :attr:`expected`.
@@ -140,7 +140,7 @@ class MessageEngine:
             late: earlier states that arrived late and have no number.
         """
         for state in late:
-            self._suppress(state)
+            self._replace_suppressed_state(state)
         self.order.follow(last, leads)
         self._message_counter += 1
         self._is_at_first_state = False
@@ -151,9 +151,9 @@ class MessageEngine:
         else:
             self.numbering.break_run()
         if self.staleness.reason:
-            self._suppress(last)
+            self._replace_suppressed_state(last)
 
-    def follow_state(self) -> None:
+    def treat_messages_as_states(self) -> None:
         """Treat messages as states: each replaces the one before, so their timestamps must be in order."""
         self.order.timestamps = TimestampCheck()
         self.joiner.is_waiting = True
@@ -175,27 +175,27 @@ class MessageEngine:
         frame: list[Any] = []
         for message in messages:
             try:
-                ordered = self._ordered(message, is_new=are_new)
+                ordered = self._order_message(message, is_new=are_new)
             except OutOfSequence as error:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
             if self.joiner.held is not None:
-                self._hold(ordered)
+                self._buffer_for_takeover(ordered)
             elif self.joiner.is_at_join_point and not self.order.carries_states:
                 frame += ordered
             else:
-                ready += self._accepted(ordered, wall_ns, are_timely=are_timely)
+                ready += self._join_and_number(ordered, wall_ns, are_timely=are_timely)
         if silent_state is not None and self.present is silent_state:
             # A repeat of the state, as on a new connection, confirms the silence. No book update would follow to
             # confirm it.
             self.numbering.settle(is_proved=True)
-        return self._accepted_events(frame, wall_ns) if frame else ready, ""
+        return self._join_and_number_events(frame, wall_ns) if frame else ready, ""
 
     def is_passed(self, message: Any) -> bool:
         """Return whether a subscription's first state is older than the last numbered state."""
         order = self.order
         last = self.numbering.last
-        if not self.joiner.is_waiting or last is None or not order.is_placed(message):
+        if not self.joiner.is_waiting or last is None or not order.has_stream_position(message):
             return False
         return order.after is not None and order.position(message) < order.position(last)
 
@@ -209,7 +209,7 @@ class MessageEngine:
         is_continued = is_whole and last is not None and self.joiner.holds_all_after(last, until_ns)
         held = self.joiner.release(last, until_ns)
         if last is None:
-            return self._accepted(held, wall_ns)
+            return self._join_and_number(held, wall_ns)
         self.numbering.follow(last, until_ns)
         self.numbering.is_unbroken = is_continued
         if is_continued:
@@ -221,7 +221,7 @@ class MessageEngine:
         if self.order.carries_states:
             return self._states_after(last, held, wall_ns)
         frames = groupby(held, key=attrgetter("received_at"))
-        return [one for _, frame in frames for one in self._accepted_events(list(frame), wall_ns)]
+        return [one for _, frame in frames for one in self._join_and_number_events(list(frame), wall_ns)]
 
     def take_rows(self) -> list[Any]:
         """Return the messages to store since the last call."""
@@ -271,14 +271,14 @@ class MessageEngine:
         self.order.restart(has_passed_on=self.joiner.held is None)
         self.joiner.discard()
         self.joiner.is_waiting = self.order.carries_states
-        self._suppress(None)
+        self._replace_suppressed_state(None)
         self.numbering.on_interrupted()
         self._quiet.on_interrupted()
 
-    def end_late(self) -> None:
+    def flush_late_state(self) -> None:
         """Store the newest late state too, because this attempt will begin no run with it."""
         if self.staleness.suppressed is not None and not self.staleness.suppressed.number:
-            self._suppress(None)
+            self._replace_suppressed_state(None)
 
     def break_run(self) -> None:
         """See :meth:`Numbering.break_run`."""
@@ -316,23 +316,23 @@ class MessageEngine:
         else:
             numbering.is_unbroken = False
 
-    def _suppress(self, state: Any) -> None:
+    def _replace_suppressed_state(self, state: Any) -> None:
         """Replace the suppressed state. Store the old one as late only now, since the newest begins the next run."""
         replaced = self.staleness.suppressed
         if replaced is not None and not replaced.number:
-            self.numbering.keep_late(replaced)
+            self.numbering.number_late_state(replaced)
         self.staleness.suppressed = state
 
-    def _ordered(self, message: Any, *, is_new: bool) -> Sequence[Any]:
+    def _order_message(self, message: Any, *, is_new: bool) -> Sequence[Any]:
         if (is_confirmed := self.order.check_time(message)) is not None:
-            self.numbering.decide(is_confirmed=is_confirmed)
+            self.numbering.resolve_suspect_messages(is_confirmed=is_confirmed)
         ordered = self.order.take(message, self.numbering.newest_ns, is_new=is_new)
         if ordered:
             self._is_at_first_state = self.present is None
             self.present = ordered[-1]
         return ordered
 
-    def _hold(self, ordered: Sequence[Any]) -> None:
+    def _buffer_for_takeover(self, ordered: Sequence[Any]) -> None:
         for message in ordered:
             self.joiner.is_waiting = False
             has_wrong_time = self.order.is_suspect if is_dated(message) else bool(self.staleness.reason)
@@ -342,7 +342,7 @@ class MessageEngine:
                 self.joiner.add(message)
                 self.numbering.newest_ns = max(self.numbering.newest_ns, message.timestamp)
 
-    def _accepted(self, ordered: Sequence[Any], wall_ns: int, *, are_timely: bool = False) -> list[Any]:
+    def _join_and_number(self, ordered: Sequence[Any], wall_ns: int, *, are_timely: bool = False) -> list[Any]:
         """Pass messages through the joiner and the numbering; return those to publish."""
         numbering = self.numbering
         staleness = self.staleness
@@ -354,23 +354,23 @@ class MessageEngine:
                 numbering.number(message, wall_ns)
                 ready.append(message)
                 continue
-            self._suppress(message)
+            self._replace_suppressed_state(message)
             if is_dated(message) or are_timely or (numbering.is_unbroken and staleness.is_only_backlog):
                 numbering.number(message, wall_ns)
             else:
                 numbering.break_run()
         return ready
 
-    def _accepted_events(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
+    def _join_and_number_events(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
         events, may_have_lost = self.joiner.new_events(frame)
         if may_have_lost:
             self.numbering.break_run()
-        return self._accepted(events, wall_ns)
+        return self._join_and_number(events, wall_ns)
 
     def _states_after(self, last: Any, held: Sequence[Any], wall_ns: int) -> list[Any]:
-        ready = self._accepted(self.joiner.states_from(last, held), wall_ns)
+        ready = self._join_and_number(self.joiner.states_from(last, held), wall_ns)
         if not held:
             return ready
         # A new run begins with the present state, as that of any new attempt does.
         self.joiner.is_waiting = self.numbering.last is last and not self.numbering.is_unbroken
-        return self._accepted(held[-1:], wall_ns) if self.joiner.is_waiting else ready
+        return self._join_and_number(held[-1:], wall_ns) if self.joiner.is_waiting else ready

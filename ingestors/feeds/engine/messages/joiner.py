@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from ingestors.feeds.engine.joining import JoinPoint, RecentMessages
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
-from ingestors.feeds.engine.positions import is_shared
+from ingestors.feeds.engine.positions import is_same_across_connections
 from relay.model.periods import MICROSECOND_NS, SECOND_NS
 
 __all__ = ["MessageJoiner", "NewEvents"]
@@ -60,7 +60,7 @@ class MessageJoiner:
         """Return whether another attempt's last message can be found, and none after it was evicted."""
         order = self._order
         dropped = None if self.held is None else self.held.dropped
-        if not order.is_placed(last):
+        if not order.has_stream_position(last):
             return False
         return dropped is None or order.position(dropped) <= order.highest_position(
             self._with_position(last), newest_ns
@@ -85,7 +85,11 @@ class MessageJoiner:
         last = self._with_position(last)
         for index in reversed(range(len(held))):
             one = held[index]
-            may_match = 0 <= one.position - last.position <= tolerance or not is_shared(one.position) or one is held[-1]
+            may_match = (
+                0 <= one.position - last.position <= tolerance
+                or not is_same_across_connections(one.position)
+                or one is held[-1]
+            )
             if may_match and _identity(one) == _identity(last):
                 self._join_point = None
                 return held[index + 1 :]
@@ -129,7 +133,7 @@ class MessageJoiner:
     def _is_outdated(self, state: Any, last: Any) -> bool:  # noqa: PLR0911 - one case a line
         """Return whether a replaced connection or a predecessor has delivered a newer state."""
         order = self._order
-        if last is None or not order.is_placed(state) or order.has_positions:
+        if last is None or not order.has_stream_position(state) or order.has_positions:
             return False
         if order.position(state) >= order.position(last):
             return False

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any
 
 from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
-from ingestors.feeds.engine.quiet import QuietTime
+from ingestors.feeds.engine.quiet import QuietTimeTracker
 from relay.model.books.validity import STEP_NS
 
 __all__ = ["Numbering"]
@@ -27,7 +27,7 @@ class Numbering:
         breaks: how often a run was interrupted, also where no other has begun yet.
     """
 
-    def __init__(self, order: MessageOrder, quiet: QuietTime) -> None:
+    def __init__(self, order: MessageOrder, quiet: QuietTimeTracker) -> None:
         self._order = order
         self._quiet = quiet
         self._rows: list[Any] = []
@@ -73,10 +73,10 @@ class Numbering:
         if self._unwitnessed is not None:
             self._unwitnessed.append(message)
         if not self._order.carries_states:
-            self._keep(message)
+            self._queue_for_storage(message)
         elif self._order.is_suspect and is_dated(message):
             self._suspects.append(message)
-        elif is_continued and self._steps_back(message, wall_ns):
+        elif is_continued and self._has_clock_stepped_back(message, wall_ns):
             self.gap_count += 1
             self.newest_ns = message.timestamp
             if not is_dated(message):
@@ -88,20 +88,20 @@ class Numbering:
                 # by time.
                 message.timestamp = self.newest_ns
                 message.received_at = self.newest_ns
-            self._keep(message)
+            self._queue_for_storage(message)
 
-    def keep_late(self, state: Any) -> None:
+    def number_late_state(self, state: Any) -> None:
         """Number a state that came late and has no exchange time. Such states have runs of their own."""
         self._late_number = self._late_number + 1 if self._is_late_unbroken else self._first_number(state.received_at)
         self._is_late_unbroken = True
         state.number = self._late_number
         self._late.append(state)
 
-    def decide(self, *, is_confirmed: bool) -> None:
+    def resolve_suspect_messages(self, *, is_confirmed: bool) -> None:
         """Store or drop the messages with suspect timestamps, now that the next one has confirmed or refuted them."""
         if is_confirmed:
             for suspect in self._suspects:
-                self._keep(suspect)
+                self._queue_for_storage(suspect)
         elif self._suspects:
             self.gap_count += 1
         self._suspects.clear()
@@ -147,13 +147,13 @@ class Numbering:
         self._rows = []
         return rows
 
-    def take_late(self) -> list[Any]:
+    def take_late_states(self) -> list[Any]:
         """Return the late states to store since the last call."""
         late = self._late
         self._late = []
         return late
 
-    def _steps_back(self, state: Any, wall_ns: int) -> bool:
+    def _has_clock_stepped_back(self, state: Any, wall_ns: int) -> bool:
         """Return whether the clock has stepped back. An old time of receipt alone may be from a shadow's buffer."""
         time_ns: int = state.timestamp if is_dated(state) else max(state.timestamp, wall_ns)
         return time_ns < self.newest_ns - STEP_NS
@@ -161,7 +161,7 @@ class Numbering:
     def _first_number(self, wall_ns: int) -> int:
         return max((self.last_number or 0) + 2, self._late_number + 2, wall_ns // 1000)
 
-    def _keep(self, message: Any) -> None:
+    def _queue_for_storage(self, message: Any) -> None:
         self._rows.append(message)
         self.newest_ns = max(self.newest_ns, message.timestamp)
         self._quiet.on_live(message.timestamp, message.received_at)

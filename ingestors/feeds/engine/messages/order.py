@@ -88,7 +88,7 @@ class MessageOrder:
         if not (has_passed_on and isinstance(self._sequencer, DistinctEvents)):
             self._sequencer = self._make_sequencer()
 
-    def is_placed(self, message: Any) -> bool:
+    def has_stream_position(self, message: Any) -> bool:
         """Return whether a message can be found on another connection, by its sequence, position or time."""
         return self._has_sequences or self.has_positions or is_dated(message)
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from itertools import islice
 
 from relay.model.periods import WANTED_PERIODS_MAX
-from relay.protocol.topics import parse_demand, parse_holder_topic
+from relay.protocol.topics import parse_feed_subscription, parse_holder_topic
 
 __all__ = ["DemandTracker", "PeriodGrace"]
 
@@ -43,15 +43,15 @@ class DemandTracker:
             t: len(asked) - self._periods_max for t, asked in self._periods.items() if len(asked) > self._periods_max
         }
 
-    def holders_of(self, feed: str) -> set[str]:
+    def subscriber_marks(self, feed: str) -> set[str]:
         """Return the id tags of the users who subscribe to a feed. Only gateways with keys report them."""
         return self._holders.get(feed, set())
 
     def changed(self, topic: bytes, *, on: bool) -> bool:
         """Record a subscription or its end. Return whether the wanted feeds or their users have changed."""
         if holder := parse_holder_topic(topic):
-            return self._holder_changed(*holder, on=on)
-        parsed = parse_demand(topic)
+            return self._update_holder(*holder, on=on)
+        parsed = parse_feed_subscription(topic)
         if parsed is None:
             return False
         # Bars are made from ticks, whose feed has the name of its ticker.
@@ -72,7 +72,7 @@ class DemandTracker:
                     del self._periods[feed]
         return before != (feed in self._topics)
 
-    def _holder_changed(self, mark: str, feed: str, *, on: bool) -> bool:
+    def _update_holder(self, mark: str, feed: str, *, on: bool) -> bool:
         marks = self._holders.setdefault(feed, set())
         if on:
             marks.add(mark)

@@ -14,7 +14,7 @@ from functools import cache, partial
 from relay.access.table import AccessTable, Caller, Role
 from relay.protocol.topics import split_feed
 
-__all__ = ["ANONYMOUS", "FeedShares", "has_share", "is_within_share"]
+__all__ = ["ANONYMOUS", "FeedShares", "is_limited_to_share", "is_within_share"]
 
 ANONYMOUS = "-"
 """The user tag of subscribers that no gateway identifies. The web page's subscribers share one quota under it."""
@@ -23,7 +23,7 @@ _FIRST_USER = "root"
 _PART_ROLES = (Role.INGEST, Role.GATEWAY, Role.JOB, Role.PROXY)
 
 
-def has_share(table: AccessTable, mark: str) -> bool:
+def is_limited_to_share(table: AccessTable, mark: str) -> bool:
     """Return whether a user may take only a share of the slots. That holds for ordinary users if there are several."""
     callers = [Caller(name, user) for name, user in table.users.items()]
     if sum(map(_competes_for_slots, callers)) < 2:
@@ -66,7 +66,7 @@ class FeedShares:
         """
         earlier = sorted((feed for feed in self._admitted if feed in holders), key=lambda feed: not is_running(feed))
         new = sorted(holders.keys() - self._admitted.keys(), key=lambda feed: (not is_running(feed), feed))
-        tally = _Tally(table, slots)
+        tally = _SlotUsageTally(table, slots)
         self.reasons = {}
         for feed in (*earlier, *new):
             payer = self._admitted.get(feed)
@@ -76,10 +76,10 @@ class FeedShares:
         return frozenset(self._admitted)
 
 
-class _Tally:
+class _SlotUsageTally:
     def __init__(self, table: AccessTable, slots: Mapping[str, int]) -> None:
         self._users = {user.mark: Caller(name, user) for name, user in table.users.items()}
-        self._has_share = cache(partial(has_share, table))
+        self._has_share = cache(partial(is_limited_to_share, table))
         self._slots = slots
         self._taken: Counter[str] = Counter()
         self._held: Counter[str] = Counter()
@@ -91,7 +91,7 @@ class _Tally:
         exchange = split_feed(feed)[0].rpartition(".")[2]
         # A feed that the operator wants anyway costs no user anything.
         ordered = sorted(marks, key=lambda mark: (self._has_share(mark), mark != payer, mark))
-        refusals = [self._refusal(mark, exchange, has_slot=has_slot) for mark in ordered]
+        refusals = [self._refusal_reason(mark, exchange, has_slot=has_slot) for mark in ordered]
         if all(refusals):
             return refusals[0]
         mark = ordered[refusals.index("")]
@@ -101,10 +101,10 @@ class _Tally:
         self._held_by_exchange[mark, exchange] += 1
         return ""
 
-    def _refusal(self, mark: str, exchange: str, *, has_slot: bool) -> str:
+    def _refusal_reason(self, mark: str, exchange: str, *, has_slot: bool) -> str:
         user = self._users.get(mark)
         if user is not None and self._held[mark] >= user.user.limits.feeds:
-            return str(user.over_limit("feeds", "stop some subscriptions, triggers or recordings"))
+            return str(user.over_limit_error("feeds", "stop some subscriptions, triggers or recordings"))
         if has_slot or not self._has_share(mark):
             return ""
         slots = self._slots.get(exchange, 0)

@@ -33,7 +33,7 @@ class FeedWatchdog:
         trouble = self._troubled.setdefault(job_id, _RestartDeadline(0))
         trouble.due_ns = now_ns + backoff_ns(RESTART_NS, trouble.restarts, max_ns=RESTART_MAX_NS)
 
-    def not_working(self, job_id: str, now_ns: int) -> None:
+    def on_feed_not_working(self, job_id: str, now_ns: int) -> None:
         """Start the deadline of a feed that reports receiving nothing, unless it is already running."""
         if job_id not in self._troubled:
             self.started(job_id, now_ns)
@@ -42,7 +42,7 @@ class FeedWatchdog:
         """Set the deadline by which an attempt that was told to stop must have ended."""
         self._troubled.setdefault(job_id, _RestartDeadline(0)).due_ns = now_ns + STOP_NS
 
-    def restarted(self, job_id: str) -> None:
+    def on_feed_restarted(self, job_id: str) -> None:
         """Count a restart of a failing feed, which doubles the time allowed for its next attempt."""
         self._troubled[job_id].restarts += 1
 

@@ -65,21 +65,21 @@ class ShadowLeases(LeaseOwner):
         self._handovers = handovers
 
     def resend(self, lease: Lease) -> list[Command]:
-        return self._handovers.sent_again(lease)
+        return self._handovers.resend_shadow_request(lease)
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
-        return self._handovers.on_shadow(message, route, now_ns=now_ns)
+        return self._handovers.on_shadow_heartbeat(message, route, now_ns=now_ns)
 
     def on_completed(self, name: str, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         self._broker.complete(name, message.attempt, now_ns=now_ns)
-        return self._handovers.shadow_ended(name, now_ns=now_ns)
+        return self._handovers.on_shadow_ended(name, now_ns=now_ns)
 
     def on_rejected(self, name: str, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:  # noqa: ARG002
-        return self._handovers.shadow_ended(name, now_ns=now_ns)
+        return self._handovers.on_shadow_ended(name, now_ns=now_ns)
 
     def on_unreachable(self, name: str, attempt: int, *, now_ns: int) -> list[Command]:
         self._broker.unreachable(name, attempt, now_ns=now_ns)
-        return self._handovers.shadow_ended(name, now_ns=now_ns)
+        return self._handovers.on_shadow_ended(name, now_ns=now_ns)
 
     def on_lost(self, name: str, why: str, *, now_ns: int) -> list[Command]:  # noqa: ARG002
-        return self._handovers.shadow_ended(name, now_ns=now_ns)
+        return self._handovers.on_shadow_ended(name, now_ns=now_ns)

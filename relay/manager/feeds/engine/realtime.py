@@ -9,14 +9,14 @@ from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, DropRealtime, SaveRealtime, SendWork
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
 from relay.manager.engine.placement import LiveFeed
-from relay.manager.engine.slots import offer_of
+from relay.manager.engine.slots import parse_offer
 from relay.manager.feeds.engine.feed_watchdog import FeedWatchdog
 from relay.model.id_series import series_base
 from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.reasons import LATE, says_waiting
+from relay.protocol.reasons import LATE, is_startup_status
 from relay.protocol.recordings import FEED_STARTING, planned_wait_seconds
 from relay.protocol.topics import split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
@@ -110,7 +110,7 @@ class RealtimeTable:
         """The feeds that run or wait for a slot."""
         return self._active
 
-    def owns(self, job_id: str) -> bool:
+    def has_job(self, job_id: str) -> bool:
         """Return whether an id belongs to a live job."""
         return job_id in self._jobs
 
@@ -152,7 +152,7 @@ class RealtimeTable:
             return "the manager's realtime_jobs_max is reached" if feed in self._refused else FEED_STARTING
         if job.state not in (_State.RUNNING, _State.STOPPING):
             return self.failure_of(feed) or _NO_SLOT
-        report = self._report_of(job)
+        report = self._last_heartbeat(job)
         if report is not None and report.notice not in ("", FEED_STARTING):
             return report.notice
         if report is not None and not report.notice and job.state is _State.RUNNING:
@@ -201,7 +201,7 @@ class RealtimeTable:
             if job_id is not None:
                 self._unwanted_ns[job_id] = now_ns
         for feed in sorted(feeds - self._wanted):
-            commands += self._want(feed, now_ns=now_ns)
+            commands += self._start_wanted_feed(feed, now_ns=now_ns)
         self._refused &= feeds
         self._wanted = feeds
         return commands
@@ -211,7 +211,7 @@ class RealtimeTable:
         commands: list[Command] = []
         for feed in sorted((feeds - self._subscribed) & self._running):
             job = self._jobs[self._by_feed[feed]]
-            lease = self._broker.lease_of(job.job_id, job.attempt)
+            lease = self._broker.lease_for_attempt(job.job_id, job.attempt)
             if lease is not None and lease.route:
                 control = work_pb2.IngestorControl(action="AWAIT", request_id=job.job_id, attempt=job.attempt)
                 commands.append(SendWork(lease.route, control))
@@ -235,7 +235,7 @@ class RealtimeTable:
         If no feed runs, the Spark job asks again later.
         """
         job = self._jobs.get(self._by_feed.get(lost.ticker, ""))
-        lease = None if job is None else self._broker.lease_of(job.job_id, job.attempt)
+        lease = None if job is None else self._broker.lease_for_attempt(job.job_id, job.attempt)
         control = work_pb2.IngestorControl(action=work_pb2.IngestorControl.REFETCH, lost=lost)
         return [SendWork(lease.route, control)] if lease is not None and lease.route else []
 
@@ -248,7 +248,7 @@ class RealtimeTable:
         if self._refused and (admitting := (frozenset(self._exchanges), len(self._jobs))) != self._admitting:
             self._admitting = admitting
             for feed in [t for t in self._refused if self._is_admitted(t)]:
-                commands += self._want(feed, now_ns=now_ns)
+                commands += self._start_wanted_feed(feed, now_ns=now_ns)
         for job_id, since_ns in list(self._unwanted_ns.items()):
             if now_ns - since_ns >= self._rules.stop_ns:
                 del self._unwanted_ns[job_id]
@@ -273,7 +273,7 @@ class RealtimeTable:
         saved = self._run(lease.job_id, lease.attempt, slot, now_ns=now_ns)
         return [saved, self.data_request(saved.job, slot, lease, lease_ms=lease_ms)]
 
-    def issued(self, job_id: str, attempt: int) -> SaveRealtime:
+    def reserve_attempt_number(self, job_id: str, attempt: int) -> SaveRealtime:
         """Store an attempt number as used, so that it is not given out again after a restart."""
         return self._save(replace(self._jobs[job_id], shadow_attempt=attempt))
 
@@ -308,7 +308,7 @@ class RealtimeTable:
         if is_shadow:
             message.realtime.is_shadow = True
         else:
-            epoch, left_ns = self._broker.predecessor_of(lease)
+            epoch, left_ns = self._broker.predecessor_epoch_and_lease(lease)
             message.realtime.predecessor_epoch = epoch
             message.realtime.predecessor_lease_ms = -(-left_ns // 10**6)
             if job.job_id in self.cuts:
@@ -319,9 +319,9 @@ class RealtimeTable:
         """Renew an attempt's lease, and store how far its trades are in the log."""
         job = self._jobs[message.job_id]
         if not self._broker.on_heartbeat(job.job_id, message.attempt, route, now_ns=now_ns):
-            return self._on_unleased(job, message, route, now_ns=now_ns)
+            return self._on_unleased_heartbeat(job, message, route, now_ns=now_ns)
         self._reports[job.job_id] = message
-        self._index(job)
+        self._update_feed_indexes(job)
         if planned_wait_seconds(message.notice):
             self._snapshot_waiters.setdefault(job.exchange, set()).add(job.job_id)
         elif job.exchange in self._snapshot_waiters:
@@ -334,18 +334,18 @@ class RealtimeTable:
         if job.state is _State.STOPPING:
             again.append(self._stop_message(job, route))
         elif message.notice:
-            if not says_waiting(message.notice):
+            if not is_startup_status(message.notice):
                 self._faults[job.feed] = message.notice
             if message.notice.endswith(LATE):
                 # A late feed still stores its messages, and replaces its own connection. A restart would lose its
                 # backlog.
                 self._watchdog.forget(job.job_id)
             else:
-                self._watchdog.not_working(job.job_id, now_ns)
+                self._watchdog.on_feed_not_working(job.job_id, now_ns)
         else:
             self._watchdog.forget(job.job_id)
             changed = replace(job, failures=0) if job.failures else job
-        changed = self._advanced(changed, message)
+        changed = self._with_resume_position(changed, message)
         return again if changed is job else [self._save(changed), *again]
 
     def is_steady(self, lease: Lease) -> bool:
@@ -360,10 +360,12 @@ class RealtimeTable:
         """Record the progress that a bulk lease renewal reports for a feed."""
         job = self._jobs[job_id]
         self._reports[job_id].last_event_at = progress.last_event_at
-        changed = self._advanced(job, progress)
+        changed = self._with_resume_position(job, progress)
         return [] if changed is job else [self._save(changed)]
 
-    def _advanced(self, job: RealtimeJob, message: work_pb2.WorkHeartbeat | work_pb2.FeedProgress) -> RealtimeJob:
+    def _with_resume_position(
+        self, job: RealtimeJob, message: work_pb2.WorkHeartbeat | work_pb2.FeedProgress
+    ) -> RealtimeJob:
         """Return the job, updated with the trade after which its next attempt resumes."""
         resume_after = _later_id(job.resume_after, message.last_logged_trade_id)
         # An attempt may report a trade id that it inherited from its predecessor first, and that trade's time later.
@@ -387,17 +389,17 @@ class RealtimeTable:
         if self._broker.complete(job.job_id, message.attempt, now_ns=now_ns) is None:
             return []
         # A successor that has lost its connection together with its predecessor is no failure of the feed.
-        is_unstarted = job.job_id in self.cuts and self._report_of(job) is not None
+        is_unstarted = job.job_id in self.cuts and self._last_heartbeat(job) is not None
         if job.state is _State.STOPPING or message.error_code == ErrorCode.CANCELLED or is_unstarted:
             return self._ended(job, now_ns=now_ns)
-        return self._failed(job, code=message.error_code, text=message.error_message, now_ns=now_ns)
+        return self._on_attempt_failed(job, code=message.error_code, text=message.error_message, now_ns=now_ns)
 
     def rejected(self, job_id: str, *, code: str, is_failure: bool, now_ns: int) -> list[Command]:
         """Handle an attempt that its ingestor has rejected. The lease is already released."""
         job = self._jobs[job_id]
         if job.state is _State.STOPPING or not is_failure:
             return self._ended(job, now_ns=now_ns)
-        return self._failed(job, code=code, text="an ingestor rejected it", now_ns=now_ns)
+        return self._on_attempt_failed(job, code=code, text="an ingestor rejected it", now_ns=now_ns)
 
     def lost(self, job_id: str, why: str = "", *, now_ns: int) -> list[Command]:
         """An attempt has lost its lease without a result from its worker: queue the job again if it is wanted.
@@ -408,19 +410,19 @@ class RealtimeTable:
         job = self._jobs.get(job_id)
         if job is None:
             return []
-        report = self._report_of(job)
+        report = self._last_heartbeat(job)
         if why:
             self._faults[job.feed] = why
         has_worked = report is not None and not report.notice
         if not why or has_worked or now_ns - job.changed_ns >= _BRIEF_NS:
             return self._ended(job, now_ns=now_ns)
-        return self._failed(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns, is_first_at_once=True)
+        return self._on_attempt_failed(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns, is_first_at_once=True)
 
-    def _on_unleased(
+    def _on_unleased_heartbeat(
         self, job: RealtimeJob, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int
     ) -> list[Command]:
         """Adopt an attempt that has outlived its lease, or stop it as soon as its successor works."""
-        slot = offer_of(message.slot)
+        slot = parse_offer(message.slot)
         may_go_on = message.HasField("slot") and job.state in (_State.QUEUED, _State.RUNNING)
         holder, first = self._holders.get(job.job_id, ("", job.next_attempt))
         is_last = holder in ("", slot.ingestor_id) and first <= message.attempt <= job.attempt
@@ -428,7 +430,10 @@ class RealtimeTable:
         feed = _live_feed(job)
         if may_adopt and self._broker.adopt(job.job_id, message.attempt, slot, route, now_ns=now_ns, feed=feed):
             self._run(job.job_id, message.attempt, slot, now_ns=now_ns)
-            return [self.issued(job.job_id, job.next_attempt - 1), *self.on_heartbeat(message, route, now_ns=now_ns)]
+            return [
+                self.reserve_attempt_number(job.job_id, job.next_attempt - 1),
+                *self.on_heartbeat(message, route, now_ns=now_ns),
+            ]
         if message.attempt >= job.attempt and job.state is _State.RUNNING:
             return []
         is_replaced = may_go_on and job.state is _State.RUNNING and holder != slot.ingestor_id
@@ -456,18 +461,18 @@ class RealtimeTable:
         if job.state is not _State.RUNNING:
             return []
         self.restart_count += 1
-        self._watchdog.restarted(job.job_id)
+        self._watchdog.on_feed_restarted(job.job_id)
         # Keep the problem as the job's failure, so that it is shown until the next attempt reports.
         text = self.problem_of(job.feed).removeprefix(f"{job.error_code}: ")
         failed = replace(job, failures=job.failures + 1, error_code=ErrorCode.UNAVAILABLE, error_message=text[:500])
         return self._stop(failed, now_ns=now_ns)
 
-    def _report_of(self, job: RealtimeJob) -> work_pb2.WorkHeartbeat | None:
+    def _last_heartbeat(self, job: RealtimeJob) -> work_pb2.WorkHeartbeat | None:
         """Return the last heartbeat of the job's newest attempt."""
         report = self._reports.get(job.job_id)
         return report if report is not None and report.attempt == job.attempt else None
 
-    def _want(self, feed: str, *, now_ns: int) -> list[Command]:
+    def _start_wanted_feed(self, feed: str, *, now_ns: int) -> list[Command]:
         job = self._jobs.get(self._by_feed.get(feed, ""))
         if job is None:
             if not self._is_admitted(feed):
@@ -479,12 +484,12 @@ class RealtimeTable:
             job = RealtimeJob(self._new_id(), ticker, _exchange_of(feed), now_ns, kind=kind)
             self._by_feed[feed] = job.job_id
         self._unwanted_ns.pop(job.job_id, None)
-        return self._queue(job, now_ns=now_ns) if job.state is _State.IDLE else []
+        return self._mark_queued(job, now_ns=now_ns) if job.state is _State.IDLE else []
 
     def _is_admitted(self, feed: str) -> bool:
         return _exchange_of(feed) in self._exchanges and len(self._jobs) < self._rules.jobs_max
 
-    def _queue(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
+    def _mark_queued(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         waiting = replace(job, state=_State.QUEUED, assignment=None, changed_ns=now_ns)
         self._enqueue(waiting, now_ns=now_ns)
         return [self._save(waiting)]
@@ -492,10 +497,10 @@ class RealtimeTable:
     def _stop(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         if job.state is _State.QUEUED:
             self._broker.withdraw(job.job_id, now_ns=now_ns)
-            return self._idle(job, now_ns=now_ns)
+            return self._mark_idle(job, now_ns=now_ns)
         if job.state is not _State.RUNNING:
             return []
-        lease = self._broker.lease_of(job.job_id, job.attempt)
+        lease = self._broker.lease_for_attempt(job.job_id, job.attempt)
         if lease is None:
             return self._ended(job, now_ns=now_ns)
         self._watchdog.stopping(job.job_id, now_ns)
@@ -506,10 +511,10 @@ class RealtimeTable:
     def _ended(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         """After an attempt's end, queue the job again if its feed is wanted or in its grace period."""
         if job.feed in self._wanted or job.job_id in self._unwanted_ns:
-            return self._queue(job, now_ns=now_ns)
-        return self._idle(job, now_ns=now_ns)
+            return self._mark_queued(job, now_ns=now_ns)
+        return self._mark_idle(job, now_ns=now_ns)
 
-    def _idle(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
+    def _mark_idle(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         self._watchdog.forget(job.job_id)
         self._reports.pop(job.job_id, None)
         self._holders.pop(job.job_id, None)
@@ -517,7 +522,7 @@ class RealtimeTable:
         self.cuts.pop(job.job_id, None)
         return [self._save(replace(job, state=_State.IDLE, assignment=None, changed_ns=now_ns))]
 
-    def _failed(
+    def _on_attempt_failed(
         self, job: RealtimeJob, *, code: str, text: str, now_ns: int, is_first_at_once: bool = False
     ) -> list[Command]:
         failures = job.failures + 1
@@ -544,14 +549,14 @@ class RealtimeTable:
 
     def _save(self, job: RealtimeJob) -> SaveRealtime:
         self._jobs[job.job_id] = job
-        self._index(job)
+        self._update_feed_indexes(job)
         return SaveRealtime(job)
 
-    def _index(self, job: RealtimeJob) -> None:
+    def _update_feed_indexes(self, job: RealtimeJob) -> None:
         """Update the sets of active, running and working feeds, so that the loop need not visit every job."""
         feed = job.feed
         is_running = job.state is _State.RUNNING
-        report = self._report_of(job)
+        report = self._last_heartbeat(job)
         is_working = is_running and report is not None and not (report.notice or report.log_error)
         is_active = is_running or job.state is _State.QUEUED
         for feeds, is_member in ((self._active, is_active), (self._running, is_running), (self._working, is_working)):

@@ -23,15 +23,15 @@ from relay.protocol.tick_batch import (
     ROW,
     ROWS_MAX,
     TickRow,
-    batch_ends,
     batch_epoch,
     batch_rows,
+    first_and_last_rows,
     tick_of_row,
 )
 from relay.protocol.topics import MarketTopic, TriggerTopic, is_uuid_text, parse_market_topic
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 
-__all__ = ["REPLAY_BYTES_MAX", "RepairCollector", "RepairQuery", "read_replay"]
+__all__ = ["REPLAY_BYTES_MAX", "RepairCollector", "RepairQuery", "parse_replay_request"]
 
 REPLAY_BYTES_MAX = 800_000
 """The size limit of the records in one reply, which must fit a frame of one megabyte."""
@@ -77,16 +77,16 @@ class RepairQuery:
         return (topic.trigger_id if isinstance(topic, TriggerTopic) else str(topic.ticker)).encode()
 
 
-def read_replay(message: request_pb2.ReplayRequest) -> RepairQuery:
+def parse_replay_request(message: request_pb2.ReplayRequest) -> RepairQuery:
     """Read a request.
 
     Raises:
         PeerError: INVALID_TOPIC or INVALID_RANGE, with what was expected.
     """
-    topic = _topic(message.topic)
+    topic = _parse_topic(message.topic)
     limit = min(message.limit or _LIMIT_DEFAULT, _LIMIT_MAX)
     if message.publisher_epoch:
-        return _checked(
+        return _validate_query(
             RepairQuery(
                 topic,
                 "sequence",
@@ -100,19 +100,19 @@ def read_replay(message: request_pb2.ReplayRequest) -> RepairQuery:
             )
         )
     if message.from_trade_id or message.to_trade_id:
-        first = _trade_id(message.from_trade_id)
-        last = _trade_id(message.to_trade_id)
-        return _checked(RepairQuery(topic, "trade_id", first, last, limit=limit))
+        first = _parse_trade_id(message.from_trade_id)
+        last = _parse_trade_id(message.to_trade_id)
+        return _validate_query(RepairQuery(topic, "trade_id", first, last, limit=limit))
     if message.start:
         last = message.end or 2**63 - 1
-        return _checked(RepairQuery(topic, "time", message.start, last, 0, message.from_sequence, limit))
+        return _validate_query(RepairQuery(topic, "time", message.start, last, 0, message.from_sequence, limit))
     raise PeerError(
         "expected publisher_epoch with sequences, or trade ids, or start, got none of them; say what to replay",
         code=ErrorCode.INVALID_RANGE,
     )
 
 
-def _topic(text: str) -> MarketTopic | TriggerTopic:
+def _parse_topic(text: str) -> MarketTopic | TriggerTopic:
     trigger_id = text.removeprefix(_TRIGGER_PREFIX)
     if trigger_id != text and is_uuid_text(trigger_id):
         return TriggerTopic(trigger_id)
@@ -126,7 +126,7 @@ def _topic(text: str) -> MarketTopic | TriggerTopic:
     return topic
 
 
-def _checked(wanted: RepairQuery) -> RepairQuery:
+def _validate_query(wanted: RepairQuery) -> RepairQuery:
     if wanted.topic.kind in ("trigger", "ohlc") and wanted.by != "time":
         what = "bars" if wanted.topic.kind == "ohlc" else "firings"
         raise PeerError(f"expected a start: {what} are replayed by time", code=ErrorCode.INVALID_RANGE)
@@ -138,7 +138,7 @@ def _checked(wanted: RepairQuery) -> RepairQuery:
     return wanted
 
 
-def _trade_id(text: str) -> int:
+def _parse_trade_id(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX):
         raise PeerError(f"expected a numeric trade id, got {text[:40]!r}", code=ErrorCode.INVALID_RANGE)
     return int(text)
@@ -178,7 +178,7 @@ class RepairCollector:
 
     def take(self, records: Iterable[tuple[int, bytes]]) -> None:
         """Collect from a ticker's (offset, value) records, given in log order, until :attr:`is_full`."""
-        for offset, row, number, value in self._messages(records):
+        for offset, row, number, value in self._iter_messages(records):
             if number is None or number in self._found or not self._fits_page(number):
                 continue
             is_over = len(self._found) >= self._wanted.limit or self._bytes + len(value) > REPLAY_BYTES_MAX
@@ -224,16 +224,16 @@ class RepairCollector:
         status = _STATUS.OK if self.is_complete and not next_from else _STATUS.PARTIAL
         return request_pb2.ReplayResponse(status=status, records=records, next_from=next_from)
 
-    def _messages(self, records: Iterable[tuple[int, bytes]]) -> Iterator[tuple[int, int, int | None, bytes]]:
+    def _iter_messages(self, records: Iterable[tuple[int, bytes]]) -> Iterator[tuple[int, int, int | None, bytes]]:
         """Yield offset, row, number and value. Of a tick batch only the wanted rows are encoded."""
         wanted = self._wanted
         ticker = self._wanted.key.decode()
         for offset, value in records:
             if wanted.topic.kind == "tick" and value.startswith(_TICK_RECORDS):
-                yield from self._ticks_of(offset, value)
+                yield from self._iter_batch_ticks(offset, value)
                 continue
             if wanted.topic.kind != "tick" or not value.startswith(BATCH_PREFIX):
-                yield offset, 0, self._number(offset, value), value
+                yield offset, 0, self._wanted_record_number(offset, value), value
                 continue
             with suppress(PeerError, ValueError):
                 rows = batch_rows(value)
@@ -245,12 +245,12 @@ class RepairCollector:
                         body = tick_of_row(ticker, epoch, row).SerializeToString()
                         yield offset, index, self._row_number(row), _TICK_HEAD + body
 
-    def _ticks_of(self, offset: int, value: bytes) -> Iterator[tuple[int, int, int | None, bytes]]:
-        """Like :meth:`_messages`, for a record batch. Each tick is returned as a record of its own."""
+    def _iter_batch_ticks(self, offset: int, value: bytes) -> Iterator[tuple[int, int, int | None, bytes]]:
+        """Like :meth:`_iter_messages`, for a record batch. Each tick is returned as a record of its own."""
         with suppress(PeerError):
             for index, body in enumerate(islice(batch_bodies(value), ROWS_MAX)):
                 if offset * ROWS_MAX + index >= self._wanted.cursor:
-                    yield offset, index, self._number(offset, _TICK_HEAD + body), _TICK_HEAD + body
+                    yield offset, index, self._wanted_record_number(offset, _TICK_HEAD + body), _TICK_HEAD + body
 
     def _is_batch_asked(self, value: bytes, epoch: int) -> bool:
         """Return whether a batch overlaps the requested range. Its numbers ascend, so its first and last row decide."""
@@ -259,15 +259,15 @@ class RepairCollector:
             return True
         if wanted.by == "sequence" and epoch != wanted.epoch:
             return False
-        first, last = batch_ends(value)
+        first, last = first_and_last_rows(value)
         low = self._row_number(first)
         high = self._row_number(last)
-        self._in_range(low, is_backfill=bool(first.flags & BACKFILL))
+        self._track_and_filter_number(low, is_backfill=bool(first.flags & BACKFILL))
         return low <= wanted.last and high >= wanted.first and self._fits_page(low)
 
     def _take_batch(self, value: bytes) -> bool:
         """Keep the wanted rows as a batch under the first sequence, if they are consecutive and all new."""
-        low, high = (row.topic_sequence for row in batch_ends(value))
+        low, high = (row.topic_sequence for row in first_and_last_rows(value))
         numbers = range(max(low, self._wanted.first), min(high, self._wanted.last) + 1)
         if (high - low + 1) * ROW.size != len(value) - HEADER.size or not self._found.keys().isdisjoint(numbers):
             return False
@@ -280,7 +280,7 @@ class RepairCollector:
     def _is_row_asked(self, row: TickRow) -> bool:
         if self._wanted.by == "time":
             return self._wanted.first <= row.time_ns < self._wanted.last
-        number = self._in_range(self._row_number(row), is_backfill=bool(row.flags & BACKFILL))
+        number = self._track_and_filter_number(self._row_number(row), is_backfill=bool(row.flags & BACKFILL))
         return number is not None and number not in self._found
 
     def _row_number(self, row: TickRow) -> int:
@@ -293,7 +293,7 @@ class RepairCollector:
         """
         return len(self._found) <= self._wanted.limit or number < self._highest
 
-    def _number(self, offset: int, value: bytes) -> int | None:
+    def _wanted_record_number(self, offset: int, value: bytes) -> int | None:
         """Return what identifies a wanted record, None for any other."""
         if len(value) < 3 or value[0] != VERSION or value[1] != self._type_id:
             return None
@@ -309,17 +309,17 @@ class RepairCollector:
             is_asked = self._is_bar_asked(message)
         elif wanted.by == "sequence":
             is_asked = message.stamp.publisher_epoch == wanted.epoch
-            number = self._in_range(message.stamp.topic_sequence) if is_asked else None
+            number = self._track_and_filter_number(message.stamp.topic_sequence) if is_asked else None
         elif isinstance(message, market_pb2.Gap):
-            is_asked = _touches(message, wanted)
+            is_asked = _gap_overlaps_query(message, wanted)
         elif not isinstance(message, market_pb2.Tick):
             is_asked = wanted.by == "time" and wanted.first <= message.timestamp < wanted.last
         elif wanted.by == "trade_id":
-            number = self._in_range(_or_zero(message.trade_id), is_backfill=message.backfill)
+            number = self._track_and_filter_number(_parse_int_or_zero(message.trade_id), is_backfill=message.backfill)
             is_asked = number is not None
         else:
             # Ticks without numeric ids are identified by their offsets.
-            number = _or_zero(message.trade_id) or -1 - offset
+            number = _parse_int_or_zero(message.trade_id) or -1 - offset
             is_asked = wanted.first <= message.timestamp < wanted.last
         return number if is_asked else None
 
@@ -329,7 +329,7 @@ class RepairCollector:
         is_of_topic = isinstance(wanted.topic, MarketTopic) and bar.period_seconds == wanted.topic.period_seconds
         return is_of_topic and bar.is_final and wanted.first <= bar.stamp.published_at < wanted.last
 
-    def _in_range(self, number: int, *, is_backfill: bool = False) -> int | None:
+    def _track_and_filter_number(self, number: int, *, is_backfill: bool = False) -> int | None:
         """Track the lowest number scanned; return the number if it is in the requested range."""
         # A backfill is logged after higher ids, so its id does not show that the scan began before them.
         if not (is_backfill and self._wanted.by == "trade_id"):
@@ -337,15 +337,15 @@ class RepairCollector:
         return number if self._wanted.first <= number <= self._wanted.last else None
 
 
-def _touches(gap: market_pb2.Gap, wanted: RepairQuery) -> bool:
+def _gap_overlaps_query(gap: market_pb2.Gap, wanted: RepairQuery) -> bool:
     """Return whether a gap is in the range in part; an open end reaches to the present."""
     low, high = (
         (gap.from_time, gap.to_time)
         if wanted.by == "time"
-        else (_or_zero(gap.from_trade_id), _or_zero(gap.to_trade_id))
+        else (_parse_int_or_zero(gap.from_trade_id), _parse_int_or_zero(gap.to_trade_id))
     )
     return low <= wanted.last and (high == 0 or high >= wanted.first)
 
 
-def _or_zero(text: str) -> int:
+def _parse_int_or_zero(text: str) -> int:
     return int(text) if text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX else 0

@@ -44,6 +44,6 @@ class HeartbeatTimers:
         self._asked.intersection_update(self._silent_ns)
         return {name for name, silent_ns in self._silent_ns.items() if silent_ns >= GONE_NS}
 
-    def is_present(self, ingestor_id: str) -> bool:
+    def was_heard_recently(self, ingestor_id: str) -> bool:
         """Return whether an ingestor was heard within the last second."""
         return self._silent_ns.get(ingestor_id, GONE_NS) <= PRESENT_NS

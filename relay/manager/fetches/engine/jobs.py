@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from relay.access.owners import mark_of
+from relay.access.owners import extract_owner_tag
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import AddJob, AddRequest, Command, EndJob, PublishOutcome, SaveJob, SendWork
-from relay.manager.engine.evidence import JobDecision, JobEvidence, beginning, judge
+from relay.manager.engine.evidence import JobDecision, JobEvidence, beginning, decide_job_action
 from relay.manager.engine.model import HistoryRequest, Job, JobKind, JobState
 from relay.manager.engine.requests import RequestRules, new_history_job
 from relay.manager.fetches.engine.lookup_schedule import LookupSchedule
-from relay.manager.fetches.engine.outcomes import outcome_of
+from relay.manager.fetches.engine.outcomes import build_outcome
 from relay.manager.fetches.engine.refetch import next_refetch
 from relay.manager.fetches.engine.unknown_ranges import UnknownRanges
 from relay.model.periods import SECOND_NS
@@ -94,13 +94,13 @@ class JobTable:
             self._requests.setdefault(request.job_id, []).append(request)
             self._by_request[request.request_id] = request
         for stored in sorted(jobs, key=lambda j: j.created_ns):
-            job = self._on_present_clock(stored, now_ns)
+            job = self._clamp_waits_to_clock(stored, now_ns)
             self._add(job)
             if job.state is JobState.DISPATCHED and job.assignment is not None:
                 self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns)
             elif job.state is JobState.QUEUED:
                 self._enqueue(job)
-        self.mark_all()
+        self.mark_all_for_lookup()
 
     def move_deadlines(self, step_ns: int, *, now_ns: int) -> list[Command]:
         """After a step of the clock, give each job the time that it had left."""
@@ -118,7 +118,7 @@ class JobTable:
     def submit(self, request: HistoryRequest, *, now_ns: int) -> list[Command]:
         """Attach a new request to the running job that fetches the same, or to a new one."""
         job = new_history_job(request, rules=self._rules.requests, now_ns=now_ns)
-        running = self._by_key.get(job.join_key)
+        running = self._by_key.get(job.deduplication_key)
         if running is not None:
             request = replace(request, job_id=running)
         self._requests.setdefault(request.job_id, []).append(request)
@@ -142,15 +142,15 @@ class JobTable:
             state=JobState.QUEUED,
             deadline_ns=now_ns + self._rules.deadline_ns,
         )
-        if job.join_key in self._by_key:
+        if job.deduplication_key in self._by_key:
             return []
         self._add(job)
         self._enqueue(job)
         return [AddJob(job)]
 
-    def schedule(self, job: Job) -> list[Command]:
+    def schedule_refetch(self, job: Job) -> list[Command]:
         """Add a refetch, unless the same one is waiting. It is checked against the tables when it is due."""
-        if job.join_key in self._by_key:
+        if job.deduplication_key in self._by_key:
             return []
         job = replace(job, deadline_ns=job.not_before_ns + self._rules.deadline_ns)
         self._add(job)
@@ -162,7 +162,7 @@ class JobTable:
         if job is not None and not job.ends_on_completion:
             self._lookups.mark(job_id, is_urgent=is_urgent)
 
-    def mark_all(self) -> None:
+    def mark_all_for_lookup(self) -> None:
         """Schedule a table read for every unfinished job."""
         for job_id in self._jobs:
             self.mark(job_id)
@@ -180,7 +180,7 @@ class JobTable:
         self._jobs[job.job_id] = job
         return SaveJob(job)
 
-    def progressed(self, job: Job, *, rows: int, covered: Iterable[Range], now_ns: int) -> list[Command]:
+    def record_progress(self, job: Job, *, rows: int, covered: Iterable[Range], now_ns: int) -> list[Command]:
         """Record an attempt's progress, so that logged ranges are not fetched again, and extend the deadline."""
         logged = tuple(intersect(job.fetch, union((*job.logged, *covered))))
         if rows <= job.progress_rows and logged == job.logged:
@@ -206,7 +206,7 @@ class JobTable:
         delivered = replace(job, state=JobState.DELIVERED, delivered_ns=now_ns, deadline_ns=None, assignment=None)
         return [self.save(delivered)]
 
-    def failed_for_good(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
+    def record_final_failure(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
         """Record the failure of a job's final attempt. The job ends once that attempt's last batch is stored."""
         if job.ends_on_completion:
             job = replace(job, error_code=code, error_message=text)
@@ -224,7 +224,7 @@ class JobTable:
         )
         return [self.save(failed)]
 
-    def try_again(
+    def retry_or_end(
         self,
         job: Job,
         *,
@@ -246,7 +246,7 @@ class JobTable:
         """
         counted = job.attempts_counted - (0 if is_counted else 1)
         if counted >= self._rules.attempts_max:
-            end = self.failed_for_good if is_reported else self.close
+            end = self.record_final_failure if is_reported else self.close
             text = f"{counted} attempts failed, the last one by {code}: {text}"
             return end(job, code=ErrorCode.ATTEMPTS_EXHAUSTED, text=text, now_ns=now_ns)
         delay_ns = backoff_ns(self._rules.backoff_ns, counted - 1, max_ns=self._rules.backoff_max_ns)
@@ -265,10 +265,10 @@ class JobTable:
         self.mark(job.job_id, is_urgent=True)
         return [self.save(waiting)]
 
-    def given_back(self, job: Job, *, code: str, is_counted: bool, is_ban: bool, now_ns: int) -> list[Command]:
+    def requeue_rejected(self, job: Job, *, code: str, is_counted: bool, is_ban: bool, now_ns: int) -> list[Command]:
         """Requeue a job that an ingestor has rejected. After several refusals, each counts as an attempt."""
         refusals = job.refusals + (0 if is_ban else 1)
-        return self.try_again(
+        return self.retry_or_end(
             replace(job, refusals=refusals),
             code=code,
             text="an ingestor rejected it",
@@ -286,7 +286,7 @@ class JobTable:
         if job.closing and not evidence.is_closing:
             self.mark(job.job_id, is_urgent=True)
             return []
-        verdict = judge(job, evidence, attempts_max=self._rules.attempts_max)
+        verdict = decide_job_action(job, evidence, attempts_max=self._rules.attempts_max)
         if verdict is JobDecision.END:
             return [*self._end(job, evidence, now_ns=now_ns), *self._start_older_deadlines(job, now_ns=now_ns)]
         return [] if verdict is JobDecision.WAIT else self._fetch_rest(job, evidence, verdict, now_ns=now_ns)
@@ -300,8 +300,8 @@ class JobTable:
         )
         last = evidence.last
         if verdict is JobDecision.LOST:
-            return self.try_again(seen, code=ErrorCode.STORAGE, text=_LOST, now_ns=now_ns, keeps_reason=True)
-        return self.try_again(
+            return self.retry_or_end(seen, code=ErrorCode.STORAGE, text=_LOST, now_ns=now_ns, keeps_reason=True)
+        return self.retry_or_end(
             seen,
             code=last.error_code if last else "",
             text=last.error_message if last else "",
@@ -329,7 +329,7 @@ class JobTable:
 
     def close(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
         """Stop further attempts. The next table read ends the job with whatever is stored."""
-        cancel = self._withdraw(job, now_ns=now_ns)
+        cancel = self._withdraw_and_cancel(job, now_ns=now_ns)
         self._stop_sharing(job)
         closing = replace(
             job, state=JobState.DELIVERED, closing=True, error_code=code, error_message=text, assignment=None
@@ -340,7 +340,7 @@ class JobTable:
         return [self.save(closing), *cancel]
 
     def _end(self, job: Job, evidence: JobEvidence, *, now_ns: int) -> list[Command]:
-        cancel = self._withdraw(job, now_ns=now_ns)
+        cancel = self._withdraw_and_cancel(job, now_ns=now_ns)
         del self._jobs[job.job_id]
         self._stop_sharing(job)
         self._lookups.forget(job.job_id)
@@ -349,13 +349,13 @@ class JobTable:
         requests = self._requests.pop(job.job_id, [])
         for request in requests:
             del self._by_request[request.request_id]
-        outcomes = tuple(outcome_of(job, request, evidence, now_ns=now_ns) for request in requests)
+        outcomes = tuple(build_outcome(job, request, evidence, now_ns=now_ns) for request in requests)
         # Programs poll for running bars and never need an old answer, so those jobs are deleted at the next pruning.
         ended_ns = 0 if job.kind is JobKind.RUNNING_BAR else now_ns
         ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, ended_ns, evidence)
         # The refetch is committed together with the job's end, so that a restart cannot lose it.
         refetch = next_refetch(job, evidence, now_ns=now_ns)
-        return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]
+        return [ended, *(self.schedule_refetch(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]
 
     def _start_older_deadlines(self, ended: Job, *, now_ns: int) -> list[Command]:
         """Start the deadlines of jobs delivered before one that has ended: the history job should have stored them."""
@@ -368,14 +368,14 @@ class JobTable:
         ]
         return [self.save(replace(j, deadline_ns=now_ns + self._rules.deadline_ns)) for j in older]
 
-    def _withdraw(self, job: Job, *, now_ns: int) -> list[Command]:
+    def _withdraw_and_cancel(self, job: Job, *, now_ns: int) -> list[Command]:
         lease = self._broker.withdraw(job.job_id, now_ns=now_ns)
         if lease is None or not lease.route:
             return []
         cancel = work_pb2.IngestorControl(action=work_pb2.IngestorControl.CANCEL, request_id=job.job_id)
         return [SendWork(lease.route, cancel)]
 
-    def _on_present_clock(self, job: Job, now_ns: int) -> Job:
+    def _clamp_waits_to_clock(self, job: Job, now_ns: int) -> Job:
         """Shorten the waits of a job that was stored before the clock was set back."""
         if job.created_ns > now_ns:
             wait_ns = max(0, job.not_before_ns - job.created_ns)
@@ -389,12 +389,12 @@ class JobTable:
     def _add(self, job: Job) -> None:
         self._jobs[job.job_id] = job
         if not job.closing:
-            self._by_key[job.join_key] = job.job_id
+            self._by_key[job.deduplication_key] = job.job_id
 
     def _stop_sharing(self, job: Job) -> None:
         """Stop later identical requests from joining this job."""
-        if self._by_key.get(job.join_key) == job.job_id:
-            del self._by_key[job.join_key]
+        if self._by_key.get(job.deduplication_key) == job.job_id:
+            del self._by_key[job.deduplication_key]
 
     def _enqueue(self, job: Job) -> None:
         self._broker.enqueue(
@@ -403,7 +403,7 @@ class JobTable:
             exchange=job.exchange,
             slot_type=work_pb2.WorkerReady.HISTORICAL,
             # With keys, the queue is fair between users, however many clients each has.
-            client_id=mark_of(job.client_id) or job.client_id,
+            client_id=extract_owner_tag(job.client_id) or job.client_id,
             created_ns=job.created_ns,
             not_before_ns=job.not_before_ns,
             is_background=job.is_refetch,

@@ -64,37 +64,37 @@ class FetchLeases(LeaseOwner):
         job = self._table.jobs.get(message.job_id)
         if job is not None and self._broker.on_heartbeat(message.job_id, message.attempt, route, now_ns=now_ns):
             self._table.notices[job.job_id] = message.notice[:500]
-            commands = self._table.progressed(
+            commands = self._table.record_progress(
                 job, rows=message.progress_rows, covered=from_wire(message.covered), now_ns=now_ns
             )
-            if refusal := self._charge(job, message.progress_rows, now_ns=now_ns):
+            if refusal := self._charge_trade_quota(job, message.progress_rows, now_ns=now_ns):
                 progressed = self._table.jobs[job.job_id]
                 commands += self._table.close(progressed, code=ErrorCode.QUOTA, text=str(refusal), now_ns=now_ns)
             return commands
-        lease = self._broker.lease_of(job.job_id, job.attempt) if job is not None else None
+        lease = self._broker.lease_for_attempt(job.job_id, job.attempt) if job is not None else None
         if lease is not None and lease.route == route:
             # CANCEL names the job only: it would stop the newer attempt on the same ingestor too.
             return []
-        return [SendWork(route, _cancel(message.job_id))]
+        return [SendWork(route, _cancel_message(message.job_id))]
 
     def on_completed(self, name: str, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         lease = self._broker.complete(name, message.attempt, now_ns=now_ns)
         job = self._table.jobs.get(name)
         if lease is None or job is None:
             return []
-        self._charge(job, message.rows, now_ns=now_ns)
+        self._charge_trade_quota(job, message.rows, now_ns=now_ns)
         job = replace(job, expected_ns=min(message.expected_at, TIME_NS_MAX))
         if message.success:
             bar = message.bar if message.HasField("bar") else None
             if job.kind is JobKind.SYMBOLS:
                 job = replace(job, partial_code=message.error_code[:NAME_BYTES_MAX])
             return self._table.delivered(job, rows=message.rows, notice=message.error_message, bar=bar, now_ns=now_ns)
-        return self._failed(job, message, now_ns=now_ns)
+        return self._on_attempt_failed(job, message, now_ns=now_ns)
 
     def on_rejected(self, name: str, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
         job = self._table.jobs[name]
-        progress = self._table.progressed(job, rows=0, covered=from_wire(message.covered), now_ns=now_ns)
-        return progress + self._table.given_back(
+        progress = self._table.record_progress(job, rows=0, covered=from_wire(message.covered), now_ns=now_ns)
+        return progress + self._table.requeue_rejected(
             self._table.jobs[job.job_id],
             code=rejection_code(message),
             is_counted=message.reason == _Reject.UNSUPPORTED_EXCHANGE,
@@ -107,7 +107,7 @@ class FetchLeases(LeaseOwner):
         job = self._table.jobs.get(name)
         if lease is None or job is None:
             return []
-        return self._table.try_again(
+        return self._table.retry_or_end(
             job, code=ErrorCode.LEASE_LOST, text="the ingestor was gone", now_ns=now_ns, is_counted=False
         )
 
@@ -115,19 +115,19 @@ class FetchLeases(LeaseOwner):
         job = self._table.jobs.get(name)
         if job is None:
             return []
-        return self._table.try_again(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns)
+        return self._table.retry_or_end(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns)
 
-    def _failed(self, job: Job, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
+    def _on_attempt_failed(self, job: Job, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         code = message.error_code or ErrorCode.INTERNAL
         if is_transient(code):
-            return self._table.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
+            return self._table.retry_or_end(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
         if job.kind is JobKind.PAST and code == ErrorCode.NOT_IMPLEMENTED and not (message.rows or job.logged):
             # The attempt has logged no rows, so the job ends at once. After an outage each book and quote feed has such
             # a job, and waiting for their last batches would delay the fetches of trades for hours.
             return self._table.close(job, code=code, text=message.error_message, now_ns=now_ns)
-        return self._table.failed_for_good(job, code=code, text=message.error_message, now_ns=now_ns)
+        return self._table.record_final_failure(job, code=code, text=message.error_message, now_ns=now_ns)
 
-    def _charge(self, job: Job, rows: int, *, now_ns: int) -> AccessError | None:
+    def _charge_trade_quota(self, job: Job, rows: int, *, now_ns: int) -> AccessError | None:
         """Count the trades that an attempt has fetched since its last report against its users' limits."""
         request_ids = [request.request_id for request in self._table.requests_of(job.job_id)]
         return self._quotas.charge_trades(job, request_ids, max(0, rows - job.progress_rows), now_ns=now_ns)
@@ -146,11 +146,11 @@ class FetchLeases(LeaseOwner):
             offer_sequence=slot.offer_sequence,
         )
         if job.kind not in (JobKind.SYMBOLS, JobKind.STATISTICS):
-            _describe(job, message)
+            _fill_data_request(job, message)
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
 
-def _describe(job: Job, message: work_pb2.DataRequest) -> None:
+def _fill_data_request(job: Job, message: work_pb2.DataRequest) -> None:
     """Fill in what to fetch. A job with a limit counts its bars, so it skips only the covered start of its range."""
     params = message.historical
     params.start_time = job.fetch.start_ns
@@ -168,5 +168,5 @@ def _describe(job: Job, message: work_pb2.DataRequest) -> None:
         params.limit = job.limit - job.bars_before
 
 
-def _cancel(job_id: str) -> work_pb2.IngestorControl:
+def _cancel_message(job_id: str) -> work_pb2.IngestorControl:
     return work_pb2.IngestorControl(action=work_pb2.IngestorControl.CANCEL, request_id=job_id)

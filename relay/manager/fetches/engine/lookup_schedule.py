@@ -42,7 +42,9 @@ class LookupSchedule:
 
     def take(self, jobs: Mapping[str, Job], *, now_ns: int) -> list[Job]:
         """Return all marked small jobs, or when there are none the long one that has waited longest, if due."""
-        marked = [jobs[job_id] for job_id in self._marked if job_id in jobs and not _is_early(jobs[job_id], now_ns)]
+        marked = [
+            jobs[job_id] for job_id in self._marked if job_id in jobs and not _is_refetch_not_due(jobs[job_id], now_ns)
+        ]
         self._marked = dict.fromkeys(job.job_id for job in marked)
         small = [job for job in marked if job.bars < _LONG_BARS_MIN]
         due = [job for job in marked if self._not_before_ns.get(job.job_id, 0) <= now_ns]
@@ -54,7 +56,7 @@ class LookupSchedule:
         return taken
 
 
-def _is_early(job: Job, now_ns: int) -> bool:
+def _is_refetch_not_due(job: Job, now_ns: int) -> bool:
     """Return whether a refetch is not due yet, and so needs no read. The periodic reconciliation marks it again."""
     return job.state is JobState.CHECKING and job.not_before_ns > now_ns
 

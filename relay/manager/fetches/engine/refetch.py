@@ -13,7 +13,7 @@ from relay.model.ranges import Range, subtract, union
 from relay.protocol.codes import ErrorCode
 from relay.tables.port import CoverageRow, PrematureRange
 
-__all__ = ["ROUNDS_MAX", "next_refetch", "provisional_of", "repair_jobs"]
+__all__ = ["ROUNDS_MAX", "next_refetch", "provisional_ranges_and_settle_ns", "repair_jobs"]
 
 ROUNDS_MAX = 30
 """The most refetches of a range, which take about a day. The range then stays uncovered until a client asks for it."""
@@ -27,7 +27,7 @@ _REPAIR_BARS_MAX = 1_000
 _PERMANENT = frozenset({ErrorCode.UNKNOWN_SYMBOL, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BEFORE_LISTING})
 
 
-def provisional_of(rows: Sequence[CoverageRow]) -> tuple[tuple[Range, ...], int]:
+def provisional_ranges_and_settle_ns(rows: Sequence[CoverageRow]) -> tuple[tuple[Range, ...], int]:
     """Return the provisional ranges among a job's coverage rows, and when the last of them settles."""
     settles = (
         min(span.end_ns, row.fetched_at_ns) + row.settling_seconds * SECOND_NS
@@ -69,7 +69,7 @@ def repair_jobs(
     ranges: Iterable[PrematureRange], *, jobs_max: int, new_id: Callable[[], str], now_ns: int
 ) -> list[Job]:
     """Return jobs that fetch prematurely covered ranges again, spaced out in time."""
-    pieces = ((premature, span) for premature in ranges for span in _pieces(premature))
+    pieces = ((premature, span) for premature in ranges for span in _split_repair_range(premature))
     return [
         Job(
             job_id=new_id(),
@@ -87,7 +87,7 @@ def repair_jobs(
     ]
 
 
-def _pieces(premature: PrematureRange) -> Iterator[Range]:
+def _split_repair_range(premature: PrematureRange) -> Iterator[Range]:
     span = premature.span
     step_ns = _REPAIR_BARS_MAX * premature.period_seconds * SECOND_NS
     return (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from relay.manager.engine.evidence import JobEvidence, missing_of
+from relay.manager.engine.evidence import JobEvidence, missing_ranges
 from relay.manager.engine.model import Job, JobKind
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, intersect, subtract
@@ -21,7 +21,7 @@ _CODES = frozenset({ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING, ErrorCode.BAD_A
 
 
 @dataclass(frozen=True, slots=True)
-class _Unknown:
+class _UnknownRangeBackoff:
     span: Range
     code: str
     text: str
@@ -33,7 +33,7 @@ class UnknownRanges:
     """The back-off by ticker and period. It is not stored: a restart costs one more request."""
 
     def __init__(self) -> None:
-        self._series: dict[tuple[str, int], list[_Unknown]] = {}
+        self._series: dict[tuple[str, int], list[_UnknownRangeBackoff]] = {}
 
     def note(self, job: Job, evidence: JobEvidence, *, now_ns: int) -> None:
         """Record what an ending job left unknown. Only an attempt that read its whole range counts."""
@@ -48,10 +48,10 @@ class UnknownRanges:
             settled = Range(0, min(settled.end_ns, min((span.end_ns for span in evidence.covered), default=0)))
         found = []
         if last.error_code in _CODES:
-            for span in intersect(settled, missing_of(job, evidence, job.fetch)):
+            for span in intersect(settled, missing_ranges(job, evidence, job.fetch)):
                 before_ns = max((one.wait_ns for one in known if intersect(span, [one.span])), default=0)
                 wait_ns = min(max(2 * before_ns, _FIRST_WAIT_NS), _WAIT_MAX_NS)
-                found.append(_Unknown(span, last.error_code, last.error_message, wait_ns, now_ns + wait_ns))
+                found.append(_UnknownRangeBackoff(span, last.error_code, last.error_message, wait_ns, now_ns + wait_ns))
         # A new bar supplies the evidence that was missing for the time before it.
         newest_ns = job.fetch.start_ns if last.total_rows else 0
         kept = [
@@ -69,7 +69,7 @@ class UnknownRanges:
         """Return an error code and text if every range that a client's new job would fetch is still in its back-off."""
         if job.attempt or job.refresh or job.is_refetch:
             return None
-        missing = missing_of(job, evidence, job.fetch)
+        missing = missing_ranges(job, evidence, job.fetch)
         known = self._series.get((job.ticker, job.period_seconds), ())
         waiting = [one for one in known if one.retry_ns > now_ns and intersect(one.span, missing)]
         if not waiting or any(subtract(span, [one.span for one in waiting]) for span in missing):

@@ -83,7 +83,7 @@ class HoleTable(NamedTuple):
         # A planned job for a range that no fetch has left missing only replaces provisional bars. Those are stored, so
         # they are no hole.
         is_hole = is_running | is_answered | ~spans.overlap(planned)
-        return cls(spans, states, reasons, expected_ns)._take(is_hole)._joined()
+        return cls(spans, states, reasons, expected_ns)._take(is_hole)._merge_adjacent()
 
     def holes(self) -> list[Hole]:
         """Return the rows as :class:`Hole` objects."""
@@ -104,7 +104,7 @@ class HoleTable(NamedTuple):
     def _take(self, places: npt.NDArray[Any]) -> HoleTable:
         return HoleTable(self.spans[places], self.states[places], self.reasons[places], self.expected_ns[places])
 
-    def _joined(self) -> HoleTable:
+    def _merge_adjacent(self) -> HoleTable:
         """Merge adjacent holes that have the same state and reason."""
         is_continued = self.spans.starts[1:] == self.spans.ends[:-1]
         if not is_continued.any():

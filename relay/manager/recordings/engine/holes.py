@@ -28,7 +28,7 @@ from relay.model.ranges import Range, subtract
 from relay.model.times import TIME_NS_MAX
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.recordings import says_no_past
+from relay.protocol.recordings import is_no_history_error
 
 __all__ = ["LISTED_MAX", "Fetch", "FetchEnd", "Hole", "HoleState", "HoleSummary", "SeriesHoles"]
 
@@ -117,7 +117,7 @@ class SeriesHoles:
         """
         if fetches != self._fetches:
             self._fetches = dict(fetches)
-            self._changed()
+            self._invalidate_caches()
         found = RangeArray.of(stored).holes(read)
         self.compared_ns = read.end_ns
         if found and found[-1].end_ns == read.end_ns and not self.required.has_ended:
@@ -134,7 +134,7 @@ class SeriesHoles:
         if now_ns < self._idle_until_ns or (self._pause is not None and now_ns < self._pause.retry_ns):
             return RangeArray()
         fetched = [one.span for one in self._fetches.values()]
-        due = self._missing.without(RangeArray.of(self._unfilled.backing_off(now_ns), fetched))
+        due = self._missing.without(RangeArray.of(self._unfilled.ranges_in_backoff(now_ns), fetched))
         if not due:
             self._end_pause()
             self._idle_until_ns = self._unfilled.next_retry_ns(now_ns, default=TIME_NS_MAX)
@@ -169,19 +169,19 @@ class SeriesHoles:
         """Record that a job has started."""
         self._fetches[job_id] = Fetch(span)
         self._end_pause()
-        self._changed()
+        self._invalidate_caches()
 
     def hold(self, reason: str, *, now_ns: int) -> None:
         """Start no fetch for a minute, because the user has reached a quota."""
         self._pause = UnfilledRange(_ALL_TIME, HoleState.WAITING, reason, now_ns + MINUTE_NS, tries=0, is_failure=True)
-        self._changed()
+        self._invalidate_caches()
 
     def ended(self, job_id: str, outcome: FetchEnd, *, now_ns: int) -> None:
         """Record a job's outcome, and when to retry what it left missing."""
         self._fetches.pop(job_id, None)
         left = subtract(outcome.asked, outcome.covered)
         tries = 1 + self._unfilled.tries(left, with_failures=not outcome.expected_ns)
-        unfilled = [self._classify(span, outcome, tries, now_ns) for span in left]
+        unfilled = [self._classify_unfilled_range(span, outcome, tries, now_ns) for span in left]
         # If the series has no source, every range gives the same result for all time, and one of them is enough.
         unfilled = list({one.span: one for one in unfilled}.values())
         self._unfilled.replace(_ALL_TIME if self._has_no_source else outcome.asked, unfilled)
@@ -195,13 +195,13 @@ class SeriesHoles:
         """Forget the earlier fetches' results, so that all missing time is fetched again."""
         self._unfilled = UnfilledRanges()
         self._pause = None
-        self._changed()
+        self._invalidate_caches()
 
     def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
         """Return the time up to which the newest missing range counts as a hole."""
         ends_ns = [one.span.end_ns for one in self._fetches.values()]
         if not self._has_no_source:
-            ends_ns += self._unfilled.backing_off(now_ns).ends[-1:].tolist()
+            ends_ns += self._unfilled.ranges_in_backoff(now_ns).ends[-1:].tolist()
         asked_ns = min(tail.end_ns, max([tail.start_ns, *ends_ns]))
         if not self.series.is_live:
             is_first = asked_ns == self.required.within.start_ns
@@ -221,12 +221,12 @@ class SeriesHoles:
     def _tail_ns(self) -> int:
         return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * SECOND_NS)
 
-    def _classify(self, span: Range, outcome: FetchEnd, tries: int, now_ns: int) -> UnfilledRange:
+    def _classify_unfilled_range(self, span: Range, outcome: FetchEnd, tries: int, now_ns: int) -> UnfilledRange:
         """Classify a range that a fetch left missing, by the table in the module docstring."""
         code = outcome.code
         age_ns = now_ns - span.end_ns
         wait_ns = backoff_ns(MINUTE_NS, tries - 1, max_ns=_WAIT_MAX_NS)
-        if code in _NO_DATA_CODES or says_no_past(outcome.text):
+        if code in _NO_DATA_CODES or is_no_history_error(outcome.text):
             reason = outcome.text[:_REASON_MAX] or "no source has it"
         else:
             reason = f"{code}: {outcome.text}"[:_REASON_MAX]
@@ -280,15 +280,15 @@ class SeriesHoles:
         """End the pause but keep its count of tries, so that the next pause is longer."""
         if self._pause is not None and self._pause.retry_ns:
             self._pause = replace(self._pause, retry_ns=0)
-            self._changed()
+            self._invalidate_caches()
 
     def _set_missing(self, missing: RangeArray) -> None:
         self._missing = missing
         if not self._has_no_source:
             self._unfilled.keep(missing)
-        self._changed()
+        self._invalidate_caches()
 
-    def _changed(self) -> None:
+    def _invalidate_caches(self) -> None:
         self._summaries.clear()
         self._interruptions.clear()
         self._idle_until_ns = 0

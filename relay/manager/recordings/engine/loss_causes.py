@@ -11,7 +11,7 @@ from relay.manager.recordings.engine.recording_health import HealthProblem, Prob
 from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
-from relay.protocol.reasons import general_reason, says_waiting
+from relay.protocol.reasons import is_startup_status, reason_grouping_key
 from relay.protocol.topics import split_feed
 
 __all__ = ["LossCause", "LossCauses"]
@@ -35,7 +35,7 @@ class LossCause(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Episode:
+class _ProblemPeriod:
     """A period in which a feed had one problem.
 
     ``is_indirect`` marks problems that usually follow from another, or seldom lose rows.
@@ -54,20 +54,24 @@ class LossCauses:
     """The last few problems of each feed, and the times in which the manager was not running."""
 
     def __init__(self) -> None:
-        self._feeds: defaultdict[RecordedSeries, deque[_Episode]] = defaultdict(lambda: deque(maxlen=_EPISODES_MAX))
-        self._absences: deque[_Episode] = deque(maxlen=_EPISODES_MAX)
+        self._feeds: defaultdict[RecordedSeries, deque[_ProblemPeriod]] = defaultdict(
+            lambda: deque(maxlen=_EPISODES_MAX)
+        )
+        self._absences: deque[_ProblemPeriod] = deque(maxlen=_EPISODES_MAX)
         self._noted_ns = 0
 
     def note(self, problems: Iterable[HealthProblem], faults: Mapping[str, str], now_ns: int) -> None:
         """Record the current problems, and each feed's faults since the last call. Call it every few seconds."""
         if now_ns - self._noted_ns > _PAUSE_NS:
-            self._absences.append(_Episode(LossCause(_NOT_RUNNING, _NOT_RUNNING), self._noted_ns, now_ns))
+            self._absences.append(_ProblemPeriod(LossCause(_NOT_RUNNING, _NOT_RUNNING), self._noted_ns, now_ns))
         for feed, reason in faults.items():
-            self._extend(RecordedSeries(*split_feed(feed)), reason, now_ns, is_indirect=False)
+            self._extend_or_start_episode(RecordedSeries(*split_feed(feed)), reason, now_ns, is_indirect=False)
         for problem in problems:
             if problem.cause is not ProblemCause.UNFETCHED:
-                is_indirect = problem.cause is ProblemCause.BEHIND or says_waiting(problem.reason)
-                self._extend(RecordedSeries(*problem.place), problem.reason, now_ns, is_indirect=is_indirect)
+                is_indirect = problem.cause is ProblemCause.BEHIND or is_startup_status(problem.reason)
+                self._extend_or_start_episode(
+                    RecordedSeries(*problem.place), problem.reason, now_ns, is_indirect=is_indirect
+                )
         self._noted_ns = now_ns
 
     def of(self, spans: Mapping[RecordedSeries, Sequence[Range]]) -> LossCause:
@@ -76,7 +80,7 @@ class LossCauses:
         causes: dict[str, LossCause] = {}
         for series, own in spans.items():
             for span in own:
-                for episode in self._episodes(series, span):
+                for episode in self._overlapping_episodes(series, span):
                     lengths_ns[not episode.is_indirect, episode.cause.key] += episode.overlap_ns(span)
                     causes.setdefault(episode.cause.key, episode.cause)
         if not causes:
@@ -84,15 +88,17 @@ class LossCauses:
         _, key = max(lengths_ns, key=lambda one: (one[0], lengths_ns[one]))
         return causes[key]
 
-    def _extend(self, series: RecordedSeries, reason: str, now_ns: int, *, is_indirect: bool) -> None:
+    def _extend_or_start_episode(self, series: RecordedSeries, reason: str, now_ns: int, *, is_indirect: bool) -> None:
         episodes = self._feeds[series]
-        key = general_reason(reason, series.ticker)
+        key = reason_grouping_key(reason, series.ticker)
         if episodes and episodes[-1].cause.key == key and episodes[-1].end_ns >= self._noted_ns:
             episodes[-1].end_ns = now_ns
             return
-        episodes.append(_Episode(LossCause(key, reason[:_REASON_MAX]), now_ns - _REPORT_DELAY_NS, now_ns, is_indirect))
+        episodes.append(
+            _ProblemPeriod(LossCause(key, reason[:_REASON_MAX]), now_ns - _REPORT_DELAY_NS, now_ns, is_indirect)
+        )
 
-    def _episodes(self, series: RecordedSeries, span: Range) -> list[_Episode]:
+    def _overlapping_episodes(self, series: RecordedSeries, span: Range) -> list[_ProblemPeriod]:
         # The manager's downtime does not explain a hole that ended well before the manager came back.
         absences = [one for one in self._absences if one.end_ns <= span.end_ns + _PAUSE_NS]
         return [one for one in (*self._feeds.get(series, ()), *absences) if one.overlap_ns(span) > 0]

@@ -19,7 +19,7 @@ from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range, length_ns, union
 from relay.protocol.backoff import backoff_ns
 
-__all__ = ["LossNotice", "LossPacer", "Spans", "joined", "total_ns"]
+__all__ = ["LossNotice", "LossNoticeThrottle", "Spans", "joined", "total_ns"]
 
 _APART_NS = 5 * SECOND_NS
 _STEADY_NS = 80 * SECOND_NS
@@ -54,7 +54,7 @@ class _Incident:
         return is_steady or now_ns - self.found_ns >= _GATHER_MAX_NS
 
 
-class _Repeats(NamedTuple):
+class _RepeatedNotices(NamedTuple):
     """The notices of one cause that have followed each other closely."""
 
     reported_ns: int
@@ -62,7 +62,7 @@ class _Repeats(NamedTuple):
     largest_ns: int
 
 
-class LossPacer:
+class LossNoticeThrottle:
     """One user's incidents.
 
     Attributes:
@@ -72,12 +72,15 @@ class LossPacer:
     def __init__(self, cause_of: Callable[[Spans], LossCause]) -> None:
         self._cause_of = cause_of
         self._incidents: dict[int, _Incident] = {}
-        self._repeats: dict[str, _Repeats] = {}
+        self._repeats: dict[str, _RepeatedNotices] = {}
         self.waiting: Spans = {}
 
     def take_due(self, unreported: Spans, now_ns: int, compared_ns: int) -> list[LossNotice]:
         """Given all unreported lost time, return the notices that are due now."""
-        self._incidents = {start: self._renewed(start, spans, now_ns) for start, spans in _split(unreported).items()}
+        self._incidents = {
+            start: self._updated_incident(start, spans, now_ns)
+            for start, spans in _split_into_incidents(unreported).items()
+        }
         self._repeats = {key: one for key, one in self._repeats.items() if now_ns - one.reported_ns < 2 * _PAUSE_MAX_NS}
         waiting = []
         by_cause: defaultdict[str, list[_Incident]] = defaultdict(list)
@@ -95,7 +98,7 @@ class LossPacer:
         self.waiting = joined(one.spans for one in waiting)
         return [self._make_notice(own, now_ns) for own in groups]
 
-    def _renewed(self, start_ns: int, spans: Spans, now_ns: int) -> _Incident:
+    def _updated_incident(self, start_ns: int, spans: Spans, now_ns: int) -> _Incident:
         known = self._incidents.get(start_ns)
         if known is not None and known.spans == spans:
             return known
@@ -113,7 +116,9 @@ class LossPacer:
         in_a_row = 0
         if before is not None and first.found_ns - before.reported_ns < _PAUSE_MAX_NS:
             in_a_row = before.in_a_row + 1
-        self._repeats[first.cause.key] = _Repeats(now_ns, in_a_row, max(total_ns(one.spans) for one in incidents))
+        self._repeats[first.cause.key] = _RepeatedNotices(
+            now_ns, in_a_row, max(total_ns(one.spans) for one in incidents)
+        )
         return LossNotice(joined(one.spans for one in incidents), first.cause.text)
 
 
@@ -131,7 +136,7 @@ def total_ns(spans: Spans) -> int:
     return sum(map(length_ns, spans.values()))
 
 
-def _split(spans: Spans) -> dict[int, Spans]:
+def _split_into_incidents(spans: Spans) -> dict[int, Spans]:
     """Return the spans of each incident, by its start."""
     times = union(Range(one.start_ns, one.end_ns + _APART_NS) for own in spans.values() for one in own)
     starts_ns = [one.start_ns for one in times]

@@ -12,8 +12,8 @@ from operator import attrgetter
 
 from relay.manager.recordings.engine.holes import Hole, HoleState
 from relay.manager.recordings.engine.loss_causes import LossCauses
-from relay.manager.recordings.engine.loss_pacing import LossNotice, LossPacer, Spans, joined, total_ns
-from relay.manager.recordings.engine.recording_events import RecordingNotice, by_user, joint_events
+from relay.manager.recordings.engine.loss_pacing import LossNotice, LossNoticeThrottle, Spans, joined, total_ns
+from relay.manager.recordings.engine.recording_events import RecordingNotice, group_entries_by_user, incident_events
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
@@ -21,7 +21,7 @@ from relay.model.ranges import Range, intersect, length_ns, subtract, union
 from relay.model.times import format_ns
 from relay.protocol.v1.user_event_pb2 import UserEvent
 
-__all__ = ["LostTime"]
+__all__ = ["LostTimeNotifier"]
 
 _HORIZON_NS = 7 * DAY_NS
 """How far back losses are reported. It can take days to learn that an archive cannot fill a hole."""
@@ -58,24 +58,24 @@ class _ReportedLosses:
 
     def mark_reported(self, unreported: Spans, loss: LossNotice) -> Spans:
         """Record a notice as sent, and return the part of its lost time that belongs to this recording."""
-        spans = _common(unreported, loss.spans)
+        spans = _intersect_by_series(unreported, loss.spans)
         for series, own in spans.items():
             self.reported[series] = union([*self.reported.get(series, ()), *own])
         return spans
 
     def _unreported_parts(self, series: RecordedSeries, hole: Hole) -> list[Range]:
         is_earlier = hole.span.end_ns <= self.earlier_ns
-        pending = _overlapping(hole.span, self.pending.get(series, ()))
+        pending = _overlapping_ranges(hole.span, self.pending.get(series, ()))
         if is_earlier and hole.state is HoleState.WAITING and subtract(hole.span, pending):
             self.pending[series] = union([*self.pending.get(series, ()), hole.span])
-        reported = _overlapping(hole.span, self.reported.get(series, ()))
+        reported = _overlapping_ranges(hole.span, self.reported.get(series, ()))
         if hole.state is not HoleState.LOST or hole.span in reported:
             return []
         spans = intersect(hole.span, pending) if is_earlier else [hole.span]
         return [rest for span in spans for rest in subtract(span, reported)]
 
 
-class LostTime:
+class LostTimeNotifier:
     """Creates the notices of lost time.
 
     It updates each recording's ``losses_told_until``, so that a restart repeats none.
@@ -87,7 +87,7 @@ class LostTime:
     def __init__(self, interruptions: Callable[[RecordingEntry, int], _Holes]) -> None:
         self._interruptions = interruptions
         self._reported: dict[str, _ReportedLosses] = {}
-        self._pacers: dict[str, LossPacer] = {}
+        self._pacers: dict[str, LossNoticeThrottle] = {}
         self.causes = LossCauses()
 
     def check(self, entries: Mapping[str, RecordingEntry], now_ns: int, *, compared_ns: int) -> list[UserEvent]:
@@ -96,15 +96,15 @@ class LostTime:
             key: self._reported.get(key) or _ReportedLosses(entry.recording.losses_told_until)
             for key, entry in entries.items()
         }
-        users = by_user(entries.values())
-        self._pacers = {user: self._pacers.get(user) or LossPacer(self.causes.of) for user in users}
+        users = group_entries_by_user(entries.values())
+        self._pacers = {user: self._pacers.get(user) or LossNoticeThrottle(self.causes.of) for user in users}
         events = []
         for user, own in users.items():
             events += self._check_user(self._pacers[user], own, now_ns, compared_ns)
         return events
 
     def _check_user(
-        self, pacer: LossPacer, entries: Sequence[RecordingEntry], now_ns: int, compared_ns: int
+        self, pacer: LossNoticeThrottle, entries: Sequence[RecordingEntry], now_ns: int, compared_ns: int
     ) -> list[UserEvent]:
         after_ns = now_ns - _HORIZON_NS
         holes = {entry.key: self._interruptions(entry, after_ns) for entry in entries}
@@ -113,9 +113,9 @@ class LostTime:
         for loss in pacer.take_due(joined(unreported.values()), now_ns, compared_ns):
             parts = [(entry, self._reported[entry.key].mark_reported(unreported[entry.key], loss)) for entry in entries]
             parts.sort(key=lambda part: -total_ns(part[1]))
-            events += joint_events([_loss_notice(entry, spans, loss) for entry, spans in parts if spans], now_ns)
+            events += incident_events([_loss_notice(entry, spans, loss) for entry, spans in parts if spans], now_ns)
         for entry in entries:
-            waiting = _common(unreported[entry.key], pacer.waiting)
+            waiting = _intersect_by_series(unreported[entry.key], pacer.waiting)
             reported_ns = min(
                 _reported_until_ns(self._reported[entry.key], holes[entry.key], waiting, now_ns), compared_ns
             )
@@ -155,15 +155,17 @@ def _loss_notice(entry: RecordingEntry, spans: Spans, loss: LossNotice) -> Recor
     return RecordingNotice(entry, f"lost {start_ns} {end_ns} {lost_ns}", payload)
 
 
-def _common(spans: Spans, others: Spans) -> Spans:
+def _intersect_by_series(spans: Spans, others: Spans) -> Spans:
     found = {}
     for series, own in spans.items():
-        if shared := [part for span in own for part in intersect(span, _overlapping(span, others.get(series, ())))]:
+        if shared := [
+            part for span in own for part in intersect(span, _overlapping_ranges(span, others.get(series, ())))
+        ]:
             found[series] = shared
     return found
 
 
-def _overlapping(span: Range, united: Sequence[Range]) -> Sequence[Range]:
+def _overlapping_ranges(span: Range, united: Sequence[Range]) -> Sequence[Range]:
     """Return the ranges that overlap a span, so that a week's holes are not each compared with all the others."""
     first = bisect_right(united, span.start_ns, key=attrgetter("end_ns"))
     return united[first : bisect_left(united, span.end_ns, first, key=attrgetter("start_ns"))]

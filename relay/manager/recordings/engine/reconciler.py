@@ -19,15 +19,15 @@ from relay.manager.recordings.engine.required_ranges import (
     RecordedSeries,
     RequiredRange,
     feed_start_of,
+    required_start_ns,
     series_of,
-    start_of,
 )
 from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
-from relay.protocol.recordings import BARS, says_no_past
+from relay.protocol.recordings import BARS, is_no_history_error
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import RecordingHoles
 
@@ -95,7 +95,7 @@ class Reconciler:
         for series, required in requirements.items():
             known = self._series.get(series)
             within = required.within
-            if not is_whole and known is not None and _is_continued(known.required, required):
+            if not is_whole and known is not None and _is_same_requirement(known.required, required):
                 start_ns = min(known.compared_ns, now_ns - _RECENT_NS)
                 if required.has_ended and known.compared_ns >= within.end_ns:
                     continue
@@ -122,7 +122,9 @@ class Reconciler:
             if not job.ends_on_completion:
                 is_due = job.attempt > 0 or job.not_before_ns <= now_ns
                 fetches[_series_of(job)][job.job_id] = Fetch(job.fetch, is_due)
-        self._series = {series: self._renewed(series, required) for series, required in requirements.items()}
+        self._series = {
+            series: self._get_or_create_holes(series, required) for series, required in requirements.items()
+        }
         for (series, read), found in zip(questions.items(), stored, strict=True):
             received_ns = self._received_ns(feed_name(series.ticker, series.kind)) if series.is_live else 0
             self._series[series].compare(read, found, fetches[series], received_ns=received_ns, now_ns=now_ns)
@@ -158,7 +160,7 @@ class Reconciler:
                 holes = turns.popleft()
                 if (job := self._next_job(holes, now_ns)) is None:
                     continue
-                if not (scheduled := self._table.schedule(job)):
+                if not (scheduled := self._table.schedule_refetch(job)):
                     continue
                 commands += scheduled
                 holes.started(job.job_id, job.fetch)
@@ -183,7 +185,7 @@ class Reconciler:
         )
         holes.ended(job.job_id, outcome, now_ns=now_ns)
         self._note_failure(holes)
-        if outcome.code == ErrorCode.NOT_IMPLEMENTED and says_no_past(outcome.text):
+        if outcome.code == ErrorCode.NOT_IMPLEMENTED and is_no_history_error(outcome.text):
             self._share_missing_source(holes.series, outcome, now_ns)
         turns = self._turns[job.exchange]
         if self._all_compared_ns and holes not in turns:
@@ -193,7 +195,7 @@ class Reconciler:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
         report = RecordingHoles(compared_at=self.compared_ns if self._all_compared_ns else 0)
         known = (self._series[series] for series in series_of(entry) if series in self._series)
-        summaries = [(holes.series, holes.summary(start_of(entry, holes.series))) for holes in known]
+        summaries = [(holes.series, holes.summary(required_start_ns(entry, holes.series))) for holes in known]
         for state in HoleState:
             own = [(series, summary[state]) for series, summary in summaries if state in summary]
             if not own:
@@ -215,13 +217,13 @@ class Reconciler:
 
     def _share_missing_source(self, series: RecordedSeries, outcome: FetchEnd, now_ns: int) -> None:
         """Apply the result "no source" to the waiting markets of the same type, which saves a fetch for each."""
-        group = _group_of(series)
+        group = _source_group_key(series)
         for holes in self._turns[series.exchange]:
-            if _group_of(holes.series) == group and not holes.is_fetching and (due := holes.due(now_ns)):
+            if _source_group_key(holes.series) == group and not holes.is_fetching and (due := holes.due(now_ns)):
                 holes.ended("", outcome._replace(asked=due[-1], covered=()), now_ns=now_ns)
                 self._note_failure(holes)
 
-    def _renewed(self, series: RecordedSeries, required: RequiredRange) -> SeriesHoles:
+    def _get_or_create_holes(self, series: RecordedSeries, required: RequiredRange) -> SeriesHoles:
         holes = self._series.get(series) or SeriesHoles(series, required)
         if holes.required.has_ended != required.has_ended:
             holes.retry_all()
@@ -252,18 +254,18 @@ class Reconciler:
             self._created_ns,
             client_id="" if owner is None else user_id(owner.user.mark),
             period_seconds=series.period_seconds,
-            fetch=_newest_piece(holes, due),
+            fetch=_next_fetch_range(holes, due),
             not_before_ns=now_ns,
             refetch_round=1,
             data_kind="" if series.period_seconds else series.kind,
         )
-        if owner is not None and (limit := self._limit_reached(owner, job, now_ns)):
-            holes.hold(str(owner.over_limit(limit, "the rest follows later")), now_ns=now_ns)
+        if owner is not None and (limit := self._charge_or_name_limit(owner, job, now_ns)):
+            holes.hold(str(owner.over_limit_error(limit, "the rest follows later")), now_ns=now_ns)
             self._note_failure(holes)
             return None
         return job
 
-    def _limit_reached(self, owner: Caller, job: Job, now_ns: int) -> str:
+    def _charge_or_name_limit(self, owner: Caller, job: Job, now_ns: int) -> str:
         """Return the name of the limit that a job has to wait for; if there is none, charge the job."""
         if job.data_kind == TICK.name and self._quotas.trades_refusal(owner, now_ns=now_ns):
             return "trades_per_day"
@@ -274,16 +276,16 @@ def _series_of(job: Job) -> RecordedSeries:
     return RecordedSeries(job.ticker, job.data_kind or BARS, job.period_seconds)
 
 
-def _group_of(series: RecordedSeries) -> tuple[str, str]:
+def _source_group_key(series: RecordedSeries) -> tuple[str, str]:
     """Return a key for the series that have the same sources: those that differ only in their base asset."""
     return series.kind, series.ticker.partition("/")[2]
 
 
-def _is_continued(before: RequiredRange, after: RequiredRange) -> bool:
+def _is_same_requirement(before: RequiredRange, after: RequiredRange) -> bool:
     return before.within.start_ns == after.within.start_ns and before.has_ended == after.has_ended
 
 
-def _newest_piece(holes: SeriesHoles, due: RangeArray) -> Range:
+def _next_fetch_range(holes: SeriesHoles, due: RangeArray) -> Range:
     """Return the range of the next job. All holes of a day share one, because a day is what an archive's file holds."""
     series = holes.series
     owner = holes.required.owner

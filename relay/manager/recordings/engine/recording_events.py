@@ -12,7 +12,7 @@ from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.protocol.user_events import LOCAL_USER
 from relay.protocol.v1.user_event_pb2 import EVENT_ERROR, DeliverySpec, EventType, UserEvent
 
-__all__ = ["RecordingNotice", "by_user", "joint_events", "restart_events"]
+__all__ = ["RecordingNotice", "group_entries_by_user", "id_restart_events", "incident_events"]
 
 _NAMES_MAX = 20
 
@@ -25,7 +25,7 @@ class RecordingNotice(NamedTuple):
     payload: Mapping[str, object]
 
 
-def by_user(entries: Iterable[RecordingEntry]) -> dict[str, list[RecordingEntry]]:
+def group_entries_by_user(entries: Iterable[RecordingEntry]) -> dict[str, list[RecordingEntry]]:
     """Return entries by the user who gets their events."""
     found: defaultdict[str, list[RecordingEntry]] = defaultdict(list)
     for entry in entries:
@@ -33,7 +33,7 @@ def by_user(entries: Iterable[RecordingEntry]) -> dict[str, list[RecordingEntry]
     return found
 
 
-def joint_events(
+def incident_events(
     news: Sequence[RecordingNotice], now_ns: int, *, kind: EventType = EVENT_ERROR, is_known: bool = False
 ) -> list[UserEvent]:
     """Return the events of one incident for one user.
@@ -51,19 +51,21 @@ def joint_events(
             payload["is_repeat"] = True
         elif others := news[1 : 1 + _NAMES_MAX]:
             payload["other_recordings"] = [other.entry.recording.name for other in others]
-        events.append(_event(one.entry, one.name, payload, now_ns, kind))
+        events.append(_build_user_event(one.entry, one.name, payload, now_ns, kind))
     return events
 
 
-def restart_events(entries: Iterable[RecordingEntry], ticker: str, number: str, now_ns: int) -> list[UserEvent]:
+def id_restart_events(entries: Iterable[RecordingEntry], ticker: str, number: str, now_ns: int) -> list[UserEvent]:
     """Return the events that say that a market's trade ids have started again."""
     events = []
-    for own in by_user(entry for entry in entries if ticker in entry.feeds).values():
-        events += joint_events([_restart(entry, ticker, number) for entry in own], now_ns)
+    for own in group_entries_by_user(entry for entry in entries if ticker in entry.feeds).values():
+        events += incident_events([_id_restart_notice(entry, ticker, number) for entry in own], now_ns)
     return events
 
 
-def _event(entry: RecordingEntry, name: str, payload: Mapping[str, object], now_ns: int, kind: EventType) -> UserEvent:
+def _build_user_event(
+    entry: RecordingEntry, name: str, payload: Mapping[str, object], now_ns: int, kind: EventType
+) -> UserEvent:
     return UserEvent(
         user_id=entry.recording.notify_user or LOCAL_USER,
         event_id=str(uuid.uuid5(uuid.NAMESPACE_OID, f"{entry.key} {name}")),
@@ -74,7 +76,7 @@ def _event(entry: RecordingEntry, name: str, payload: Mapping[str, object], now_
     )
 
 
-def _restart(entry: RecordingEntry, ticker: str, number: str) -> RecordingNotice:
+def _id_restart_notice(entry: RecordingEntry, ticker: str, number: str) -> RecordingNotice:
     payload = {
         "recording": entry.recording.name,
         "ticker": ticker,

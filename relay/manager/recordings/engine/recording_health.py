@@ -11,7 +11,7 @@ from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.manager.recordings.engine.sink_watch import SinkWatch
 from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.recordings import BARS, has_fetched_series, live_kinds, planned_wait_seconds, says_ended
+from relay.protocol.recordings import BARS, has_fetched_series, is_market_ended_notice, live_kinds, planned_wait_seconds
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
 
@@ -140,10 +140,12 @@ class RecordingHealth:
     def _problems(self, entry: RecordingEntry, now_ns: int) -> list[HealthProblem]:
         """Return an entry's problems, oldest first."""
         known = {one.place: one for one in self.problems.get(entry.key, ())}
-        problems = [_merged_with_previous(one, known.get(one.place), now_ns) for one in self._present(entry, now_ns)]
+        problems = [
+            _merged_with_previous(one, known.get(one.place), now_ns) for one in self._current_problems(entry, now_ns)
+        ]
         return sorted(problems, key=lambda problem: problem.since_ns)
 
-    def _present(self, entry: RecordingEntry, now_ns: int) -> Iterator[HealthProblem]:
+    def _current_problems(self, entry: RecordingEntry, now_ns: int) -> Iterator[HealthProblem]:
         recording = entry.recording
         if entry.problem:
             yield HealthProblem(ProblemScope(), ProblemCause.UNFETCHED, entry.problem, now_ns)
@@ -155,7 +157,7 @@ class RecordingHealth:
         for ticker in self._tickers_to_check(entry, now_ns):
             for kind in entry.kinds_of(ticker):
                 place = ProblemScope(ticker, kind)
-                problem = self._of_feed(entry, place, now_ns) if kind in live else None
+                problem = self._feed_problem(entry, place, now_ns) if kind in live else None
                 reason = self._fetch_failures.get(RecordedSeries(ticker, kind))
                 if problem is not None:
                     yield problem
@@ -172,7 +174,7 @@ class RecordingHealth:
         tickers.update(series.ticker for series in self._fetch_failures)
         return [ticker for ticker in entry.tickers if ticker in tickers]
 
-    def _of_feed(self, entry: RecordingEntry, place: ProblemScope, now_ns: int) -> HealthProblem | None:
+    def _feed_problem(self, entry: RecordingEntry, place: ProblemScope, now_ns: int) -> HealthProblem | None:
         feed = feed_name(place.ticker, place.kind)
         unstored = self._sink.unstored(feed, now_ns)
         since_ns = now_ns if unstored is None else unstored.since_ns
@@ -181,7 +183,7 @@ class RecordingHealth:
                 place, ProblemCause.REFUSED, f"the event log does not take its records: {error}", since_ns
             )
         if reason := self._feeds.problem_of(feed):
-            has_ended = says_ended(reason)
+            has_ended = is_market_ended_notice(reason)
             if not has_ended and place.ticker in entry.ended:
                 return HealthProblem(place, ProblemCause.ENDED, f"the market is halted or delisted; {reason}", since_ns)
             return HealthProblem(place, ProblemCause.ENDED if has_ended else ProblemCause.STUCK, reason, since_ns)

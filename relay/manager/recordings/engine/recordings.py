@@ -13,7 +13,7 @@ from relay.errors import PeerError
 from relay.manager.engine.commands import Command, DropRecording, SaveRecording
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.requests import ADD_EXCHANGE
-from relay.manager.feeds.engine.feed_shares import has_share, is_within_share
+from relay.manager.feeds.engine.feed_shares import is_limited_to_share, is_within_share
 from relay.model.contracts import matches_market
 from relay.model.kinds.feeds import unserved_text
 from relay.protocol.codes import ErrorCode
@@ -57,7 +57,7 @@ class RecordingEntry:
 
     @property
     def key(self) -> str:
-        return _key(self.recording)
+        return _recording_key(self.recording)
 
     def saved(self) -> SaveRecording:
         """Return the command that stores it."""
@@ -87,7 +87,7 @@ class RecordingList:
         self._running = frozenset(map(split_feed, running))
         self._exchanges = exchanges
         self._quotas = quotas
-        self.entries = {_key(recording): RecordingEntry(recording) for recording in stored}
+        self.entries = {_recording_key(recording): RecordingEntry(recording) for recording in stored}
         self.feeds: frozenset[str] = frozenset()
         self.standby_feeds: frozenset[str] = frozenset()
 
@@ -95,7 +95,7 @@ class RecordingList:
         """Make the entries of the settings equal to ``wanted``. One that was there before keeps its start."""
         before = {key: self.entries.pop(key) for key, one in list(self.entries.items()) if _is_configured(one)}
         for recording in wanted:
-            entry = self._merged(checked_recording(recording, now_ns=now_ns))
+            entry = self._merge_with_existing(checked_recording(recording, now_ns=now_ns))
             if entry.key in before:
                 _carry_over_state(entry.recording, before[entry.key].recording)
             self.entries[entry.key] = entry
@@ -120,9 +120,9 @@ class RecordingList:
                 f"{new.name}: expected an exchange of {', '.join(sorted(self._exchanges))}; {ADD_EXCHANGE}",
                 code=ErrorCode.UNKNOWN_EXCHANGE,
             )
-        if _key(new) not in self.entries:
-            self._check_room(new)
-        entry = self.entries[_key(new)] = self._merged(new)
+        if _recording_key(new) not in self.entries:
+            self._check_recording_limits(new)
+        entry = self.entries[_recording_key(new)] = self._merge_with_existing(new)
         return entry, entry.saved()
 
     def remove(self, name: str, owner_mark: str) -> tuple[list[RecordingEntry], list[Command]]:
@@ -156,16 +156,16 @@ class RecordingList:
     def resolve(self, markets: ActiveMarkets | None, ended: EndedMarkets) -> None:
         """Match each recording against the active and the ended markets. ``markets`` is None until the list is read."""
         live: defaultdict[str, set[str]] = defaultdict(set)
-        former = self._quotas.former_marks
+        former = self._quotas.removed_user_marks
         owners = {
-            mark: self._quotas.user_with(mark) for mark in {e.recording.owner_mark for e in self.entries.values()}
+            mark: self._quotas.user_by_mark(mark) for mark in {e.recording.owner_mark for e in self.entries.values()}
         }
         # The oldest entries come first, so that a new one cannot push a running one over its owner's limit.
         for entry in sorted(self.entries.values(), key=lambda one: (one.recording.added_at, one.key)):
             mark = entry.recording.owner_mark
             entry.owner = owners[mark]
-            matching, refusal = self._matching(entry, markets)
-            entry.ended = {} if mark in former else _ended_of(entry, ended)
+            matching, refusal = self._match_tickers(entry, markets)
+            entry.ended = {} if mark in former else _ended_markets(entry, ended)
             if mark in former:
                 entry.tickers = []
                 entry.problem = "its owner was removed; add it again with another key"
@@ -173,7 +173,7 @@ class RecordingList:
                 entry.tickers = []
                 entry.problem = refusal or "no active market matches"
             else:
-                entry.tickers, entry.problem = _admitted(entry, matching, live[mark])
+                entry.tickers, entry.problem = _permitted_tickers(entry, matching, live[mark])
                 entry.problem = entry.problem or refusal
                 live[mark].update(entry.tickers if live_kinds(entry.recording) else ())
             entry.feeds = _feeds_of(entry)
@@ -181,7 +181,7 @@ class RecordingList:
         with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
         self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
 
-    def _matching(self, entry: RecordingEntry, markets: ActiveMarkets | None) -> tuple[list[str], str]:
+    def _match_tickers(self, entry: RecordingEntry, markets: ActiveMarkets | None) -> tuple[list[str], str]:
         """Set ``entry.unserved``; return the tickers that its name stands for, and why any may be left out."""
         name = entry.recording.name
         if "*" not in name:
@@ -193,8 +193,8 @@ class RecordingList:
         entry.unserved = frozenset(product(tickers, [*kinds, BARS])) - self._running
         return tickers, "waiting for the list of markets"
 
-    def _merged(self, new: Recording) -> RecordingEntry:
-        if (known := self.entries.get(_key(new))) is not None:
+    def _merge_with_existing(self, new: Recording) -> RecordingEntry:
+        if (known := self.entries.get(_recording_key(new))) is not None:
             old = known.recording
             new.kinds[:] = sorted({*old.kinds, *new.kinds})
             new.periods[:] = sorted({*old.periods, *new.periods})
@@ -204,7 +204,7 @@ class RecordingList:
             _carry_over_state(new, old)
         return RecordingEntry(new)
 
-    def _check_room(self, new: Recording) -> None:
+    def _check_recording_limits(self, new: Recording) -> None:
         recordings = [entry.recording for entry in self.entries.values()]
         patterns = [one for one in recordings if "*" in one.name] if "*" in new.name else []
         if len(recordings) >= ENTRIES_MAX or len(patterns) >= _PATTERNS_MAX:
@@ -212,7 +212,7 @@ class RecordingList:
                 f"expected at most {ENTRIES_MAX} recordings, {_PATTERNS_MAX} of them patterns; remove or combine some",
                 code=ErrorCode.QUOTA,
             )
-        if not has_share(self._quotas.table, new.owner_mark):
+        if not is_limited_to_share(self._quotas.table, new.owner_mark):
             return
         for what, present, room in (("recordings", recordings, ENTRIES_MAX), ("patterns", patterns, _PATTERNS_MAX)):
             held = sum(one.owner_mark == new.owner_mark for one in present)
@@ -254,7 +254,7 @@ def _lacking_roles(owner: Caller, recording: Recording) -> list[Role]:
     return [role for role in needed if role not in owner.user.roles]
 
 
-def _ended_of(entry: RecordingEntry, ended: EndedMarkets) -> dict[str, int]:
+def _ended_markets(entry: RecordingEntry, ended: EndedMarkets) -> dict[str, int]:
     """Return the ended markets of an entry that may have traded in its time."""
     recording = entry.recording
     owner = entry.owner
@@ -269,7 +269,7 @@ def _ended_of(entry: RecordingEntry, ended: EndedMarkets) -> dict[str, int]:
     return {ticker: ended[ticker] for ticker in allowed[:_TICKERS_MAX]}
 
 
-def _admitted(entry: RecordingEntry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
+def _permitted_tickers(entry: RecordingEntry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
     """Return the tickers that an entry's owner may record beside those in ``live``, and why any are left out."""
     owner = entry.owner
     recording = entry.recording
@@ -277,17 +277,17 @@ def _admitted(entry: RecordingEntry, matching: list[str], live: Collection[str])
         if lacking := _lacking_roles(owner, recording):
             return [], f"its owner lacks the role {lacking[0]}"
         if not (matching := [ticker for ticker in matching if owner.may_use(ticker)]):
-            return [], str(owner.outside_list(recording.name))
+            return [], str(owner.outside_ticker_list_error(recording.name))
         room = max(0, owner.user.limits.live_tickers - len(live)) if live_kinds(recording) else len(matching)
         if left := set([ticker for ticker in matching if ticker not in live][room:]):
-            error = owner.over_limit("live_tickers", f"{len(left)} tickers are left out, from {min(left)} on")
+            error = owner.over_limit_error("live_tickers", f"{len(left)} tickers are left out, from {min(left)} on")
             return [ticker for ticker in matching if ticker not in left][:_TICKERS_MAX], str(error)
     if len(matching) > _TICKERS_MAX:
         return matching[:_TICKERS_MAX], f"{len(matching)} markets match, and only {_TICKERS_MAX} are recorded; split it"
     return matching, ""
 
 
-def _key(recording: Recording) -> str:
+def _recording_key(recording: Recording) -> str:
     return f"{recording.name} {recording.owner_mark}"
 
 

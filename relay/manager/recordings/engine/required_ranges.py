@@ -12,7 +12,7 @@ from relay.model.periods import align_down_ns, align_up_ns
 from relay.model.ranges import Range
 from relay.protocol.recordings import BARS, STARTING_NS
 
-__all__ = ["RecordedSeries", "RequiredRange", "feed_start_of", "required_ranges_of", "series_of", "start_of"]
+__all__ = ["RecordedSeries", "RequiredRange", "feed_start_of", "required_ranges_of", "required_start_ns", "series_of"]
 
 
 class RecordedSeries(NamedTuple):
@@ -65,7 +65,7 @@ def required_ranges_of(entries: Iterable[RecordingEntry], *, now_ns: int) -> dic
             end_ns = min(now_ns, entry.ended.get(series.ticker, now_ns))
             if series.period_seconds:
                 end_ns = align_down_ns(end_ns, series.period_seconds)
-            within = Range(start_of(entry, series), end_ns)
+            within = Range(required_start_ns(entry, series), end_ns)
             if within and series not in requirements:
                 requirements[series] = RequiredRange(
                     within, entry.recording.added_at, series.ticker in entry.ended, entry.owner
@@ -87,7 +87,7 @@ def feed_start_of(entry: RecordingEntry) -> int:
     return entry.recording.added_at + STARTING_NS
 
 
-def start_of(entry: RecordingEntry, series: RecordedSeries) -> int:
+def required_start_ns(entry: RecordingEntry, series: RecordedSeries) -> int:
     """Return the time from which a recording requires one of its series."""
     recording = entry.recording
     if series.is_live:

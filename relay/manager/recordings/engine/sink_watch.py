@@ -16,7 +16,7 @@ from relay.model.times import format_ns
 from relay.protocol.topics import split_feed
 from relay.tables.port import FeedRange
 
-__all__ = ["SinkWatch", "Unstored"]
+__all__ = ["SinkWatch", "UnstoredFeedProblem"]
 
 _SAMPLES_MAX = 8
 _WINDOW_NS = 60 * SECOND_NS
@@ -28,7 +28,7 @@ class _Sample(NamedTuple):
     noted_ns: int
 
 
-class Unstored(NamedTuple):
+class UnstoredFeedProblem(NamedTuple):
     """Why a feed counts as not stored, and since when."""
 
     reason: str
@@ -36,7 +36,7 @@ class Unstored(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Feed:
+class _FeedSamples:
     newest_ns: int = 0
     samples: list[_Sample] = field(default_factory=list)
 
@@ -53,7 +53,7 @@ class SinkWatch:
 
     def __init__(self, lag_max_ns: int) -> None:
         self._lag_max_ns = lag_max_ns
-        self._feeds: dict[str, _Feed] = {}
+        self._feeds: dict[str, _FeedSamples] = {}
         self._sampled: frozenset[str] = frozenset()
         self._oldest_ns = 0
         self.read_error = ""
@@ -64,7 +64,7 @@ class SinkWatch:
 
     def note(self, newest_ns: Mapping[str, int], now_ns: int) -> None:
         """Sample the time of each recorded feed's newest message, which is 0 if the feed has reported none."""
-        self._feeds = {name: self._feeds.get(name) or _Feed() for name in newest_ns}
+        self._feeds = {name: self._feeds.get(name) or _FeedSamples() for name in newest_ns}
         for name, feed in self._feeds.items():
             if newest_ns[name] in (0, feed.newest_ns):
                 continue
@@ -78,7 +78,7 @@ class SinkWatch:
 
     def wanted(self) -> list[FeedRange]:
         """Return the range in which to look for the row of each sample."""
-        return [_range_of(name, sample) for name, feed in self._feeds.items() for sample in feed.samples]
+        return [_sample_search_range(name, sample) for name, feed in self._feeds.items() for sample in feed.samples]
 
     def found(self, stored: Iterable[FeedRange]) -> None:
         """Clear the samples whose ranges hold a row, and all earlier ones, since skipped rows are reported as holes."""
@@ -86,25 +86,27 @@ class SinkWatch:
         having = set(stored)
         for name in self._sampled:
             feed = self._feeds[name]
-            cleared = [index for index, sample in enumerate(feed.samples) if _range_of(name, sample) in having]
+            cleared = [
+                index for index, sample in enumerate(feed.samples) if _sample_search_range(name, sample) in having
+            ]
             if cleared:
                 del feed.samples[: cleared[-1] + 1]
 
-    def unstored(self, name: str, now_ns: int) -> Unstored | None:
+    def unstored(self, name: str, now_ns: int) -> UnstoredFeedProblem | None:
         """Return what is wrong with a feed's rows; None if they arrive."""
         feed = self._feeds.get(name)
         if feed is None or not feed.samples or now_ns - feed.samples[0].noted_ns <= self._lag_max_ns:
             return None
         oldest = feed.samples[0]
         if self.read_error:
-            return Unstored(f"whether it is stored is unknown: {self.read_error}", oldest.noted_ns)
+            return UnstoredFeedProblem(f"whether it is stored is unknown: {self.read_error}", oldest.noted_ns)
         reason = (
             f"received, but not stored since {format_ns(oldest.time_ns)}; "
             "see the disk, the event log and the jobs in `relay status --all`"
         )
-        return Unstored(reason, oldest.noted_ns)
+        return UnstoredFeedProblem(reason, oldest.noted_ns)
 
 
-def _range_of(name: str, sample: _Sample) -> FeedRange:
+def _sample_search_range(name: str, sample: _Sample) -> FeedRange:
     ticker, kind = split_feed(name)
     return FeedRange(ticker, kind, Range(sample.time_ns, sample.time_ns + _WINDOW_NS))

@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from relay.manager.recordings.engine.recording_events import RecordingNotice, by_user, joint_events
+from relay.manager.recordings.engine.recording_events import RecordingNotice, group_entries_by_user, incident_events
 from relay.manager.recordings.engine.recording_health import STALL_NS, HealthProblem, ProblemCause, ProblemScope
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.times import format_ns
 from relay.protocol.alarms import Alarm
-from relay.protocol.reasons import general_reason
+from relay.protocol.reasons import reason_grouping_key
 from relay.protocol.v1.user_event_pb2 import CUSTOM, UserEvent
 
 __all__ = ["StallAlarms"]
@@ -51,12 +51,12 @@ class _KnownProblems:
         self._forget_ended(present, now_ns, has_stall=bool(stalls))
         news = {subject for subject, one in stalls.items() if self._is_unreported(subject, one, now_ns)}
         if news and abs(now_ns - self._reported_ns) < _SPREAD_NS:
-            reasons = {subject: _fault_of(one) for subject, one in stalls.items()}
+            reasons = {subject: _fault_key(one) for subject, one in stalls.items()}
             counts = Counter(reasons.values())
             unreported = Counter(reasons[subject] for subject in news)
             news = {subject for subject in news if 2 * unreported[reasons[subject]] >= counts[reasons[subject]]}
         if news:
-            self.add(_of_same_faults(present, [stalls[subject] for subject in news]), now_ns)
+            self.add(_problems_with_same_fault(present, [stalls[subject] for subject in news]), now_ns)
         return news
 
     def add(self, problems: _Problems, now_ns: int) -> None:
@@ -104,18 +104,25 @@ class _UserAlarms:
             entry.key: self._alarms.get(entry.key) or Alarm(_RECOVERY_NS, is_raised=entry.recording.stalled_since > 0)
             for entry in entries
         }
-        present = self._gather(entries, problems, now_ns)
+        present = self._merge_problems(entries, problems, now_ns)
         unreported = self._known.take_unreported(present, now_ns)
-        stalls = [one for entry in entries if (one := self._stall(entry, problems[entry.key], unreported, now_ns))]
+        stalls = [
+            one for entry in entries if (one := self._stall_notice(entry, problems[entry.key], unreported, now_ns))
+        ]
         stalls.sort(key=lambda one: -len(unreported & problems[one.entry.key].keys()))
-        recoveries = self._recoveries(entries, problems, now_ns, early_ns=0)
+        recoveries = self._recovery_notices(entries, problems, now_ns, early_ns=0)
         if recoveries:
-            recoveries += self._recoveries(entries, problems, now_ns, early_ns=_TOGETHER_NS)
+            recoveries += self._recovery_notices(entries, problems, now_ns, early_ns=_TOGETHER_NS)
         if recoveries or not any(alarm.is_raised for alarm in self._alarms.values()):
             self._known.keep_only(present)
-        return [*joint_events(stalls, now_ns, is_known=not unreported), *joint_events(recoveries, now_ns, kind=CUSTOM)]
+        return [
+            *incident_events(stalls, now_ns, is_known=not unreported),
+            *incident_events(recoveries, now_ns, kind=CUSTOM),
+        ]
 
-    def _gather(self, entries: Sequence[RecordingEntry], problems: Mapping[str, _Problems], now_ns: int) -> _Problems:
+    def _merge_problems(
+        self, entries: Sequence[RecordingEntry], problems: Mapping[str, _Problems], now_ns: int
+    ) -> _Problems:
         """Return each problem once, with its earliest start.
 
         Stalls from before the manager's start count as reported.
@@ -129,14 +136,14 @@ class _UserAlarms:
                 self._known.add(problems[entry.key], now_ns)
         return present
 
-    def _stall(
+    def _stall_notice(
         self, entry: RecordingEntry, problems: _Problems, unreported: set[_Subject], now_ns: int
     ) -> RecordingNotice | None:
         stalls = {subject: one for subject, one in problems.items() if one.is_stall(now_ns)}
         if not stalls:
             return None
         new = [one for subject, one in stalls.items() if subject in unreported]
-        first = _most_common(new) if new else next(iter(stalls.values()))
+        first = _most_common_problem(new) if new else next(iter(stalls.values()))
         if self._alarms[entry.key].raise_alarm(now_ns):
             since_ns = entry.recording.stalled_since = first.since_ns
         elif new:
@@ -153,7 +160,7 @@ class _UserAlarms:
         }
         return RecordingNotice(entry, f"stalled {now_ns}", payload)
 
-    def _recoveries(
+    def _recovery_notices(
         self, entries: Sequence[RecordingEntry], problems: Mapping[str, _Problems], now_ns: int, *, early_ns: int
     ) -> list[RecordingNotice]:
         found = []
@@ -163,7 +170,7 @@ class _UserAlarms:
             if any(one.is_failure(now_ns) or now_ns - one.since_ns >= STALL_NS for one in own):
                 alarm.on_unhealthy()
             elif (until_ns := alarm.on_healthy(now_ns, may_clear=not own, early_ns=early_ns)) is not None:
-                found.append(_recovery(entry, until_ns))
+                found.append(_recovery_notice(entry, until_ns))
                 entry.recording.stalled_since = 0
         return found
 
@@ -178,43 +185,43 @@ class StallAlarms:
         self, entries: Iterable[RecordingEntry], found: Mapping[str, Sequence[HealthProblem]], now_ns: int
     ) -> list[UserEvent]:
         """Return the events of the entries that have stalled or recovered, given their problems by their keys."""
-        users = by_user(entries)
+        users = group_entries_by_user(entries)
         self._users = {user: self._users.get(user) or _UserAlarms(now_ns) for user in users}
-        problems = {key: _by_subject(key, own) for key, own in found.items()}
+        problems = {key: _problems_by_subject(key, own) for key, own in found.items()}
         return [event for user, own in users.items() for event in self._users[user].check(own, problems, now_ns)]
 
 
-def _by_subject(key: str, problems: Iterable[HealthProblem]) -> _Problems:
+def _problems_by_subject(key: str, problems: Iterable[HealthProblem]) -> _Problems:
     return {one.place if one.place.ticker else key: one for one in problems if one.cause is not ProblemCause.ENDED}
 
 
-def _fault_of(problem: HealthProblem) -> tuple[str, str]:
+def _fault_key(problem: HealthProblem) -> tuple[str, str]:
     """Return the exchange, and the reason without what is particular to one feed."""
     ticker = problem.place.ticker
-    return ticker.rpartition(".")[2], general_reason(problem.reason, ticker)
+    return ticker.rpartition(".")[2], reason_grouping_key(problem.reason, ticker)
 
 
-def _of_same_faults(present: _Problems, stalls: Sequence[HealthProblem]) -> _Problems:
+def _problems_with_same_fault(present: _Problems, stalls: Sequence[HealthProblem]) -> _Problems:
     """Return the problems that share a stall's exchange and reason, or that began with it and share one of the two."""
-    faults = set(map(_fault_of, stalls))
+    faults = set(map(_fault_key, stalls))
     until_ns = max(max(one.since_ns, one.changed_ns) for one in stalls) + _TOGETHER_NS
     found = {}
     for subject, problem in present.items():
-        exchange, reason = _fault_of(problem)
+        exchange, reason = _fault_key(problem)
         is_similar = any(exchange == one or reason == other for one, other in faults)
         if (exchange, reason) in faults or (is_similar and problem.since_ns <= until_ns):
             found[subject] = problem
     return found
 
 
-def _most_common(problems: Sequence[HealthProblem]) -> HealthProblem:
+def _most_common_problem(problems: Sequence[HealthProblem]) -> HealthProblem:
     """Return the first problem of those with the most frequent reason."""
-    reasons = [general_reason(one.reason, one.place.ticker) for one in problems]
+    reasons = [reason_grouping_key(one.reason, one.place.ticker) for one in problems]
     [(reason, _)] = Counter(reasons).most_common(1)
     return problems[reasons.index(reason)]
 
 
-def _recovery(entry: RecordingEntry, until_ns: int) -> RecordingNotice:
+def _recovery_notice(entry: RecordingEntry, until_ns: int) -> RecordingNotice:
     since_ns = entry.recording.stalled_since
     payload = {"recovered_recording": entry.recording.name, "since": format_ns(since_ns), "until": format_ns(until_ns)}
     return RecordingNotice(entry, f"{since_ns} ended", payload)

@@ -66,7 +66,7 @@ class UnfilledRanges:
     def spans(self) -> RangeArray:
         return RangeArray(self.rows["start_ns"], self.rows["end_ns"])
 
-    def backing_off(self, now_ns: int) -> RangeArray:
+    def ranges_in_backoff(self, now_ns: int) -> RangeArray:
         """Return the ranges whose retry is not due yet."""
         return self.spans[now_ns < self.rows["retry_ns"]]
 
@@ -90,7 +90,7 @@ class UnfilledRanges:
         kept = self.rows[self.spans.starts.searchsorted(pieces.starts, "right") - 1]
         kept["start_ns"] = pieces.starts
         kept["end_ns"] = pieces.ends
-        rows = np.concatenate([kept, np.array([self._row(one) for one in unfilled], _ROW)])
+        rows = np.concatenate([kept, np.array([self._to_row(one) for one in unfilled], _ROW)])
         self._set_rows(rows[rows["start_ns"].argsort(kind="stable")])
 
     def keep(self, missing: RangeArray) -> None:
@@ -104,7 +104,7 @@ class UnfilledRanges:
         failures = rows[rows["is_failure"]][::-1]
         self.failure = failures["reason"][failures["turn"].argmax()] if len(failures) else ""
 
-    def _row(self, answer: UnfilledRange) -> tuple[object, ...]:
+    def _to_row(self, answer: UnfilledRange) -> tuple[object, ...]:
         times = answer.span.start_ns, answer.span.end_ns, min(answer.retry_ns, INT64_MAX)
         is_lost = answer.state is HoleState.LOST
         return *times, answer.tries, self._turn, is_lost, answer.is_failure, sys.intern(answer.reason)

@@ -13,7 +13,7 @@ from relay.model.kinds.form import FileForm
 __all__ = ["candle_form"]
 
 
-def _number(rows: pa.Table) -> Any:
+def _row_numbers(rows: pa.Table) -> Any:
     return candle_number(rows["time_ns"].to_numpy(), rows["period_seconds"].to_numpy().astype(np.int64))
 
 
@@ -34,6 +34,6 @@ def candle_form(word: str) -> FileForm:
         names=rf"(?<![a-z]){word}(?![a-z])|(?<!bench){compound}",
         folders=rf"{compound}.*",
         is_candles=True,
-        number=_number,
+        number=_row_numbers,
         proved=_complete_ranges,
     )

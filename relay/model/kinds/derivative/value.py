@@ -21,22 +21,22 @@ class DerivativeTicker(Record):
     @property
     def mark_price(self) -> Decimal | None:
         """The price at which the exchange values positions."""
-        return _number(self.message.mark_price)
+        return _parse_optional_number(self.message.mark_price)
 
     @property
     def index_price(self) -> Decimal | None:
         """The price of the underlying asset."""
-        return _number(self.message.index_price)
+        return _parse_optional_number(self.message.index_price)
 
     @property
     def funding_rate(self) -> Decimal | None:
         """The fraction that longs are expected to pay to shorts for the current interval."""
-        return _number(self.message.funding_rate)
+        return _parse_optional_number(self.message.funding_rate)
 
     @property
     def open_interest(self) -> Decimal | None:
         """The open positions of one side, in the market's unit of amount."""
-        return _number(self.message.open_interest)
+        return _parse_optional_number(self.message.open_interest)
 
     @property
     def funding_interval_seconds(self) -> int | None:
@@ -55,5 +55,5 @@ class DerivativeTicker(Record):
         return {"ticker": self.ticker, "time_ns": self.time_ns, **own}
 
 
-def _number(text: str) -> Decimal | None:
+def _parse_optional_number(text: str) -> Decimal | None:
     return parse_number(text) if text else None

@@ -32,7 +32,7 @@ def _to_table_columns(values: Columns) -> Columns:
     return rows
 
 
-def _number(rows: pa.Table) -> Any:
+def _row_numbers(rows: pa.Table) -> Any:
     """Return the row numbers. A special settlement follows a regular one of the same time, as in a fetch."""
     times = rows["time_ns"].to_numpy()
     is_special = rows["is_special"].to_numpy()
@@ -73,7 +73,7 @@ FORMS = (
         role_in_open="rate",
         distance_ns=30 * MINUTE_NS,
         if_denser="derivative",
-        number=_number,
+        number=_row_numbers,
         proved=_complete_ranges,
     ),
 )

@@ -11,13 +11,15 @@ from relay.model.kinds.matching import SAME_RECORD_NS, Matching, MatchKey
 __all__ = ["MATCHING"]
 
 
-def _is_regular(rows: pa.Table) -> Any:
+def _regular_settlement_mask(rows: pa.Table) -> Any:
     return ~rows["is_special"].fill_null(False).to_numpy()
 
 
-def _minutes(rows: pa.Table) -> pa.ChunkedArray:
+def _minute_match_keys(rows: pa.Table) -> pa.ChunkedArray:
     minutes = (rows["time_ns"].to_numpy() + SAME_RECORD_NS // 2) // SAME_RECORD_NS
-    return pa.chunked_array([2 * minutes + ~_is_regular(rows)])
+    return pa.chunked_array([2 * minutes + ~_regular_settlement_mask(rows)])
 
 
-MATCHING = Matching((MatchKey(_minutes, is_id=True, is_unique=True),), ("rate",), SAME_RECORD_NS, _is_regular)
+MATCHING = Matching(
+    (MatchKey(_minute_match_keys, is_id=True, is_unique=True),), ("rate",), SAME_RECORD_NS, _regular_settlement_mask
+)

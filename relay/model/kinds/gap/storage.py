@@ -36,15 +36,15 @@ def _to_row(gap: market_pb2.Gap) -> dict[str, Any]:
         "ticker": gap.ticker,
         "state": market_pb2.Gap.State.Name(gap.state),
         "cause": market_pb2.Gap.Cause.Name(gap.cause),
-        "first_number": _number(gap.from_trade_id),
-        "last_number": _number(gap.to_trade_id),
+        "first_number": _parse_trade_id(gap.from_trade_id),
+        "last_number": _parse_trade_id(gap.to_trade_id),
         "from_ns": gap.from_time,
         "to_ns": gap.to_time,
         "said_ns": gap.stamp.published_at,
     }
 
 
-def _number(trade_id: str) -> int | None:
+def _parse_trade_id(trade_id: str) -> int | None:
     return int(trade_id) if trade_id.isascii() and trade_id.isdigit() and len(trade_id) <= 18 else None
 
 

@@ -28,7 +28,7 @@ def _consecutive_ids(trades: pa.Table) -> pa.ChunkedArray | None:
     return trades["trade_number"] if has_exchange_ids(trades["trade_number"].to_numpy()).all() else None
 
 
-def _other_ids(trades: pa.Table) -> pa.ChunkedArray | None:
+def _exchange_trade_id_keys(trades: pa.Table) -> pa.ChunkedArray | None:
     ids = trades["exchange_trade_id"]
     return None if ids.null_count else ids.cast(pa.string())
 
@@ -36,7 +36,7 @@ def _other_ids(trades: pa.Table) -> pa.ChunkedArray | None:
 MATCHING = Matching(
     (
         MatchKey(_consecutive_ids, is_id=True, is_unique=True),
-        MatchKey(_other_ids, is_id=True),
+        MatchKey(_exchange_trade_id_keys, is_id=True),
         by_time_and(*_VALUES),
         # A corrected copy of a file gives its trades the same numbers again.
         by_time_and("trade_number"),

@@ -14,28 +14,28 @@ from relay.tables.store.pending import ADDED, MatchedRows, PendingWrite
 from relay.tables.store.rules.copy_bars import BarFill
 from relay.tables.store.rules.copy_books import BookFill
 from relay.tables.store.rules.copy_rows import RowFill
-from relay.tables.store.spans import file_at, imported_span
+from relay.tables.store.spans import first_file_in_range, imported_span
 
-__all__ = ["fill_copied"]
+__all__ = ["select_copied_rows"]
 
 _WRITTEN_BYTES = 64 * 2**20
 
 
-def fill_copied(batch: CopyBatch) -> Iterator[MatchedRows]:
+def select_copied_rows(batch: CopyBatch) -> Iterator[MatchedRows]:
     """Yield the rows in parts. The last part has only the evidence, which is known once all rows are compared."""
-    fill = _fill_of(batch)
+    fill = _create_filler(batch)
     for rows in _concat_small_tables(fill.tables()):
-        yield MatchedRows(_labelled(rows, batch.name), PendingWrite(counts=Counter({ADDED: len(rows)})))
+        yield MatchedRows(_with_source_name(rows, batch.name), PendingWrite(counts=Counter({ADDED: len(rows)})))
     offered = batch.offered
     evidence = PendingWrite(covered=fill.filled)
     if not offered.period_seconds:
         for one in fill.filled:
-            name = batch.name or file_at(offered, one)
+            name = batch.name or first_file_in_range(offered, one)
             evidence.spans.append(imported_span(offered.ticker, offered.kind, Span(one.start_ns, one.end_ns), name))
     yield MatchedRows(pa.table({}), evidence)
 
 
-def _fill_of(batch: CopyBatch) -> BarFill | BookFill | RowFill:
+def _create_filler(batch: CopyBatch) -> BarFill | BookFill | RowFill:
     if batch.offered.period_seconds:
         return BarFill(batch)
     return BookFill(batch) if batch.offered.kind == BOOK.name else RowFill(batch, KINDS[batch.offered.kind])
@@ -56,7 +56,7 @@ def _concat_small_tables(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
         yield pa.concat_tables(waiting)
 
 
-def _labelled(rows: pa.Table, name: str) -> pa.Table:
+def _with_source_name(rows: pa.Table, name: str) -> pa.Table:
     """Return the rows with the source's name and without log positions: they were never in this event log."""
     values: dict[str, object] = {"log_partition": -1, "log_offset": -1}
     if name:

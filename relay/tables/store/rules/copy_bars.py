@@ -30,7 +30,7 @@ class BarFill:
     def __init__(self, batch: CopyBatch) -> None:
         self._batch = batch
         self._period = batch.offered.period_seconds
-        self.filled = batch.fillable
+        self.filled = batch.fillable_ranges
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows to store."""

@@ -7,14 +7,14 @@ from decimal import Decimal
 
 import pyarrow as pa
 
-from relay.model.books.stored import BookCursor, ReadPage, sampled, stretches_of
+from relay.model.books.stored import BookCursor, ReadPage, read_stretches, sampled
 from relay.model.kinds.registry import BOOK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, common, subtract, union
 from relay.model.scaled import from_scaled
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.store.batches import CopyBatch
-from relay.tables.store.hole_fills import FreeNumbers, book_holes, filled_books
+from relay.tables.store.hole_fills import RunNumberAllocator, book_holes, book_runs_for_holes
 
 __all__ = ["BookFill"]
 
@@ -36,19 +36,19 @@ class BookFill:
         self._batch = batch
         self._ticker = batch.offered.ticker
         self._stored = batch.table.snapshot()
-        self._read_source = _reader(batch.source.snapshot(BOOK), self._ticker)
+        self._read_source = _page_reader(batch.source.snapshot(BOOK), self._ticker)
         self.filled: list[Range] = []
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows to store."""
         for shared in self._batch.shared:
-            self._compare(shared)
-        numbers = FreeNumbers(self._stored, self._ticker, BOOK.storage.number)
+            self._compare_sampled_books(shared)
+        numbers = RunNumberAllocator(self._stored, self._ticker, BOOK.storage.number)
         for missing in self._fillable_ranges():
             holes = book_holes(self._stored, self._ticker, [missing])
             # The book is known at the first and the last row of a run, although its numbers do not prove that.
             known = subtract(missing, holes)
-            for run in filled_books(self._read_source, _parts(holes), numbers):
+            for run in book_runs_for_holes(self._read_source, _split_holes(holes), numbers):
                 known.append(Range(run["time_ns"][0].as_py(), run["time_ns"][-1].as_py() + 1))
                 yield run
             self.filled += union(known)
@@ -59,34 +59,36 @@ class BookFill:
         offered = union(Range(one.start_ns - 1, one.end_ns + 1) for one in self._batch.offered.covered)
         return common(self._batch.missing, offered)
 
-    def _compare(self, shared: Range) -> None:
+    def _compare_sampled_books(self, shared: Range) -> None:
         first_ns = min(shared.start_ns + _SAMPLE_NS, (shared.start_ns + shared.end_ns) // 2)
         times = range(first_ns, shared.end_ns, _SAMPLE_NS)
-        readers = _reader(self._stored, self._ticker), self._read_source
-        ours, theirs = (sampled(stretches_of(read, shared), times) for read in readers)
-        differing = [time_ns for time_ns, *books in zip(times, ours, theirs, strict=True) if _differ(*books)]
+        readers = _page_reader(self._stored, self._ticker), self._read_source
+        ours, theirs = (sampled(read_stretches(read, shared), times) for read in readers)
+        differing = [
+            time_ns for time_ns, *books in zip(times, ours, theirs, strict=True) if _do_best_levels_differ(*books)
+        ]
         if differing:
             self._batch.on_disagreement(len(differing), differing[0], "sampled books with other best levels")
 
 
-def _reader(snapshot: SeriesSnapshot, ticker: str) -> ReadPage:
+def _page_reader(snapshot: SeriesSnapshot, ticker: str) -> ReadPage:
     return lambda within, columns: snapshot.page(ticker, within, _PAGE_ROWS, columns)
 
 
-def _parts(holes: list[Range]) -> Iterator[Range]:
+def _split_holes(holes: list[Range]) -> Iterator[Range]:
     for hole in holes:
         for start_ns in range(hole.start_ns, hole.end_ns, _PART_NS):
             yield Range(start_ns, min(hole.end_ns, start_ns + _PART_NS))
 
 
-def _differ(ours: BookCursor | None, theirs: BookCursor | None) -> bool:
+def _do_best_levels_differ(ours: BookCursor | None, theirs: BookCursor | None) -> bool:
     """Return whether the best levels differ. Books at different sequence numbers are not compared."""
     if ours is None or theirs is None or len({ours.value("sequence"), theirs.value("sequence")} - {None}) > 1:
         return False
-    sides = (zip(_levels(ours, is_ask), _levels(theirs, is_ask), strict=False) for is_ask in (False, True))
+    sides = (zip(_top_levels(ours, is_ask), _top_levels(theirs, is_ask), strict=False) for is_ask in (False, True))
     return any(one != other for side in sides for one, other in side)
 
 
-def _levels(book: BookCursor, is_ask: bool) -> list[tuple[Decimal, ...]]:
+def _top_levels(book: BookCursor, is_ask: bool) -> list[tuple[Decimal, ...]]:
     levels = book.levels
     return [tuple(map(from_scaled, level, levels.decimals)) for level in levels.side(is_ask, 0, _LEVELS_COMPARED)]

@@ -17,7 +17,7 @@ from relay.model.ranges import Range, union
 from relay.model.times import format_ns
 from relay.tables.read.matching import Matches, match_rows, range_indices
 from relay.tables.store.batches import CopyBatch
-from relay.tables.store.hole_fills import FreeNumbers
+from relay.tables.store.hole_fills import RunNumberAllocator
 from relay.tables.store.pending import IncompatibleRowsError
 from relay.tables.store.rules.id_restarts import neighbor_trades
 
@@ -41,13 +41,13 @@ class RowFill:
         self._number = kind.storage.number
         self._source = batch.source.snapshot(kind)
         self._stored = batch.table.snapshot()
-        self._free = FreeNumbers(self._stored, self._ticker, self._number)
+        self._free = RunNumberAllocator(self._stored, self._ticker, self._number)
         self._bases: dict[int, int] = {}
         self._shared = batch.shared
         self._widened = union(Range(one.start_ns - DISORDER_NS, one.end_ns + DISORDER_NS) for one in batch.missing)
         self._agreed = 0
         self._has_disagreed = False
-        self.filled = batch.fillable
+        self.filled = batch.fillable_ranges
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows to store.
@@ -73,7 +73,7 @@ class RowFill:
         stored = self._stored.read(self._ticker, near)
         is_numbered = np.zeros(len(offered), bool)
         if self._kind is TICK and len(offered):
-            offered = self._in_stored_series(offered)
+            offered = self._renumber_to_stored_series(offered)
             is_numbered = has_exchange_ids(offered[self._number].to_numpy())
         matches = match_rows(self._kind, offered, stored)
         times = offered["time_ns"].to_numpy()
@@ -83,10 +83,10 @@ class RowFill:
             is_numbered & (range_indices(self._widened, times) >= 0) & (range_indices(self._batch.proved, times) >= 0)
         )
         is_taken = is_in_page & ~matches.is_stored & ((holes >= 0) | is_near_hole)
-        self._compare(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
-        return self._numbered(offered, holes, is_taken)
+        self._count_disagreements(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
+        return self._renumber_taken_rows(offered, holes, is_taken)
 
-    def _compare(self, page: Range, times: Any, stored_times: Any, matches: Matches, is_taken: Any) -> None:
+    def _count_disagreements(self, page: Range, times: Any, stored_times: Any, matches: Matches, is_taken: Any) -> None:
         def is_shared(some: Any) -> Any:
             return (range_indices([page], some) == 0) & (range_indices(self._shared, some) >= 0)
 
@@ -101,7 +101,7 @@ class RowFill:
                 self._batch.on_disagreement(len(some), int(some.min()), what)
         self._agreed += int((matches.is_stored & ~matches.differs).sum())
 
-    def _numbered(self, offered: pa.Table, holes: Any, is_taken: Any) -> pa.Table:
+    def _renumber_taken_rows(self, offered: pa.Table, holes: Any, is_taken: Any) -> pa.Table:
         """Return the taken rows with new local numbers: one run for each run of the source in each hole."""
         numbers = offered[self._number].to_numpy()
         order = np.argsort(numbers, kind="stable")
@@ -112,24 +112,26 @@ class RowFill:
         renumbered = [self._free.numbered(offered.take(part)) for part in parts if len(part)]
         return pa.concat_tables([offered.filter(is_taken & ~is_own), *renumbered])
 
-    def _in_stored_series(self, trades: pa.Table) -> pa.Table:
+    def _renumber_to_stored_series(self, trades: pa.Table) -> pa.Table:
         """Renumber trades into the stored id series. Each installation counts id restarts from its own first trade."""
         numbers = trades[self._number].to_numpy().copy()
         times = trades["time_ns"].to_numpy()
         is_numbered = has_exchange_ids(numbers)
-        if not is_numbered.all() and any(self._neighbors(int(times[~is_numbered][0]))):
+        if not is_numbered.all() and any(self._neighbor_trades(int(times[~is_numbered][0]))):
             raise IncompatibleRowsError("expected trades with the exchange's ids, as the stored ones have, found none")
         bases = numbers - numbers % SERIES_STEP
         for base in np.unique(bases[is_numbered]).tolist():
             is_of_series = is_numbered & (bases == base)
             if base not in self._bases:
-                self._bases[base] = self._stored_base(int(numbers[is_of_series][0]), int(times[is_of_series][0]))
+                self._bases[base] = self._stored_id_series_base(
+                    int(numbers[is_of_series][0]), int(times[is_of_series][0])
+                )
             numbers[is_of_series] += self._bases[base] - base
         at = trades.schema.get_field_index(self._number)
         return trades.set_column(at, trades.schema.field(at), pa.array(numbers))
 
-    def _stored_base(self, number: int, time_ns: int) -> int:
-        before, after = self._neighbors(time_ns)
+    def _stored_id_series_base(self, number: int, time_ns: int) -> int:
+        before, after = self._neighbor_trades(time_ns)
         base = series_base_between((exchange_id(number), time_ns), before, after)
         # Accept a restart of ids only if the source or the tables have seen it.
         seen = [series_base(one[0]) for one in (before, after) if one is not None]
@@ -138,5 +140,5 @@ class RowFill:
             raise IncompatibleRowsError(f"expected ids that fit between the stored ones, found {found}, {_OTHER_IDS}")
         return max([base, *(one + SERIES_STEP for one in self._bases.values())])
 
-    def _neighbors(self, time_ns: int) -> tuple[tuple[int, int] | None, tuple[int, int] | None]:
+    def _neighbor_trades(self, time_ns: int) -> tuple[tuple[int, int] | None, tuple[int, int] | None]:
         return neighbor_trades(self._stored, self._ticker, time_ns, has_exchange_ids)

@@ -25,7 +25,7 @@ from relay.tables.store.rules.late_states import without_timely_copies
 from relay.tables.store.rules.overlapping_runs import without_overlaps
 from relay.tables.store.table_version import TableVersion
 
-__all__ = ["append_again", "append_feed", "append_late_states", "deduplicate_fetched"]
+__all__ = ["append_feed", "append_late_states", "deduplicate_fetched", "rematch_stale_batch"]
 
 _DISORDER_NS = MINUTE_NS
 """How far trade times may be out of the order of their ids."""
@@ -59,7 +59,7 @@ def append_late_states(batch: LateStateBatch) -> MatchedRows:
     return _deduplicated(table, rows, PendingWrite(contested=contested))
 
 
-def append_again(batch: StaleBatch) -> MatchedRows:
+def rematch_stale_batch(batch: StaleBatch) -> MatchedRows:
     """Select the rows of stale files that the table still lacks. Maintenance removes the stale files as orphans."""
     rows = batch.table.read_files(batch.written.files)
     if batch.written.fetched_ns:
@@ -84,7 +84,7 @@ def _deduplicated(table: TableVersion, rows: pa.Table, pending: PendingWrite) ->
         return MatchedRows(rows, pending)
     key = "ticker", table.number
     rows = rows.combine_chunks()
-    new = _first_rows(rows, key)
+    new = _first_row_per_number(rows, key)
     with storage_errors(f"reading market.{table.name}"):
         stored = _stored_keys(table, rows).cast(new.select(key).schema)
     if len(stored):
@@ -117,7 +117,7 @@ def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
     return table.snapshot().read_many(names, within, columns).select(["ticker", table.number])
 
 
-def _first_rows(rows: pa.Table, key: tuple[str, str]) -> pa.Table:
+def _first_row_per_number(rows: pa.Table, key: tuple[str, str]) -> pa.Table:
     """Return the key and the index (``row``) of each number's first row in the log, sorted by key."""
     names = rows["ticker"].chunk(0).dictionary_encode()
     rank = pc.rank(names.dictionary).take(names.indices)

@@ -8,19 +8,19 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.books.fill import reader_of
+from relay.model.books.fill import in_memory_page_reader
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import DISORDER_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.ranges import Range, subtract_all
-from relay.tables.read.matching import doubled_trades, is_well_inside, match_rows, stored_near
+from relay.tables.read.matching import is_well_inside, match_rows, possible_duplicate_mask, read_nearby_stored_rows
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import deletions, is_being_deleted
 from relay.tables.store.batches import FetchBatch
-from relay.tables.store.hole_fills import FreeNumbers, book_holes, filled_books
+from relay.tables.store.hole_fills import RunNumberAllocator, book_holes, book_runs_for_holes
 from relay.tables.store.pending import IncompatibleRowsError, MatchedRows, PendingWrite
 from relay.tables.store.rules.feed import deduplicate_fetched
-from relay.tables.store.rules.id_restarts import fit_to_stored
+from relay.tables.store.rules.id_restarts import renumber_to_stored_series
 from relay.tables.store.spans import fetched_spans
 from relay.tables.store.table_version import TableVersion
 
@@ -46,11 +46,11 @@ def append_fetched(batch: FetchBatch) -> MatchedRows:
     _check_no_running_deletion(batch)
     table = batch.table
     kind = KINDS[batch.records[0].kind]
-    rows = _in_stored_series(batch) if kind is TICK else _without_imported(batch.rows, kind, table)
+    rows = _renumber_to_stored_series(batch) if kind is TICK else _without_imported(batch.rows, kind, table)
     if batch.uncommitted.numbers:
         rows = rows.filter(pc.invert(pc.is_in(rows[table.number], pa.concat_arrays(batch.uncommitted.numbers))))
     batch.uncommitted.numbers += rows[table.number].chunks
-    return _with_spans(batch, rows, _deleted_after_fetch(batch))
+    return _deduplicate_with_spans(batch, rows, _deleted_after_fetch(batch))
 
 
 def fill_fetched(batch: FetchBatch) -> MatchedRows:
@@ -59,7 +59,7 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     first = batch.records[0]
     stored = batch.table.snapshot()
     uncommitted = batch.uncommitted
-    uncommitted.free = uncommitted.free or FreeNumbers(stored, first.ticker, batch.table.number)
+    uncommitted.free = uncommitted.free or RunNumberAllocator(stored, first.ticker, batch.table.number)
     deleted = _deleted_after_fetch(batch)
     claims = (Range(span.start, span.end) for record in batch.records for span in record.spans)
     claimed = subtract_all(claims, [*uncommitted.claimed, *deleted])
@@ -69,10 +69,10 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     else:
         rows = _lacking_trades(batch.rows, claimed, stored, uncommitted.free)
     uncommitted.claimed += subtract_all(claimed, unproved)
-    return _with_spans(batch, rows, [*deleted, *unproved])
+    return _deduplicate_with_spans(batch, rows, [*deleted, *unproved])
 
 
-def _with_spans(batch: FetchBatch, rows: pa.Table, excluded: Sequence[Range]) -> MatchedRows:
+def _deduplicate_with_spans(batch: FetchBatch, rows: pa.Table, excluded: Sequence[Range]) -> MatchedRows:
     spans = list(fetched_spans(batch.records, excluded=excluded))
     return deduplicate_fetched(batch.table, rows, PendingWrite(spans=spans, fetched_ns=batch.records[0].fetched_at))
 
@@ -86,20 +86,22 @@ def _check_no_running_deletion(batch: FetchBatch) -> None:
 def _deleted_after_fetch(batch: FetchBatch) -> list[Range]:
     record = batch.records[0]
     later = (one for one in deletions(batch.table.metadata.properties).values() if record.fetched_at <= one.at_ns)
-    return [one.range_of(0) for one in later if not one.of_source and one.concerns(record.ticker, record.kind)]
+    return [
+        one.deleted_range(0) for one in later if not one.deleted_source and one.concerns(record.ticker, record.kind)
+    ]
 
 
-def _in_stored_series(batch: FetchBatch) -> pa.Table:
+def _renumber_to_stored_series(batch: FetchBatch) -> pa.Table:
     """Return the trades with the numbers of their id series. Raise if their ids do not fit the stored ones."""
     stored = batch.table.snapshot()
-    base = fit_to_stored(batch.records, stored)
+    base = renumber_to_stored_series(batch.records, stored)
     if base is None:
         raise IncompatibleRowsError(_EARLIER_IDS)
     at = batch.rows.schema.get_field_index(batch.table.number)
     trades = batch.rows.set_column(at, batch.rows.schema.field(at), pc.add(batch.rows[at], base))
     if len(trades):
-        near = stored_near(stored, TICK, trades, TICK.storage.number_columns)
-        if doubled_trades(trades, near, None, disorder_ns=DISORDER_NS).any():
+        near = read_nearby_stored_rows(stored, TICK, trades, TICK.storage.number_columns)
+        if possible_duplicate_mask(trades, near, None, disorder_ns=DISORDER_NS).any():
             raise IncompatibleRowsError(_OTHER_IDS)
     return trades
 
@@ -108,12 +110,12 @@ def _without_imported(rows: pa.Table, kind: Kind, table: TableVersion) -> pa.Tab
     """Drop the rows that were imported with slightly different times, and therefore have different numbers."""
     if not (kind.no_feed and matching_of(kind).near_ns and len(rows)):
         return rows
-    imported = stored_near(table.snapshot(), kind, rows).filter(pc.field("imported_from").is_valid())
+    imported = read_nearby_stored_rows(table.snapshot(), kind, rows).filter(pc.field("imported_from").is_valid())
     return rows.filter(~match_rows(kind, rows, imported).is_stored)
 
 
 def _lacking_books(
-    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: FreeNumbers
+    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: RunNumberAllocator
 ) -> tuple[pa.Table, list[Range]]:
     """Return the rows for the holes in the claimed time, and the time that stays missing although it was claimed."""
     if not len(rows):
@@ -125,12 +127,14 @@ def _lacking_books(
     # Slicing, unlike take(), does not copy the books' levels.
     parts = np.split(order, np.flatnonzero(np.diff(order) != 1) + 1)
     ordered = pa.concat_tables(rows.slice(part[0], len(part)) for part in parts)
-    runs = list(filled_books(reader_of(ordered), holes, numbers))
+    runs = list(book_runs_for_holes(in_memory_page_reader(ordered), holes, numbers))
     filled = [Range(run["time_ns"][0].as_py(), run["time_ns"][-1].as_py() + 1) for run in runs]
     return pa.concat_tables([rows[:0], *runs]), subtract_all(holes, filled)
 
 
-def _lacking_trades(rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: FreeNumbers) -> pa.Table:
+def _lacking_trades(
+    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: RunNumberAllocator
+) -> pa.Table:
     """Return the trades of the claimed time that are not stored, as one run for each range.
 
     Raises:

@@ -21,16 +21,16 @@ from relay.model.ranges import Range
 from relay.model.times import format_ns
 from relay.tables.read.matching import (
     Matches,
-    contradicting,
-    doubled_trades,
+    contradicting_row_mask,
     match_rows,
+    possible_duplicate_mask,
     range_indices,
     without_edge_matches,
 )
 from relay.tables.rows.merge import differing_bars, fetched_mask
 from relay.tables.store.batches import FileBatch
 from relay.tables.store.pending import ADDED, KEPT, REPLACED, UNCHANGED, MatchedRows, PendingWrite
-from relay.tables.store.rules.contradictions import check_zone, unexpected_error
+from relay.tables.store.rules.contradictions import check_time_zone_shift, unexpected_rows_error
 from relay.tables.store.spans import bar_spans, bar_starts_ns
 
 __all__ = ["match_file"]
@@ -63,18 +63,18 @@ def _match_bars(batch: FileBatch, *, replace: bool) -> MatchedRows:
     stored_index = pc.index_in(new_ns, pa.array(stored_ns)).fill_null(-1).to_numpy()
     matches = Matches(stored_index, np.isin(new_ns, differing_ns), np.isin(stored_ns, new_ns))
     if not replace:
-        check_zone((new_ns, new["close"]), (stored_ns, stored["close"]))
+        check_time_zone_shift((new_ns, new["close"]), (stored_ns, stored["close"]))
         # Some sources have a bar without volume for each period without trades.
         is_traded = pc.greater(pc.sign(pc.coalesce(new["volume"], new["quote_volume"])), 0).fill_null(False).to_numpy()
         is_unexpected = is_traded & ~matches.is_stored & (range_indices(batch.proved, new_ns) >= 0)
         if is_unexpected.any():
-            raise unexpected_error("bars", new_ns[is_unexpected], stored_ns)
+            raise unexpected_rows_error("bars", new_ns[is_unexpected], stored_ns)
     is_provisional = stored["is_provisional"].fill_null(False).to_numpy()
     is_partial = pc.and_not(stored["incomplete"], fetched_mask(stored)).to_numpy()
     is_replaced = matches.is_offered & is_partial
     if replace:
         is_replaced |= matches.is_offered & (_stored_mask(matches, matches.differs) | is_provisional)
-    selected = _selected(batch.span, new, stored, matches, is_replaced, order="start")
+    selected = _select_rows_to_write(batch.span, new, stored, matches, is_replaced, order="start")
     unsettled_ns = stored_ns[(is_provisional | is_partial) & ~is_replaced]
     selected.pending.unsettled.extend(bar_spans(pa.chunked_array([unsettled_ns]), batch.period_seconds))
     return selected
@@ -102,7 +102,7 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
     _check_times(new, stored, matches)
     disorder_ns = SAME_RECORD_NS if matches.is_stored.any() else 0
     is_inside = range_indices([batch.span], stored["time_ns"]) == 0
-    is_doubled = is_inside & ~is_beyond & doubled_trades(new, stored, matches, disorder_ns=disorder_ns)
+    is_doubled = is_inside & ~is_beyond & possible_duplicate_mask(new, stored, matches, disorder_ns=disorder_ns)
     is_replaced = np.zeros(len(stored), bool)
     if replace:
         is_renumbered = _stored_mask(matches, numbers != np.append(stored_numbers, 0)[matches.stored_index])
@@ -114,12 +114,12 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
             f"{format_ns(first_ns)} on, which the import would double; pass --replace to store the file's instead, "
             "or --fill for only the missing time"
         )
-    elif (is_unexpected := contradicting(TICK, new, matches, batch.proved)).any():
-        raise unexpected_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
+    elif (is_unexpected := contradicting_row_mask(TICK, new, matches, batch.proved)).any():
+        raise unexpected_rows_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
     new = _with_free_numbers(
         new, stored_numbers[~is_replaced], _rows_to_write_mask(matches, is_replaced), batch.starts_ns
     )
-    return _selected(batch.span, new, stored, matches, is_replaced, is_inside, order="trade_number")
+    return _select_rows_to_write(batch.span, new, stored, matches, is_replaced, is_inside, order="trade_number")
 
 
 def _check_times(new: pa.Table, stored: pa.Table, matches: Matches) -> None:
@@ -180,21 +180,21 @@ def _match_by_time(batch: FileBatch, kind: Kind, *, replace: bool) -> MatchedRow
     stored = _read_stored(batch, Range(batch.span.start_ns - near_ns, batch.span.end_ns + near_ns))
     matches = match_rows(kind, new, stored)
     is_inside = range_indices([batch.span], stored["time_ns"]) == 0
-    is_unexpected = contradicting(kind, new, matches, batch.proved)
+    is_unexpected = contradicting_row_mask(kind, new, matches, batch.proved)
     is_replaced = np.zeros(len(stored), bool)
     if replace:
         is_replaced = _stored_mask(matches, matches.differs)
         if is_unexpected.any():
-            is_replaced |= _displaced(kind, new, stored, matches)
+            is_replaced |= _replaced_stored_mask(kind, new, stored, matches)
     elif is_unexpected.any():
         times_ns = new["time_ns"].to_numpy()[is_unexpected]
-        raise unexpected_error(forms_of(kind)[0].noun, times_ns, stored["time_ns"].to_numpy())
+        raise unexpected_rows_error(forms_of(kind)[0].noun, times_ns, stored["time_ns"].to_numpy())
     elif matches.differs.any():
-        check_zone(*(_times_and_values(kind, rows) for rows in (new, stored)))
-    return _selected(batch.span, new, stored, matches, is_replaced & is_inside, is_inside, order="number")
+        check_time_zone_shift(*(_times_and_values(kind, rows) for rows in (new, stored)))
+    return _select_rows_to_write(batch.span, new, stored, matches, is_replaced & is_inside, is_inside, order="number")
 
 
-def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, matches: Matches) -> Any:
+def _replaced_stored_mask(kind: Kind, new: pa.Table, stored: pa.Table, matches: Matches) -> Any:
     """Return which unmatched stored rows are replaced: each that is the only one between two unmatched new rows.
 
     Any other stored row is kept. The file just lacks it, and its time would still count as complete if it were deleted.
@@ -213,7 +213,7 @@ def _times_and_values(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]
     return rows["time_ns"].to_numpy() // SECOND_NS * SECOND_NS, rows[matching_of(kind).values[0]]
 
 
-def _selected(
+def _select_rows_to_write(
     span: Range,
     new: pa.Table,
     stored: pa.Table,

@@ -22,7 +22,7 @@ from relay.tables.read.matching import is_well_inside, match_rows, range_indices
 from relay.tables.store.batches import FileRunBatch
 from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, overlap_error
 from relay.tables.store.pending import ADDED, REPLACED, UNCHANGED, MatchedRows, PendingWrite
-from relay.tables.store.rules.contradictions import unexpected_error
+from relay.tables.store.rules.contradictions import unexpected_rows_error
 
 __all__ = ["match_runs"]
 
@@ -41,13 +41,13 @@ def match_runs(batch: FileRunBatch, *, replace: bool) -> MatchedRows:
     extents = [one for one in batch.extents if intersect(batch.span, [one.span])]
     nothing = next(iter(parts.values()))[:0]
     found = [
-        _Comparison(
+        _ExtentComparison(
             batch.kind, extent, pa.concat_tables([nothing, *(parts[at] for at in extent.sources if at in parts)])
         )
         for extent in extents
     ]
     for earlier, later in pairwise(found):
-        later.check_cut_from(earlier)
+        later.check_no_boundary_repeats(earlier)
     for within, page in _stored_pages(batch):
         for comparison in found:
             comparison.add(within, page, is_strict=replace)
@@ -60,7 +60,7 @@ def match_runs(batch: FileRunBatch, *, replace: bool) -> MatchedRows:
             counts[UNCHANGED] += len(one.rows)
             continue
         if not replace:
-            one.check_vacant(batch.proved)
+            one.check_rows_can_be_added(batch.proved)
         outcomes[one.extent] = REPLACING if one.held else NEW
         counts += Counter({ADDED: len(one.rows), REPLACED: one.held})
         taken.append(one.rows)
@@ -89,7 +89,7 @@ def _stored_pages(batch: FileRunBatch) -> Iterator[tuple[Range, pa.Table]]:
         left = Range(end_ns, left.end_ns)
 
 
-class _Comparison:
+class _ExtentComparison:
     """Compares an extent's rows in one chunk with the stored rows, a page at a time.
 
     Attributes:
@@ -110,21 +110,21 @@ class _Comparison:
         is_held = self.extent.holds(page)
         if self.extent.has_receipts or self.extent.is_of_books:
             return is_held
-        is_beyond = self.extent.beyond_cuts(page)
+        is_beyond = self.extent.boundary_run_mask(page)
         if is_beyond.any():
-            is_beyond[is_beyond] = ~self._repeats(page.filter(is_beyond))
+            is_beyond[is_beyond] = ~self._duplicate_mask(page.filter(is_beyond))
         return is_held & ~is_beyond
 
-    def check_cut_from(self, earlier: _Comparison) -> None:
+    def check_no_boundary_repeats(self, earlier: _ExtentComparison) -> None:
         """Raise if the previous file of this import ends with rows that this file repeats at its first timestamp."""
-        if self.extent.is_of_books or not self.extent.is_cut_from(earlier.extent):
+        if self.extent.is_of_books or not self.extent.directly_continues(earlier.extent):
             return
         shared = earlier.rows.filter(pc.equal(earlier.rows["time_ns"], self.extent.span.start_ns))
-        if not earlier.extent.has_receipts and self._repeats(shared).any():
+        if not earlier.extent.has_receipts and self._duplicate_mask(shared).any():
             moment = Range(self.extent.span.start_ns, self.extent.span.start_ns + 1)
             raise overlap_error(self._kind, shared["ticker"][0].as_py(), moment)
 
-    def _repeats(self, others: pa.Table) -> Any:
+    def _duplicate_mask(self, others: pa.Table) -> Any:
         """Return which of ``others`` match one of the extent's rows."""
         near = self.rows.filter(pc.is_in(self.rows["time_ns"], pc.unique(others["time_ns"])))
         return match_rows(self._kind, near, others).is_offered
@@ -136,9 +136,11 @@ class _Comparison:
         self._ticker = self._ticker or (held["ticker"][0].as_py() if len(held) else "")
         self._has_neighbors |= bool((range_indices([self.extent.span], page["time_ns"]) == 0).any())
         if self.is_equal:
-            self.is_equal = self._equals(range_indices([within], self.rows["time_ns"]) == 0, held, is_strict=is_strict)
+            self.is_equal = self._equals_stored_rows(
+                range_indices([within], self.rows["time_ns"]) == 0, held, is_strict=is_strict
+            )
 
-    def check_vacant(self, proved: Sequence[Range]) -> None:
+    def check_rows_can_be_added(self, proved: Sequence[Range]) -> None:
         """Raise if the rows cannot be added to the stored ones."""
         table = self._kind.storage.table
         if self.held:
@@ -154,9 +156,9 @@ class _Comparison:
         times_ns = self.rows["time_ns"].to_numpy()
         is_unexpected = is_well_inside(proved, times_ns) & (times_ns >= start_ns)
         if is_unexpected.any():
-            raise unexpected_error(table.replace("_", " "), times_ns[is_unexpected], ())
+            raise unexpected_rows_error(table.replace("_", " "), times_ns[is_unexpected], ())
 
-    def _equals(self, is_in_page: Any, held: pa.Table, *, is_strict: bool) -> bool:
+    def _equals_stored_rows(self, is_in_page: Any, held: pa.Table, *, is_strict: bool) -> bool:
         if is_in_page.sum() != len(held):
             return False
         own = self.rows.filter(is_in_page)

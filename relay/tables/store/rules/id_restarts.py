@@ -12,12 +12,12 @@ from relay.model.ranges import Range
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["fit_to_stored", "neighbor_trades"]
+__all__ = ["neighbor_trades", "renumber_to_stored_series"]
 
 _Trade = tuple[int, int]
 
 
-def fit_to_stored(records: Sequence[PastRows], stored: SeriesSnapshot) -> int | None:
+def renumber_to_stored_series(records: Sequence[PastRows], stored: SeriesSnapshot) -> int | None:
     """Renumber an attempt's records in place, and clip their spans if trades of an earlier listing are stored.
 
     Returns:
@@ -57,12 +57,12 @@ def neighbor_trades(
     rows = stored.neighbors(ticker, Range(time_ns + 1, time_ns + 1))
     rows = rows.filter(is_eligible(rows["trade_number"].to_numpy()))
     trades = [(row["trade_number"], row["time_ns"]) for row in rows.to_pylist()]
-    before = max((one for one in trades if one[1] <= time_ns), key=_by_time, default=None)
-    after = min((one for one in trades if one[1] > time_ns), key=_by_time, default=None)
+    before = max((one for one in trades if one[1] <= time_ns), key=_time_sort_key, default=None)
+    after = min((one for one in trades if one[1] > time_ns), key=_time_sort_key, default=None)
     return before, after
 
 
-def _by_time(trade: _Trade) -> _Trade:
+def _time_sort_key(trade: _Trade) -> _Trade:
     return trade[1], trade[0]
 
 

@@ -16,7 +16,7 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
 from relay.model.kinds.tick.matching import is_local
 from relay.model.sources import archive_source
-from relay.tables.read.matching import match_rows, stored_near
+from relay.tables.read.matching import match_rows, read_nearby_stored_rows
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
 __all__ = ["without_file_copies"]
@@ -45,7 +45,7 @@ def without_file_copies(
 
 def _is_stored_from_file(rows: pa.Table, kind: Kind, stored: SeriesSnapshot) -> np.ndarray:
     is_archived = pc.starts_with(pc.field("fetched_from"), archive_source(""))
-    of_files = stored_near(stored, kind, rows).filter(pc.field("imported_from").is_valid() | is_archived)
+    of_files = read_nearby_stored_rows(stored, kind, rows).filter(pc.field("imported_from").is_valid() | is_archived)
     # The log may hold a record twice, and rows without ids are matched one for one.
     _, firsts, places = np.unique(rows[kind.storage.number].to_numpy(), return_index=True, return_inverse=True)
     return np.asarray(match_rows(kind, rows.take(firsts), of_files).is_stored[places])

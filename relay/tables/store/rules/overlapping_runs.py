@@ -19,7 +19,7 @@ from relay.model.kinds.registry import BOOK
 from relay.model.kinds.tick.matching import is_local
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range
-from relay.tables.read.matching import contents_of
+from relay.tables.read.matching import unambiguous_content_keys
 
 __all__ = ["DeduplicatedRows", "interrupted_tickers", "without_overlaps"]
 
@@ -71,7 +71,7 @@ def without_overlaps(
     for ticker, own in _indices_by_ticker(offered).items():
         runs = _TickerRuns(kind, stored, stored_places.get(ticker, own[:0]), offered, own)
         is_kept[places[own]] = runs.resolve()
-        if contested_ns := runs.contested_ns(highest.get(ticker, 0)):
+        if contested_ns := runs.overlap_until_ns(highest.get(ticker, 0)):
             reach[ticker] = contested_ns
     return DeduplicatedRows(rows if is_kept.all() else rows.filter(is_kept), reach)
 
@@ -111,11 +111,11 @@ class _TickerRuns:
         self._kind = kind
         self._sides = (stored, old), (offered, new)
         numbers, self._firsts, self._inverse = np.unique(
-            self._column(kind.storage.number), return_index=True, return_inverse=True
+            self._combined_column(kind.storage.number), return_index=True, return_inverse=True
         )
         self._numbers = numbers
-        self._times = self._column("time_ns")[self._firsts]
-        self._received = self._column("received_ns")[self._firsts]
+        self._times = self._combined_column("time_ns")[self._firsts]
+        self._received = self._combined_column("received_ns")[self._firsts]
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
         # One attempt skips a single number where its times step back. That does not start another run.
@@ -129,7 +129,7 @@ class _TickerRuns:
                 self._is_kept[run] = self._is_stored[run] | ~self._is_in_other_run(run)
         return self._is_kept[self._inverse[len(self._sides[0][1]) :]]
 
-    def contested_ns(self, highest: int) -> int:
+    def overlap_until_ns(self, highest: int) -> int:
         """Return the time up to which other runs may duplicate rows of the newest run; 0 if none overlaps it."""
         if self._numbers[-1] < highest:
             return int(self._times.max()) + RECEIPT_LAG_NS
@@ -158,11 +158,11 @@ class _TickerRuns:
 
     def _has_duplicates(self, run: slice, theirs: Any, *, is_later: bool) -> Any:
         has_duplicates = np.zeros(run.stop - run.start, bool)
-        ours = self._near(np.arange(run.start, run.stop), theirs)
+        ours = self._indexes_near_in_time(np.arange(run.start, run.stop), theirs)
         if not len(ours):
             return has_duplicates
-        their_contents = self._contents(self._near(theirs, ours))
-        our_contents = self._contents(ours)
+        their_contents = self._content_keys(self._indexes_near_in_time(theirs, ours))
+        our_contents = self._content_keys(ours)
         has_duplicates[ours - run.start] = pc.is_in(our_contents, their_contents, skip_nulls=True)
         # A run's first number is its start time in microseconds. Later numbers fall behind the clock.
         is_first = is_later and ours[0] == run.start and self._numbers[run.start] >= self._received[run.start] // 1_000
@@ -171,20 +171,20 @@ class _TickerRuns:
             has_duplicates[0] = False
         return has_duplicates
 
-    def _near(self, places: Any, others: Any) -> Any:
+    def _indexes_near_in_time(self, places: Any, others: Any) -> Any:
         times = self._times[places]
         is_near = (times >= self._times[others].min() - RECEIPT_LAG_NS) & (
             times <= self._times[others].max() + RECEIPT_LAG_NS
         )
         return places[is_near]
 
-    def _contents(self, places: Any) -> pa.Array:
+    def _content_keys(self, places: Any) -> pa.Array:
         (stored, old), (offered, new) = self._sides
         wanted = self._firsts[places]
         is_old = wanted < len(old)
         parts = stored.take(old[wanted[is_old]]), offered.take(new[wanted[~is_old] - len(old)])
-        contents = pa.concat_arrays([contents_of(self._kind, part) for part in parts])
+        contents = pa.concat_arrays([unambiguous_content_keys(self._kind, part) for part in parts])
         return contents.take(np.argsort(np.argsort(~is_old, kind="stable")))
 
-    def _column(self, name: str) -> Any:
+    def _combined_column(self, name: str) -> Any:
         return np.concatenate([rows[name].take(places).fill_null(0).to_numpy() for rows, places in self._sides])

@@ -12,7 +12,7 @@ from ingestors.exchanges import registry
 from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import ExchangeDefinition
 from ingestors.exchanges.exchange import open_exchange
-from ingestors.feeds.dependencies import for_ever
+from ingestors.feeds.dependencies import unlimited_lease_end_ns
 from ingestors.feeds.factory import open_live_service
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.server import SimulatedExchange
@@ -35,7 +35,9 @@ BYBIT = "BTC/USDT:USDT.BYBIT"
 
 
 @asynccontextmanager
-async def attempt(server, log, folder, ticker, *, epoch, lease_end_ns=for_ever, counters=None, **realtime):
+async def attempt(
+    server, log, folder, ticker, *, epoch, lease_end_ns=unlimited_lease_end_ns, counters=None, **realtime
+):
     """Run the live side of an ingestor with one feed."""
     name, context = ticker.rpartition(".")[2], new_context()
     relay = f"ipc://{folder.parent}/none"

@@ -26,7 +26,7 @@ from ingestors.feeds.live_market import LiveMarket
 from ingestors.feeds.live_socket import SocketBounds
 from ingestors.feeds.service import LiveService
 from ingestors.feeds.spill import Spill
-from relay.model.evidence import proved, runs_of, spans_of_rows
+from relay.model.evidence import find_consecutive_runs, proved, unrefuted_spans_from_dicts
 from relay.model.kinds.registry import KINDS, QUOTE, TICK
 from relay.model.tickers import parse_ticker
 from relay.observability import Counters
@@ -144,8 +144,10 @@ class Recorder:
         decoded = decode_records(pa.concat_tables(record_tables(iter(records))), kinds, seen_at_us=1)
         assert not len(decoded.quarantine)
         rows = decoded.rows[kind.storage.table]
-        runs = runs_of(rows, "trade_number" if kind is TICK else kind.storage.number)
-        return sorted(rows["sequence"].to_pylist()), proved(runs, spans_of_rows(decoded.spans.to_pylist(), []))
+        runs = find_consecutive_runs(rows, "trade_number" if kind is TICK else kind.storage.number)
+        return sorted(rows["sequence"].to_pylist()), proved(
+            runs, unrefuted_spans_from_dicts(decoded.spans.to_pylist(), [])
+        )
 
 
 @asynccontextmanager

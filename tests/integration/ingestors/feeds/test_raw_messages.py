@@ -13,16 +13,16 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from ingestors.captures.folder import RawBounds, RawFolder
-from ingestors.captures.keeper import RawKeeper
+from ingestors.captures.folder import RawFolder, RawRetentionLimits
+from ingestors.captures.keeper import RawMessageRecorder
 from ingestors.captures.reader import read_captures
-from ingestors.captures.streams import RawStream, watch_answers
+from ingestors.captures.streams import RawStream, install_response_recorder
 from ingestors.clock import system_clock
 from ingestors.exchanges.registry import segment_of
 from ingestors.settings import IngestorSettings
 from relay.disk.budget import Budget
 from relay.disk.usage import RAW_FOLDER, write_budget
-from relay.files.capture_lines import ANSWER, NOTE, line_of, message_of, parse_line
+from relay.files.capture_lines import ANSWER, NOTE, format_capture_line, message_of, parse_line
 from relay.files.captures import CaptureOptions
 from relay.files.raw.extract import RawSelection, write_capture
 from relay.model.kinds.registry import KINDS
@@ -65,7 +65,7 @@ def pieces(folder):
 
 def test_one_markets_messages_come_back_without_secrets_and_a_damaged_block_breaks_the_connection(tmp_path):
     stream, connection = open_stream()
-    folder = RawFolder(tmp_path, RawBounds(DAY_NS, 0.5), [b"echoed-key"])
+    folder = RawFolder(tmp_path, RawRetentionLimits(DAY_NS, 0.5), [b"echoed-key"])
     odd = [b'{"s":"BTCUSDT","x":"\xe5\xb8\x81"}', b"\x00\xff\nBTCUSDT", b"BTCUSDT is\nno JSON"]
     reads = [[b'["BTCUSDT","echoed-key"]', b'["WBTCUSDT"]', b'["ETHUSDT"]'], odd, *[[b'["BTCUSDT"]']] * 3]
     sizes = []
@@ -92,7 +92,7 @@ def test_the_oldest_files_go_for_age_for_size_and_for_a_filling_disk(tmp_path, m
         path.write_bytes(b"x")
         os.utime(path, (0, 0))
     stream, connection = open_stream()
-    folder = RawFolder(tmp_path, RawBounds(DAY_NS, 0.05), [])
+    folder = RawFolder(tmp_path, RawRetentionLimits(DAY_NS, 0.05), [])
 
     def write(number):
         connection.received([b'["BTCUSDT",%d,"%b"]' % (number, os.urandom(1_000).hex().encode())], time.time_ns())
@@ -123,7 +123,7 @@ def test_raw_messages_keep_to_their_share_of_the_data_folders_budget(tmp_path, m
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=10**9, free=10**9))
     (tmp_path / "run").mkdir()
     stream, connection = open_stream()
-    folder = RawFolder(tmp_path / RAW_FOLDER, RawBounds(DAY_NS, 0.05), [])
+    folder = RawFolder(tmp_path / RAW_FOLDER, RawRetentionLimits(DAY_NS, 0.05), [])
     allow(20_000)
     for number in range(40):
         write(number)
@@ -144,7 +144,7 @@ async def test_a_disk_that_hangs_costs_messages_and_never_a_wait(tmp_path, monke
     monkeypatch.setattr(RawFolder, "write", lambda *arguments: works.wait() and write(*arguments))
     monkeypatch.setattr("ingestors.captures.keeper._QUEUED_BYTES_MAX", 1)
     counters = Counters()
-    keeper = RawKeeper(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=counters)
+    keeper = RawMessageRecorder(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=counters)
     stream = keeper.stream("BINANCE", "", "tick", "wss://example.invalid")
     stream.add(BTC)
     connection = stream.opened(1, "")
@@ -173,7 +173,7 @@ def test_only_real_exchanges_keep_them_by_default():
 @in_loop
 async def test_parsing_again_knows_a_first_quote_from_rest_and_a_channel_that_was_mute(tmp_path):
     ticker = str(BTC.ticker)
-    keeper = RawKeeper(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=Counters())
+    keeper = RawMessageRecorder(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=Counters())
     stream = keeper.stream("BINANCE", "", "quote", "wss://example.invalid")
     stream.add(BTC)
     connection = stream.opened(1, "")
@@ -208,13 +208,13 @@ async def test_parsing_again_knows_a_first_quote_from_rest_and_a_channel_that_wa
 @in_loop
 async def test_parsing_again_knows_the_range_of_a_shallow_snapshot_and_follows_its_deepening(tmp_path):
     ticker = str(BTC.ticker)
-    keeper = RawKeeper(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=Counters())
+    keeper = RawMessageRecorder(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=Counters())
     stream = keeper.stream("BINANCE", "", "book", "wss://example.invalid", is_cumulative=True)
     stream.add(BTC)
     connection = stream.opened(1, "")
     began_ns = time.time_ns()
     gate = SimpleNamespace(url="https://example.invalid")
-    watch_answers(gate)
+    install_response_recorder(gate)
 
     async def answer(_listing, limit, sequence):
         bids = [[str(5_000 - level), "1"] for level in range(limit)]
@@ -227,10 +227,10 @@ async def test_parsing_again_knows_the_range_of_a_shallow_snapshot_and_follows_i
         connection.received([json.dumps({"stream": "btcusdt@depth@100ms", "data": data}).encode()], time.time_ns())
 
     connection.sent(b'{"method":"SUBSCRIBE","params":["btcusdt@depth@100ms"]}')
-    await stream.keeping(answer)(BTC, 100, 1)
+    await stream.with_response_recording(answer)(BTC, 100, 1)
     for sequence in (2, 3, 4):
         receive(sequence)
-    await stream.keeping(answer)(BTC, 1_000, 3)
+    await stream.with_response_recording(answer)(BTC, 1_000, 3)
     receive(5)
     await keeper.close()
     with (tmp_path / "capture.gz").open("wb") as file:
@@ -255,7 +255,10 @@ def parsed_again(folder, ticker, segment, kind, lines):
     with (folder / "capture").open("wb") as file:
         for arrow, seconds, value, path in [(NOTE, 0, head, ""), *lines]:
             time_ns = start_ns + round(seconds * 10**9)
-            file.write(line_of(f"https://example.invalid{path}", arrow, time_ns, json.dumps(value).encode()) + b"\n")
+            file.write(
+                format_capture_line(f"https://example.invalid{path}", arrow, time_ns, json.dumps(value).encode())
+                + b"\n"
+            )
     rows = []
     counts = []
     sink = SimpleNamespace(

@@ -21,7 +21,7 @@ from ingestors.settings import IngestorSettings
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
-from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged
+from ingestors.slots.engine.log_watermark import NOT_LOGGED, LoggedPosition
 from relay.errors import RetryableError
 from relay.eventlog import TICK_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
@@ -98,11 +98,11 @@ class RunningService:
             counters=self.counters,
         )
         self.live.start()
-        self.marks: dict[str, Logged] = {}
+        self.marks: dict[str, LoggedPosition] = {}
         self.jobs: dict[str, asyncio.Task[object]] = {}
         self._published: list[tuple[bytes, object]] = []
 
-    def start(self, ticker: str, *, attempt: int = 1, resume_after: Logged = NOT_LOGGED) -> None:
+    def start(self, ticker: str, *, attempt: int = 1, resume_after: LoggedPosition = NOT_LOGGED) -> None:
         request = work_pb2.DataRequest(
             type=work_pb2.DataRequest.REALTIME_TICKS, job_id=ticker, attempt=attempt, ticker=ticker
         )
@@ -110,7 +110,7 @@ class RunningService:
             request.realtime.resume_after_trade_id = resume_after.trade_id
             request.realtime.resume_after_time = resume_after.time_ns
 
-        def progress(_: int, __: int, watermark: Logged) -> None:
+        def progress(_: int, __: int, watermark: LoggedPosition) -> None:
             self.marks[ticker] = watermark
 
         self.jobs[ticker] = asyncio.get_running_loop().create_task(self.live.run(request, progress))

@@ -14,7 +14,7 @@ import zmq
 from ingestors.clock import system_clock
 from ingestors.slots.engine.job_state import ExchangeSlots
 from ingestors.slots.engine.leases import SlotEngine
-from ingestors.slots.engine.log_watermark import Logged
+from ingestors.slots.engine.log_watermark import LoggedPosition
 from ingestors.slots.worker import Worker
 from relay.observability import Counters
 from relay.protocol.envelope import decode
@@ -53,7 +53,7 @@ class Feeds:
 
     async def run(self, request, progress, lease_end_ns, is_confirmed):
         self.running[request.ticker] = request.realtime.resume_after_trade_id
-        progress(1, 1, Logged("7", 1))
+        progress(1, 1, LoggedPosition("7", 1))
         try:
             await asyncio.Future()
         finally:

@@ -7,10 +7,10 @@ from decimal import Decimal
 import pyarrow as pa
 import pytest
 
-from ingestors.simulation.candle_conventions import float_volume
+from ingestors.simulation.candle_conventions import volume_with_float_noise
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.records import Visible
+from ingestors.simulation.records import VisibilityCutoff
 from ingestors.simulation.server import SimulatedExchange
 from relay.manager.fetches.engine.refetch import repair_jobs
 from relay.model.ranges import Range, from_wire
@@ -24,7 +24,7 @@ from relay.tables.port import SeriesRange
 from relay.tables.reader import open_tables
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.stored.outcome import Outcome
-from relay_client.stored.table_reads import count_changes, read_history, stored_state
+from relay_client.stored.table_reads import count_changes, read_history, read_stored_coverage
 from spark_jobs.fetch.bars.decode import decode_records
 from tests.support.exchanges.simulated import APIS, GENEROUS
 from tests.support.feeds.ingestors import batches, bench
@@ -98,12 +98,17 @@ class Pipeline:
         return result
 
     def true_volumes(self):
-        candles = self.source.candles(FixedGrid(60), start_ns=LAST_30.start_ns, end_ns=NOON, visible=Visible(NOON))
+        candles = self.source.candles(
+            FixedGrid(60), start_ns=LAST_30.start_ns, end_ns=NOON, visible=VisibilityCutoff(NOON)
+        )
         listing = self.source.listing
         exact = [from_scaled(candle.volume_units, listing.size_decimals) for candle in candles]
         if self.exchange != "COINBASE":
             return exact
-        return [Decimal(float_volume(listing, candle) or volume) for candle, volume in zip(candles, exact, strict=True)]
+        return [
+            Decimal(volume_with_float_noise(listing, candle) or volume)
+            for candle, volume in zip(candles, exact, strict=True)
+        ]
 
 
 def as_released(batch):
@@ -156,7 +161,7 @@ def test_recent_provisional_bars_answer_a_repeated_call_unless_some_were_absent(
     pipeline = Pipeline(tmp_path)
     pipeline.faults = faults
     query = pipeline.history().query
-    stored = stored_state(pipeline.tables, query, now_ns=pipeline.world.now_ns + age_s * SECOND, reuse_s=60)
+    stored = read_stored_coverage(pipeline.tables, query, now_ns=pipeline.world.now_ns + age_s * SECOND, reuse_s=60)
     assert (stored.reusable == [LAST_30], stored.delivered) == (is_reused, [LAST_30])
 
 
@@ -215,8 +220,8 @@ def test_what_version_1_stored_too_early_is_repaired_once(stored_too_early):
     [found] = pipeline.tables.premature_ranges()
     assert found.span == Range(NOON - 5 * MINUTE, NOON)
     [job] = repair_jobs([found], jobs_max=10, new_id=lambda: "repair", now_ns=world.now_ns)
-    world.run(world.table.schedule(job))
-    assert world.table.schedule(replace(job, job_id="after a restart")) == []
+    world.run(world.table.schedule_refetch(job))
+    assert world.table.schedule_refetch(replace(job, job_id="after a restart")) == []
     pipeline.advance(1)
     assert volumes(pipeline.read()) == pipeline.true_volumes()
     assert pipeline.tables.premature_ranges() == []

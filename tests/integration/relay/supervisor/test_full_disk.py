@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from relay.disk.room import SpaceNeed, has_room, keep_reserve, lack_of_room
+from relay.disk.room import SpaceNeed, ensure_reserve_file, has_room, low_space_message
 from relay.disk.usage import disk_state
 from relay.errors import RetryableError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.supervisor.children import Child
 from relay.supervisor.folder.data_folder import read_state
-from relay.supervisor.part import Part, guarded
+from relay.supervisor.part import ProcessSpec, guarded
 from relay.supervisor.restart_requests import ask_for_restart
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.supervise import Supervisor
@@ -43,7 +43,7 @@ def _started_pid(process):
 def test_a_log_that_has_died_is_started_only_with_room_and_never_from_the_reserve(disk, tmp_path, name):
     said = []
     supervisor = Supervisor(UpSettings(data_folder=disk.folder), said.append)
-    child = Child(Part(name, SERVER, ready_port=free_port()), tmp_path / "server.log")
+    child = Child(ProcessSpec(name, SERVER, ready_port=free_port()), tmp_path / "server.log")
     supervisor._children = [child]
     try:
         supervisor._watch_disk()
@@ -65,7 +65,7 @@ def test_a_log_that_has_died_is_started_only_with_room_and_never_from_the_reserv
 
 
 def test_a_start_uses_the_reserve_and_without_one_starts_nothing(disk):
-    keep_reserve(disk.folder)
+    ensure_reserve_file(disk.folder)
     disk.fill()
     Supervisor(UpSettings(data_folder=disk.folder), print).stop()
     disk.fill()
@@ -75,11 +75,11 @@ def test_a_start_uses_the_reserve_and_without_one_starts_nothing(disk):
 
 def test_a_restart_frees_the_reserve_for_the_log_but_not_for_the_feeds(disk):
     (disk.folder / "run").mkdir()
-    keep_reserve(disk.folder)
+    ensure_reserve_file(disk.folder)
     disk.fill(leave=2 * STEP_BYTES - 4096)
     with pytest.raises(Exception, match="relay up has ended"):
         next(ask_for_restart(disk.folder, 1, {}))
-    keep_reserve(disk.folder)
+    ensure_reserve_file(disk.folder)
     assert has_room(disk.folder, SpaceNeed.LOG_START)
     assert not has_room(disk.folder, SpaceNeed.FEEDS)
     assert "the disk is full" in disk_state(disk.folder, 0).warning
@@ -92,7 +92,7 @@ def test_a_disk_without_inodes_has_no_room(tmp_path):
     with memory_disk(tmp_path, 64, inodes=128):
         for number in range(124):
             (tmp_path / str(number)).touch()
-        assert "inodes" in lack_of_room(tmp_path / "kafka", SpaceNeed.LOG_START)
+        assert "inodes" in low_space_message(tmp_path / "kafka", SpaceNeed.LOG_START)
 
 
 def test_an_ingestor_writes_nothing_to_a_log_whose_disk_is_nearly_full(disk):

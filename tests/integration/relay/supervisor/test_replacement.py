@@ -16,14 +16,14 @@ from relay.errors import RelayError, SettingsError
 from relay.supervisor.children import Child
 from relay.supervisor.commands import restart, service, status
 from relay.supervisor.folder.data_folder import RESTART_LEVEL, STATE_FILE, DataFolder
-from relay.supervisor.part import Part
-from relay.supervisor.planning.ingestors import SPARE, adopt_spills
+from relay.supervisor.part import ProcessSpec
+from relay.supervisor.planning.ingestors import SPARE, adopt_orphaned_spills
 from relay.supervisor.planning.layout import PlatformLayout
-from relay.supervisor.replacement import Replacement
+from relay.supervisor.replacement import RollingRestart
 from relay.supervisor.replan import replan
 from relay.supervisor.restart_requests import next_request
 from relay.supervisor.settings import UpSettings
-from relay.supervisor.start_watch import StartWatch
+from relay.supervisor.start_watch import AdaptiveStartTimeout
 from relay.supervisor.supervise import Supervisor
 from tests.support.processes import free_port, wait_until
 
@@ -39,7 +39,7 @@ _REFUSING = "import sys; print('Error: expected other settings'); sys.exit(2)"
 def _part(name, program=_SERVING):
     port = free_port()
     command = (sys.executable, "-S", "-c", program, str(port))
-    return Part(name, command, ready_port=port, hands_over=name.startswith("ingestor"))
+    return ProcessSpec(name, command, ready_port=port, hands_over=name.startswith("ingestor"))
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ def _pids(supervisor):
 
 def _restart(supervisor, *, failing="", report=lambda _: None):
     *parts, spare = (_part(name, _REFUSING if name == failing else _SERVING) for name in ("manager", "ingestor", SPARE))
-    replacement = Replacement(
+    replacement = RollingRestart(
         supervisor._children, supervisor._settings, config_file=supervisor.config_file, token="", report=report
     )
     steps = replacement.run(PlatformLayout(parts, spare, "new"))
@@ -86,11 +86,11 @@ def test_a_part_that_is_still_at_work_is_not_late_and_its_last_line_is_no_reason
     child.start(0)
     try:
         wait_until(lambda: child.log.read_text() and child._cpu_s() > 0.1, what="the part to work")
-        assert not child.is_late(StartWatch(1, 0), 2)
+        assert not child.is_late(AdaptiveStartTimeout(1, 0), 2)
         assert child.failure_reason().startswith("it reported no error")
         with child.log.open("a") as log:
             log.write("Error: no catalog\n")
-        assert child.is_late(StartWatch(1, 0), 2)
+        assert child.is_late(AdaptiveStartTimeout(1, 0), 2)
     finally:
         child.signal(signal.SIGKILL, group=True)
 
@@ -214,7 +214,7 @@ def test_what_the_spare_has_spilled_goes_to_the_first_ingestor_at_the_next_start
         spill = Spill(tmp_path / "ingestor" / name, bytes_max=2**20)
         spill.append(LogEntry("topic", b"key", name.encode()))
         spill.close()
-    adopt_spills(UpSettings(data_folder=tmp_path))
+    adopt_orphaned_spills(UpSettings(data_folder=tmp_path))
     spill = Spill(tmp_path / "ingestor" / "spill", bytes_max=2**20)
     values = []
     while (entry := spill.peek()) is not None:
@@ -244,7 +244,7 @@ def test_what_the_spare_has_spilled_goes_to_the_running_ingestor_when_a_restart_
 def test_a_spare_that_still_runs_keeps_its_spill(tmp_path):
     spill = Spill(tmp_path / "ingestor" / "spill-spare", bytes_max=2**20)
     spill.append(LogEntry("topic", b"key", b"value"))
-    adopt_spills(UpSettings(data_folder=tmp_path), ["ingestor", SPARE])
+    adopt_orphaned_spills(UpSettings(data_folder=tmp_path), ["ingestor", SPARE])
     assert spill.peek().value == b"value"
     spill.close()
 

@@ -16,8 +16,8 @@ from click.testing import CliRunner
 from relay.supervisor import commands
 from relay.supervisor.children import Child, is_ready
 from relay.supervisor.folder.data_folder import DataFolder
-from relay.supervisor.part import Part
-from relay.supervisor.status_page import death_lines, describe_parts, is_working, tables_of, verdict
+from relay.supervisor.part import ProcessSpec
+from relay.supervisor.status_page import describe_parts, is_working, recent_crash_lines, status_tables, verdict
 
 
 @contextmanager
@@ -131,18 +131,18 @@ def test_feeds_and_recordings_get_one_row_for_each_reason():
         for ticker, reason in reasons.items()
     ]
     parts = [{"name": "part", "health": "ready", "tickers": feeds, "failing_recordings": failing}]
-    live, recorded = tables_of(parts, shows_all=False)
+    live, recorded = status_tables(parts, shows_all=False)
     assert list(live.columns[0].cells) == ["A/USDT.OKX and 2 more", "D/USDT.OKX"]
     assert recorded.row_count == 2
 
 
 def test_a_killed_part_is_called_killed_for_a_day(tmp_path):
-    child = Child(Part("history", ("tail", "-f", "/dev/null")), tmp_path / "jobs.log")
+    child = Child(ProcessSpec("history", ("tail", "-f", "/dev/null")), tmp_path / "jobs.log")
     child.start(0)
     child.signal(signal.SIGKILL)
     child.wait(time.monotonic() + 60)
-    child.note_death(child.exit_code())
+    child.record_exit(child.exit_code())
     parts = describe_parts([{"name": "history", "pid": None, "deaths": 1, "log": "", "last_death": child.last_death}])
-    [line] = death_lines(parts, time.time_ns())
+    [line] = recent_crash_lines(parts, time.time_ns())
     assert line.endswith("jobs was killed (signal 9), perhaps for lack of memory")
-    assert death_lines(parts, time.time_ns() + 86_400 * 10**9) == []
+    assert recent_crash_lines(parts, time.time_ns() + 86_400 * 10**9) == []

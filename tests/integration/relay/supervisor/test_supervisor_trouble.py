@@ -18,7 +18,7 @@ from relay.supervisor.children import Child, is_ready
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.supervise import Supervisor
 from tests.support.disks import memory_disk
@@ -35,7 +35,7 @@ WITH_CHILD = (
 
 def supervise(folder: Path, command: tuple[str, ...], said: list[str]) -> tuple[Supervisor, Child]:
     supervisor = Supervisor(UpSettings(data_folder=folder), said.append)
-    child = Child(Part("part", command, ready_port=1), folder / "logs" / "part.log")
+    child = Child(ProcessSpec("part", command, ready_port=1), folder / "logs" / "part.log")
     supervisor._children = [child]
     return supervisor, child
 
@@ -89,7 +89,7 @@ def test_output_that_cannot_be_written_ends_nothing(tmp_path):
         raise OSError(28, "No space left on device")
 
     supervisor = Supervisor(UpSettings(data_folder=tmp_path), report)
-    supervisor._children = [Child(Part("part", ("/bin/true",), ready_port=1), tmp_path / "logs" / "part.log")]
+    supervisor._children = [Child(ProcessSpec("part", ("/bin/true",), ready_port=1), tmp_path / "logs" / "part.log")]
     wait_until(lambda: supervisor.poll() or supervisor._children[0].policy.deaths, what="the part to die")
     supervisor.stop()
 
@@ -120,9 +120,9 @@ def test_a_port_that_another_process_holds_makes_no_part_ready():
         port = listener.getsockname()[1]
         other = subprocess.Popen(WAITING)
         try:
-            assert not is_ready(Part("kafka", WAITING, ready_port=port), other.pid)
-            assert is_ready(Part("kafka", WAITING, ready_port=port), os.getpid())
-            assert not is_ready(Part("kafka", WAITING, ready_port=port), None)
+            assert not is_ready(ProcessSpec("kafka", WAITING, ready_port=port), other.pid)
+            assert is_ready(ProcessSpec("kafka", WAITING, ready_port=port), os.getpid())
+            assert not is_ready(ProcessSpec("kafka", WAITING, ready_port=port), None)
         finally:
             other.kill()
             other.wait()
@@ -131,7 +131,7 @@ def test_a_port_that_another_process_holds_makes_no_part_ready():
 def test_a_kafka_whose_folder_was_removed_gets_new_files_before_it_starts_again(tmp_path):
     said = []
     supervisor = Supervisor(UpSettings(data_folder=tmp_path, event_log="kafka"), said.append)
-    supervisor._children = [Child(Part("kafka", WAITING, ready_port=1), tmp_path / "logs" / "kafka.log")]
+    supervisor._children = [Child(ProcessSpec("kafka", WAITING, ready_port=1), tmp_path / "logs" / "kafka.log")]
     try:
         supervisor.poll()
     finally:
@@ -171,8 +171,8 @@ def test_a_slow_log_does_not_stop_a_working_ingestor(tmp_path):
     supervisor = Supervisor(UpSettings(data_folder=tmp_path).model_copy(update={"ready_seconds": 0}), said.append)
     port = free_port()
     listening = f"import socket; server = socket.create_server(('127.0.0.1', {port})); {WAITING[-1]}"
-    working = Part("ingestor", (sys.executable, "-c", listening), ready_port=port, hands_over=True)
-    parts = working, Part("eventlog", WAITING, ready_port=free_port())
+    working = ProcessSpec("ingestor", (sys.executable, "-c", listening), ready_port=port, hands_over=True)
+    parts = working, ProcessSpec("eventlog", WAITING, ready_port=free_port())
     ingestor, _ = supervisor._children = [Child(one, tmp_path / "logs" / f"{one.name}.log") for one in parts]
     try:
         wait_until(lambda: supervisor.poll() or ingestor.ready, what="the ingestor")
@@ -187,7 +187,7 @@ def test_a_slow_log_does_not_stop_a_working_ingestor(tmp_path):
 def test_without_a_working_ingestor_only_late_jobs_let_the_start_succeed(tmp_path, late, needs_jobs):
     said = []
     supervisor = Supervisor(UpSettings(data_folder=tmp_path).model_copy(update={"ready_seconds": 0}), said.append)
-    child = Child(Part(late, WAITING, ready_port=free_port()), tmp_path / "logs" / "part.log")
+    child = Child(ProcessSpec(late, WAITING, ready_port=free_port()), tmp_path / "logs" / "part.log")
     supervisor._children = [child]
     try:
         if late == "history" and not needs_jobs:

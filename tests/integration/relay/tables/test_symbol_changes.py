@@ -23,7 +23,7 @@ from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import NAMESPACE, SYMBOL_CHANGES_TABLE, SYMBOL_TABLE
 from relay.tables.writer import TableWriter
 from relay_client.values.symbols import states_of
-from spark_jobs.fetch.bars.committer import Committed, HistoryCommitter
+from spark_jobs.fetch.bars.committer import CommitResult, HistoryCommitter
 from spark_jobs.fetch.bars.contradictions import ContradictionLog
 from spark_jobs.fetch.bars.writers import DriverBarsWriter
 from tests.support.stored.batches import BTC, batch, record
@@ -70,7 +70,7 @@ class Job:
                 setattr(market, field, value)
             self.logs[SYMBOLS].append(record(market))
 
-    def process(self) -> Committed:
+    def process(self) -> CommitResult:
         """Commit what the logs hold behind the positions."""
         rows = [
             {"topic": topic, "partition": 0, "offset": offset, "key": BTC.encode(), "value": values[offset]}

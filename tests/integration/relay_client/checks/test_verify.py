@@ -29,7 +29,7 @@ from relay.tables.verify.market_check import verify_market
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client import AsyncClient, DataDiffersWarning
-from relay_client.checks.api import verified_span
+from relay_client.checks.api import parse_verification_range
 from spark_jobs.imports.job import ImportRequest, run_import
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.verify import finished_days
@@ -129,7 +129,9 @@ def test_a_range_without_rows_is_unchecked_and_bad_arguments_are_refused(client)
     for tickers in ([], "BTC"):
         with pytest.raises(SettingsError):
             client.checks.verify(tickers)
-    assert verified_span(start=None, end=None, last=None, unit=None, now_ns=5 * DAY + 1) == Range(4 * DAY, 5 * DAY)
+    assert parse_verification_range(start=None, end=None, last=None, unit=None, now_ns=5 * DAY + 1) == Range(
+        4 * DAY, 5 * DAY
+    )
 
 
 def test_the_async_client_and_the_command_say_the_same(world):

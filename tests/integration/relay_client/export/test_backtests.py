@@ -16,7 +16,7 @@ import pytest
 from relay.errors import PeerError, SettingsError
 from relay.files.options import ReadOptions
 from relay.model.books.levels import LEVELS_MAX
-from relay.model.books.stored import sampled, stretches_of
+from relay.model.books.stored import read_stretches, sampled
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
@@ -90,7 +90,7 @@ def stored_digests(tables, ticker, times):
     """Yield the digests of all received bids and asks at each time."""
     snapshot = open_tables(tables).snapshot(BOOK)
     whole = Range(times[0], times[-1] + 1)
-    stretches = stretches_of(lambda span, columns: snapshot.page(ticker, span, 1_000, columns), whole)
+    stretches = read_stretches(lambda span, columns: snapshot.page(ticker, span, 1_000, columns), whole)
     for cursor in sampled(stretches, times):
         if cursor is None:
             yield [digest([])] * 2

@@ -16,7 +16,7 @@ from relay.tables.reader import open_tables
 from relay.tables.store.bulk import BulkWriter
 from relay_client import ClockWarning, Gap, Quote
 from relay_client.live.batches import Batcher
-from spark_jobs.batch.research import JoinJob, join_shards, traded_times
+from spark_jobs.batch.research import JoinJob, plan_join_shards, traded_times
 from spark_jobs.batch.shards import OutputFolder
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay
@@ -157,7 +157,7 @@ def test_without_quotes_a_trade_gets_the_book_strictly_before_it(world, client, 
     tables = open_tables(world.tables)
     join = QuoteJoin(with_quote=True, markouts={"mid_100ms": 100 * MS})
     trades, quotes, books = (BulkWriter(world.tables).view(kind.storage.table, "") for kind in (TICK, QUOTE, BOOK))
-    for shard in join_shards(tables, traded_times(tables, [BOOKED.ticker], Range(0, 2**62)), join):
+    for shard in plan_join_shards(tables, traded_times(tables, [BOOKED.ticker], Range(0, 2**62)), join):
         JoinJob(trades, quotes, OutputFolder(f"file://{tmp_path}", {}), join, books).run(shard)
     assert pq.read_table(tmp_path).to_pylist() == rows.to_pylist()
 
@@ -265,7 +265,7 @@ def test_the_sdk_and_the_job_report_the_holes_of_the_other_market(world, client,
     join = QuoteJoin(with_quote=True, markouts={"mid_500ms": 500 * MS}, mid_of=other)
     views = (BulkWriter(world.tables).view(kind.storage.table, "") for kind in (TICK, QUOTE))
     job = JoinJob(*views, OutputFolder(f"file://{tmp_path}", {}), join)
-    shards = join_shards(tables, traded_times(tables, [FETCHED.ticker], Range(0, 2**62)), join)
+    shards = plan_join_shards(tables, traded_times(tables, [FETCHED.ticker], Range(0, 2**62)), join)
     assert sum(job.run(shard)[1]["without_mid"] for shard in shards) == 12
     assert pq.read_table(tmp_path).to_pylist() == client.ticks(FETCHED.ticker, **asked).to_arrow().to_pylist()
 

@@ -16,7 +16,7 @@ from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
 from relay.tables.store.bulk import BulkWriter
 from relay_client import Book, Quote, Tick
-from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards, traded_times
+from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, plan_join_shards, traded_times
 from spark_jobs.batch.shards import OutputFolder
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.client_world import ready_world
@@ -176,7 +176,7 @@ def test_the_tasks_of_the_batch_jobs_write_what_the_sdk_returns(world, client, t
     tables = open_tables(world.tables)
     tickers = traded_times(tables, ["BTC/*"], span)
     trades, quotes, books = (BulkWriter(world.tables).view(kind.storage.table, SPOT) for kind in (TICK, QUOTE, BOOK))
-    for shard in join_shards(tables, tickers, join):
+    for shard in plan_join_shards(tables, tickers, join):
         JoinJob(trades, quotes, OutputFolder(f"file://{tmp_path}/joined", {}), join, books).run(shard)
     for shard in bar_shards(tables, tickers, span):
         TradeBarsJob(trades, OutputFolder(f"file://{tmp_path}/bars", {}), "count", Decimal(100)).run(shard)

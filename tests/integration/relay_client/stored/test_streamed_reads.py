@@ -12,7 +12,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from relay.errors import PeerError, SettingsError
-from relay.model.evidence import runs_of
+from relay.model.evidence import find_consecutive_runs
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.tables.catalog import open_catalog, open_table
@@ -26,7 +26,7 @@ from relay.tables.upkeep.compaction import CompactionRules, compact
 from relay.tables.writer import open_writable_tables
 from relay_client import AsyncClient, AsyncSubscription, AsyncTickPlayer, Gap, Subscription, Tick, TickPlayer
 from relay_client.live import stored_pages, tracks
-from relay_client.live.batches import record_batch
+from relay_client.live.batches import ticks_to_record_batch
 from relay_client.stored import stored_batches
 from tests.integration.relay_client.stored.test_stored_ticks import END, SECOND, START, T0, every_ticker
 from tests.integration.relay_client.test_commands import relay
@@ -118,7 +118,7 @@ def test_every_way_of_reading_gives_the_same_rows_and_holes(world):
             player = client.replay(TICKERS, numbers=numbers, **RANGE)
             assert [next(player), next(iter(player))] == objects[:2]
             batches = list(player.batches(max_rows=64))
-            assert pa.concat_batches(batches) == record_batch(objects[2:], is_scaled=numbers == "scaled")
+            assert pa.concat_batches(batches) == ticks_to_record_batch(objects[2:], is_scaled=numbers == "scaled")
             assert max(map(len, batches)) == 64
             assert player.counters()["received"] == len(rows)
             assert player.events() == [item for item in played if isinstance(item, Gap)]
@@ -133,7 +133,7 @@ def test_statistics_prove_whole_row_groups_without_reading_them(world, monkeypat
     store(world, list(trades(BTC, 500, random.Random(2))))
     with closing(open_tables(world.tables)) as tables:
         span = Range(T0, T0 + 600 * SECOND)
-        runs = runs_of(tables.read_numbers(TICK, BTC, within=span))
+        runs = find_consecutive_runs(tables.read_numbers(TICK, BTC, within=span))
         monkeypatch.setattr(RowGroup, "read", None)
         assert tables.read_runs(TICK, BTC, within=span) == (runs, 0)
         [series] = tables.inventory("*", kind="tick")

@@ -15,7 +15,7 @@ from ingestors.simulation.contract_state import interest_samples, price_candles
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import PeerError
 from relay.eventlog import PAST_TOPIC
-from relay.manager.engine.evidence import JobDecision, judge
+from relay.manager.engine.evidence import JobDecision, decide_job_action
 from relay.manager.engine.model import Job, JobKind, JobState
 from relay.manager.fetches.lookups import gather_evidence
 from relay.model.evidence import source_of
@@ -160,7 +160,9 @@ def test_the_manager_ends_a_request_only_when_its_rows_are_in_the_tables(lake):
     def verdicts():
         found = gather_evidence(open_tables(lake.settings.tables()), [delivered])
         found += gather_evidence(open_tables(lake.settings.tables()), [job])
-        return [judge(*pair, attempts_max=3) for pair in zip((delivered, job), found, strict=True)], found[0].bars
+        return [decide_job_action(*pair, attempts_max=3) for pair in zip((delivered, job), found, strict=True)], found[
+            0
+        ].bars
 
     assert verdicts() == ([JobDecision.WAIT, JobDecision.FETCH], 0)
     lake.past.turn()

@@ -13,7 +13,7 @@ from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.stand_in import stand_ins
 from relay.errors import PeerError
 from relay.eventlog import PAST_TOPIC, TICK_TOPIC
-from relay.model.evidence import proved, source_of, spans_of
+from relay.model.evidence import proved, source_of, unrefuted_spans
 from relay.model.id_series import SERIES_STEP
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range, intersect, subtract, to_wire, union
@@ -25,7 +25,7 @@ from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
-from spark_jobs.fetch.bars.decode import _bars
+from spark_jobs.fetch.bars.decode import _batch_to_bars
 from spark_jobs.fetch.rows.decode import read_fetched
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.records import RawRecord
@@ -267,7 +267,7 @@ def _listed_at(start_ns, first_number):
 def _is_complete(lake, span):
     tables = open_tables(lake.settings.tables())
     runs, _ = tables.snapshot(TICK).runs(TICKER, ALWAYS)
-    spans = spans_of(tables.read_spans(TICK, TICKER, within=ALWAYS), tables.read_gaps(TICKER))
+    spans = unrefuted_spans(tables.read_spans(TICK, TICKER, within=ALWAYS), tables.read_gaps(TICKER))
     return not subtract(span, proved(runs, spans))
 
 
@@ -412,7 +412,7 @@ def test_candles_of_a_month_come_from_its_file_where_it_has_every_row(damage, tm
     sources = Counter()
     for batch in batches(used.log):
         record = RawRecord("market-ohlc", 0, 0, TICKER.encode(), b"")
-        sources.update(_bars(batch, record)["fetched_from"].to_pylist() if batch.rows else ())
+        sources.update(_batch_to_bars(batch, record)["fetched_from"].to_pylist() if batch.rows else ())
     from_api = {"none": 0, "a hole": 1_000, "no zip": 31 * 288}[damage]
     assert sources == Counter({"api": from_api, "archive:binance": 31 * 288 - from_api})
     assert (len(results[1][0]), results[1][1]) == (31 * 288, [month])

@@ -13,7 +13,7 @@ from ingestors.exchanges.bybit.socket import BybitTrades
 from ingestors.feeds.engine.connections.commands import PlanRules
 from ingestors.feeds.engine.connections.plan import ConnectionPlan
 from ingestors.feeds.engine.local_numbers import LocalNumbering
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import Trades
 from ingestors.simulation import archive_files
 from relay.model.kinds.registry import BOOK, TICK
@@ -55,7 +55,7 @@ def record(lake, within, monkeypatch):
     """Run both feeds from a start until a kill."""
     monkeypatch.setattr(book_world, "START_NS", within.start_ns)
     turns = (within.end_ns - within.start_ns) // TURN_NS
-    records = FeedRecords(TICKER, "one", 1, 1)
+    records = FeedRecordEncoder(TICKER, "one", 1, 1)
     trades = TradeWorld().run(turns).trades
     assert trades
     for trade in trades:

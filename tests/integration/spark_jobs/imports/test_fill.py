@@ -27,7 +27,7 @@ from relay.tables.read import inventory
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.store.rules import copy_books, copy_rows
 from relay_client.cli.data import command as data
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
 from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, Lake, bar_file, span, trade_file
 from tests.integration.spark_jobs.imports.test_import_kinds import capture
@@ -186,7 +186,7 @@ def test_two_installations_with_different_outages_merge_into_one_without_a_hole(
     ):
         assert values(found, *names) == values(true.to_pylist(), *names)
     for kind, ticker in series:
-        report, _ = read_measured(ours.reader, kind, ticker, Range(at(1), at(298)), now_ns=time.time_ns())
+        report, _ = read_completeness_and_rows(ours.reader, kind, ticker, Range(at(1), at(298)), now_ns=time.time_ns())
         assert report.is_complete
     read = pager(pa.Table.from_pylist(after[3], BOOK.storage.columns))
     assert missing_of(read, Range(at(0), at(299))) == []

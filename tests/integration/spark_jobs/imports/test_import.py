@@ -21,10 +21,10 @@ from relay.tables.reader import open_tables
 from relay.tables.store.batches import FeedBatch
 from relay.tables.store.write import Policy, store
 from relay_client import StoredTicks
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
 from spark_jobs.imports.job import ImportRequest, run_import
-from spark_jobs.imports.runners import run_here, run_on_executors, spark_output_hidden
+from spark_jobs.imports.runners import run_in_process, run_on_executors, spark_output_hidden
 from tests.support.stored.empty_tables import copied_tables
 from tests.support.stored.lake import FIRST_DAY_NS, TICKS, add_ticks, bars, lake_in, ticks
 
@@ -53,7 +53,7 @@ class Lake:
         self.folder, self.settings = folder, lake_in(folder)
         self.writer, self.reader = copied_tables(self.settings), open_tables(self.settings)
 
-    def load(self, *contents, runner=run_here, saved_s=None, **options):
+    def load(self, *contents, runner=run_in_process, saved_s=None, **options):
         paths = [self.folder / f"{index}.csv" for index in range(len(contents))]
         for path, content in zip(paths, contents, strict=True):
             path.write_text(content)
@@ -117,7 +117,7 @@ def test_fetched_bars_are_replaced_only_on_request_and_a_later_fetch_wins(lake):
 def test_a_fetch_during_the_import_is_neither_doubled_nor_replaced(lake):
     def racing(parameters, chunks):
         lake.fetch(range(1, 2))
-        return run_here(parameters, chunks)
+        return run_in_process(parameters, chunks)
 
     lake.load(bar_file(range(3)), runner=racing)
     assert lake.bars("close") == [2, 1, 2]
@@ -191,7 +191,7 @@ def test_a_bad_import_leaves_nothing(lake, contents, cause):
 
 def test_an_interrupted_import_stores_nothing(lake):
     def interrupted(parameters, chunks):
-        run_here(parameters, chunks[:1])
+        run_in_process(parameters, chunks[:1])
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
@@ -238,7 +238,7 @@ def test_a_bar_that_its_file_marks_as_running_is_neither_stored_nor_covered(lake
 def test_replaced_trades_take_the_claim_that_they_were_complete_with_them(lake):
     def measured():
         within = Range(T0 * 10**9, (T0 + 99) * 10**9 + 1)
-        return read_measured(lake.reader, TICK, BTC, within, now_ns=2**62)[0]
+        return read_completeness_and_rows(lake.reader, TICK, BTC, within, now_ns=2**62)[0]
 
     lake.load(without_ids(range(100)), complete=True)
     assert (measured().is_complete, measured().stored) == (True, 100)

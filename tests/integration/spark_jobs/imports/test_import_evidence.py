@@ -12,7 +12,7 @@ from relay.errors import SettingsError
 from relay.model.kinds.registry import BOOK, FUNDING, OPEN_INTEREST, QUOTE, TICK
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
-from relay.model.venues import own_symbols
+from relay.model.venues import native_symbols
 from relay.tables.reader import open_tables
 from spark_jobs.imports.job import ImportRequest, import_files, run_import
 from tests.integration.spark_jobs.imports.test_import_books import PERPETUAL, Lake
@@ -256,7 +256,7 @@ def test_a_stablecoins_bars_are_not_taken_for_those_of_another_time_zone(lake):
     [("GONE/USD:GONE.BYBIT", ["GONEUSD"]), ("GONE/USD:USD.BYBIT", []), ("GON/EUSD:EUSD.BYBIT", [])],
 )
 def test_a_mistyped_contract_does_not_get_anothers_name(ticker, symbols):
-    assert list(own_symbols(parse_ticker(ticker))) == symbols
+    assert list(native_symbols(parse_ticker(ticker))) == symbols
 
 
 def bybit_trades(lake, numbers):

@@ -18,7 +18,7 @@ from relay.model.kinds.registry import BOOK, FUNDING, KINDS, MARK, QUOTE, TICK
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.tables.reader import open_tables
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
 from spark_jobs.imports.job import ImportRequest, import_files
 from spark_jobs.imports.runners import run_on_executors
@@ -59,7 +59,9 @@ def saved(lake, name, text):
 
 def missing(lake, kind, first_ms, last_ms):
     span = Range(first_ms * 10**6, last_ms * 10**6 + 1)
-    return read_measured(open_tables(lake.settings), kind, PERPETUAL, span, now_ns=time.time_ns())[0].missing_ranges
+    return read_completeness_and_rows(open_tables(lake.settings), kind, PERPETUAL, span, now_ns=time.time_ns())[
+        0
+    ].missing_ranges
 
 
 def test_all_kinds_are_imported_at_once_name_their_files_and_are_undone(lake):

@@ -13,7 +13,7 @@ from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.model.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
 from relay.model.tickers import parse_ticker
-from relay.model.venues import venue_of
+from relay.model.venues import tardis_venue_name
 from tests.integration.spark_jobs.imports.test_import_books import BTC, PERPETUAL, T0_US, Lake
 from tests.integration.spark_jobs.imports.test_import_contracts import STATES, TRADES, values
 
@@ -125,5 +125,5 @@ def test_deribits_trade_id_is_not_taken_for_its_sequence(tmp_path):
     ],
 )
 def test_an_export_names_the_venue_that_an_import_expects(ticker, venue):
-    assert venue_of(parse_ticker(ticker)) == venue
+    assert tardis_venue_name(parse_ticker(ticker)) == venue
     check_tardis_market(venue, "BTC", parse_ticker(ticker))

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ingestors.captures.keeper import RawKeeper
+from ingestors.captures.keeper import RawMessageRecorder
 from ingestors.captures.reader import read_captures
 from ingestors.clock import system_clock
 from ingestors.exchanges.binance import books as binance_books
@@ -26,7 +26,7 @@ from relay.errors import SettingsError
 from relay.files.captures import CaptureOptions
 from relay.files.messages import MessageRows
 from relay.model.books.levels import PriceLevels
-from relay.model.books.stored import missing_of, sampled, stretches_of
+from relay.model.books.stored import missing_of, read_stretches, sampled
 from relay.model.books.updates import update_pages
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
 from relay.model.ranges import Range, describe, subtract
@@ -36,7 +36,7 @@ from relay.observability import Counters
 from relay.protocol.v1 import work_pb2
 from relay.tables.reader import open_tables
 from relay.transport import new_context
-from relay_client.stored.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_completeness_and_rows
 from spark_jobs.imports.cli import command
 from spark_jobs.imports.raw import RawRequest, save_capture
 from spark_jobs.runtime.records import RawRecord
@@ -61,7 +61,7 @@ async def ingestor(server, folder, ticker, kinds, *, name="a", **more):
     exchange = open_exchange(exchange_name, settings, jitter=no_jitter, **shared)
     for part in (exchange, *exchange.separate_segments.values()):
         lift_budget(part)
-    raw = RawKeeper(settings, [exchange], **shared)
+    raw = RawMessageRecorder(settings, [exchange], **shared)
     log, context = new_log(), new_context()
     own = {"context": context, "log": log, "source_id": name, "epoch": 1, "jitter": no_jitter, "raw": raw}
     live = open_live_service(settings, {exchange_name: exchange}, **own, **shared)
@@ -139,7 +139,7 @@ def stored_book(lake, within):
         def read(span, columns):
             return snapshot.page(BTC, span, 10_000, columns)
 
-        books = sampled(stretches_of(read, within), range(within.start_ns, within.end_ns, 10**8))
+        books = sampled(read_stretches(read, within), range(within.start_ns, within.end_ns, 10**8))
         return missing_of(read, within), [one and one.levels.encode(100) for one in books]
 
 
@@ -208,7 +208,7 @@ def missing(lake, within, kind):
     if kind is BOOK:
         assert stored_book(lake, within)[0] == holes
     else:
-        report, _ = read_measured(lake.reader, kind, series.ticker, within, now_ns=time.time_ns() + 10**12)
+        report, _ = read_completeness_and_rows(lake.reader, kind, series.ticker, within, now_ns=time.time_ns() + 10**12)
         assert bool(report.missing_ranges) == bool(holes)
     return holes
 

@@ -5,7 +5,7 @@ import pytest
 
 from relay.errors import SettingsError
 from relay.model.evidence import Span, SpanSource
-from relay.supervisor.folder.data_source import claim_source
+from relay.supervisor.folder.data_source import record_price_source
 from relay.supervisor.settings import UpSettings
 from relay.tables.reader import open_tables
 from relay.tables.rows.spans import span_row, spans_table
@@ -85,11 +85,11 @@ def test_real_rows_stay(tmp_path, source):
 def test_rows_of_unknown_origin_stay_and_the_marks_go_when_the_folder_becomes_live(tmp_path):
     lake = Folder(tmp_path, "")
     lake.fetch(range(5, 9))
-    claim_source(lake.up)
+    record_price_source(lake.up)
     assert lake.load(bar_file([0, 1]))["simulated"] == {"bars": 4, "ticks": 0, "is_removed": False, "other_rows": 0}
     assert not lake.reader.is_imported(BTC)
     (tmp_path / "source").unlink()
-    claim_source(UpSettings(data_folder=tmp_path, live=True))
+    record_price_source(UpSettings(data_folder=tmp_path, live=True))
     lake.fetch(range(9, 10))
     assert (len(lake.bars("close")), lake.reader.imported_tickers()) == (7, set())
 
@@ -99,8 +99,8 @@ def test_imports_of_a_released_version_are_marked_at_the_start_and_cleaned_by_th
     lake.fetch(range(1, 2))
     assert lake.load(bar_file([0, 1, 2]))["differing"] == 1
     (tmp_path / "source").write_text("simulated")
-    claim_source(lake.up, said.append)
-    claim_source(lake.up, said.append)
+    record_price_source(lake.up, said.append)
+    record_price_source(lake.up, said.append)
     assert [BTC in line and "1 other rows" in line for line in said] == [True]
     assert (lake.reader.imported_tickers(), lake.bars("close")) == ({BTC}, [2, 1, 2])
     lake.load(bar_file([5, 6]))

@@ -7,7 +7,7 @@ import pytest
 
 from relay.model.kinds.registry import QUOTE
 from relay.model.ranges import Range
-from relay.protocol.record_batch import record_batch
+from relay.protocol.record_batch import encode_record_batch
 from relay.protocol.v1.book_pb2 import Quote
 from relay.protocol.v1.market_pb2 import Heartbeat
 from relay.tables.catalog import existing_table, open_catalog
@@ -53,7 +53,7 @@ def timely(second, sequences):
         quotes.append(
             Quote(ticker=TICKER, number=start_ns // 1_000 + one, sequence=one, bid_price=1, bid_amount=1, **times)
         )
-    return record_batch(QUOTE.type_id, [one.SerializeToString() for one in quotes])
+    return encode_record_batch(QUOTE.type_id, [one.SerializeToString() for one in quotes])
 
 
 def late(second, sequences):
@@ -85,7 +85,7 @@ def test_quotes_stay_whose_time_comes_again_after_the_clock_was_set_back(feed):
     for sequence, second in ((1, 10), (2, 11), (4, 8), (5, 12)):
         times = dict.fromkeys(("timestamp", "received_at"), BASE_NS + second * SECOND)
         quotes.append(Quote(ticker=TICKER, number=BASE_NS // 1_000 + sequence, sequence=sequence, **times))
-    feed.store(record_batch(QUOTE.type_id, [one.SerializeToString() for one in quotes]))
+    feed.store(encode_record_batch(QUOTE.type_id, [one.SerializeToString() for one in quotes]))
     assert sorted(feed.sequences(QUOTE)) == [1, 2, 4, 5]
 
 

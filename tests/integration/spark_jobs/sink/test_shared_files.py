@@ -64,7 +64,7 @@ def test_a_small_machine_divides_the_running_hour_a_quarter_of_a_million_rows_at
         return rows
 
     tables = open_writable_tables(world.settings.tables())
-    tables.share_files("quotes")
+    tables.enable_shared_bucket_files("quotes")
     for first in range(0, 15_000, 1_500):
         rows = feed_rows("quote", TICKERS, range(BASE_NS + first, BASE_NS + first + 1_500), first)
         tables.commit_series("quotes", [store(FeedBatch(tables.version("quotes"), rows), Policy.APPEND)])

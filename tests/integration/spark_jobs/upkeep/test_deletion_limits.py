@@ -23,7 +23,7 @@ from relay_client.cli.data import command as data
 from spark_jobs.imports.cli import command as importing
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.upkeep.deletion.cleanup import clean_up_deletions
-from spark_jobs.upkeep.deletion.refetches import ask_recordings, would_be_refetched
+from spark_jobs.upkeep.deletion.refetches import fetch_recordings, would_be_refetched
 from spark_jobs.upkeep.deletion.retention import expire_rows
 from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, bar_file, span, trade_file
 from tests.integration.spark_jobs.upkeep.test_deletion import ETH, Server, traded
@@ -190,11 +190,11 @@ def test_maintenance_learns_the_recordings_from_the_manager_that_it_was_told_of(
     path = tmp_path / "jobs.sqlite"
     manager = ManagerThread(lambda: SqliteJobStore(path), MemoryTables(), path, recordings=[{"ticker": BTC}])
     try:
-        found = ask_recordings(JobSettings(manager_request_endpoint=manager.endpoints.requests))
+        found = fetch_recordings(JobSettings(manager_request_endpoint=manager.endpoints.requests))
     finally:
         manager.stop()
     assert [one.name for one in found] == [BTC]
-    assert ask_recordings(JobSettings()) is None
+    assert fetch_recordings(JobSettings()) is None
 
 
 def test_a_deletion_names_its_tables_and_leaves_the_others_alone(lake):

@@ -23,7 +23,7 @@ from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.state.snapshot import JobSnapshot
 from spark_jobs.runtime.state.state_store import StateStore
 from spark_jobs.sink.job import SINKS
-from spark_jobs.upkeep.log_keeper import LogKeeper
+from spark_jobs.upkeep.log_keeper import LogRetentionThread
 from spark_jobs.upkeep.stored_offsets import StoredOffsets, stored_topics
 from tests.support.servers.log_server import RunningLogServer
 from tests.support.stored.lake import lake_in
@@ -56,7 +56,7 @@ def log(embedded, spec):
 
 
 def _keeper(log, spec, folder, stored=None):
-    return LogKeeper(
+    return LogRetentionThread(
         log,
         [spec.name],
         lambda _: stored or {},

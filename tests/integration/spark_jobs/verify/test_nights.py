@@ -36,7 +36,7 @@ from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.verify import daily_files, raw_messages, row_witnesses
 from spark_jobs.verify.finished_days import verify_finished_days
 from spark_jobs.verify.row_witnesses import RowWitnesses
-from spark_jobs.verify.shards import VerifyJob, verify_shards
+from spark_jobs.verify.shards import VerifyJob, plan_verify_shards
 from tests.support.stored.lake import lake_in
 
 S = 10**9
@@ -279,7 +279,7 @@ def test_a_job_stores_no_verdict_on_rows_that_were_replaced_while_it_ran(site):
     site.store(TRADES)
     site.store(TRADES, BYBIT)
     job = VerifyJob(pin_tables(site.tables))
-    verdicts = [one for shard in verify_shards(site.tables, ["*"], DAY) for one in job.run(shard)]
+    verdicts = [one for shard in plan_verify_shards(site.tables, ["*"], DAY) for one in job.run(shard)]
     site.store(ALTERED, replaced=[DAY])
 
     assert job.store(verdicts, site.tables) == (1, 1)

@@ -13,7 +13,7 @@ from relay.observability import Counters
 from relay.tables import check_results
 from relay.tables.read import damage
 from relay.tables.reader import open_tables
-from relay.tables.rows.merge import contradictions
+from relay.tables.rows.merge import contradicted_tick_bars
 from relay.tables.verify.market_check import verify_market
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.verdicts import VerifiedDay
@@ -86,7 +86,9 @@ def test_the_night_the_report_and_the_warning_judge_candles_alike_across_midnigh
         with closing(open_tables(lake)) as tables:
             listed = tables.disagreements(ticker, within=Range(start_ns, start_ns + DAY_NS))
         counters = Counters()
-        pairs = contradictions(bar_rows(ticker, candles_of(trades), is_fetched=False), bar_rows(ticker, candles))
+        pairs = contradicted_tick_bars(
+            bar_rows(ticker, candles_of(trades), is_fetched=False), bar_rows(ticker, candles)
+        )
         ContradictionLog(counters, lake).log_disputed(pairs)
         assert bool(len(listed)) == bool(counters.snapshot()) == ("WRONG" in ticker), ticker
         assert not len(listed) or (start_ns + 4 * MINUTE) // 1_000 in listed["start"].cast(pa.int64()).to_pylist()

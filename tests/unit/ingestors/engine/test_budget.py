@@ -83,8 +83,8 @@ def test_weight_that_others_used_is_taken_off() -> None:
 def test_a_ban_is_kept_apart_from_waiting() -> None:
     budget = _budget()
     budget.ban(720 * SECOND_NS, 5)
-    assert budget.banned_ns(5) == 720 * SECOND_NS
-    assert budget.banned_ns(720 * SECOND_NS + 5) == 0
+    assert budget.ban_remaining_ns(5) == 720 * SECOND_NS
+    assert budget.ban_remaining_ns(720 * SECOND_NS + 5) == 0
     assert budget.wait_ns(1, 5) == 0
 
 

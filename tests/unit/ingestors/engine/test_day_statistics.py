@@ -8,9 +8,9 @@ import pytest
 
 from ingestors.engine.markets.day_statistics import DayStatistics, statistics_records
 from ingestors.engine.values import Listing
-from ingestors.exchanges.binance.rest import read_binance_row
+from ingestors.exchanges.binance.rest import parse_binance_statistics
 from ingestors.exchanges.coinbase.rest import read_coinbase_stats
-from ingestors.exchanges.kraken.rest import read_kraken_entry
+from ingestors.exchanges.kraken.rest import parse_kraken_statistics
 from ingestors.exchanges.numbers import decode_json
 from ingestors.exchanges.statistics_rows import read_statistics
 from ingestors.fetch.engine.batches import BatchLimits
@@ -75,7 +75,7 @@ def test_an_exchange_without_markets_has_one_empty_part() -> None:
 
 def test_numbers_are_exact_text_and_absent_stays_absent_case_70() -> None:
     """Case 70: 0.0000001 survives; what was not sent is neither zero nor guessed."""
-    page = read_statistics([("BTCUSDT", decode_json(BINANCE_ROW))], {"BTCUSDT": BTC}, read_binance_row)
+    page = read_statistics([("BTCUSDT", decode_json(BINANCE_ROW))], {"BTCUSDT": BTC}, parse_binance_statistics)
     [part] = statistics_records("X", page.rows, generated_at_ns=NOW, limits=BatchLimits())
     [row] = part.tickers
     assert (row.last_price, row.price_change_pct, row.quote_volume_24h) == ("0.0000001", "-1.25", "1000")
@@ -87,7 +87,7 @@ def test_numbers_are_exact_text_and_absent_stays_absent_case_70() -> None:
 
 def test_kraken_sends_no_open_of_24_hours_and_its_quote_volume_is_volume_times_vwap() -> None:
     entry = {"c": ["3", "1"], "v": ["1", "2.5"], "p": ["9", "3.2"], "t": [1, 4], "l": ["1", "2"], "h": ["5", "6"]}
-    row = read_kraken_entry(entry, BTC, time_ns=NOW)
+    row = parse_kraken_statistics(entry, BTC, time_ns=NOW)
     assert (row.quote_volume, row.high, row.low, row.trades) == (Decimal(8), Decimal(6), Decimal(2), 4)
     assert (row.open, row.change_percent, row.bid) == (None, None, None)
 
@@ -121,4 +121,4 @@ def test_a_row_that_makes_no_sense_is_counted_and_the_others_stand(entry: object
 @pytest.mark.parametrize("count", [-1, 2**70, "x"])
 def test_a_count_of_trades_that_cannot_be_is_no_row(count: object) -> None:
     entry = {**decode_json(BINANCE_ROW), "count": count}  # type: ignore[dict-item]
-    assert read_statistics([("BTCUSDT", entry)], {"BTCUSDT": BTC}, read_binance_row).bad_count == 1
+    assert read_statistics([("BTCUSDT", entry)], {"BTCUSDT": BTC}, parse_binance_statistics).bad_count == 1

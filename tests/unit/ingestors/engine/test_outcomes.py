@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from ingestors.engine.outcomes import CallOutcome, HttpAnswer, OutcomeKind, classify, parse_retry_after
-from ingestors.engine.retry import GiveUp, Park, RetryPolicy, TryAgain
+from ingestors.engine.retry import GiveUp, RetryPolicy, ReturnJobUntilUnbanned, TryAgain
 from ingestors.exchanges.binance import errors as binance
 from ingestors.exchanges.coinbase import errors as coinbase
 from ingestors.exchanges.coinbase.advanced import errors as coinbase_advanced
@@ -101,7 +101,9 @@ def test_throttling_never_ends_a_job_and_a_ban_parks_it_case_52() -> None:
     policy = RetryPolicy(jitter=no_jitter)
     for _ in range(1_000):
         assert policy.judge(CallOutcome(OutcomeKind.THROTTLED)) == TryAgain(0)
-    assert policy.judge(CallOutcome(OutcomeKind.BANNED, wait_ns=720 * SECOND_NS)) == Park(720 * SECOND_NS)
+    assert policy.judge(CallOutcome(OutcomeKind.BANNED, wait_ns=720 * SECOND_NS)) == ReturnJobUntilUnbanned(
+        720 * SECOND_NS
+    )
 
 
 def test_passing_trouble_is_tried_again_with_growing_waits_and_then_given_up() -> None:

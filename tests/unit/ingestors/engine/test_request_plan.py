@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from ingestors.engine.budget import BudgetLimits, HostBudget
-from ingestors.engine.request_plan import Need, RequestPlan
+from ingestors.engine.request_plan import Need, RequestScheduler
 from relay.model.periods import MINUTE_NS
 
 SECOND_NS = 10**9
@@ -18,7 +18,7 @@ def served(*processes, other=0, minutes=3):
     Return the weight that each need has got in a minute, the most that the address has used, and the budgets.
     """
     budgets = [HostBudget(BudgetLimits(6_000, 6_000), jitter=lambda _: 0) for _ in processes]
-    plans = [RequestPlan(budget) for budget in budgets]
+    plans = [RequestScheduler(budget) for budget in budgets]
     got = Counter()
     used = Counter()
     for plan, weights in zip(plans, processes, strict=True):
@@ -82,7 +82,7 @@ def test_no_request_waits_for_the_next_minute_behind_a_burst_of_history():
 
 
 def test_a_request_that_is_given_up_lets_the_next_go():
-    plan = RequestPlan(HostBudget(BudgetLimits(60, 5), jitter=lambda _: 0))
+    plan = RequestScheduler(HostBudget(BudgetLimits(60, 5), jitter=lambda _: 0))
     fetch = plan.add(Need.FETCH, 1, 0)
     feed = plan.add(Need.FEED, 1, 0)
     assert (plan.wait_ns(fetch, 0), plan.wait_ns(feed, 0)) == (None, 0)

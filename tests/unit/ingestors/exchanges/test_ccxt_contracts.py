@@ -13,7 +13,7 @@ from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
 from ingestors.exchanges.okx.past import API_FUNDING
 from ingestors.exchanges.okx.rest import OkxAdapter
 from ingestors.exchanges.registry import definition_of, segment_of
-from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.engine.values import LiveTrade
 from ingestors.fetch.engine.values import BarsWanted
 from relay.model.contracts import AmountUnit, matches_market
@@ -138,7 +138,7 @@ def test_a_contract_states_its_unit_and_its_bars_count_in_it(answer, ticker, soc
 )
 def test_amounts_in_contracts_are_not_read_as_coins(unit, quote, base):
     trade = LiveTrade(1, MS * 10**6, 500005, 25, 1, 1, True, 1, None)
-    body = FeedRecords("BTC/USD:BTC.OKX", "a", 1, 1, unit=unit).tick(trade, is_backfill=False)
+    body = FeedRecordEncoder("BTC/USD:BTC.OKX", "a", 1, 1, unit=unit).tick(trade, is_backfill=False)
     tick = market_pb2.Tick.FromString(body[1:])
     assert from_scaled(tick.quote_amount, tick.quote_decimals) == Decimal(quote)
     symbol = Symbol.of(market_pb2.Market(contract_size=str(unit.size), is_inverse=unit.is_inverse))

@@ -71,7 +71,7 @@ def test_the_name_of_a_delisted_market_is_not_given_to_another():
 
 def test_a_market_that_ccxt_renames_keeps_its_ticker():
     names = MarketNames()
-    names.learn([StoredName("GAS/USD.X", "gas_usd")])
+    names.add_stored_names([StoredName("GAS/USD.X", "gas_usd")])
     renamed = named(names, ("GASDAO/USD", "gas_usd"), ("GAS/USD", "neogas_usd"))
     assert renamed == {"GAS/USD": "gas_usd", "GAS-NEOGASUSD/USD": "neogas_usd"}
 
@@ -79,7 +79,7 @@ def test_a_market_that_ccxt_renames_keeps_its_ticker():
 @pytest.mark.parametrize("stored", ["BTCUSDT_SPBL", "usdt-btc", "tBTCUSDT", "XBT_USDT", "BTC/USDT", ""])
 def test_a_new_spelling_of_an_id_is_the_same_market(stored):
     names = MarketNames()
-    names.learn([StoredName("BTC/USDT.X", stored)])
+    names.add_stored_names([StoredName("BTC/USDT.X", stored)])
     assert named(names, ("BTC/USDT", "BTCUSDT")) == {"BTC/USDT": "BTCUSDT"}
 
 
@@ -95,7 +95,7 @@ def test_a_new_spelling_of_an_id_is_the_same_market(stored):
 )
 def test_a_market_with_a_similar_id_does_not_take_the_name_of_a_delisted_one(symbol, old, new):
     names = MarketNames()
-    names.learn([StoredName(f"{symbol}.X", old)])
+    names.add_stored_names([StoredName(f"{symbol}.X", old)])
     [(name, market_id)] = named(names, (symbol, new)).items()
     assert (name != symbol, market_id) == (True, new)
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pytest
 
-from ingestors.doctor.markets import judge_names, unusual_markets
+from ingestors.doctor.markets import check_ticker_names, unusual_markets
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.registry import definition_of
@@ -59,7 +59,7 @@ async def test_every_market_of_hyperliquid_is_offered_with_its_statistics(hyperl
     assert {base: ids[f"{base}/USDC"] for base in expected} == expected
     assert ids["XYZ-TSLA/USDC:USDC"] == "xyz:TSLA"
     assert funding[0] == (1_683_849_600_048 * 10**6, Decimal("-0.00061334"), False)
-    assert judge_names(listings).state == "ok"
+    assert check_ticker_names(listings).state == "ok"
     assert len(unusual_markets(listings.values(), perpetual)) == 2
 
 
@@ -67,7 +67,7 @@ def test_deribit_leaves_out_only_its_spreads(folder):
     listings = listed("DERIBIT", lambda *_: read(folder / "deribit-markets-2026-07.json.gz"))
     assert (len(listings), Counter(listings.reasons.values()), listings.notes) == (113, {"spreads": 132}, [])
     assert listings["BTC/USD:BTC.DERIBIT"].unit.is_inverse
-    assert judge_names(listings).state == "ok"
+    assert check_ticker_names(listings).state == "ok"
 
 
 def test_every_inverse_contract_of_bybit_is_offered(folder):

@@ -30,7 +30,7 @@ async def test_a_slice_of_discounted_frames_is_longer_but_ends_however_short_the
 
     def handle(number, data, _received_ns):
         seen.append(number)
-        backlog.discount(len(data))
+        backlog.refund_processing_budget(len(data))
 
     for n in range(100_000):
         backlog.put(handle, n, [b""], n)

@@ -13,9 +13,9 @@ from ingestors.feeds.spill import LogEntry, Spill
 from relay.errors import RetryableError, StorageError
 from relay.eventlog import LogPosition
 from relay.eventlog.memory import MemoryEventLog
-from relay.eventlog.spill_folder import give_segments
+from relay.eventlog.spill_folder import transfer_segments
 from relay.observability import Counters
-from relay.protocol.record_batch import record_batch
+from relay.protocol.record_batch import encode_record_batch
 
 
 class ScriptedLog(MemoryEventLog):
@@ -87,7 +87,7 @@ def test_the_spill_of_an_ingestor_that_has_ended_is_forwarded_by_one_that_runs(t
         ended.log.is_away = True
         ended.put(numbers)
         ended.forwarder.close()
-        give_segments(tmp_path / "spill-spare", tmp_path / "spill")
+        transfer_segments(tmp_path / "spill-spare", tmp_path / "spill")
     running.seconds = 5
     for _ in range(4):
         running.forwarder.turn()
@@ -159,7 +159,7 @@ def test_late_acknowledgements_are_counted_as_outstanding(world: World) -> None:
 
 def test_refused_books_are_given_up_and_hold_up_no_trade(world: World) -> None:
     world.log.refusals = 1
-    world.forwarder.append(LogEntry("books", b"k", record_batch(0x31, [b""])))
+    world.forwarder.append(LogEntry("books", b"k", encode_record_batch(0x31, [b""])))
     world.forwarder.turn()
     world.put([1])
     assert world.logged() == [1]

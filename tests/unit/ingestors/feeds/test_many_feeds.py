@@ -11,7 +11,7 @@ from ingestors.exchanges.snapshot_turns import BookDemand, SnapshotTurns
 from ingestors.feeds import feed_log
 from ingestors.feeds.engine.values import Connected, Disconnected, LostCause
 from ingestors.feeds.heartbeats import Heartbeats
-from ingestors.feeds.witnesses import WatchedChannel, Witnesses
+from ingestors.feeds.witnesses import MuteChannelMonitor, WatchedChannel
 from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 from relay.protocol.v1.market_pb2 import Heartbeat
@@ -121,7 +121,7 @@ async def test_a_lane_takes_nothing_from_a_connection_that_has_ended():
     ingestor.connections.number += 1
     send_trade(ingestor, 3)
     ingestor.flush()
-    assert (ingestor.feed.reached_id(), ingestor.counters.get("live.ticks.native")) == (2, 1)
+    assert (ingestor.feed.last_polling_id(), ingestor.counters.get("live.ticks.native")) == (2, 1)
 
 
 @pytest.mark.parametrize("period_s", [1, 5, 15, 60])
@@ -233,7 +233,7 @@ async def test_a_first_subscriber_stirs_a_resting_feed():
         ingestor.flush()
         ingestor.agenda.take_changed()
     assert ingestor.agenda.take_changed() == []
-    ingestor.feed.on_readers()
+    ingestor.feed.on_subscribers_changed()
     assert ingestor.agenda.take_changed() == [ingestor.ticker]
 
 
@@ -281,7 +281,7 @@ async def test_a_silent_channel_is_looked_at_every_ten_seconds_and_when_it_is_st
     ingestor = await running_book()
     looked_s = []
     monkeypatch.setattr(ingestor.feed, "heard", lambda _: looked_s.append(ingestor.now_ns // SECOND_NS) or 1)
-    witnesses = Witnesses(lambda _: None, ingestor, Counters())
+    witnesses = MuteChannelMonitor(lambda _: None, ingestor, Counters())
     unused = dict.fromkeys(("prices", "deliver", "resubscribe", "passed_ns", "clock_lead_ns", "note"))
     witnesses.add(WatchedChannel(ingestor, "book", ingestor.feed, "BYBIT", begins_empty=False, **unused))
     for second in range(60):

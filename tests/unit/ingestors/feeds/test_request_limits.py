@@ -11,7 +11,7 @@ from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.feeds.engine.roles import Active
 from ingestors.feeds.engine.witness import BestLevels
-from ingestors.feeds.witnesses import WatchedChannel, Witnesses
+from ingestors.feeds.witnesses import MuteChannelMonitor, WatchedChannel
 from relay.observability import Counters
 from relay.protocol.recordings import planned_wait_seconds, snapshot_wait_notice
 from relay.protocol.v1.book_pb2 import Quote
@@ -117,7 +117,7 @@ async def test_where_each_market_needs_a_request_150_silent_ones_stay_proved_bes
         awaits_witness=False,
         on_witnessed=lambda *_, **__: None,
     )
-    witnesses = Witnesses(lambda _: None, CLOCK, Counters())
+    witnesses = MuteChannelMonitor(lambda _: None, CLOCK, Counters())
     prices = BestPrices(fetch, markets_max=1, pause_ns=0)
     for number in range(150):
         market = listing(f"C{number}/USD.X")

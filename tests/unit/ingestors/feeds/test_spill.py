@@ -23,7 +23,7 @@ def drained(spill: Spill) -> list[int]:
         numbers.append(waiting.first)
         spill.take()
     while spill.spent:
-        spill.remove_spent()
+        spill.delete_consumed_segment()
     return numbers
 
 

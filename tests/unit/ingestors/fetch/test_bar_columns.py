@@ -9,7 +9,7 @@ import pytest
 from ingestors.engine.values import BadRow, BarsPage
 from ingestors.exchanges.binance.rest import bars_page
 from ingestors.fetch.engine.columns import fewest_decimals
-from ingestors.fetch.engine.rows import place_rows
+from ingestors.fetch.engine.rows import assign_rows_to_buckets
 from relay.model.ranges import Range
 from relay.model.scaled import decimals_needed
 
@@ -33,10 +33,10 @@ def test_an_odd_value_is_judged_as_it_is_row_by_row(field: int) -> None:
         slow = bars_page([*rows, None])
         page = bars_page(rows)
         assert page == BarsPage(slow.rows, slow.bad[:-1]), value
-        expected = place_rows(BarsPage(page.rows, (*page.bad, BadRow(None, "unreadable"))), _WINDOW, 60)
+        expected = assign_rows_to_buckets(BarsPage(page.rows, (*page.bad, BadRow(None, "unreadable"))), _WINDOW, 60)
         expected.raw -= 1
         expected.unplaced.pop()
-        assert place_rows(page, _WINDOW, 60) == expected, value
+        assert assign_rows_to_buckets(page, _WINDOW, 60) == expected, value
 
 
 @pytest.mark.parametrize("texts", [[], ["100", "1E+3"], ["0.00", "-0E-30"], ["0.5", "0.50"], ["1E+60", "1.230E-60"]])

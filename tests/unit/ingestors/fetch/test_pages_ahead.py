@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from ingestors.fetch.engine.values import BarsWanted
-from ingestors.fetch.pages_ahead import PagesAhead
+from ingestors.fetch.pages_ahead import PagePrefetcher
 from relay.errors import PeerError
 from relay.model.ranges import Range
 from tests.support.exchanges.stand_in import in_loop
@@ -43,7 +43,7 @@ class Host:
 @in_loop
 async def test_each_page_is_asked_for_once_and_none_beyond_the_end(pages_max):
     host = Host()
-    with closing(PagesAhead(host.fetch, pages_max=pages_max, end_ns=3_000)) as pages:
+    with closing(PagePrefetcher(host.fetch, pages_max=pages_max, end_ns=3_000)) as pages:
         assert [await pages.page(page(index)) for index in range(30)] == list(range(30))
     assert sorted(host.asked) == list(range(30))
     assert max(1, pages_max) <= host.open_max <= pages_max + 1
@@ -52,7 +52,7 @@ async def test_each_page_is_asked_for_once_and_none_beyond_the_end(pages_max):
 @in_loop
 async def test_a_failed_page_raises_in_its_turn_and_its_retry_is_asked_alone():
     host = Host(failing=[10])
-    with closing(PagesAhead(host.fetch, pages_max=3, end_ns=3_000)) as pages:
+    with closing(PagePrefetcher(host.fetch, pages_max=3, end_ns=3_000)) as pages:
         assert [await pages.page(page(index)) for index in range(10)] == list(range(10))
         with pytest.raises(PeerError, match="refused"):
             await pages.page(page(10))

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from ingestors.engine.values import FetchedBar
 from ingestors.fetch.engine.bars_reader import Settled
-from ingestors.fetch.engine.rollup import Roller
+from ingestors.fetch.engine.rollup import BarAggregator
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 
@@ -36,7 +36,7 @@ def folded(found: list[list[int]], size: int, before: int) -> list[FetchedBar]:
 
 def rolled(bars: list[FetchedBar], size: int) -> tuple[FetchedBar, ...]:
     span = Range(0, len(bars) * SECOND_NS)
-    settled = Roller(size, start_ns=0).add(Settled(span, tuple(bars), {}, (span,)))
+    settled = BarAggregator(size, start_ns=0).add(Settled(span, tuple(bars), {}, (span,)))
     return settled.bars if settled is not None else ()
 
 

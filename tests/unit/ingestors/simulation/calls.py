@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
-from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, RestShape
+from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, SimulatedRestApi
 from ingestors.simulation.faults import HttpFault
 from relay.model.times import parse_iso_ns
 
@@ -15,7 +15,7 @@ NOW_NS = parse_iso_ns("2026-03-04T12:34:56.789Z")
 
 
 def ask(
-    shape: RestShape,
+    shape: SimulatedRestApi,
     path: str,
     *,
     parameters: Mapping[str, object] | None = None,

@@ -12,7 +12,7 @@ from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.listings import MODEL_MARKETS
 from ingestors.simulation.markets.busy_market import BusyMarket
 from ingestors.simulation.markets.minute_shapes import CYCLE_MINUTES
-from ingestors.simulation.records import Visible
+from ingestors.simulation.records import VisibilityCutoff
 from relay.model.periods import DAY_NS
 from relay.model.ranges import Range
 from relay.supervisor.folder.data_folder import DataFolder, killed_parts, market_model_of
@@ -28,7 +28,7 @@ def between(market, start_ns, end_ns):
 
 
 def closes(symbol, days, period=60):
-    bounds = {"start_ns": TURN_NS, "end_ns": TURN_NS + days * DAY, "visible": Visible(2**62)}
+    bounds = {"start_ns": TURN_NS, "end_ns": TURN_NS + days * DAY, "visible": VisibilityCutoff(2**62)}
     return np.array([candle.close_units for candle in MARKETS[symbol].candles(FixedGrid(period), **bounds)], float)
 
 
@@ -38,7 +38,7 @@ def test_bars_equal_their_trades_also_while_they_run(symbol, period):
     market, start_ns, now_ns = MARKETS[symbol], TURN_NS - 4 * MINUTE, TURN_NS + 3 * MINUTE + 17 * S
     edges = FixedGrid(period).edges_ns(start_ns, now_ns)
     trades = between(market, edges[0], now_ns)
-    found = market.candles(FixedGrid(period), start_ns=start_ns, end_ns=now_ns, visible=Visible(now_ns))
+    found = market.candles(FixedGrid(period), start_ns=start_ns, end_ns=now_ns, visible=VisibilityCutoff(now_ns))
     assert found == candles_of_trades(trades, edges)
     assert all(a.trade_id + 1 == b.trade_id and a.time_ns <= b.time_ns for a, b in pairwise(trades))
     assert all(edges[0] <= one.time_ns < now_ns and min(one.price_units, one.size_units) > 0 for one in trades)

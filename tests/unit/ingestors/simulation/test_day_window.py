@@ -3,7 +3,7 @@
 import pytest
 
 from ingestors.simulation.day_window import day_window
-from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.driven_market import RateControlledMarket
 from ingestors.simulation.markets.market import modelled_markets
 from relay.model.periods import DAY_NS
 from relay.model.times import parse_iso_ns
@@ -14,7 +14,7 @@ MINUTE_NS = 60 * 10**9
 @pytest.mark.parametrize("time", ["00:00:00", "00:00:30", "13:00:00", "13:27:41", "23:59:59"])
 def test_the_window_sums_its_trades_at_any_time_of_day(time):
     now_ns = parse_iso_ns(f"2024-03-02T{time}Z")
-    market = DrivenMarket(modelled_markets("binance", seed=1)["BTC/USDT"], seed=1)
+    market = RateControlledMarket(modelled_markets("binance", seed=1)["BTC/USDT"], seed=1)
     market.drive(1, from_ns=now_ns - 70 * MINUTE_NS)
     start_ns = (now_ns - DAY_NS) // MINUTE_NS * MINUTE_NS
     trades = market.trades(market.position_at(start_ns), market.position_at(now_ns))

@@ -6,9 +6,9 @@ import pytest
 
 from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.driven_market import RateControlledMarket
 from ingestors.simulation.markets.market import modelled_markets
-from ingestors.simulation.records import Visible
+from ingestors.simulation.records import VisibilityCutoff
 from relay.errors import SettingsError
 from relay.model.times import parse_iso_ns
 from tests.unit.ingestors.simulation.calls import NOW_NS
@@ -16,8 +16,8 @@ from tests.unit.ingestors.simulation.calls import NOW_NS
 SECOND_NS = 10**9
 
 
-def market(seed: int = 1, symbol: str = "BTC/USDT") -> DrivenMarket:
-    return DrivenMarket(modelled_markets("binance", seed=seed)[symbol], seed=seed)
+def market(seed: int = 1, symbol: str = "BTC/USDT") -> RateControlledMarket:
+    return RateControlledMarket(modelled_markets("binance", seed=seed)[symbol], seed=seed)
 
 
 @pytest.mark.parametrize("per_second", [1, 7, 5_000, 50_000])
@@ -76,7 +76,7 @@ def test_candles_equal_their_trades_also_where_the_drive_begins(period_seconds: 
     end_ns = start_ns + 600 * SECOND_NS
     low_ns = start_ns - 600 * SECOND_NS
     for _ in range(2):  # the second time from closed minutes
-        candles = driven.candles(grid, start_ns=low_ns, end_ns=end_ns, visible=Visible(until_ns))
+        candles = driven.candles(grid, start_ns=low_ns, end_ns=end_ns, visible=VisibilityCutoff(until_ns))
         edges = grid.edges_ns(low_ns, end_ns)
         trades = driven.trades(driven.position_at(edges[0]), driven.position_at(min(until_ns, edges[-1])))
         assert candles == candles_of_trades(trades, edges)
@@ -84,11 +84,11 @@ def test_candles_equal_their_trades_also_where_the_drive_begins(period_seconds: 
 
 
 def test_a_busy_minutes_quote_volume_is_exact_beyond_64_bits() -> None:
-    driven = DrivenMarket(modelled_markets("coinbase", seed=1)["BTC/USD"], seed=1)
+    driven = RateControlledMarket(modelled_markets("coinbase", seed=1)["BTC/USD"], seed=1)
     minute_ns = NOW_NS // (60 * SECOND_NS) * 60 * SECOND_NS
     driven.drive(6_000, from_ns=minute_ns)
     end_ns = minute_ns + 60 * SECOND_NS
-    candle = driven.candles(FixedGrid(60), start_ns=minute_ns, end_ns=end_ns, visible=Visible(end_ns))[0]
+    candle = driven.candles(FixedGrid(60), start_ns=minute_ns, end_ns=end_ns, visible=VisibilityCutoff(end_ns))[0]
     trades = driven.trades(driven.position_at(minute_ns), driven.position_at(end_ns))
     assert len(trades) == 360_000
     assert candle.quote_units == sum(trade.price_units * trade.size_units for trade in trades)

@@ -13,13 +13,13 @@ from ingestors.simulation.candle_pages import newest_candles, oldest_candles
 from ingestors.simulation.grids import FixedGrid, MonthGrid
 from ingestors.simulation.listings import BINANCE, COINBASE, EXCHANGES, MODEL_MARKETS
 from ingestors.simulation.markets.market import ModelledMarket, modelled_markets
-from ingestors.simulation.records import Candle, Visible
+from ingestors.simulation.records import Candle, VisibilityCutoff
 from relay.model.times import parse_iso_ns
 
 SECOND_NS = 10**9
 MINUTE_NS = 60 * SECOND_NS
 DAY_NS = 86_400 * SECOND_NS
-FOREVER = Visible(parse_iso_ns("2090-01-01T00:00:00Z"))
+FOREVER = VisibilityCutoff(parse_iso_ns("2090-01-01T00:00:00Z"))
 MARKETS = {market.listing.symbol: ModelledMarket(market, seed=7) for market in MODEL_MARKETS}
 
 symbols = st.sampled_from(sorted(MARKETS))
@@ -60,7 +60,7 @@ def test_pages_join_to_the_trades_of_the_whole_range(symbol: str, start_ns: int,
 def test_candles_are_exactly_those_of_the_trades(symbol: str, minute: int, count: int, cut_ns: int) -> None:
     """Case 14: open and close follow (time, id), also for trades of the same millisecond."""
     market, grid = MARKETS[symbol], FixedGrid(60)
-    start_ns, visible = minute * MINUTE_NS, Visible(minute * MINUTE_NS + cut_ns)
+    start_ns, visible = minute * MINUTE_NS, VisibilityCutoff(minute * MINUTE_NS + cut_ns)
     end_ns = start_ns + count * MINUTE_NS
     trades = market.trades(market.position_at(start_ns), market.position_at(min(end_ns, visible.until_ns)))
     edges = grid.edges_ns(start_ns, end_ns)
@@ -161,7 +161,7 @@ def test_the_tiny_price_market_trades_at_a_ten_millionth() -> None:
 @given(symbol=symbols, minute=minutes, limits=st.tuples(st.integers(1, 50), st.integers(1, 50)))
 def test_pages_of_candles_join_without_overlap_or_hole(symbol: str, minute: int, limits: tuple[int, int]) -> None:
     market, grid, start_ns = MARKETS[symbol], FixedGrid(300), minute * MINUTE_NS
-    span = {"end_ns": FOREVER.until_ns, "visible": Visible(start_ns + 30 * DAY_NS), "flat": False}
+    span = {"end_ns": FOREVER.until_ns, "visible": VisibilityCutoff(start_ns + 30 * DAY_NS), "flat": False}
     whole = oldest_candles(market, grid, start_ns=start_ns, limit=sum(limits), **span)  # type: ignore[arg-type]
     first = oldest_candles(market, grid, start_ns=start_ns, limit=limits[0], **span)  # type: ignore[arg-type]
     following_ns = first[-1].start_ns + 1 if first else start_ns
@@ -178,7 +178,7 @@ def test_flat_rows_repeat_the_close_before_them() -> None:
         start_ns=0,
         end_ns=start_ns,
         limit=300,
-        visible=Visible(start_ns),
+        visible=VisibilityCutoff(start_ns),
         flat=True,
     )
     assert [row.start_ns for row in rows] == [start_ns - n * MINUTE_NS for n in range(300, 0, -1)]

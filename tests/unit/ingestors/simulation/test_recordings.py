@@ -13,7 +13,7 @@ import pytest
 
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.number_text import shortest_text
-from ingestors.simulation.records import Visible
+from ingestors.simulation.records import VisibilityCutoff
 from ingestors.simulation.replay import ReplayedMarket, load_replayed
 from relay.errors import SettingsError
 
@@ -25,7 +25,10 @@ SECOND_NS = 10**9
 def rows_of(recording: ReplayedMarket, period_seconds: int) -> list[tuple[int, ...]]:
     start_ns = recording.listing.listed_ns - 86_400 * SECOND_NS
     candles = recording.candles(
-        FixedGrid(period_seconds), start_ns=start_ns, end_ns=recording.end_ns, visible=Visible(recording.end_ns)
+        FixedGrid(period_seconds),
+        start_ns=start_ns,
+        end_ns=recording.end_ns,
+        visible=VisibilityCutoff(recording.end_ns),
     )
     price, size = recording.listing.price_decimals, recording.listing.size_decimals
     return [
@@ -135,7 +138,7 @@ def test_files_without_a_header_are_known_by_their_columns(tmp_path: Path) -> No
     (tmp_path / "trades.csv").write_text("28457,4.00000100,12.0,48.000012,1499865549590,True,True\n")
     (tmp_path / "kraken.csv").write_text("1381095255.5,122.0,0.1\n1381179030.25,123.61,0.2\n1381179031,123.6,0.2\n")
     candles = load_replayed(tmp_path / "klines.csv", TICKER)
-    row = candles.candles(FixedGrid(60), start_ns=0, end_ns=candles.end_ns, visible=Visible(candles.end_ns))[0]
+    row = candles.candles(FixedGrid(60), start_ns=0, end_ns=candles.end_ns, visible=VisibilityCutoff(candles.end_ns))[0]
     assert (row.trades, row.quote_units) == (3, 1_575 * 10 ** (candles.listing.quote_decimals - 2))
     trade = load_replayed(tmp_path / "trades.csv", TICKER).trades(0, 1)[0]
     assert (trade.trade_id, trade.taker_buy, trade.time_ns) == (28457, False, 1499865549590 * 10**6)

@@ -5,7 +5,7 @@ from google.protobuf.message import Message
 
 from ingestors.slots.engine.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker, SetInUse
 from ingestors.slots.engine.leases import SlotEngine
-from ingestors.slots.engine.log_watermark import Logged
+from ingestors.slots.engine.log_watermark import LoggedPosition
 from relay.protocol.v1 import work_pb2
 from tests.unit.relay.manager.feeds.test_realtime import LiveWorld
 from tests.unit.relay.manager.world import SECOND
@@ -92,9 +92,9 @@ def test_a_feed_learns_at_once_that_it_is_awaited_or_else_by_its_next_lease(drop
 @pytest.mark.parametrize("drops", [(), work_pb2.LeaseRenewal])
 def test_progress_reaches_the_manager_also_if_its_renewal_is_lost(drops):
     link = Link()
-    link.engine.on_progress(link.keys[FEEDS[3]], rows=1, last_event_ns=5, logged=Logged("7", 5, 6))
+    link.engine.on_progress(link.keys[FEEDS[3]], rows=1, last_event_ns=5, logged=LoggedPosition("7", 5, 6))
     link.seconds(1)
-    link.engine.on_progress(link.keys[FEEDS[3]], rows=2, last_event_ns=8, logged=Logged("9", 8, 9))
+    link.engine.on_progress(link.keys[FEEDS[3]], rows=2, last_event_ns=8, logged=LoggedPosition("9", 8, 9))
     link.drops = drops
     told = link.seconds(11)
     job = link.job(FEEDS[3])

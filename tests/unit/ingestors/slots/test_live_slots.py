@@ -5,7 +5,7 @@ import pytest
 from ingestors.feeds.engine.resumption import takeover_wait_ns
 from ingestors.slots.engine.job_state import Abandon, CancelJob, ExchangeSlots, JobKey, JobResult
 from ingestors.slots.engine.leases import SlotEngine
-from ingestors.slots.engine.log_watermark import Logged
+from ingestors.slots.engine.log_watermark import LoggedPosition
 from ingestors.slots.engine.table import LIVE_OFFERS_MAX
 from relay.protocol.v1 import work_pb2
 from tests.unit.ingestors.slots.test_slots import S, _offers, _request
@@ -113,7 +113,7 @@ def test_the_first_logged_trade_is_reported_at_once_and_later_ones_in_their_turn
     engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
 
     def reported(trade_id, now_ns):
-        engine.on_progress(KEY, rows=1, last_event_ns=1, logged=Logged(trade_id, 1, 1))
+        engine.on_progress(KEY, rows=1, last_event_ns=1, logged=LoggedPosition(trade_id, 1, 1))
         sent = [command.message for command in engine.on_timer(now_ns)]
         return [one.last_logged_trade_id for one in sent if isinstance(one, work_pb2.WorkHeartbeat)]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged, LogWatermark
+from ingestors.slots.engine.log_watermark import NOT_LOGGED, LoggedPosition, LogWatermark
 
 
 def test_the_mark_stops_before_an_id_that_is_still_open() -> None:
@@ -28,18 +28,18 @@ def test_nothing_is_known_before_the_first_trade() -> None:
 
 def test_the_time_is_that_of_the_marks_trade_or_of_one_before_it() -> None:
     watermark = LogWatermark(10, 1_000)
-    assert watermark.logged == Logged("10", 1_000)
+    assert watermark.logged == LoggedPosition("10", 1_000)
     for number in (11, 12, 14):
-        watermark.saw(number, 100 * number)
+        watermark.record_trade_time(number, 100 * number)
     watermark.settle(12, 12)
-    assert watermark.logged == Logged("10", 1_000)
+    assert watermark.logged == LoggedPosition("10", 1_000)
     watermark.settle(11, 11)
-    assert watermark.logged == Logged("12", 1_200, 1_200)
+    assert watermark.logged == LoggedPosition("12", 1_200, 1_200)
     watermark.settle(13, 13)
-    assert watermark.logged == Logged("13", 1_200, 1_400), "13 was given up, and its neighbors bound its time"
+    assert watermark.logged == LoggedPosition("13", 1_200, 1_400), "13 was given up, and its neighbors bound its time"
     watermark.settle(14, 14)
-    assert watermark.logged == Logged("14", 1_400, 1_400)
-    assert LogWatermark().logged == NOT_LOGGED == Logged("", 0)
+    assert watermark.logged == LoggedPosition("14", 1_400, 1_400)
+    assert LogWatermark().logged == NOT_LOGGED == LoggedPosition("", 0)
 
 
 @given(st.integers(0, 5), st.lists(st.tuples(st.integers(0, 40), st.integers(0, 6)), max_size=30))
@@ -57,6 +57,6 @@ def test_the_mark_is_the_end_of_what_is_settled_without_a_break(base: int, spans
 def test_a_late_acknowledgement_of_an_earlier_attempt_does_not_cost_the_bound_on_time():
     watermark = LogWatermark(12, 1_200, 1_200)
     watermark.settle(13, 13)
-    assert watermark.logged == Logged("12", 1_200, 1_200)
-    watermark.saw(14, 1_400)
-    assert watermark.logged == Logged("13", 1_200, 1_400)
+    assert watermark.logged == LoggedPosition("12", 1_200, 1_200)
+    watermark.record_trade_time(14, 1_400)
+    assert watermark.logged == LoggedPosition("13", 1_200, 1_400)

@@ -17,7 +17,7 @@ from ingestors.slots.engine.job_state import (
     StartJob,
 )
 from ingestors.slots.engine.leases import SlotEngine
-from ingestors.slots.engine.log_watermark import Logged
+from ingestors.slots.engine.log_watermark import LoggedPosition
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.protocol.v1 import work_pb2
@@ -320,7 +320,7 @@ def test_a_live_heartbeat_says_up_to_which_trade_everything_is_logged() -> None:
     key = _live_started(engine, realtime=work_pb2.RealtimeParams(resume_after_trade_id="41", resume_after_time=40))
     (heartbeat,) = _sent(engine.on_timer(5 * S), work_pb2.WorkHeartbeat)
     assert (heartbeat.last_logged_trade_id, heartbeat.last_logged_time) == ("41", 40)
-    engine.on_progress(key, rows=9, last_event_ns=77, logged=Logged("50", 70))
+    engine.on_progress(key, rows=9, last_event_ns=77, logged=LoggedPosition("50", 70))
     (heartbeat,) = _sent(engine.on_timer(10 * S), work_pb2.WorkHeartbeat)
     assert (heartbeat.last_logged_trade_id, heartbeat.last_logged_time) == ("50", 70)
     assert (heartbeat.progress_rows, heartbeat.last_event_at) == (9, 77)
@@ -330,7 +330,7 @@ def test_a_drain_stops_live_jobs_at_once_and_hands_them_over_behind_their_mark()
     engine = _live_engine()
     key = _live_started(engine)
     assert CancelJob(key, "CANCELLED") in engine.drain(S, within_ns=3 * S)
-    engine.on_progress(key, rows=9, last_event_ns=77, logged=Logged("50", 70))
+    engine.on_progress(key, rows=9, last_event_ns=77, logged=LoggedPosition("50", 70))
     commands = engine.on_finished(key, JobResult(False, 9, "CANCELLED"), 2 * S)
     (heartbeat,), (reject,) = _sent(commands, work_pb2.WorkHeartbeat), _sent(commands, work_pb2.WorkReject)
     assert heartbeat.last_logged_trade_id == "50"

@@ -8,8 +8,8 @@ import pytest
 
 from relay.disk.budget import Segment, Usage, allocate_budget, segments_to_delete
 from relay.disk.room import floor_bytes
-from relay.disk.usage import DiskState, disk_state, folder_growth, note_free_space, read_budget
-from relay.supervisor.folder.budget_keeper import BudgetKeeper
+from relay.disk.usage import DiskState, disk_state, folder_growth, read_budget, save_free_space_sample
+from relay.supervisor.folder.budget_keeper import DiskBudgetMonitor
 from relay.supervisor.folder.data_folder import DataFolder
 from relay.supervisor.folder.event_log import segment_bytes
 from relay.supervisor.settings import UpSettings
@@ -106,7 +106,7 @@ def folder(tmp_path, monkeypatch):
 def test_the_supervisor_publishes_the_budget_by_the_current_settings_until_it_stops(folder):
     held = DataFolder(folder)
     current = [UpSettings(disk_budget_gigabytes=0.1), {}]
-    keeper = BudgetKeeper(folder, lambda: current)
+    keeper = DiskBudgetMonitor(folder, lambda: current)
     keeper.turn(0)
     assert (read_budget(folder).raw_bytes_max, read_budget(folder).log_bytes_max) == (0, 9 * MB)
     assert "more than the disk budget of 100.0 MB" in keeper.warning
@@ -123,7 +123,7 @@ def test_status_shows_growth_by_folder_once_it_is_measured(folder):
     (folder / "run" / "disk.json").write_text(json.dumps([[0, 600 * GB]]))
     sizes = {"lake": 3 * GB, "kafka": GB}
     assert (disk_state(folder, DAY_S).growth_bytes_per_day, folder_growth(folder, sizes, DAY_S)) == (100 * GB, {})
-    note_free_space(folder, DAY_S, {"lake": GB, "kafka": 2 * GB})
+    save_free_space_sample(folder, DAY_S, {"lake": GB, "kafka": 2 * GB})
     assert folder_growth(folder, sizes, DAY_S + 60) == {}
     lines = disk_lines(folder, disk_state(folder, 3 * DAY_S), sizes, folder_growth(folder, sizes, 3 * DAY_S))
     assert [" ".join(line.split()) for line in lines[1:]] == [
@@ -144,7 +144,7 @@ def test_a_small_budget_gets_small_segments(folder):
 
 def test_the_reserve_takes_nothing_from_the_budget(folder):
     held = DataFolder(folder)
-    keeper = BudgetKeeper(folder, lambda: (UpSettings(), {}))
+    keeper = DiskBudgetMonitor(folder, lambda: (UpSettings(), {}))
     keeper.turn(0)
     before = read_budget(folder).used_bytes
     (folder / "reserve").write_bytes(bytes(MB))

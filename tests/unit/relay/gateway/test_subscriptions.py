@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.gateway.engine.commands import Broadcast, Recheck, UpstreamSubscription
+from relay.gateway.engine.commands import Broadcast, RecheckSubscribers, UpstreamSubscription
 from relay.gateway.engine.subscriptions import UpstreamTopics
 
 T = b"BTC/USDT.BINANCE|tick"
@@ -26,7 +26,7 @@ def test_a_topic_is_broadcast_as_long_as_somebody_holds_it_so_whoever_else_holds
 
     def leaves(name: bytes, **answer: bool) -> list[object]:
         found = topics.unsubscribed(name)
-        return topics.answered(T, **answer) if found == [Recheck(T)] else found
+        return topics.answered(T, **answer) if found == [RecheckSubscribers(T)] else found
 
     assert topics.subscribed(T) == [UpstreamSubscription(T, on=True)]
     assert topics.subscribed(b"@" + T) == [Broadcast(T, on=True)]
@@ -45,7 +45,7 @@ def test_a_demand_in_sbe_is_told_each_time_and_ends_with_the_last_one(is_socket_
 
     def leaves(name: bytes, **answer: bool) -> list[object]:
         found = topics.unsubscribed(name)
-        return topics.answered(T, **answer) if found == [Recheck(T)] else found
+        return topics.answered(T, **answer) if found == [RecheckSubscribers(T)] else found
 
     assert topics.subscribed(b"@@" + T) == [begin, UpstreamSubscription(T, on=True)]
     assert topics.subscribed(b"@@" + T) == [begin], "so that the second is told the ticker's number, too"
@@ -59,9 +59,9 @@ def test_a_demand_in_sbe_is_told_each_time_and_ends_with_the_last_one(is_socket_
 def test_the_socket_is_asked_before_a_topic_is_given_up() -> None:
     topics = UpstreamTopics(is_socket_asked=True)
     topics.subscribed(T)
-    assert topics.unsubscribed(T) == [Recheck(T)]
+    assert topics.unsubscribed(T) == [RecheckSubscribers(T)]
     assert topics.answered(T, is_subscribed=True) == []
-    assert topics.unsubscribed(b"@" + T) == [Recheck(T)]
+    assert topics.unsubscribed(b"@" + T) == [RecheckSubscribers(T)]
     assert topics.answered(T, is_subscribed=False) == [UpstreamSubscription(T, on=False)]
     assert topics.answered(T, is_subscribed=False) == []
     assert topics.unsubscribed(T) == []
@@ -85,7 +85,7 @@ def test_upstream_follows_what_peers_hold(moves: list[tuple[int, int, bool]], is
         commands = topics.subscribed(topic) if on else topics.unsubscribed(topic)
         while commands:
             command = commands.pop()
-            if isinstance(command, Recheck):
+            if isinstance(command, RecheckSubscribers):
                 commands += topics.answered(command.topic, is_subscribed=held[command.topic] > 0)
             elif isinstance(command, UpstreamSubscription):
                 (upstream.add if command.on else upstream.remove)(command.topic)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from relay.manager.engine.broker import Broker, BrokerLimits, Lease
 from relay.manager.engine.model import Assignment
-from relay.manager.engine.slots import SlotBoard, SlotState
+from relay.manager.engine.slots import SlotRegistry, SlotState
 from relay.protocol.v1 import work_pb2
 
 SECOND = 1_000_000_000
@@ -230,7 +230,7 @@ def test_route_follows_the_worker_to_a_new_connection() -> None:
     """case 74 and case 108: nothing relies on a socket identity or its hand-over; the last one heard is used."""
     broker, lease = dispatched()
     assert broker.on_heartbeat("a", 1, (b"reconnected",), now_ns=SECOND)
-    moved = broker.lease_of("a", 1)
+    moved = broker.lease_for_attempt("a", 1)
     assert moved is not None
     assert moved == replace(lease, route=(b"reconnected",), expires_ns=16 * SECOND)
 
@@ -291,7 +291,7 @@ def test_the_longest_free_slot_is_found_without_looking_at_the_others() -> None:
     broker.offered(offer(599), ROUTE, now_ns=SECOND)
     seen = []
     broker.slots.is_parked = lambda slot, **_: seen.append(slot)
-    found = next(broker.slots.usable("BINANCE", HISTORICAL, now_ns=SECOND))
+    found = next(broker.slots.usable_slots("BINANCE", HISTORICAL, now_ns=SECOND))
     assert seen == [found]
     assert found.assignment.slot_id == 599
 
@@ -301,7 +301,7 @@ def test_a_lapsed_slot_does_not_make_every_turn_go_through_all_slots(monkeypatch
     assert broker.expire(20 * SECOND)
     broker.expire(40 * SECOND)
     with monkeypatch.context() as patch:
-        patch.delattr(SlotBoard, "__iter__")
+        patch.delattr(SlotRegistry, "__iter__")
         broker.expire(3_620 * SECOND)
     assert len(broker.slots) == 1
     broker.expire(3_621 * SECOND)

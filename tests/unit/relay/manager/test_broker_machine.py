@@ -128,7 +128,7 @@ class BrokerMachine(RuleBasedStateMachine):
         assert set(busy) == set(self.running.items())
         assert len(set(busy.values())) == len(busy)
         for (job_id, attempt), key in busy.items():
-            lease = self.broker.lease_of(job_id, attempt)
+            lease = self.broker.lease_for_attempt(job_id, attempt)
             assert lease is not None
             assert lease.slot_key == key
 

@@ -39,7 +39,7 @@ def test_the_highest_term_leads_until_it_resigns_or_falls_silent():
     for manager, term, now, leader in [(0, 5, 0, 0), (1, 6, 1, 1), (0, 5, 2, 1), (2, 1, 11, 2)]:
         tracker.claim(manager, term, now)
         assert tracker.leader(now) == leader
-    tracker.resign(2)
+    tracker.on_not_leader(2)
     assert tracker.leader(12) is None
 
 

@@ -112,7 +112,7 @@ class World:
 
     def reconcile(self) -> None:
         """Look at the tables for all jobs."""
-        self.table.mark_all()
+        self.table.mark_all_for_lookup()
         self.look()
 
     def tell(self, message: Message, route: tuple[bytes, ...] = ROUTE) -> None:

@@ -14,10 +14,10 @@ from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.books.levels import PriceLevels
 from relay.model.books.stored import missing_of
 from relay.model.books.uncertain_ranges import find_uncertain_ranges, without_withdrawn_duplicates
-from relay.model.evidence import runs_of
+from relay.model.evidence import find_consecutive_runs
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range
-from relay.tables.read.book_proofs import proved_book
+from relay.tables.read.book_proofs import complete_book_ranges
 from relay.tables.read.missing import Evidence, missing
 from relay.tables.read.uncertain_ranges import UncertainRanges
 from tests.support.feeds.books import pager, table_of
@@ -72,7 +72,7 @@ def test_however_the_rows_are_divided_into_files(seed):
         noted[key] += ranges
     as_older_readers_see_them = {BTC: [one for note in notes for one in note.get(BTC, ())]}
     read = pager(rows)
-    runs = runs_of(rows, "number")
+    runs = find_consecutive_runs(rows, "number")
     snapshot = SimpleNamespace(table_id=seed, pages_of=lambda _: read)
     for start_ns, until_ns in [(T0, end_ns), *(sorted(chance.sample(range(T0, end_ns), 2)) for _ in range(3))]:
         within = Range(start_ns, until_ns)
@@ -80,7 +80,7 @@ def test_however_the_rows_are_divided_into_files(seed):
         for known in (as_older_readers_see_them, noted):
             uncertain_ranges = UncertainRanges(within, Range(start_ns - CHECKPOINT_NS, 2**62), [known])
             assert missing(BOOK, Evidence(runs, (), read, uncertain_ranges.of(BTC)), within) == expected
-        proved = proved_book(
+        proved = complete_book_ranges(
             snapshot, BTC, np.array([(*run, 0) for run in runs]).T, uncertain_ranges, others=(), within=within
         )
         assert list(proved.holes(within)) == expected
@@ -102,5 +102,5 @@ def test_updates_that_release_0_3_0_moved_to_one_time_are_a_doubt():
     times[5:15] = times[15]
     moved = rows.set_column(rows.schema.get_field_index("time_ns"), rows.schema.field("time_ns"), pa.array(times))
     within = Range(T0, int(times[-1]))
-    evidence = Evidence(runs_of(moved, "number"), (), pager(moved), find_uncertain_ranges(moved)[BTC])
+    evidence = Evidence(find_consecutive_runs(moved, "number"), (), pager(moved), find_uncertain_ranges(moved)[BTC])
     assert missing(BOOK, evidence, within) == missing_of(pager(moved), within) != []

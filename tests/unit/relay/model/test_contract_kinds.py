@@ -9,7 +9,7 @@ import pytest
 
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.feeds.engine.ordering import DistinctEvents, Merged
-from ingestors.fetch.engine.funding import Settlement, settlements_of
+from ingestors.fetch.engine.funding import Settlement, funding_rows_and_coverage
 from relay.model.contracts import AmountUnit
 from relay.model.kinds.registry import DERIVATIVE, LIQUIDATION
 from relay.model.ranges import Range
@@ -17,7 +17,7 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.v1.contract_pb2 import PastFunding
 from relay.protocol.v1.market_pb2 import PastTrades
 from relay_client.ccxt.source import RelaySource
-from relay_client.stored.stored_records import records_of
+from relay_client.stored.stored_records import rows_to_records
 from spark_jobs.fetch.rows.decode import read_fetched
 from spark_jobs.runtime.records import RawRecord
 
@@ -34,7 +34,7 @@ def liquidation(received_ns):
 
 
 def stored(kind, message):
-    (value,) = records_of(kind, kind.storage.series_table([message], [0], [0]))
+    (value,) = rows_to_records(kind, kind.storage.series_table([message], [0], [0]))
     return value
 
 
@@ -76,7 +76,7 @@ def test_funding_covers_neither_the_time_before_its_first_settlement_nor_a_hole(
     hour_ns = 3_600 * 10**9
     rates = {NOW + hours * hour_ns + late_ns: "0.1" for hours, late_ns in ((8, 0), (16, 5 * 10**6), (32, 0), (33, 0))}
     listed = [Settlement(time_ns, Decimal(rate)) for time_ns, rate in rates.items()]
-    found, covered = settlements_of(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW + 50 * hour_ns)
+    found, covered = funding_rows_and_coverage(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW + 50 * hour_ns)
     assert [one.interval_seconds // 3_600 for one in found] == [0, 8, 0, 1]
     assert [((one.start_ns - NOW) // hour_ns, (one.end_ns - NOW) // hour_ns) for one in covered] == [(8, 16), (32, 34)]
 
@@ -94,7 +94,9 @@ def test_a_lost_settlement_is_told_from_a_changed_interval(hours, stated, interv
     hour_ns = 3_600 * 10**9
     stated_ns = {NOW + at * hour_ns: own * hour_ns for at, own in zip(hours, stated, strict=True)}
     listed = [Settlement(time_ns, Decimal(0)) for time_ns in stated_ns]
-    found, covered = settlements_of(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=0, stated_ns=stated_ns)
+    found, covered = funding_rows_and_coverage(
+        listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=0, stated_ns=stated_ns
+    )
     assert [one.interval_seconds // 3_600 for one in found] == intervals
     assert covered == [Range(NOW + first * hour_ns, NOW + last * hour_ns + 1) for first, last in proved]
 
@@ -108,7 +110,7 @@ def test_a_dividend_is_kept_beside_the_regular_settlement_of_its_millisecond_and
     hour_ns = 3_600 * 10**9
     listed = [Settlement(NOW + hours * hour_ns, Decimal("0.1")) for hours in (0, 8, 16)]
     listed += [Settlement(NOW + hours * hour_ns, Decimal("-0.5"), is_special=True) for hours in (8, 11)]
-    found, _ = settlements_of(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW)
+    found, _ = funding_rows_and_coverage(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=NOW)
     told = [(one.is_special, one.interval_seconds // 3_600) for one in found]
     assert told == [(False, 0), (False, 8), (True, 0), (True, 0), (False, 8)]
     rows = _stored(PastFunding(ticker=T, fetched_at=NOW + 99 * hour_ns, settlements=found))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.model.lives import absences_of
+from relay.model.lives import unlisted_periods
 from relay.model.times import TIME_NS_MAX
 from relay.protocol.v1.market_pb2 import Market
 
@@ -24,4 +24,4 @@ CASES = {
 def test_only_the_exchanges_own_times_make_an_absence_stated(case):
     facts, expected = CASES[case]
     states = [Market(valid_from=10 * number, **one) for number, one in enumerate(facts, 1)]
-    assert [(one.span.start_ns, one.span.end_ns, one.is_stated) for one in absences_of(states)] == expected
+    assert [(one.span.start_ns, one.span.end_ns, one.is_stated) for one in unlisted_periods(states)] == expected

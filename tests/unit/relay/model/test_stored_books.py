@@ -12,13 +12,13 @@ from relay.model.books.bars import bar_table
 from relay.model.books.journal import CHECKPOINT_NS, BookJournal
 from relay.model.books.levels import PriceLevels
 from relay.model.books.samples import grid_of, sample_table
-from relay.model.books.stored import last_update_ns, missing_of, sampled, stretches_of
+from relay.model.books.stored import last_update_ns, missing_of, read_stretches, sampled
 from relay.model.books.updates import level_table, update_pages
-from relay.model.evidence import proved, runs_of
+from relay.model.evidence import find_consecutive_runs, proved
 from relay.model.kinds.registry import BOOK, QUOTE
 from relay.model.ranges import Range, subtract, union
 from relay.protocol.envelope import EnvelopeError
-from relay.protocol.record_batch import batch_messages, record_batch
+from relay.protocol.record_batch import batch_messages, encode_record_batch
 from relay.protocol.v1.book_pb2 import BookUpdate, Quote
 from relay_client import BookUpdates
 from spark_jobs.sink.decode import decode_records
@@ -111,7 +111,7 @@ def test_a_standbys_run_goes_on_from_a_dead_ingestors_although_that_has_the_late
     updates = updates_of(read, Range(T0 + S, T0 + 30 * S))
     assert not updates.missing
     assert [one.bids[0].price for one in updates][-28:] == list(range(3, 31))
-    runs = runs_of(table_of(old.bodies), "number")
+    runs = find_consecutive_runs(table_of(old.bodies), "number")
     assert BOOK.rule.proved(runs, []) == [Range(T0, T0 + 30 * S + 1)]
     assert len(proved(runs, [])) == 2
     meeting = [runs[0]._replace(last_ns=runs[1].first_ns), runs[1]]
@@ -173,7 +173,7 @@ def test_a_stored_book_has_the_time_of_its_last_update_and_not_that_of_a_quiet_r
     one = quiet_for(Recorder().snapshot(0, [[1, 1]]).delta(1, [[2, 1]]), 1, 1_500)
     for seconds in (1, 20, 1_400):
         at_ns = T0 + seconds * S
-        [cursor] = sampled(stretches_of(one.read(), Range(at_ns, at_ns + 1)), [at_ns])
+        [cursor] = sampled(read_stretches(one.read(), Range(at_ns, at_ns + 1)), [at_ns])
         assert last_update_ns(one.read(), cursor) == T0 + S
 
 
@@ -303,7 +303,7 @@ def test_the_archive_quarantines_only_invalid_records(kind, good, wrong):
     messages = [
         kind.message(ticker=BTC, timestamp=T0, number=at, **good | change) for at, change in enumerate([{}, *wrong, {}])
     ]
-    values = [record_batch(kind.type_id, [one.SerializeToString()]) for one in messages]
+    values = [encode_record_batch(kind.type_id, [one.SerializeToString()]) for one in messages]
     records = [
         {"topic": "t", "partition": 0, "offset": at, "key": BTC.encode(), "value": one} for at, one in enumerate(values)
     ]
@@ -315,7 +315,7 @@ def test_the_archive_quarantines_only_invalid_records(kind, good, wrong):
 
 def test_a_damaged_batch_raises_only_its_own_error():
     rng, messages = random.Random(1), [Quote(ticker=BTC, number=number) for number in range(3)]
-    value = record_batch(QUOTE.type_id, [one.SerializeToString() for one in messages])
+    value = encode_record_batch(QUOTE.type_id, [one.SerializeToString() for one in messages])
     assert list(batch_messages(value)) == messages
     refused = 0
     for _ in range(2_000):
@@ -342,6 +342,6 @@ def test_other_markets_of_its_connection_confirm_the_last_timestamp_of_a_quiet_b
     journal.levels.apply_json(b"[[2, 1]]", b"[]", 0)
     journal.delta(journal.levels, T0 + 5 * S, T0 + S, None)
     assert not journal.is_settled
-    journal.on_lead(connection_lead_s * S)
+    journal.set_clock_lead(connection_lead_s * S)
     journal.quiet(T0 + 11 * S)
     assert one.best_bids(5, 11) == [bid, 2]

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from relay.errors import SettingsError
-from relay.supervisor.folder.data_folder import DataFolder, check_data_folder, read_state, tick_records_of
-from relay.supervisor.kafka_server import property_text
+from relay.supervisor.folder.data_folder import DataFolder, check_data_folder, default_tick_record_format, read_state
+from relay.supervisor.kafka_server import escape_property_value
 
 
 def test_a_held_folder_tells_the_holders_pid_and_parts_and_a_released_one_nothing(tmp_path):
@@ -132,8 +132,8 @@ def test_other_paths_can_hold_tables_at_their_place(tmp_path, name):
 
 
 def test_a_properties_file_spells_paths_in_ascii():
-    assert property_text("/a b/für/日本/𝒟=:#!") == "/a\\u0020b/f\\u00fcr/\\u65e5\\u672c/\\ud835\\udc9f=:#!"
-    assert property_text("back\\slash") == "back\\u005cslash"
+    assert escape_property_value("/a b/für/日本/𝒟=:#!") == "/a\\u0020b/f\\u00fcr/\\u65e5\\u672c/\\ud835\\udc9f=:#!"
+    assert escape_property_value("back\\slash") == "back\\u005cslash"
 
 
 def test_a_file_in_place_of_the_folder_is_told(tmp_path):
@@ -159,4 +159,4 @@ def test_only_a_folder_without_data_starts_with_tick_batches_and_restarts_keep_t
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
         DataFolder(tmp_path).release()
-        assert tick_records_of(tmp_path) == expected
+        assert default_tick_record_format(tmp_path) == expected

@@ -7,13 +7,13 @@ from relay.config import load_settings
 from relay.errors import SettingsError
 from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.supervisor.commands import service
-from relay.supervisor.folder.folder_exchanges import remember_exchanges, with_folders_exchanges
+from relay.supervisor.folder.folder_exchanges import remember_exchanges, with_remembered_exchanges
 from relay.supervisor.settings import UpSettings
 
 
 def started(folder, **overrides):
     overrides["data_folder"] = folder
-    settings = with_folders_exchanges(load_settings(UpSettings, overrides=overrides), overrides, None)
+    settings = with_remembered_exchanges(load_settings(UpSettings, overrides=overrides), overrides, None)
     remember_exchanges(settings)
     return settings.exchanges
 

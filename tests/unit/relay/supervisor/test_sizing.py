@@ -17,7 +17,7 @@ from relay.observability.memory import cgroup_limit_bytes
 from relay.reader.settings import ReaderSettings
 from relay.supervisor.children import Child
 from relay.supervisor.folder.event_log import choose_event_log
-from relay.supervisor.part import Part
+from relay.supervisor.part import ProcessSpec
 from relay.supervisor.planning.plan import part_settings
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.supervise import Supervisor
@@ -104,7 +104,9 @@ def test_the_doctor_agrees(tmp_path, mebibytes, state):
 def test_the_kernel_kills_a_reader_before_the_jobs_and_those_before_an_ingestor(tmp_path):
     scores = []
     for name in ("reader", "history", "ingestor"):
-        child = Child(Part(name, (sys.executable, "-S", "-c", "import signal; signal.pause()")), tmp_path / "log")
+        child = Child(
+            ProcessSpec(name, (sys.executable, "-S", "-c", "import signal; signal.pause()")), tmp_path / "log"
+        )
         child.start(0)
         scores.append(int(Path(f"/proc/{child.pid}/oom_score_adj").read_text()))
         child._process.kill()

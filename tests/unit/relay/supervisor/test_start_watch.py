@@ -1,6 +1,6 @@
 import pytest
 
-from relay.supervisor.start_watch import ProcessActivity, StartWatch
+from relay.supervisor.start_watch import AdaptiveStartTimeout, ProcessActivity
 
 
 @pytest.mark.parametrize(
@@ -13,7 +13,7 @@ from relay.supervisor.start_watch import ProcessActivity, StartWatch
     ],
 )
 def test_a_part_is_waited_for_while_it_works_without_failing(effort_at, given_up_s):
-    watch = StartWatch(180, 0)
+    watch = AdaptiveStartTimeout(180, 0)
     now_s = 0
     while not watch.is_late(now_s):
         now_s += 1

@@ -6,9 +6,9 @@ import pytest
 
 from relay.model.kinds.storage import STORED_NUMBER
 from relay.model.ranges import Range
-from relay.tables.verify.best_levels import BestLevelsCheck, first_of_steps
+from relay.tables.verify.best_levels import BestLevelsCheck, first_time_per_interval
 from relay.tables.verify.book_tops import quotes_at_sequences
-from relay.tables.verify.late_quotes import arrives_later
+from relay.tables.verify.late_quotes import has_matching_late_quote
 
 MS = 10**6
 SPAN = Range(0, 60_000 * MS)
@@ -23,7 +23,7 @@ def compared(book, quote, *, every_ms=100, came_late=lambda *_: False):
         columns["ask_amount"] = columns["ask_price"]
         return pa.table({name: pa.array(values, STORED_NUMBER) for name, values in columns.items()})
 
-    times = first_of_steps(np.arange(100, 9_000, every_ms) * MS)
+    times = first_time_per_interval(np.arange(100, 9_000, every_ms) * MS)
     levels = BestLevelsCheck(came_late)
     levels.add(times, rows(book, times), lambda at: rows(quote, at))
     return levels.result(SPAN)
@@ -77,7 +77,7 @@ def test_quotes_that_stall_differ_only_if_the_books_levels_never_arrive():
 def test_only_the_same_levels_of_the_same_moment_without_an_exchange_time_are_late(change, is_late):
     best = {"bid_price": 100, "bid_amount": 5}
     quote = best | {"time_ns": 1, "received_ns": 1, "sequence": 7} | change
-    assert arrives_later(best, 7, [pa.Table.from_pylist([quote])]) is is_late
+    assert has_matching_late_quote(best, 7, [pa.Table.from_pylist([quote])]) is is_late
 
 
 def test_a_level_that_stays_wrong_disputes_every_minute():
@@ -113,7 +113,7 @@ def by_sequence(*, is_complete=True, number_step=1, bid=0, amount=0):
 
     quotes = rows(steps + 9 + bid, steps + amount, number=steps * number_step, sequence=steps * 10)
     levels = BestLevelsCheck()
-    levels.add_exact(
+    levels.compare_simultaneous(
         rows(steps + 9, steps, is_complete=[is_complete] * 10), quotes_at_sequences(steps * 10 + 5, [quotes], [SPAN])
     )
     return [one.what for one in levels.result(SPAN).differences]

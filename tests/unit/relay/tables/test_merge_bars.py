@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.model.ranges import Range
-from relay.tables.filters import bars_of_filter, union
-from relay.tables.rows.merge import contradictions, latest_bars, series_spans
+from relay.tables.filters import multi_ticker_bars_filter, union
+from relay.tables.rows.merge import contradicted_tick_bars, latest_bars, series_spans
 from relay.tables.schema import OHLC_COLUMNS, OHLC_KEY
 
 BTC = "BTC/USDT.BINANCE"
@@ -101,12 +101,12 @@ def test_what_yields_with_other_numbers_is_told_with_them():
         made("7", minute=3, revision=1, trades=3),
         made("8", minute=8, revision=1),
     )
-    found = contradictions(existing, incoming).sort_by("start").to_pylist()
+    found = contradicted_tick_bars(existing, incoming).sort_by("start").to_pylist()
     told = [(row["start"].minute, row["is_replaced"], row["made_close"], row["fetched_close"]) for row in found]
     assert told == [(1, True, 2, 5), (3, False, 7, 4)]
     assert (found[1]["made_trades"], found[1]["fetched_trades"]) == (3, None)
-    assert len(contradictions(OHLC_COLUMNS.empty_table(), table(bar("1")))) == 0
-    assert len(contradictions(table(made("1")), table(made("2", revision=1)))) == 0
+    assert len(contradicted_tick_bars(OHLC_COLUMNS.empty_table(), table(bar("1")))) == 0
+    assert len(contradicted_tick_bars(table(made("1")), table(made("2", revision=1)))) == 0
 
 
 def test_tickers_whose_bars_lie_in_one_range_share_a_filter_and_many_filters_are_no_deep_tree():
@@ -115,7 +115,7 @@ def test_tickers_whose_bars_lie_in_one_range_share_a_filter_and_many_filters_are
     start_ns = 5 * 60 * 10**9
     assert series_spans(rows) == [(sorted(names), 60, Range(start_ns, start_ns + 1))]
     apart = latest_bars(table(*(made("1", ticker=name, minute=place) for place, name in enumerate(names))))
-    assert _depth(union(bars_of_filter(*span) for span in series_spans(apart))) < 20
+    assert _depth(union(multi_ticker_bars_filter(*span) for span in series_spans(apart))) < 20
 
 
 def _depth(expression: object) -> int:

@@ -6,7 +6,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
-from relay.model.evidence import Run, Span, joined, proved, runs_of
+from relay.model.evidence import Run, Span, find_consecutive_runs, joined, proved
 from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range, subtract
 from relay.tables.store.batches import FeedBatch
@@ -54,7 +54,7 @@ class Sink:
         return sorted(self.rows["sequence"].to_pylist())
 
     def proved(self):
-        return proved(joined(runs_of(self.rows, self.kind.storage.number)), [])
+        return proved(joined(find_consecutive_runs(self.rows, self.kind.storage.number)), [])
 
     def _read(self, _tickers, within):
         self.reads += 1
@@ -106,7 +106,7 @@ def test_the_successors_run_stays_whole_although_the_old_attempt_is_ahead():
 def test_a_row_that_only_one_connection_had_costs_no_more_than_its_own_moment():
     numbers = [*range(2 * 10**15, 2 * 10**15 + 100), 10**15]
     rows = pa.table({"number": numbers, "time_ns": [*every(S, 100), START + 10 * S + 1]})
-    assert proved(joined(runs_of(rows, "number")), [])[-1] == Range(START + 10 * S + 2, START + 99 * S)
+    assert proved(joined(find_consecutive_runs(rows, "number")), [])[-1] == Range(START + 10 * S + 2, START + 99 * S)
 
 
 @pytest.mark.parametrize(("kind", "is_dated"), [("tick", True), ("quote", True), ("quote", False)])

@@ -5,7 +5,7 @@ from decimal import Decimal
 import pyarrow as pa
 import pytest
 
-from relay.model.books.stored import stretches_of
+from relay.model.books.stored import read_stretches
 from relay.model.candles.conventions import CandleConventions
 from relay.model.kinds.registry import BOOK, GAP, TICK
 from relay.model.periods import DAY_NS, MINUTE_NS
@@ -17,9 +17,9 @@ from relay.tables.schema import OHLC_COLUMNS
 from relay.tables.verify.candles import NO_CANDLES, StoredCandles, check_against_candles
 from relay.tables.verify.contracts import LiveValues
 from relay.tables.verify.counts import TradeNumberCheck
-from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
+from relay.tables.verify.units import DayVolume, check_units_against_24h_volume, check_units_against_candles
 from relay.tables.verify.verdicts import VerifiedDay
-from relay.tables.verify.whole_books import WholeBooks
+from relay.tables.verify.whole_books import BookSnapshotCheck
 from tests.support.feeds.books import pager, table_of
 from tests.support.stored.feed_rows import feed_rows, gap_rows
 from tests.unit.relay.model.test_stored_books import T0, Recorder, S
@@ -55,10 +55,10 @@ def test_candles_that_check_nothing_say_which_side_is_lacking(covered, proved, r
 def test_a_factor_in_three_minutes_is_a_wrong_unit_and_a_candle_that_is_behind_is_not():
     theirs = candles(STARTS, 2, 100)
     ours = dict.fromkeys(STARTS, bar(2, 100)) | {STARTS[-1]: bar(6, 300)}
-    assert against_candles(ours, theirs, [SPAN]).differences == ()
-    result = against_candles(dict.fromkeys(STARTS, bar(2, 1_000)), theirs, [SPAN])
+    assert check_units_against_candles(ours, theirs, [SPAN]).differences == ()
+    result = check_units_against_candles(dict.fromkeys(STARTS, bar(2, 1_000)), theirs, [SPAN])
     assert result.differences == tuple(Difference(at, "quote_volume", "1000", "100") for at in STARTS)
-    assert not against_candles(ours, theirs[:2], [SPAN]).checked
+    assert not check_units_against_candles(ours, theirs[:2], [SPAN]).checked
 
 
 @pytest.mark.parametrize(
@@ -67,10 +67,10 @@ def test_a_factor_in_three_minutes_is_a_wrong_unit_and_a_candle_that_is_behind_i
 def test_the_24_h_volume_shows_a_wrong_contract_size(ticker, value, stated):
     quarters = candles(range(T0 - DAY_NS, T0, 15 * MINUTE_NS), 2, 0)
     day = DayVolume(T0, *(one and Decimal(str(one)) for one in stated), quarters)
-    sound = against_day_volume(ticker, {T0: bar(2, value)}, day, SPAN)
+    sound = check_units_against_24h_volume(ticker, {T0: bar(2, value)}, day, SPAN)
     assert (sound.checked, sound.differences) == ((SPAN,), ())
-    assert against_day_volume(ticker, {T0: bar(2, 10 * value)}, day, SPAN).differing == [SPAN]
-    assert not against_day_volume(
+    assert check_units_against_24h_volume(ticker, {T0: bar(2, 10 * value)}, day, SPAN).differing == [SPAN]
+    assert not check_units_against_24h_volume(
         ticker, {T0: bar(2, value)}, DayVolume(T0, Decimal(1), None, quarters[50:]), SPAN
     ).checked
 
@@ -94,8 +94,8 @@ def test_a_hole_that_a_gap_explains_or_that_may_lie_between_two_feeds_is_only_mi
 
 
 def wholes_say(rows, page_rows=10**9):
-    wholes = WholeBooks(SPAN)
-    list(wholes.watching(stretches_of(pager(rows, page_rows), SPAN)))
+    wholes = BookSnapshotCheck(SPAN)
+    list(wholes.watching(read_stretches(pager(rows, page_rows), SPAN)))
     return {
         result.witness: [(one.stored, one.witnessed) for one in result.differences]
         for result in wholes.results()
@@ -132,10 +132,10 @@ def test_history_that_is_far_from_the_live_values_differs():
 
     def funding(rate):
         settled = {"time_ns": T0, "rate": Decimal(rate), "interval_seconds": 3_600, "is_special": False}
-        return live.of_funding([pa.Table.from_pylist([settled])], SPAN)
+        return live.check_funding([pa.Table.from_pylist([settled])], SPAN)
 
     def interest(amount):
-        return live.of_open_interest([pa.Table.from_pylist([{"time_ns": T0, "amount": Decimal(amount)}])], SPAN)
+        return live.check_open_interest([pa.Table.from_pylist([{"time_ns": T0, "amount": Decimal(amount)}])], SPAN)
 
     results = funding("0.0001"), funding("0.0008"), funding("-0.0001"), interest(510), interest(1_000)
     assert [(bool(result.checked), len(result.differences)) for result in results] == [

@@ -8,7 +8,7 @@ from relay.files.detection import stated_kind
 from relay.files.options import ReadOptions
 from relay.supervisor.settings import UpSettings
 from relay_client.common.arguments import checked_kind
-from relay_client.live.options import topics_of
+from relay_client.live.options import parse_topics
 from tests.support.commands import run_command
 
 BTC = "BTC/USDT:USDT.BINANCE"
@@ -27,14 +27,14 @@ WORDS = [
 @pytest.mark.parametrize(("typed", "name"), WORDS)
 def test_arguments_topics_imports_and_settings_take_the_same_words(typed, name):
     assert checked_kind(typed).name == name
-    assert [str(topic) for topic in topics_of(f"{BTC}|{typed}")] == [f"{BTC}|{name}"]
+    assert [str(topic) for topic in parse_topics(f"{BTC}|{typed}")] == [f"{BTC}|{name}"]
     assert stated_kind(ReadOptions(kind=typed)) == name
     assert UpSettings(keep_days={typed: 3}).keep_days == {name: 3}
     assert list(RecordingSetting(ticker=BTC, kinds=(typed,)).message().kinds) == [name]
 
 
 def test_bars_are_a_topic_and_have_a_retention_but_are_no_kind_of_record():
-    assert [str(topic) for topic in topics_of(f"{BTC}|Candles:1m")] == [f"{BTC}|ohlc:60"]
+    assert [str(topic) for topic in parse_topics(f"{BTC}|Candles:1m")] == [f"{BTC}|ohlc:60"]
     assert UpSettings(keep_days={"bars": 3}).keep_days == {"ohlc": 3}
     with pytest.raises(SettingsError, match=r"got bars; .* --bars"):
         checked_kind("candles")

@@ -14,7 +14,7 @@ from relay.protocol.v1 import book_pb2, market_pb2
 from relay_client import Book, BookUnavailable, BookUpdate, ClientSettings, Overrun
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.connection.dispatcher import DispatchTarget
-from relay_client.engine.feeds.book_feed import BookShape
+from relay_client.engine.feeds.book_feed import BookDeliveryOptions
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.live.options import new_plan
@@ -62,7 +62,7 @@ class Publisher:
 
 
 class Subscriber:
-    def __init__(self, shape=BookShape(0, is_conflating=False), buffer=None):  # noqa: B008
+    def __init__(self, shape=BookDeliveryOptions(0, is_conflating=False), buffer=None):  # noqa: B008
         self.group, self.now_ns = FeedGroup(FeedRules(), shape=shape), 10**12
         self.buffer = ItemBuffer(10**6, BufferPolicy.DROP_OLDEST) if buffer is None else buffer
         self.feed, self.asked = DispatchTarget(self.group, self.buffer), set()
@@ -173,7 +173,9 @@ def lagging_successor(**options):
     return new, subscriber
 
 
-@pytest.mark.parametrize("shape", [None, BookShape(0, is_conflating=False), BookShape(0, is_conflating=True)])
+@pytest.mark.parametrize(
+    "shape", [None, BookDeliveryOptions(0, is_conflating=False), BookDeliveryOptions(0, is_conflating=True)]
+)
 def test_a_successor_that_lags_does_not_take_the_book_back_in_time(shape):
     new, subscriber = lagging_successor(shape=shape)
     shown = []
@@ -226,7 +228,7 @@ def test_a_successor_whose_book_stays_older_is_shown_after_three_seconds():
 
 def test_a_slow_reader_gets_the_newest_book_and_none_from_before_a_gap():
     buffer = ItemBuffer(100, BufferPolicy.DROP_OLDEST, is_conflating=True)
-    publisher, subscriber = joined(shape=BookShape(2, is_conflating=True), buffer=buffer)
+    publisher, subscriber = joined(shape=BookDeliveryOptions(2, is_conflating=True), buffer=buffer)
     subscriber.receive([message for _ in range(5) for message in publisher.update()])
     [book] = subscriber.taken(Book)
     assert (book.time_ns, len(book.bids)) == (publisher.time_ns, 2)

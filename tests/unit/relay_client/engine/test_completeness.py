@@ -6,11 +6,17 @@ import pyarrow as pa
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.model.evidence import Run, Span, runs_of, spans_of
+from relay.model.evidence import Run, Span, find_consecutive_runs, unrefuted_spans
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.tables.read.missing import Evidence, proved_time
-from relay_client.engine.stored.completeness import KnownGap, MissingIds, fold_gaps, measure, past_of
+from relay_client.engine.stored.completeness import (
+    KnownGap,
+    MissingIds,
+    clip_to_past,
+    measure_completeness,
+    unfilled_gaps,
+)
 
 SPAN = Range(0, 1_000)
 LATER = 10**18
@@ -21,7 +27,7 @@ def said(state: str, first: int | None, last: int | None, from_ns: int = 0, to_n
 
 
 def spans(*words: KnownGap) -> list[tuple[str, int | None, int | None]]:
-    return [(gap.state, gap.first, gap.last) for gap in fold_gaps(words)]
+    return [(gap.state, gap.first, gap.last) for gap in unfilled_gaps(words)]
 
 
 def test_a_filled_gap_closes_what_lies_inside_it_whoever_opened_it() -> None:
@@ -44,7 +50,7 @@ def test_an_interruption_is_not_closed_by_a_hole_before_it_and_replaced_by_the_n
         ("OPEN", 7, None),
     ]
     again = [*interrupted, said("OPEN", 4, None)]
-    assert [(gap.first, gap.last, gap.from_ns) for gap in fold_gaps(again)] == [(4, None, 10)]
+    assert [(gap.first, gap.last, gap.from_ns) for gap in unfilled_gaps(again)] == [(4, None, 10)]
     assert spans(*again, said("FILLED", 4, 5)) == []
     assert spans(*interrupted, said("OPEN", None, 99), said("UNFILLABLE", None, 99)) == [
         ("UNFILLABLE", None, 99),
@@ -59,7 +65,7 @@ def test_what_will_never_come_stays_and_the_parts_that_came_do_not() -> None:
 
 def judged(runs=(), *, now_ns=LATER, asked=SPAN, neighbors=(), spans=(), **more):
     known = proved_time(TICK, Evidence([*runs, *neighbors], spans), asked)
-    return measure("X", asked, runs=list(runs), neighbors=neighbors, known=known, now_ns=now_ns, **more)
+    return measure_completeness("X", asked, runs=list(runs), neighbors=neighbors, known=known, now_ns=now_ns, **more)
 
 
 def trade(number, time_ns):
@@ -88,7 +94,7 @@ def test_a_feed_is_not_believed_against_later_evidence():
     assert judged([trade(9, 500)], neighbors=[trade(2, -5)], spans=[Span(-5, 900, last=2)]).covered_ns == 0
     spans = pa.table({"start_ns": [0], "end_ns": [9], "first_number": [None], "last_number": [2], "source": ["FEED"]})
     for cause, count in (("SILENCE", 0), ("SEQUENCE", 0), ("DISCONNECT", 1)):
-        assert len(spans_of(spans, pa.table({"first_number": [3], "cause": [cause]}))) == count
+        assert len(unrefuted_spans(spans, pa.table({"first_number": [3], "cause": [cause]}))) == count
 
 
 def test_missing_ids_always_leave_missing_time():
@@ -98,7 +104,7 @@ def test_missing_ids_always_leave_missing_time():
 
 
 def test_missing_ids_have_the_cause_of_their_gap_or_are_unexplained():
-    gaps = fold_gaps([KnownGap("UNFILLABLE", "DISCONNECT", 6, 8, 100, 300)])
+    gaps = unfilled_gaps([KnownGap("UNFILLABLE", "DISCONNECT", 6, 8, 100, 300)])
     report = judged([trade(3, 50), trade(5, 100), trade(9, 300), trade(12, 400)], gaps=gaps)
     assert report.missing == (
         MissingIds(4, 4, "UNEXPLAINED"),
@@ -109,7 +115,7 @@ def test_missing_ids_have_the_cause_of_their_gap_or_are_unexplained():
 
 
 def test_a_gap_whose_trades_were_imported_or_lie_elsewhere_does_not_count():
-    gaps = fold_gaps([said("UNFILLABLE", 3, 4, 100, 300), said("UNFILLABLE", 20, 21, 2_000, 3_000)])
+    gaps = unfilled_gaps([said("UNFILLABLE", 3, 4, 100, 300), said("UNFILLABLE", 20, 21, 2_000, 3_000)])
     report = judged([Run(2, 5, 100, 300)], neighbors=[trade(1, -1), trade(6, 1_000)], gaps=gaps)
     assert (report.is_complete, report.gaps) == (True, ())
 
@@ -133,7 +139,7 @@ def test_the_last_seconds_are_no_loss_when_the_range_ended_a_moment_ago():
 
 
 def test_time_that_is_still_to_come_is_not_measured():
-    assert [past_of(SPAN, now) for now in (700, 1_500, -5)] == [Range(0, 700), SPAN, Range(0, 0)]
+    assert [clip_to_past(SPAN, now) for now in (700, 1_500, -5)] == [Range(0, 700), SPAN, Range(0, 0)]
     report = judged([Run(3, 4, 0, 525)], neighbors=[trade(2, -1)], now_ns=700)
     assert (report.covered_ns, report.covered_parts_per_million) == (525, 750_000)
     assert not judged(now_ns=-5).is_complete
@@ -145,8 +151,10 @@ def test_ranges_print_as_times():
 
 @given(st.sets(st.integers(0, 60), min_size=1), st.sets(st.integers(0, 60)))
 def test_stored_and_missing_ids_add_up_to_what_is_expected(stored, gone):
-    gaps = fold_gaps([said("UNFILLABLE", n, n, n - 1, n + 1) for n in sorted(gone - stored)])
-    report = judged(runs_of(pa.table({"trade_number": [-3, *stored], "time_ns": [5, *stored]})), gaps=gaps)
+    gaps = unfilled_gaps([said("UNFILLABLE", n, n, n - 1, n + 1) for n in sorted(gone - stored)])
+    report = judged(
+        find_consecutive_runs(pa.table({"trade_number": [-3, *stored], "time_ns": [5, *stored]})), gaps=gaps
+    )
     missing = [n for part in report.missing for n in range(part.first, part.last + 1)]
     assert sorted([*missing, *stored]) == list(range(min(stored), max(stored) + 1))
     explained = {n for p in report.missing if p.cause != "UNEXPLAINED" for n in range(p.first, p.last + 1)}

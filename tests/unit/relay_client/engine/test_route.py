@@ -37,16 +37,16 @@ def joined(choice: str = "auto") -> Route:
     route.on_offer(7, [TCP, SHM])
     assert route.join() == [OPEN]
     assert route.on_opened() == [Subscribe(b"@" + T)]
-    assert (route.transport, route.is_muted(T)) == ("tcp", False)
+    assert (route.transport, route.is_delivered_by_broadcast(T)) == ("tcp", False)
     assert route.on_subscribed() == [ReadBroadcast(), Unsubscribe(T)]
-    assert (route.transport, route.reason, route.is_muted(T)) == ("shm", "", True)
+    assert (route.transport, route.reason, route.is_delivered_by_broadcast(T)) == ("shm", "", True)
     return route
 
 
 def test_further_topics_of_market_data_are_demanded_and_private_ones_stay_plain() -> None:
     route = joined()
     assert route.hold([U, PRIVATE]) == [Subscribe(b"@" + U), Subscribe(PRIVATE)]
-    assert not route.is_muted(PRIVATE)
+    assert not route.is_delivered_by_broadcast(PRIVATE)
     assert route.release([U]) == [Unsubscribe(b"@" + U)]
 
 
@@ -59,7 +59,7 @@ def test_a_client_of_sbe_demands_it_where_a_topic_has_that_form() -> None:
     assert route.on_subscribed() == [ReadBroadcast(), Unsubscribe(T), Unsubscribe(market)]
     assert route.names == [b"@@" + T, b"@" + market]
     assert (route.transport, route.encoding) == ("shm", "sbe")
-    assert route.is_muted(T)
+    assert route.is_delivered_by_broadcast(T)
     assert route.on_lost("gone") == [
         *map(Subscribe, (T, market)),
         Unsubscribe(b"@@" + T),
@@ -136,7 +136,7 @@ def test_who_asks_for_tcp_never_gets_anything_else() -> None:
     route = Route("tcp")
     route.hold([T])
     route.on_offer(7, [TCP, SHM])
-    assert (route.join(), route.on_cut(), route.on_fresh_sockets(), route.reason) == ([], [], [], "asked for")
+    assert (route.join(), route.on_cut(), route.on_sockets_reopened(), route.reason) == ([], [], [], "asked for")
 
 
 @pytest.mark.parametrize("offer", [[TCP], [TCP, SHM]])
@@ -165,18 +165,18 @@ def test_who_asks_for_shared_memory_alone_waits_for_a_relay_that_has_ended_but_n
 def test_a_client_that_is_overtaken_too_often_goes_back_without_a_hole() -> None:
     route = joined()
     for lap in range(LAPS_MAX - 1):
-        assert route.on_lapped(lap) == []
-    assert route.on_lapped(LAPS_MAX) == [Subscribe(T)]
-    assert (route.transport, route.is_muted(T)) == ("shm", True)
+        assert route.on_broadcast_overrun(lap) == []
+    assert route.on_broadcast_overrun(LAPS_MAX) == [Subscribe(T)]
+    assert (route.transport, route.is_delivered_by_broadcast(T)) == ("shm", True)
     assert route.on_subscribed() == [Unsubscribe(b"@" + T), CloseBroadcast()]
-    assert (route.transport, route.is_muted(T), route.join()) == ("tcp", False, [])
+    assert (route.transport, route.is_delivered_by_broadcast(T), route.join()) == ("tcp", False, [])
     assert route.reason == f"it was overtaken {LAPS_MAX} times within 10 s"
 
 
 def test_laps_far_apart_and_those_of_who_asked_for_shared_memory_alone_change_nothing() -> None:
     route, strict = joined(), joined("shm")
-    assert not any(route.on_lapped(lap * LAP_WINDOW_NS) for lap in range(2 * LAPS_MAX))
-    assert not any(strict.on_lapped(lap) for lap in range(2 * LAPS_MAX))
+    assert not any(route.on_broadcast_overrun(lap * LAP_WINDOW_NS) for lap in range(2 * LAPS_MAX))
+    assert not any(strict.on_broadcast_overrun(lap) for lap in range(2 * LAPS_MAX))
     assert (route.transport, strict.transport) == ("shm", "shm")
 
 
@@ -227,19 +227,19 @@ class Ways:
             case "in force":
                 self.carry_out(route.on_subscribed())
             case "lapped" if self.is_read:
-                self.carry_out(route.on_lapped(0))
+                self.carry_out(route.on_broadcast_overrun(0))
             case "lost" if self.is_open:
                 self.carry_out(route.on_lost("gone"))
             case "cut":
                 self.carry_out(route.on_cut())
             case "fresh":
                 self.subscribed.clear()
-                self.carry_out([*route.on_fresh_sockets(), *map(Subscribe, route.names)])
+                self.carry_out([*route.on_sockets_reopened(), *map(Subscribe, route.names)])
 
     def check(self) -> None:
         assert self.subscribed == set(self.route.names)
         for topic in self.held:
-            is_muted = self.route.is_muted(topic)
+            is_muted = self.route.is_delivered_by_broadcast(topic)
             by_socket = topic in self.subscribed and not is_muted
             # A topic that is held while the broadcast is being joined waits there until that is read.
             by_broadcast = b"@" + topic in self.subscribed and self.is_open

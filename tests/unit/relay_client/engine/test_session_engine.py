@@ -325,7 +325,7 @@ def test_deadlines_end_everything_that_waits(ready):
     engine = ready.engine
     ready.commands += engine.ask(1, request_pb2.Probe(nonce="n"), deadline_ns=end, now_ns=ready.now)
     ready.commands += engine.watch(2, "r", deadline_ns=end, now_ns=ready.now)
-    ready.commands += engine.next_update(3, deadline_ns=end, now_ns=ready.now)
+    ready.commands += engine.next_metadata_update(3, deadline_ns=end, now_ns=ready.now)
     fresh = Script()
     fresh.commands += fresh.engine.locate(4, deadline_ns=SECOND, now_ns=0)
     ready.tick(1)
@@ -363,7 +363,7 @@ def test_what_is_forgotten_is_neither_sent_nor_resolved(ready):
 
 
 def test_an_update_of_the_symbols_wakes_whoever_waits(ready):
-    ready.engine.next_update(5, deadline_ns=FAR, now_ns=ready.now)
+    ready.engine.next_metadata_update(5, deadline_ns=FAR, now_ns=ready.now)
     ready.published("METADATA_UPDATE", market_pb2.SymbolMetadataUpdated(exchanges=["BINANCE"]))
     assert [c.key for c in ready.take(Resolve)] == [5]
 

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from relay.disk.budget import Budget
-from relay.disk.usage import note_free_space, write_budget
+from relay.disk.usage import save_free_space_sample, write_budget
 from relay.errors import RetryableError
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
@@ -111,7 +111,7 @@ def test_without_evidence_it_is_unknown_or_a_bound(relay):
 def test_what_runs_already_counts_once_by_the_measured_growth(relay, tmp_path):
     with pytest.MonkeyPatch.context() as earlier:
         earlier.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=91_900 * 10**6))
-        note_free_space(tmp_path, NOW_S - DAY_S, {"lake": 0})
+        save_free_space_sample(tmp_path, NOW_S - DAY_S, {"lake": 0})
     assert "about 50 days" in _said(relay, _entry("book", "tick"), _entry("book"))[3]
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from relay.files.reader import MarketFile
 from relay.model.kinds.registry import QUOTE
-from relay.model.market_names import matches_search, suggestion
+from relay.model.market_names import did_you_mean_hint, matches_search
 from relay.model.tickers import parse_ticker
 from relay.protocol.v1.market_pb2 import Market
 from relay_client import (
@@ -147,9 +147,11 @@ def test_markets_are_found_by_their_usual_names():
         assert not matches_search(name, "ETH/USD.KRAKEN", "XETHZUSD")
     known = ["BTC/USD.KRAKEN", "DOGE/EUR.KRAKEN"]
     assert (
-        suggestion("XBT/USD.KRAKEN", known) == suggestion("BTC/UDS.KRAKEN", known) == "; did you mean BTC/USD.KRAKEN?"
+        did_you_mean_hint("XBT/USD.KRAKEN", known)
+        == did_you_mean_hint("BTC/UDS.KRAKEN", known)
+        == "; did you mean BTC/USD.KRAKEN?"
     )
-    assert suggestion("QQQ/WWW.KRAKEN", known) == ""
+    assert did_you_mean_hint("QQQ/WWW.KRAKEN", known) == ""
 
 
 @pytest.mark.parametrize("price", ["0.00141557", "64400.12345678", "0.000000000000000001", "0"])

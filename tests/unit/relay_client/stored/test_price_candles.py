@@ -3,7 +3,7 @@
 from relay.model.kinds.candles.value import candle_number
 from relay.model.kinds.registry import MARK
 from relay_client.stored.price_candles import rolled_up
-from relay_client.stored.stored_records import records_of
+from relay_client.stored.stored_records import rows_to_records
 
 START = 1_699_999_200 * 10**9
 MINUTE = 60 * 10**9
@@ -29,7 +29,7 @@ def test_a_candle_is_made_only_of_all_its_parts_and_of_the_finest_period_that_ha
     rows = MARK.storage.series_table(stored, [0] * 7, [0] * 7)
     found = [
         (one.time_ns, one.period_seconds, one.open, one.high, one.low, one.close)
-        for one in records_of(MARK, rolled_up(rows, START, 120))
+        for one in rows_to_records(MARK, rolled_up(rows, START, 120))
     ]
     assert found == [(START, 120, 5, 9, 4, 7), (START + 2 * MINUTE, 120, 7, 8, 2, 3)]
     assert not len(rolled_up(rows, START, 3_600))

@@ -9,7 +9,15 @@ from relay.model.periods import SECOND_NS
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.gaps import GapTimeline
-from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, GapStatus, MadeBar, Recompute
+from spark_jobs.bars.engine.values import (
+    BarHeartbeat,
+    BarRules,
+    BarTrade,
+    GapNotice,
+    GapStatus,
+    RecomputeRequest,
+    TradeBuiltBar,
+)
 
 TICKER = "BTC/USDT.BINANCE"
 SECOND = 10**9
@@ -41,9 +49,9 @@ class LogWorld:
 
     periods: tuple[int, ...] = (60,)
     rules: BarRules = field(default_factory=BarRules)
-    said: list[MadeBar] = field(default_factory=list)
-    last: dict[Key, MadeBar] = field(default_factory=dict)
-    recomputed: list[Recompute] = field(default_factory=list)
+    said: list[TradeBuiltBar] = field(default_factory=list)
+    last: dict[Key, TradeBuiltBar] = field(default_factory=dict)
+    recomputed: list[RecomputeRequest] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.book = BarBuilder(self.rules, lambda _: self.periods)
@@ -82,8 +90,8 @@ class LogWorld:
             for made in self.book.on_heartbeat(TICKER, record):
                 self._take(made)
 
-    def _take(self, made: MadeBar | Recompute) -> None:
-        if isinstance(made, Recompute):
+    def _take(self, made: TradeBuiltBar | RecomputeRequest) -> None:
+        if isinstance(made, RecomputeRequest):
             self.recomputed.append(made)
             assert max(made.trade_offset, made.gap_offset) < self.offset
             bar = self._stored_bar(made)
@@ -93,13 +101,13 @@ class LogWorld:
             bar = made
         key = (bar.period_seconds, bar.start_ns)
         last = self.last.get(key)
-        if last is not None and bar.is_same(last):
+        if last is not None and bar.equals_ignoring_revision(last):
             return
         bar = bar._replace(revision=0 if last is None else last.revision + 1)
         self.last[key] = bar
         self.said.append(bar)
 
-    def _stored_bar(self, wanted: Recompute) -> MadeBar | None:
+    def _stored_bar(self, wanted: RecomputeRequest) -> TradeBuiltBar | None:
         start, end = wanted.start_ns, wanted.start_ns + wanted.period_seconds * SECOND_NS
         trades = [one for one in self.stored.values() if start <= one.time_ns < end]
         if not trades:
@@ -111,6 +119,6 @@ class LogWorld:
         return sums.bar(TICKER, wanted.period_seconds, start, incomplete=incomplete, is_final=True, revision=0)
 
 
-def told(bars: Sequence[MadeBar]) -> list[tuple[int, int, bool]]:
+def told(bars: Sequence[TradeBuiltBar]) -> list[tuple[int, int, bool]]:
     """Seconds after midnight, revision, and whether incomplete."""
     return [((bar.start_ns - DAY) // SECOND, bar.revision, bar.incomplete) for bar in bars]

@@ -11,7 +11,7 @@ import pytest
 
 from relay.errors import StorageError
 from spark_jobs.bars.engine.builder import BarBuilder
-from spark_jobs.bars.engine.values import BarRules, GapNotice, GapStatus, MadeBar
+from spark_jobs.bars.engine.values import BarRules, GapNotice, GapStatus, TradeBuiltBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, begins, heartbeat, told, trade
 
 
@@ -26,7 +26,7 @@ def warm(periods: tuple[int, ...] = (60,), **rules: int) -> LogWorld:
     return world
 
 
-def numbers(bar: MadeBar) -> tuple[int, ...]:
+def numbers(bar: TradeBuiltBar) -> tuple[int, ...]:
     return (bar.open, bar.high, bar.low, bar.close, bar.buy, bar.sell, bar.quote, bar.trades)
 
 
@@ -272,7 +272,9 @@ def older_state(price: int, amount: int) -> dict[str, Any]:
 
     closed, running = sums(61, 62, 2), sums(131, 131, 1)
     start_ns = DAY + 60 * SECOND
-    bar = MadeBar(TICKER, 60, start_ns, 2, *[price] * 4, 2, 2 * amount, 0, 4, closed["quote"], 2, 1, 2, True, True, 3)
+    bar = TradeBuiltBar(
+        TICKER, 60, start_ns, 2, *[price] * 4, 2, 2 * amount, 0, 4, closed["quote"], 2, 1, 2, True, True, 3
+    )
     series = {
         "ticker": TICKER,
         "period_seconds": 60,
@@ -313,7 +315,7 @@ def test_states_of_older_forms_are_read_and_their_closed_bars_revised(
     world.restart()
     world.book.on_trade(TICKER, trade(3, 63, price=price, amount=amount)._replace(offset=5))
     [bar] = world.book.on_heartbeat(TICKER, heartbeat(135))
-    assert isinstance(bar, MadeBar)
+    assert isinstance(bar, TradeBuiltBar)
     assert (bar.start_ns, bar.revision, bar.trades, bar.quote) == (DAY + 60 * SECOND, 4, 3, 3 * price * amount)
     assert [running.start_ns for running in world.book.running()] == [DAY + 120 * SECOND]
 

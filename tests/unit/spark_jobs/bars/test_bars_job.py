@@ -22,7 +22,7 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.rows.merge import latest_tick_bars
 from relay.tables.schema import GAPS_COLUMNS, TICK_BARS_COLUMNS
 from spark_jobs.bars.job import BarsJob
-from spark_jobs.fetch.bars.tick_bars import tick_bars_of, tick_bars_table
+from spark_jobs.fetch.bars.tick_bars import decode_tick_bars, tick_bars_table
 from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
@@ -108,7 +108,7 @@ class World:
         return GAPS_COLUMNS.empty_table()
 
     def last_tick_bars_of(self, keys: pa.Table) -> pa.Table:
-        bars, wrong = tick_bars_of(list(self._bars()))
+        bars, wrong = decode_tick_bars(list(self._bars()))
         assert not wrong
         return latest_tick_bars(tick_bars_table(bars))
 

@@ -21,10 +21,10 @@ from relay.tables.schema import GAPS_COLUMNS, TICKS_COLUMNS
 from spark_jobs.bars.decode import PeriodsWanted, bar_events, record_events
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import GapTimeline
-from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, MadeBar
+from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, TradeBuiltBar
 from spark_jobs.bars.messages import is_same_bar, message_of_bar, message_of_row
 from spark_jobs.bars.period_leases import WantedPeriods
-from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of
+from spark_jobs.bars.stored_bar import bar_of_ticks, build_gap_timeline
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.runtime.state.snapshot import JobSnapshot
 from spark_jobs.runtime.state.state_store import StateStore
@@ -33,9 +33,9 @@ TICKER = "BTC/USDT.BINANCE"
 START = 1_700_000_040 * 10**9
 
 
-def made(**changes: Any) -> MadeBar:
+def made(**changes: Any) -> TradeBuiltBar:
     numbers = (2, 6_100, 6_200, 6_000, 6_150, 3, 1_500, 250, 5, 107_000, 4, 11, 14)
-    return MadeBar(TICKER, 60, START, *numbers, False, True, 3)._replace(**changes)
+    return TradeBuiltBar(TICKER, 60, START, *numbers, False, True, 3)._replace(**changes)
 
 
 def test_a_bar_has_the_fewest_decimals_that_are_exact_and_volumes_in_plain_notation() -> None:
@@ -132,7 +132,7 @@ def test_no_stored_tick_is_no_bar_and_stored_gaps_make_it_incomplete() -> None:
     row = {"ticker": TICKER, "cause": "SEQUENCE", "said_ns": 0, "log_partition": 0}
     span = {"first_number": 2, "last_number": 3, "from_ns": START + 10**9, "to_ns": START + 2 * 10**9}
     gaps = [{**row, **span, "state": state, "log_offset": n} for n, state in enumerate(("OPEN", "UNFILLABLE"))]
-    book = gap_timeline_of(pa.Table.from_pylist(gaps, schema=GAPS_COLUMNS))
+    book = build_gap_timeline(pa.Table.from_pylist(gaps, schema=GAPS_COLUMNS))
     trade = BarTrade(1, START + 5 * 10**9, 1, 8, 1, 8, None, 0, True, 1)
     bar = bar_of_ticks(ticks_table([trade]), book, ticker=TICKER, period_seconds=60, start_ns=START)
     assert bar is not None

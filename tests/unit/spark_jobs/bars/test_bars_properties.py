@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.model.periods import SECOND_NS, align_down_ns
-from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapStatus, MadeBar
+from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapStatus, TradeBuiltBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, Key, LogWorld, Record, begins, heartbeat, trade
 
 PERIODS = (7, 60, 300)
@@ -111,7 +111,7 @@ def by_brute_force(feed: Feed) -> dict[Key, tuple[object, ...]]:
     return bars
 
 
-def content(bar: MadeBar) -> tuple[object, ...]:
+def content(bar: TradeBuiltBar) -> tuple[object, ...]:
     amounts = (bar.buy, bar.sell, bar.quote, bar.trades, bar.first_number, bar.last_number)
     return (bar.open, bar.high, bar.low, bar.close, *amounts, bar.incomplete)
 
@@ -157,12 +157,12 @@ def test_a_lost_state_gives_the_same_bars_in_the_end(feed: Feed, place: int) -> 
 def test_a_revision_says_something_else_and_none_is_left_out(feed: Feed) -> None:
     world = LogWorld(PERIODS)
     world.read(feed.records)
-    said: dict[Key, list[MadeBar]] = {}
+    said: dict[Key, list[TradeBuiltBar]] = {}
     for bar in world.said:
         said.setdefault((bar.period_seconds, bar.start_ns), []).append(bar)
     for bars in said.values():
         assert [bar.revision for bar in bars] == list(range(len(bars)))
-        assert all(not a.is_same(b) for a, b in itertools.pairwise(bars))
+        assert all(not a.equals_ignoring_revision(b) for a, b in itertools.pairwise(bars))
 
 
 @settings(max_examples=200, deadline=None)

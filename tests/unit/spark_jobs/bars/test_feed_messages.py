@@ -7,12 +7,12 @@ from collections.abc import Iterable
 import pyarrow as pa
 import pytest
 
-from ingestors.feeds.engine.commands import Emit, EmitGap, FeedCommand, Fill, GapFillRules
+from ingestors.feeds.engine.commands import EmitGap, EmitTrades, FeedCommand, FetchMissingTrades, GapFillRules
 from ingestors.feeds.engine.trades import TradeEngine
 from ingestors.feeds.engine.values import LiveTrade, LostCause
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import GapNotice, GapStatus
-from spark_jobs.bars.stored_bar import gap_timeline_of
+from spark_jobs.bars.stored_bar import build_gap_timeline
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, TICKER, LogWorld, heartbeat, told, trade
 
 MINUTES = range(10, 360, 10)
@@ -33,10 +33,10 @@ def feed(resume_after: int | None = None, resumed_ns: int = 0) -> TradeEngine:
 class Log(LogWorld):
     """Reads what feeds say, too."""
 
-    def hear(self, commands: Iterable[FeedCommand]) -> list[Fill]:
+    def hear(self, commands: Iterable[FeedCommand]) -> list[FetchMissingTrades]:
         fills = []
         for command in commands:
-            if isinstance(command, Emit):
+            if isinstance(command, EmitTrades):
                 self.read(trade(one.number, (one.time_ns - DAY) / SECOND) for one in command.trades)
             elif isinstance(command, EmitGap):
                 state = GapStatus(command.state.value)
@@ -110,7 +110,7 @@ def test_the_store_says_the_same_of_a_next_attempt() -> None:
         ("FILLED", 60, 61, DAY + 500 * SECOND, DAY + 510 * SECOND),
     ]
     names = ("state", "first_number", "last_number", "from_ns", "to_ns")
-    book = gap_timeline_of(pa.Table.from_pylist([dict(zip(names, row, strict=True)) for row in rows]))
+    book = build_gap_timeline(pa.Table.from_pylist([dict(zip(names, row, strict=True)) for row in rows]))
     assert not book.is_incomplete(DAY + 60 * SECOND, DAY + 120 * SECOND)
     assert book.is_incomplete(DAY, DAY + 60 * SECOND)
     assert book.is_incomplete(DAY - 60 * SECOND, DAY)
@@ -160,7 +160,7 @@ def test_a_gap_of_an_attempt_that_was_killed_holds_no_bar_back(resumed_after: in
     log.read([heartbeat(1)])
     log.hear(first.on_trades([live(2, 61), live(3, 62), live(6, 65)], 0))
     log.hear(first.on_timer(SECOND))
-    log.hear([Emit([live(number, number + 59) for number in range(4, resumed_after + 1)], is_backfill=True)])
+    log.hear([EmitTrades([live(number, number + 59) for number in range(4, resumed_after + 1)], is_backfill=True)])
     log.read([heartbeat(66)])
     second = feed(resumed_after, DAY + (59 + resumed_after) * SECOND)
     log.hear(second.start())

@@ -10,7 +10,7 @@ from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import market_pb2
-from spark_jobs.bars.engine.values import MadeBar
+from spark_jobs.bars.engine.values import TradeBuiltBar
 from spark_jobs.bars.messages import BarKey, key_of, message_of_bar
 from spark_jobs.bars.publisher import BarPublisher, FinalBar
 
@@ -57,7 +57,7 @@ class World:
 
 def bar(close: int, *, incomplete: bool = False) -> market_pb2.OHLC:
     numbers = (2, 101, 200, 50, close, 3, 5, 6, 5, 1_000, 4, 1, 4)
-    return message_of_bar(MadeBar(TICKER, 60, START, *numbers, incomplete, True, 0))
+    return message_of_bar(TradeBuiltBar(TICKER, 60, START, *numbers, incomplete, True, 0))
 
 
 def test_a_bar_is_logged_with_its_time_and_then_announced_without_a_stamp() -> None:

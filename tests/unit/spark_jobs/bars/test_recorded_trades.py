@@ -11,7 +11,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from spark_jobs.bars.engine.builder import BarBuilder
-from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, MadeBar, Recompute
+from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, RecomputeRequest, TradeBuiltBar
 
 TICKER = "XRP/ETH.BINANCE"
 PERIODS = {60: "1m", 300: "5m"}
@@ -53,7 +53,7 @@ def candles(folder: Path, period_seconds: int) -> list[Row]:
     return rows
 
 
-def row_of(bar: MadeBar) -> Row:
+def row_of(bar: TradeBuiltBar) -> Row:
     prices = (Decimal(n).scaleb(-bar.price_decimals) for n in (bar.open, bar.high, bar.low, bar.close))
     return (bar.start_ns, *prices, Decimal(bar.buy + bar.sell).scaleb(-bar.amount_decimals))
 
@@ -67,7 +67,7 @@ def doubled(trades: list[BarTrade]) -> list[BarTrade]:
     return [one for trade in trades for one in [trade] * (1 + (chance.random() < 0.2))]
 
 
-def played(trades: list[BarTrade], *, restart_every: int = 0) -> Iterator[MadeBar | Recompute]:
+def played(trades: list[BarTrade], *, restart_every: int = 0) -> Iterator[TradeBuiltBar | RecomputeRequest]:
     """Final bars of trades between a heartbeat before the first and one after the last."""
 
     def new_book() -> BarBuilder:
@@ -94,7 +94,7 @@ def test_recorded_trades_give_the_recorded_candles(
     if "doubled" in way:
         given = doubled(given)
     made = list(played(given, restart_every=1_000 if way == "over restarts" else 0))
-    bars = [bar for bar in made if isinstance(bar, MadeBar) and bar.period_seconds == period_seconds]
+    bars = [bar for bar in made if isinstance(bar, TradeBuiltBar) and bar.period_seconds == period_seconds]
     assert len(bars) == len([one for one in made if one.period_seconds == period_seconds])
     assert [row_of(bar) for bar in bars] == candles(recorded_data, period_seconds)
     assert sum(bar.trades for bar in bars) == len(trades)

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from relay.model.ranges import Range
 from relay.tables.schema import STORED_NUMBER, TICK_BARS_COLUMNS
 from spark_jobs.bars.engine.gaps import GapTimeline
-from spark_jobs.bars.engine.values import MadeBar
-from spark_jobs.bars.roll_up import pieces, summable_bars
-from spark_jobs.bars.stored_bar import bar_of_ticks, joined_bar
+from spark_jobs.bars.engine.values import TradeBuiltBar
+from spark_jobs.bars.roll_up import split_into_bars_and_ranges, summable_bars
+from spark_jobs.bars.stored_bar import bar_of_ticks, merge_partial_bars
 
 TICKER, MINUTE = "BTC/USDT.BINANCE", 60 * 10**9
 LONG_SECONDS = 1_200
@@ -40,11 +40,11 @@ def within(trades: list[Trade], part: Range) -> list[Trade]:
     return [trade for trade in trades if part.start_ns <= trade[1] < part.end_ns]
 
 
-def made_of(trades: list[Trade], *, seconds: int, start_ns: int) -> MadeBar | None:
+def made_of(trades: list[Trade], *, seconds: int, start_ns: int) -> TradeBuiltBar | None:
     return bar_of_ticks(table(trades), GapTimeline(), ticker=TICKER, period_seconds=seconds, start_ns=start_ns)
 
 
-def children(trades: list[Trade], changes: dict[int, str]) -> list[MadeBar]:
+def children(trades: list[Trade], changes: dict[int, str]) -> list[TradeBuiltBar]:
     """The minutes' bars; a change leaves one out, marks it, or takes a trade away as if it came late."""
     found = []
     for start_ns in range(0, WHOLE.end_ns, MINUTE):
@@ -62,15 +62,15 @@ def children(trades: list[Trade], changes: dict[int, str]) -> list[MadeBar]:
     return found
 
 
-def rolled_up(trades: list[Trade], of: list[MadeBar]) -> MadeBar | None:
-    bar: MadeBar | None = None
-    for piece in pieces(of, WHOLE):
+def rolled_up(trades: list[Trade], of: list[TradeBuiltBar]) -> TradeBuiltBar | None:
+    bar: TradeBuiltBar | None = None
+    for piece in split_into_bars_and_ranges(of, WHOLE):
         part = piece
         if isinstance(piece, Range):
             part = made_of(within(trades, piece), seconds=LONG_SECONDS, start_ns=0)
         else:
             part = piece._replace(period_seconds=LONG_SECONDS, start_ns=0)
-        bar = joined_bar(bar, part)
+        bar = merge_partial_bars(bar, part)
     return bar
 
 
@@ -93,18 +93,22 @@ def test_where_numbers_run_on_only_the_edges_are_read_as_ticks_case_7() -> None:
     # A trade each 20 s, none from minute 8 to 11: an empty minute in the middle is known to be empty.
     trades = [(n, n * MINUTE // 3, n) for n in range(60) if not 24 <= n < 36]
     trades = [(k, time_ns, price) for k, (_, time_ns, price) in enumerate(trades, 1)]
-    found = list(pieces(children(trades, {}), WHOLE))
+    found = list(split_into_bars_and_ranges(children(trades, {}), WHOLE))
     ranges = [piece for piece in found if isinstance(piece, Range)]
     assert ranges[0] == Range(0, MINUTE)
     assert ranges[-1] == Range(19 * MINUTE, 20 * MINUTE)
     assert sum(piece.end_ns - piece.start_ns for piece in ranges[1:-1]) == 0
-    assert sum(isinstance(piece, MadeBar) for piece in found) == 20 - 4 - 2
+    assert sum(isinstance(piece, TradeBuiltBar) for piece in found) == 20 - 4 - 2
 
 
 @pytest.mark.parametrize("change", ["missing", "incomplete", "first late", "last late", "one late"])
 def test_a_doubtful_minute_and_its_neighbours_are_read_as_ticks(change: str) -> None:
     trades = [(n + 1, n * MINUTE // 4, n + 1) for n in range(80)]
-    whole = {p.start_ns for p in pieces(children(trades, {7: change}), WHOLE) if isinstance(p, MadeBar)}
+    whole = {
+        p.start_ns
+        for p in split_into_bars_and_ranges(children(trades, {7: change}), WHOLE)
+        if isinstance(p, TradeBuiltBar)
+    }
     assert 7 * MINUTE not in whole
     assert {3 * MINUTE, 12 * MINUTE} <= whole
 
@@ -144,4 +148,4 @@ def test_a_trade_without_a_side_makes_a_live_bar_incomplete():
         return bar_of_ticks(ticks, GapTimeline(), ticker=TICKER, period_seconds=60, start_ns=0)
 
     assert not bar(True).incomplete
-    assert joined_bar(bar(True), bar(None)).incomplete
+    assert merge_partial_bars(bar(True), bar(None)).incomplete

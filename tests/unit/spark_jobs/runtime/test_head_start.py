@@ -9,9 +9,9 @@ import pytest
 from relay.eventlog import TICK_TOPIC
 from relay.eventlog.memory import MemoryEventLog
 from relay.observability import Counters
-from spark_jobs.run import supervised
+from spark_jobs.run import create_supervised_query
 from spark_jobs.runtime import query
-from spark_jobs.runtime.head_start import HeadStart
+from spark_jobs.runtime.head_start import StartupJobRunner
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
 from tests.unit.spark_jobs.runtime.test_runner import OffsetsJob
@@ -33,7 +33,7 @@ def after_a_turn(job, records):
     for _ in range(records):
         job.context.log.append(TICK_TOPIC, key=b"k", value=b"v")
     made = threading.Event()
-    head_start = HeadStart({"job": make}, interval_s=600)
+    head_start = StartupJobRunner({"job": make}, interval_s=600)
     with head_start.running():
         assert made.wait(60)
     return head_start
@@ -44,7 +44,7 @@ def test_the_query_begins_after_what_was_stored_and_does_not_restore_again(job, 
     assert job.seen == [0, 1, 2]
     monkeypatch.setattr(job, "restore", lambda _: pytest.fail("it would forget what it has noticed"))
     monkeypatch.setattr(query, "start_query", start := Mock())
-    running = supervised("job", None, job.context, head_start)
+    running = create_supervised_query("job", None, job.context, head_start)
     running.poll()
     running.stop()
     assert start.call_args.args[3][TICK_TOPIC].offsets == {0: 3}

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from spark_jobs.runtime.placement import BatchInDriver, BatchInLog, Place, PlacementRules
+from spark_jobs.runtime.placement import BatchInDriver, BatchInLog, ExecutionPlace, PlacementRules
 from spark_jobs.runtime.stream_job import StreamSpec
 
 SINK = StreamSpec("sink", (), 0, 1_000, 100, driver_ticks_max=500, followed_ticks_max=4_000)
@@ -29,15 +29,15 @@ def test_a_job_that_runs_only_in_tasks_leaves_even_an_empty_batch_to_spark():
 @pytest.mark.parametrize(
     ("spec", "has_local_task", "batch", "place"),
     [
-        (SINK, True, BatchInDriver(100, 500), Place.DRIVER),
-        (SINK, True, BatchInDriver(101, 500), Place.LOCAL_TASK),
-        (SINK, True, BatchInDriver(100, 501), Place.LOCAL_TASK),
-        (SINK, False, BatchInDriver(100, 501), Place.DRIVER),
-        (SINK, True, BatchInLog(101, pytest.fail), Place.SPARK_TASKS),
-        (HISTORY, False, BatchInLog(100, pytest.fail), Place.DRIVER),
-        (HISTORY, False, BatchInLog(101, lambda: 64), Place.DRIVER),
-        (HISTORY, False, BatchInLog(101, lambda: 65), Place.SPARK_TASKS),
-        (ONLY_TASKS, False, BatchInLog(0, pytest.fail), Place.SPARK_TASKS),
+        (SINK, True, BatchInDriver(100, 500), ExecutionPlace.DRIVER),
+        (SINK, True, BatchInDriver(101, 500), ExecutionPlace.LOCAL_TASK),
+        (SINK, True, BatchInDriver(100, 501), ExecutionPlace.LOCAL_TASK),
+        (SINK, False, BatchInDriver(100, 501), ExecutionPlace.DRIVER),
+        (SINK, True, BatchInLog(101, pytest.fail), ExecutionPlace.SPARK_TASKS),
+        (HISTORY, False, BatchInLog(100, pytest.fail), ExecutionPlace.DRIVER),
+        (HISTORY, False, BatchInLog(101, lambda: 64), ExecutionPlace.DRIVER),
+        (HISTORY, False, BatchInLog(101, lambda: 65), ExecutionPlace.SPARK_TASKS),
+        (ONLY_TASKS, False, BatchInLog(0, pytest.fail), ExecutionPlace.SPARK_TASKS),
     ],
 )
 def test_a_batch_is_placed_by_its_size_and_measured_only_if_that_decides(spec, has_local_task, batch, place):

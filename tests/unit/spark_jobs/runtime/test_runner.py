@@ -87,7 +87,7 @@ def test_the_newest_processed_record_is_dated_also_after_a_restart(count):
     assert driven.runner.newest_ms == newest.timestamp_ns // 1_000_000
     append(driven, 3)
     restarted = DrivenJob(lambda: OffsetsJob(context, seen)).runner
-    restarted.find_newest()
+    restarted.load_newest_record_time()
     assert restarted.newest_ms == newest.timestamp_ns // 1_000_000
 
 

@@ -16,7 +16,7 @@ from relay.protocol.v1 import trigger_pb2, work_pb2
 from relay_client.pattern_builder import CLOSE, when
 from spark_jobs.bars import runs
 from spark_jobs.runtime.state.state_store import StateStore
-from spark_jobs.triggers.definitions import definition_of
+from spark_jobs.triggers.definitions import decode_trigger_request
 from tests.unit.spark_jobs.triggers.job_world import BTC, CLIENT, ETH, IDS, JobWorld, S, at
 
 CROSSES = when(BTC).crosses_above("50")
@@ -35,9 +35,9 @@ def request(**fields: object) -> trigger_pb2.CEPTriggerRequest:
 
 def test_what_is_no_definition_is_passed_over_and_a_bad_one_is_refused_with_the_reason() -> None:
     good = request(client_id=CLIENT)
-    assert definition_of(FIRST.encode(), encode_record(good)) == good
+    assert decode_trigger_request(FIRST.encode(), encode_record(good)) == good
     about_bars = work_pb2.DataRequest(ticker=BTC)
-    assert definition_of(BTC.encode(), encode_record(about_bars)) is None
+    assert decode_trigger_request(BTC.encode(), encode_record(about_bars)) is None
     bad = [
         (SECOND.encode(), good, "trigger_id"),
         (b"x", trigger_pb2.CEPTriggerRequest(trigger_id="x"), "UUID"),
@@ -46,9 +46,9 @@ def test_what_is_no_definition_is_passed_over_and_a_bad_one_is_refused_with_the_
     ]
     for key, message, reason in bad:
         with pytest.raises(PeerError, match=reason):
-            definition_of(key, encode_record(message))
+            decode_trigger_request(key, encode_record(message))
     with pytest.raises(PeerError):
-        definition_of(FIRST.encode(), b"\x01\x09\xff\xff")
+        decode_trigger_request(FIRST.encode(), b"\x01\x09\xff\xff")
 
 
 def test_a_firing_goes_to_the_log_and_then_to_the_trigger_and_its_owner(world: JobWorld) -> None:

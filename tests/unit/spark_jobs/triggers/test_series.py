@@ -6,9 +6,9 @@ import pytest
 
 from relay.model.kinds.registry import QUOTE
 from relay.patterns.compile import PatternError, compile_pattern
-from relay.patterns.series import series_fault
+from relay.patterns.series import unsupported_series_reason
 from relay.protocol.envelope import encode_record
-from relay.protocol.record_batch import record_batch
+from relay.protocol.record_batch import encode_record_batch
 from relay.protocol.v1 import book_pb2, contract_pb2, market_pb2
 from relay_client.pattern_builder import when
 from tests.unit.spark_jobs.triggers.job_world import BTC, IDS, JobWorld, at
@@ -22,7 +22,7 @@ class QuoteWorld(JobWorld):
         sides = {"bid_price": bid, "bid_amount": 1, "ask_price": ask, "ask_amount": int(ask > 0)}
         quote = book_pb2.Quote(ticker=BTC, timestamp=at(seconds), number=self.last, **sides)
         self.log.append(
-            QUOTE.log_topic, key=BTC.encode(), value=record_batch(QUOTE.type_id, [quote.SerializeToString()])
+            QUOTE.log_topic, key=BTC.encode(), value=encode_record_batch(QUOTE.type_id, [quote.SerializeToString()])
         )
         return self
 
@@ -81,9 +81,9 @@ def test_a_funding_rate_or_open_interest_that_crosses_during_a_gap_fires_once_an
 
 
 def test_only_a_perpetual_has_a_funding_rate():
-    assert "expires" in series_fault("BTC/USDT:USDT-260327.BINANCE|funding_rate")
-    assert not series_fault("BTC/USDT:USDT-260327.BINANCE|open_interest")
-    assert not series_fault("BTC/USDT:USDT.BINANCE|funding_rate")
+    assert "expires" in unsupported_series_reason("BTC/USDT:USDT-260327.BINANCE|funding_rate")
+    assert not unsupported_series_reason("BTC/USDT:USDT-260327.BINANCE|open_interest")
+    assert not unsupported_series_reason("BTC/USDT:USDT.BINANCE|funding_rate")
 
 
 def test_a_series_needs_the_quotes_feed_and_a_known_name():

@@ -128,15 +128,15 @@ class RemoteLog:
 
     def topic(self, name: str) -> TopicInfo:
         """Describe a topic. The sizes of its partitions are -1; see :meth:`sizes`."""
-        topic_id, count = self._metadata(name)
-        starts, ends = (self._offsets(name, range(count), which) for which in (_EARLIEST, _LATEST))
+        topic_id, count = self._topic_id_and_partition_count(name)
+        starts, ends = (self._list_offsets(name, range(count), which) for which in (_EARLIEST, _LATEST))
         partitions = [PartitionInfo(start, end, -1) for start, end in zip(starts, ends, strict=True)]
-        return TopicInfo(name, topic_id, self._describe(_TOPIC, name, f"topic {name}"), partitions)
+        return TopicInfo(name, topic_id, self._describe_configs(_TOPIC, name, f"topic {name}"), partitions)
 
     def topics(self, *, stream: str | None = None) -> list[TopicInfo]:
         """Describe the topics that the user may see, or those of one stream."""
         found = []
-        for name in self._names():
+        for name in self._list_topic_names():
             if stream is None or name.startswith(f"{stream}."):
                 with suppress(StorageError):  # The topic was deleted since it was listed.
                     found.append(self.topic(name))
@@ -144,7 +144,7 @@ class RemoteLog:
 
     def streams(self) -> list[str]:
         """See :meth:`Log.streams`."""
-        return sorted({name.partition(".")[0] for name in self._names() if "." in name})
+        return sorted({name.partition(".")[0] for name in self._list_topic_names() if "." in name})
 
     def groups(self) -> list[GroupInfo]:
         """Describe the groups that the user may see."""
@@ -173,19 +173,19 @@ class RemoteLog:
 
     def stats(self) -> dict[str, int]:
         """See :meth:`Log.stats`."""
-        return {name: int(value) for name, value in self._inspect("relay.stats").items()}
+        return {name: int(value) for name, value in self._fetch_server_report("relay.stats").items()}
 
     def clients(self) -> dict[str, str]:
         """Return the address of each connected client, and the server's address that it is connected to."""
-        return self._inspect("relay.clients")
+        return self._fetch_server_report("relay.clients")
 
     def partition_count(self, topic: str) -> int:
         """See :meth:`Backend.partition_count`."""
-        return self._metadata(topic)[1]
+        return self._topic_id_and_partition_count(topic)[1]
 
     def topic_id(self, topic: str) -> UUID:
         """See :meth:`Backend.topic_id`."""
-        return self._metadata(topic)[0]
+        return self._topic_id_and_partition_count(topic)[0]
 
     def append(self, topic: str, partition: int, batch: BatchBuilder, compression: str) -> tuple[int, int]:
         """See :meth:`Backend.append`. The server recognises a batch that is repeated after a reconnect."""
@@ -233,7 +233,7 @@ class RemoteLog:
 
     def find_time(self, topic: str, partition: int, time_ms: int) -> int | None:
         """See :meth:`Backend.find_time`."""
-        [offset] = self._offsets(topic, [partition], time_ms)
+        [offset] = self._list_offsets(topic, [partition], time_ms)
         return None if offset < 0 else offset
 
     def poll_group(self, group: str, member: str, topics: Sequence[str]) -> dict[str, list[int]]:
@@ -283,13 +283,13 @@ class RemoteLog:
         [(*_, partitions, _)] = self._call(Api.METADATA, 0, [(b"", topic)], False, False)[-1]
         return len(partitions)
 
-    def _describe(self, kind: int, name: str, subject: str) -> dict[str, str]:
+    def _describe_configs(self, kind: int, name: str, subject: str) -> dict[str, str]:
         _, [(code, text, _, _, settings)] = self._call(Api.DESCRIBE_CONFIGS, [(kind, name, None)], False)
         check(code, subject, text)
         return {setting: value for setting, value, *_ in settings}
 
-    def _inspect(self, name: str) -> dict[str, str]:
-        found = self._describe(_BROKER, name, "the server")
+    def _fetch_server_report(self, name: str) -> dict[str, str]:
+        found = self._describe_configs(_BROKER, name, "the server")
         if "num.partitions" in found:
             raise invalid("the server is too old to report this; upgrade it, or read its /status page")
         return found
@@ -297,15 +297,15 @@ class RemoteLog:
     def _member(self, group: str, member: str) -> Member:
         return self._members.get((group, member)) or Member(self._connections, group, self.partition_count)
 
-    def _names(self) -> list[str]:
+    def _list_topic_names(self) -> list[str]:
         return sorted(name for _, name, *_ in self._call(Api.METADATA, 0, None, False, False)[-1])
 
-    def _metadata(self, name: str) -> tuple[UUID, int]:
+    def _topic_id_and_partition_count(self, name: str) -> tuple[UUID, int]:
         [(code, _, topic_id, _, partitions, _)] = self._call(Api.METADATA, 0, [(b"", name)], False, False)[-1]
         check(code, f"topic {name}")
         return UUID(bytes=topic_id), len(partitions)
 
-    def _offsets(self, topic: str, indexes: Iterable[int], time_ms: int) -> list[int]:
+    def _list_offsets(self, topic: str, indexes: Iterable[int], time_ms: int) -> list[int]:
         [[(_, rows)]] = self._call(Api.LIST_OFFSETS, _CONSUMER, [(topic, [(index, time_ms) for index in indexes])])
         for index, code, _, _ in rows:
             check(code, f"partition {index} of {topic}")

@@ -53,7 +53,7 @@ class Connections:
             check(_TOO_LARGE, f"a request of {len(frame)} bytes")
         while not self._closed.is_set():
             try:
-                return self._attempt(api, frame, timeout + wait)
+                return self._send_request_once(api, frame, timeout + wait)
             except OSError as error:
                 with self._lock:
                     _close_all(self._idle)
@@ -78,7 +78,7 @@ class Connections:
             self._closed.set()
             _close_all(self._idle)
 
-    def _attempt(self, api: Api, frame: bytes, timeout: float) -> list[Any]:
+    def _send_request_once(self, api: Api, frame: bytes, timeout: float) -> list[Any]:
         with self._lock:
             idle = self._idle.pop() if self._idle else None
         stream, is_kept = idle or self._open(), False
@@ -106,35 +106,38 @@ class Connections:
 
     def _check_no_login_needed(self, stream: Stream) -> None:
         """Raise if the server requires a login. Such a server answers ApiVersions, but disconnects on anything else."""
-        self._ask(stream, Api.API_VERSIONS)
+        self._send_request(stream, Api.API_VERSIONS)
         try:
-            self._ask(stream, Api.METADATA, 0, [], 0, 0)
+            self._send_request(stream, Api.METADATA, 0, [], 0, 0)
         except ConnectionError:
             check(_LOGIN_FAILED, str(self._address), "the server needs a login; give a user with a password or token")
 
-    def _ask(self, stream: Stream, api: Api, *fields: Any) -> list[Any]:
+    def _send_request(self, stream: Stream, api: Api, *fields: Any) -> list[Any]:
         return _round_trip(stream, api, api.request(fields), self._address.timeout)
 
     def _log_in(self, stream: Stream) -> None:
         address = self._address
 
         def send(message: str) -> str:
-            code, _, answer = self._ask(stream, Api.SASL_AUTHENTICATE, message.encode())
+            code, _, answer = self._send_request(stream, Api.SASL_AUTHENTICATE, message.encode())
             check(code, str(address))
             return str(answer, errors="replace")
 
-        check(self._ask(stream, Api.SASL_HANDSHAKE, "PLAIN" if address.token else "SCRAM-SHA-512")[0], str(address))
+        check(
+            self._send_request(stream, Api.SASL_HANDSHAKE, "PLAIN" if address.token else "SCRAM-SHA-512")[0],
+            str(address),
+        )
         if address.token:
             send(f"\0{address.user}\0{address.token}")
             return
         nonce = secrets.token_hex(16)
         first = f"n={address.user.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
-        final, signature = _scram(address.password, nonce, first, send(f"n,,{first}"))
+        final, signature = _scram_final_and_signature(address.password, nonce, first, send(f"n,,{first}"))
         if not hmac.compare_digest(send(final).encode(), signature):
             check(_LOGIN_FAILED, str(address), "the server does not know this user's password")
 
 
-def _scram(password: str, nonce: str, first: str, challenge: str) -> tuple[str, bytes]:
+def _scram_final_and_signature(password: str, nonce: str, first: str, challenge: str) -> tuple[str, bytes]:
     """Return the client's final SCRAM message (RFC 5802), and the signature that the server must answer with."""
     try:
         fields = dict(field.split("=", 1) for field in challenge.split(","))

@@ -118,11 +118,11 @@ class Member:
             return code, {}
         self._generation = generation
         code, data = self._call(
-            Api.SYNC_GROUP, self._group, generation, self._id, self._assign(members), wait=_SESSION_S
+            Api.SYNC_GROUP, self._group, generation, self._id, self._assign_partitions(members), wait=_SESSION_S
         )
         return code, dict(decode(ASSIGNMENT, data)[1]) if data else {}
 
-    def _assign(self, members: list[tuple[str, bytes]]) -> list[tuple[str, bytes]]:
+    def _assign_partitions(self, members: list[tuple[str, bytes]]) -> list[tuple[str, bytes]]:
         """Assign the partitions. Only the leader receives the list of members."""
         claims, counts = {}, {}
         for member, data in members:

@@ -92,7 +92,7 @@ def check(code: int, subject: str, text: str | None = None) -> None:
 
 
 @cache
-def _parse(layout: str) -> list[Any]:
+def _parse_layout(layout: str) -> list[Any]:
     stack: list[list[Any]] = [[]]
     for letter in layout:
         if letter == "[":
@@ -106,35 +106,35 @@ def _parse(layout: str) -> list[Any]:
 def encode(layout: str, values: Sequence[Any], *, flexible: bool = False) -> bytes:
     """Encode values; None is a null string, bytes or array."""
     try:
-        return b"".join(_write(_parse(layout), values, flexible))
+        return b"".join(_encode_fields(_parse_layout(layout), values, flexible))
     except (struct.error, UnicodeError) as error:
         raise invalid(f"a name or number does not fit in a request: {error}") from error
 
 
-def _write(fields: list[Any], values: Sequence[Any], flexible: bool) -> Iterator[bytes]:
+def _encode_fields(fields: list[Any], values: Sequence[Any], flexible: bool) -> Iterator[bytes]:
     for field, given in zip(fields, values, strict=True):
         if isinstance(field, str) and field in _FIXED:
             yield _FIXED[field].pack(given)
             continue
         value: Any = str.encode(given) if field == "s" and given is not None else given
         count = -1 if value is None else len(value)
-        yield _varint(count + 1) if flexible else _FIXED["h" if field == "s" else "i"].pack(count)
+        yield _encode_varint(count + 1) if flexible else _FIXED["h" if field == "s" else "i"].pack(count)
         if isinstance(field, str):
             yield value or b""
         else:
             for item in value or ():
-                yield from _write(field, item if len(field) > 1 else [item], flexible)
+                yield from _encode_fields(field, item if len(field) > 1 else [item], flexible)
     if flexible and len(fields) > 1:
         yield b"\0"
 
 
-def _varint(number: int) -> bytes:
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _varint(number >> 7)
+def _encode_varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _encode_varint(number >> 7)
 
 
 def decode(layout: str, data: bytes, *, flexible: bool = False) -> list[Any]:
     """Decode the leading fields of ``data``, or raise :class:`ConnectionError`. Null is returned as empty."""
-    return _Reader(data, flexible).fields(_parse(layout))
+    return _Reader(data, flexible).fields(_parse_layout(layout))
 
 
 class _Reader:
@@ -142,19 +142,19 @@ class _Reader:
         self._data, self._at, self._flexible = data, 0, flexible
 
     def fields(self, fields: list[Any]) -> list[Any]:
-        values = [self._field(field) for field in fields]
-        for _ in range(self._varint() if self._flexible else 0):
-            self._varint()
-            self._read_bytes(self._varint())
+        values = [self._read_field(field) for field in fields]
+        for _ in range(self._read_varint() if self._flexible else 0):
+            self._read_varint()
+            self._read_bytes(self._read_varint())
         return values
 
-    def _field(self, field: Any) -> Any:
+    def _read_field(self, field: Any) -> Any:
         if isinstance(field, str) and field in _FIXED:
             return _FIXED[field].unpack(self._read_bytes(_FIXED[field].size))[0]
-        count = max(0, self._varint() - 1 if self._flexible else self._field("h" if field == "s" else "i"))
+        count = max(0, self._read_varint() - 1 if self._flexible else self._read_field("h" if field == "s" else "i"))
         if isinstance(field, str):
             return self._read_bytes(count).decode(errors="replace") if field == "s" else self._read_bytes(count)
-        return [self.fields(field) if len(field) > 1 else self._field(field[0]) for _ in range(count)]
+        return [self.fields(field) if len(field) > 1 else self._read_field(field[0]) for _ in range(count)]
 
     def _read_bytes(self, count: int) -> bytes:
         self._at += count
@@ -162,7 +162,7 @@ class _Reader:
             raise ConnectionError("the server's response is truncated")
         return self._data[self._at - count : self._at]
 
-    def _varint(self) -> int:
+    def _read_varint(self) -> int:
         number = 0
         for shift in range(0, 35, 7):
             byte = self._read_bytes(1)[0]

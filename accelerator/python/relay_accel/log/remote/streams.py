@@ -74,7 +74,7 @@ def open_stream(address: Address) -> Stream:
     """Connect, and verify the server's certificate if the transport has one."""
     if address.scheme == "quic":
         tunnel = Tunnel("dial", address.host, address.port, address.ca_file or ssl.get_default_verify_paths().cafile)
-        return _over_socket(tunnel.socket, tunnel.close)
+        return _socket_to_stream(tunnel.socket, tunnel.close)
     try:
         tls = ssl.create_default_context(cafile=address.ca_file or None) if address.scheme in ("tls", "wss") else None
     except OSError as error:
@@ -82,15 +82,15 @@ def open_stream(address: Address) -> Stream:
     plain = socket.create_connection((address.host, address.port), address.timeout)
     plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connected = tls.wrap_socket(plain, server_hostname=address.host) if tls else plain
-    stream = _over_socket(connected, connected.close)
+    stream = _socket_to_stream(connected, connected.close)
     try:
-        return _over_websocket(address, stream) if address.scheme in ("ws", "wss") else stream
+        return _wrap_in_websocket(address, stream) if address.scheme in ("ws", "wss") else stream
     except BaseException:
         stream.close()
         raise
 
 
-def _over_socket(connected: socket.socket, close: Callable[[], None]) -> Stream:
+def _socket_to_stream(connected: socket.socket, close: Callable[[], None]) -> Stream:
     def receive(timeout: float) -> bytes:
         connected.settimeout(timeout)
         return connected.recv(96 << 10)
@@ -98,7 +98,7 @@ def _over_socket(connected: socket.socket, close: Callable[[], None]) -> Stream:
     return Stream(connected.sendall, receive, close)
 
 
-def _over_websocket(address: Address, inner: Stream) -> Stream:
+def _wrap_in_websocket(address: Address, inner: Stream) -> Stream:
     """Wrap a stream in the WebSocket protocol, using the sans-I/O layer of ``websockets``.
 
     The library's threaded client shares a TLS socket between threads, which is unsafe.

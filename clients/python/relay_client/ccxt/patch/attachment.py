@@ -55,13 +55,13 @@ class Attachment(StateCalls, LiveCalls):
         super().__init__(exchange, is_simulated=is_simulated)
         self._answer = answer
         self._tally = tally
-        self._watches = Watches(self._ask)
+        self._watches = Watches(self._query_relay)
         self._pages: dict[str, dict[str, int]] = {}
         """For each symbol, the times by trade id of the last non-empty page of trades, if the relay served it."""
 
     def check(self) -> None:
         """Raise ccxt's error unless the relay can serve this object."""
-        self._ask({"call": "check"})
+        self._query_relay({"call": "check"})
 
     def install(self) -> None:
         """Replace the ccxt object's market data methods, under their snake_case and camelCase names."""
@@ -70,7 +70,7 @@ class Attachment(StateCalls, LiveCalls):
         names += [*_WATCH_METHODS, *(f"un_{name}" for name in _WATCH_METHODS), "close"] if is_async else []
         names += ["fetch_markets", "fetch_currencies", "fetch_time"] if self._is_simulated else []
         for name in names:
-            self._replace_method(name, self._async_method(name) if is_async else self._sync_method(name))
+            self._replace_method(name, self._make_async_method(name) if is_async else self._make_sync_method(name))
         for name in ("set_sandbox_mode", "enable_demo_trading"):
             self._replace_method(name, self._refuse_sandbox)
         if self._is_simulated:
@@ -78,7 +78,7 @@ class Attachment(StateCalls, LiveCalls):
             # through client. The order methods are blocked too, since they would fail earlier on fields that the
             # relay's market list lacks.
             for name in ("fetch2", "fetch", "client", *_ORDER_METHODS):
-                self._replace_method(name, partial(self._refuse_contact, name))
+                self._replace_method(name, partial(self._refuse_exchange_request, name))
         elif self._tally is not None:
             for name in ("fetch", "watch", "watch_multiple") if is_async else ("fetch",):
                 self._replace_method(name, partial(self._count_and_forward, name))
@@ -93,7 +93,7 @@ class Attachment(StateCalls, LiveCalls):
         # contracts.
         if params.keys() - _SUPPORTED_PARAMS - {"price"} or timeframe[-1:] in ("M", "y"):
             return (yield self._ccxt_call(*arguments))
-        span = span_of(since, limit or self._default_candles(since, params), params)
+        span = span_of(since, limit or self._default_candle_limit(since, params), params)
         if price in ("mark", "index"):
             return (yield from self._with_fallback(self._price_candles(symbol, timeframe, price, span), *arguments))
         market = yield from self._market(symbol)
@@ -118,7 +118,7 @@ class Attachment(StateCalls, LiveCalls):
         page = self._pages.get(market["symbol"], {})
         unknown = params.keys() - _SUPPORTED_PARAMS - {"fetchTradesMethod"}
         is_by_id = self._name == "BINANCE" and unknown == {"fromId"}
-        first_ms = _time_of(str(params["fromId"]), page) if is_by_id else None
+        first_ms = _trade_time_ms(str(params["fromId"]), page) if is_by_id else None
         if first_ms is not None:
             since = first_ms
             question["first_id"] = int(params["fromId"])
@@ -181,7 +181,7 @@ class Attachment(StateCalls, LiveCalls):
         volume = 0.0 if self._name == "BINANCE" else None
         return [[*row, volume] for row in rows]
 
-    def _default_candles(self, since: Any, params: dict[str, Any]) -> int:
+    def _default_candle_limit(self, since: Any, params: dict[str, Any]) -> int:
         if params.get("paginate"):
             return _PAGINATED_ROWS
         if self._name == "BINANCE" and since is not None and params.get("until") is not None:
@@ -195,7 +195,7 @@ class Attachment(StateCalls, LiveCalls):
             return False
         return self._name in _CURSOR_PAGED_EXCHANGES and not market.get("contract") and not self._is_simulated
 
-    def _ask(self, question: dict[str, Any]) -> Any:
+    def _query_relay(self, question: dict[str, Any]) -> Any:
         exchange = self._exchange
         options = (exchange.options.get(name) for name in ("sandboxMode", "enableDemoTrading"))
         self._refuse_sandbox(getattr(exchange, "isSandboxModeEnabled", False) or any(options))
@@ -204,16 +204,16 @@ class Attachment(StateCalls, LiveCalls):
             raise error_of(answer["error"], f"{exchange.id} through the relay: {answer['text']}")
         return answer["result"]
 
-    def _sync_method(self, name: str) -> Callable[..., Any]:
+    def _make_sync_method(self, name: str) -> Callable[..., Any]:
         def _attached_sync(*arguments: Any, **options: Any) -> Any:
-            outcome = run_steps(getattr(self, name)(*arguments, **options), self._ask)
+            outcome = run_steps(getattr(self, name)(*arguments, **options), self._query_relay)
             return self._count_served(name, outcome)
 
         return _attached_sync
 
-    def _async_method(self, name: str) -> Callable[..., Any]:
+    def _make_async_method(self, name: str) -> Callable[..., Any]:
         async def _attached_async(*arguments: Any, **options: Any) -> Any:
-            outcome = await run_steps_async(getattr(self, name)(*arguments, **options), self._ask)
+            outcome = await run_steps_async(getattr(self, name)(*arguments, **options), self._query_relay)
             return self._count_served(name, outcome)
 
         return _attached_async
@@ -237,7 +237,7 @@ class Attachment(StateCalls, LiveCalls):
         if enabled or enable:
             raise error_of("NotSupported", "the relay has no sandbox data; use the sandbox without the relay")
 
-    def _refuse_contact(self, name: str, /, *_: Any, **__: Any) -> None:
+    def _refuse_exchange_request(self, name: str, /, *_: Any, **__: Any) -> None:
         method = outermost_method(self._exchange, name)
         if self._tally is not None:
             self._tally.add("refused", method)
@@ -249,7 +249,7 @@ class Attachment(StateCalls, LiveCalls):
         raise error_of("NotSupported", text)
 
 
-def _time_of(trade_id: str, page: dict[str, int]) -> int | None:
+def _trade_time_ms(trade_id: str, page: dict[str, int]) -> int | None:
     """Return the time in ms of a trade in ``page``, or else of the trade just before it; None if neither is there."""
     if trade_id in page or not trade_id.isdecimal():
         return page.get(trade_id)

@@ -44,7 +44,7 @@ class LiveCalls(Markets):
         market, timeframe = topics[topic]
         changed = sorted({row[0]: row for row in rows}.values())
         cached = self._exchange.ohlcvs[market["symbol"]][timeframe]
-        return {market["symbol"]: {timeframe: self._updates(changed, cached, since, limit, 0)}}
+        return {market["symbol"]: {timeframe: self._select_watch_rows(changed, cached, since, limit, 0)}}
 
     def watch_trades(self, symbol: str, since: Any = None, limit: Any = None, params: Any = None) -> Steps:
         return (yield from self.watch_trades_for_symbols([symbol], since, limit, params))
@@ -53,7 +53,9 @@ class LiveCalls(Markets):
         del params
         topics = yield from self._trade_topics(symbols)
         topic, trades = yield partial(self._watches.next, {one: self._trade_cache(topics[one]) for one in topics})
-        return self._updates(trades, self._exchange.trades[topics[topic]["symbol"]], since, limit, "timestamp")
+        return self._select_watch_rows(
+            trades, self._exchange.trades[topics[topic]["symbol"]], since, limit, "timestamp"
+        )
 
     def watch_order_book(self, symbol: str, limit: Any = None, params: Any = None) -> Steps:
         return (yield from self.watch_order_book_for_symbols([symbol], limit, params))
@@ -72,7 +74,7 @@ class LiveCalls(Markets):
         try:
             _, books = yield partial(self._watches.next, caches)
         except Exception:
-            if all(f"{ticker}|book:{self._depths[ticker]}" in caches for ticker in map(_ticker_of, caches)):
+            if all(f"{ticker}|book:{self._depths[ticker]}" in caches for ticker in map(_topic_to_ticker, caches)):
                 raise
             # Retry, because another call has replaced this subscription with a deeper one.
             return (yield from self.watch_order_book_for_symbols(symbols, limit, params))
@@ -156,10 +158,10 @@ class LiveCalls(Markets):
 
         return Cache(put, forget)
 
-    def _updates(self, fresh: list[Any], cache: list[Any], since: Any, limit: Any, key: Any) -> list[Any]:
+    def _select_watch_rows(self, fresh: list[Any], cache: list[Any], since: Any, limit: Any, key: Any) -> list[Any]:
         rows = fresh if self._exchange.newUpdates else cache
         return [row for row in rows if row[key] >= (since or 0)][-(limit or len(rows)) :]
 
 
-def _ticker_of(topic: str) -> str:
+def _topic_to_ticker(topic: str) -> str:
     return topic.partition("|")[0]

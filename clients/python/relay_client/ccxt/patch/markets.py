@@ -46,17 +46,17 @@ class Markets:
         if not self._exchange.markets:
             yield self._exchange.load_markets
         market = self._exchange.market(symbol)
-        if _key(market) not in self._tickers:
+        if _market_cache_key(market) not in self._tickers:
             ticker = f"{market['symbol'].upper()}.{self._name}"
             if market.get("spot") and not self._is_simulated:
                 # Look up the ticker by market id, because ccxt's symbols change between its versions and tickers do
                 # not.
                 ticker = yield {"call": "ticker", "ticker": ticker, "market_id": str(market["id"])}
-            self._tickers[_key(market)] = ticker
+            self._tickers[_market_cache_key(market)] = ticker
         return market
 
     def _ticker(self, market: dict[str, Any]) -> str:
-        return self._tickers[_key(market)]
+        return self._tickers[_market_cache_key(market)]
 
     def _period(self, timeframe: str) -> int:
         try:
@@ -87,6 +87,6 @@ class Markets:
         return {"symbol": market["symbol"], **book, "datetime": self._exchange.iso8601(book["timestamp"])}
 
 
-def _key(market: dict[str, Any]) -> tuple[str, str]:
+def _market_cache_key(market: dict[str, Any]) -> tuple[str, str]:
     """Return a market's cache key. It includes the id, as a symbol may name another market after a reload."""
     return market["symbol"], market["id"]

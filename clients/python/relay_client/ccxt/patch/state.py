@@ -58,10 +58,10 @@ class StateCalls(Markets):
         """
         if symbols and len(symbols) <= _LIVE_SYMBOLS_MAX and not params:
             began_s = monotonic()
-            found = yield from _by_symbol(symbols, live)
+            found = yield from _collect_tickers_by_symbol(symbols, live)
             if len(symbols) > 1 and monotonic() - began_s > _AGE_S_MAX:
                 # Read again, because the first prices became stale while the other feeds were starting.
-                found = yield from _by_symbol(symbols, live)
+                found = yield from _collect_tickers_by_symbol(symbols, live)
             return found
         if not self._is_simulated:
             raise error_of("NotSupported", "only a few markets are served")
@@ -72,7 +72,9 @@ class StateCalls(Markets):
             one["symbol"] for one in self._exchange.markets.values() if self._has_requested_type(one, params)
         ]
         markets = map(self._exchange.market, wanted)
-        return {one["symbol"]: self._ticker_of(rows[one["symbol"]], one) for one in markets if one["symbol"] in rows}
+        return {
+            one["symbol"]: self._to_ccxt_ticker(rows[one["symbol"]], one) for one in markets if one["symbol"] in rows
+        }
 
     def _has_requested_type(self, market: dict[str, Any], params: Any) -> bool:
         wanted = (params or {}).get("type") or self._exchange.options.get("defaultType", "spot")
@@ -82,14 +84,14 @@ class StateCalls(Markets):
         market = yield from self._market(symbol)
         if market.get("inverse"):
             raise error_of("NotSupported", f"the relay lacks the base volume of inverse {symbol}")
-        return self._ticker_of((yield {"call": "ticker_now", "ticker": self._ticker(market)}), market)
+        return self._to_ccxt_ticker((yield {"call": "ticker_now", "ticker": self._ticker(market)}), market)
 
     def _best_prices(self, symbol: str) -> Steps:
         market = yield from self._market(symbol)
         quote = yield {"call": "quote", "ticker": self._ticker(market)}
-        return self._ticker_of({name: quote[name] for name in _QUOTE_FIELDS}, market)
+        return self._to_ccxt_ticker({name: quote[name] for name in _QUOTE_FIELDS}, market)
 
-    def _ticker_of(self, fields: dict[str, Any], market: dict[str, Any]) -> Any:
+    def _to_ccxt_ticker(self, fields: dict[str, Any], market: dict[str, Any]) -> Any:
         given = {"symbol": market["symbol"], **fields, **self._time_fields(fields["timestamp"]), "info": {}}
         return self._exchange.safe_ticker(given, market)
 
@@ -102,9 +104,9 @@ class StateCalls(Markets):
             "info": {},
             "symbol": market["symbol"],
             **self._time_fields(state["timestamp"]),
-            "markPrice": _number(state["mark_price"]),
-            "indexPrice": _number(state["index_price"]),
-            "fundingRate": _number(state["funding_rate"]),
+            "markPrice": _optional_float(state["mark_price"]),
+            "indexPrice": _optional_float(state["index_price"]),
+            "fundingRate": _optional_float(state["funding_rate"]),
             "fundingTimestamp": state["funding_time"],
             "fundingDatetime": self._exchange.iso8601(state["funding_time"]),
             "interval": state["interval"] and f"{state['interval'] // 3_600}h",
@@ -122,14 +124,14 @@ class StateCalls(Markets):
             "info": {},
             "symbol": market["symbol"],
             **self._time_fields(state["timestamp"]),
-            "openInterestAmount": _number(state["open_interest"]),
-            "openInterestValue": _number(value),
-            "baseVolume": _number(base),
-            "quoteVolume": _number(value),
+            "openInterestAmount": _optional_float(state["open_interest"]),
+            "openInterestValue": _optional_float(value),
+            "baseVolume": _optional_float(base),
+            "quoteVolume": _optional_float(value),
         }
 
 
-def _by_symbol(symbols: Any, live: Any) -> Steps:
+def _collect_tickers_by_symbol(symbols: Any, live: Any) -> Steps:
     found = {}
     for symbol in symbols:
         ticker = yield from live(symbol)
@@ -137,5 +139,5 @@ def _by_symbol(symbols: Any, live: Any) -> Steps:
     return found
 
 
-def _number(exact: str | Decimal | None) -> float | None:
+def _optional_float(exact: str | Decimal | None) -> float | None:
     return None if exact is None else float(exact)

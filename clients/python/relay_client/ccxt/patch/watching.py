@@ -80,10 +80,10 @@ class Watches:
         # A task that was cancelled with an earlier event loop is restarted without reporting an error.
         if topic is None or topic.task is None or topic.task.cancelled():
             topic = self._topics[name] = _Topic()
-            topic.task = asyncio.ensure_future(self._follow(name, topic, cache))
+            topic.task = asyncio.ensure_future(self._poll_topic(name, topic, cache))
             topic.task.add_done_callback(lambda _: self._on_end(name, topic, cache))
 
-    async def _follow(self, name: str, topic: _Topic, cache: Cache) -> None:
+    async def _poll_topic(self, name: str, topic: _Topic, cache: Cache) -> None:
         cursor = None
         try:
             while True:
@@ -93,7 +93,7 @@ class Watches:
                     rows = cache.put(found["rows"])
                     topic.rows += rows
                     topic.count += len(rows)
-                    _wake(topic)
+                    _wake_waiters(topic)
         except Exception as error:  # noqa: BLE001 - raised in the next call
             topic.error = error
 
@@ -101,7 +101,7 @@ class Watches:
         topic.error = topic.error or error_of("ExchangeClosedByUser", f"{name} is no longer watched")
         if self._topics.get(name, topic) is topic:
             cache.forget()
-        _wake(topic)
+        _wake_waiters(topic)
 
     def _read_new_rows(self, name: str, topic: _Topic, read: int) -> list[Any]:
         topic.read = topic.count
@@ -116,6 +116,6 @@ class Watches:
         return is_current
 
 
-def _wake(topic: _Topic) -> None:
+def _wake_waiters(topic: _Topic) -> None:
     for waiter in topic.waiters:
         waiter.set()

@@ -21,7 +21,7 @@ from relay.model.scaled import plain_text
 from relay.model.times import format_ns
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 from relay_client.cli.watch.event_text import event_text
-from relay_client.cli.watch.silence_text import SilenceNotice
+from relay_client.cli.watch.silence_text import SilentTopicReporter
 from relay_client.common.frames import Tabular
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
@@ -81,13 +81,15 @@ def command(
     with (
         open_client(**options) as client,
         client.subscribe(asked, start=start, order="strict" if strict else "arrival", timeout=timeout) as subscription,
-        _file(output) as file,
-        _view(subscription, is_shown=not as_json and sys.stdout.isatty()) as view,
+        _open_tick_file(output) as file,
+        _open_view(subscription, is_shown=not as_json and sys.stdout.isatty()) as view,
     ):
         note_simulation(client)
         is_reported = as_json or (view is None and file is None)
-        items = _reporting_silence(_poll_items(subscription, count, seconds), SilenceNotice(subscription.topics), view)
-        _watch(items, subscription, view, file, is_reported=is_reported, as_json=as_json)
+        items = _with_silence_notices(
+            _poll_items(subscription, count, seconds), SilentTopicReporter(subscription.topics), view
+        )
+        _output_items(items, subscription, view, file, is_reported=is_reported, as_json=as_json)
 
 
 def _poll_items(subscription: Subscription, count: int | None, seconds: int | None) -> Iterator[Any]:
@@ -102,7 +104,7 @@ def _poll_items(subscription: Subscription, count: int | None, seconds: int | No
         yield item
 
 
-def _reporting_silence(items: Iterator[Any], silence: SilenceNotice, view: WatchView | None) -> Iterator[Any]:
+def _with_silence_notices(items: Iterator[Any], silence: SilentTopicReporter, view: WatchView | None) -> Iterator[Any]:
     """Pass items on, and report topics that stay silent."""
     began = time.monotonic()
     for item in items:
@@ -117,7 +119,7 @@ def _reporting_silence(items: Iterator[Any], silence: SilenceNotice, view: Watch
         click.echo(text, err=True)
 
 
-def _watch(
+def _output_items(
     items: Iterator[Any],
     subscription: Subscription,
     view: WatchView | None,
@@ -142,7 +144,7 @@ def _watch(
 
 
 @contextmanager
-def _view(subscription: Subscription, *, is_shown: bool) -> Iterator[WatchView | None]:
+def _open_view(subscription: Subscription, *, is_shown: bool) -> Iterator[WatchView | None]:
     if not is_shown:
         yield None
         return
@@ -152,7 +154,7 @@ def _view(subscription: Subscription, *, is_shown: bool) -> Iterator[WatchView |
         yield view
 
 
-def _file(path: Path | None) -> Any:
+def _open_tick_file(path: Path | None) -> Any:
     if path is None:
         return nullcontext(None)
     from relay_client.cli.watch.tick_file import TickFile
@@ -179,16 +181,16 @@ def _as_json(item: Any) -> dict[str, object]:
         head = {"ticker": item.ticker, "period_seconds": item.period_seconds, "start": item.start.isoformat()}
         return {**head, **numbers, "trades": item.trades, "is_final": item.is_final, "revision": item.revision}
     if isinstance(item, Record):
-        values: dict[str, Any] = {name: _plain(v) for name, v in item.as_dict().items()}
+        values: dict[str, Any] = {name: _to_json_value(v) for name, v in item.as_dict().items()}
         return {"kind": item.kind.name, "time": format_ns(values.pop("time_ns")), **values}
     if isinstance(item, Book):
         return {"kind": "depth", **item.as_dict()}
     return {name: str(getattr(item, name)) for name in item.__slots__}
 
 
-def _plain(value: object) -> object:
+def _to_json_value(value: object) -> object:
     if isinstance(value, list | tuple):
-        return list(map(_plain, value))
+        return list(map(_to_json_value, value))
     return plain_text(value) if isinstance(value, Decimal) else value
 
 

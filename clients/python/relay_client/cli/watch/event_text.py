@@ -21,11 +21,11 @@ def event_text(event: FeedEvent) -> str:
     The time before the first recording is reported as OPEN, then as UNFILLABLE at once: one plain line is enough.
     """
     if not isinstance(event, Gap) or not is_before_all(event):
-        return _line(event)
+        return _format_event_fields(event)
     return "" if event.state == "OPEN" else str(event)
 
 
-def _line(event: FeedEvent) -> str:
+def _format_event_fields(event: FeedEvent) -> str:
     """Return the event's type and its non-empty values."""
     values = [(one.name, getattr(event, one.name)) for one in fields(event) if getattr(event, one.name) != one.default]
     reported = [

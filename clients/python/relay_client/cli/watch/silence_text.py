@@ -7,12 +7,12 @@ from typing import Any
 
 from relay_client.values.bar import Bar
 
-__all__ = ["SilenceNotice"]
+__all__ = ["SilentTopicReporter"]
 
 _SILENCE_S = 30.0
 
 
-class SilenceNotice:
+class SilentTopicReporter:
     """Reports, once for each bar topic among ``topics``, that nothing has arrived and why that may be."""
 
     def __init__(self, topics: Iterable[str]) -> None:

@@ -6,8 +6,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from types import TracebackType
 
-from relay_client.common.files import batch_writer, whole_file
-from relay_client.live.batches import DECIMAL_COLUMNS, record_batch
+from relay_client.common.files import batch_writer, open_for_atomic_write
+from relay_client.live.batches import DECIMAL_COLUMNS, ticks_to_record_batch
 from relay_client.values.tick import Tick
 
 __all__ = ["TickFile"]
@@ -21,7 +21,7 @@ class TickFile:
     def __init__(self, path: Path) -> None:
         self._ticks: list[Tick] = []
         with ExitStack() as stack:
-            file = stack.enter_context(whole_file(path))
+            file = stack.enter_context(open_for_atomic_write(path))
             self._write = stack.enter_context(batch_writer(file, DECIMAL_COLUMNS, "parquet"))
             stack.callback(self._flush)
             self._stack = stack.pop_all()
@@ -45,5 +45,5 @@ class TickFile:
 
     def _flush(self) -> None:
         if self._ticks:
-            self._write(record_batch(self._ticks, is_scaled=False))
+            self._write(ticks_to_record_batch(self._ticks, is_scaled=False))
             self._ticks = []

@@ -68,7 +68,7 @@ class TickerStats:
     def row(self, now_ns: int) -> list[str]:
         """Return the cells of this ticker's table row."""
         price, size = (self.last.price_text, self.last.amount_text) if self.last is not None else ("", "")
-        latencies = [_percentiles(self.from_socket), _percentiles(self.from_publisher)]
+        latencies = [_format_percentiles_ms(self.from_socket), _format_percentiles_ms(self.from_publisher)]
         return [price, size, str(self.rate(now_ns)), str(self.count), *latencies, str(self.gaps), str(self.lost)]
 
 
@@ -86,7 +86,7 @@ class WatchView:
     def update(self, item: Any, events: Iterable[Any]) -> None:
         """Update the view with a received item (None if there is none) and with feed events."""
         if isinstance(item, Tick):
-            self._stats_of(item.ticker).add(item, time.time_ns())
+            self._ticker_stats(item.ticker).add(item, time.time_ns())
         elif isinstance(item, Bar):
             self._bars[item.ticker, item.period_seconds] = item
         elif isinstance(item, Record):
@@ -96,9 +96,9 @@ class WatchView:
         for event in events:
             self._events.extend(filter(None, [event_text(event)]))
             if isinstance(event, Gap):
-                self._stats_of(event.ticker).gaps += event.state == "OPEN" and not is_before_all(event)
+                self._ticker_stats(event.ticker).gaps += event.state == "OPEN" and not is_before_all(event)
             elif isinstance(event, Loss):
-                self._stats_of(event.topic.partition("|")[0]).lost += event.count
+                self._ticker_stats(event.topic.partition("|")[0]).lost += event.count
 
     def report(self, text: str) -> None:
         """Show a line among the events."""
@@ -114,7 +114,7 @@ class WatchView:
             table.add_column(name, justify="right", no_wrap=True)
         table.add_column("state", no_wrap=True)
         for ticker in sorted(states):
-            table.add_row(ticker, *self._stats_of(ticker).row(now_ns), states[ticker])
+            table.add_row(ticker, *self._ticker_stats(ticker).row(now_ns), states[ticker])
         bars = [Text(f"{bar.ticker} {bar.period_seconds} s: {bar.close} ({bar.start})") for bar in self._bars.values()]
         return Group(
             table, *bars, *(Text(repr(record)[:400]) for record in self._records.values()), *map(Text, self._events)
@@ -129,11 +129,11 @@ class WatchView:
     ) -> None:
         self._live.stop()
 
-    def _stats_of(self, ticker: str) -> TickerStats:
+    def _ticker_stats(self, ticker: str) -> TickerStats:
         return self._stats.setdefault(ticker, TickerStats())
 
 
-def _percentiles(samples: Iterable[int]) -> str:
+def _format_percentiles_ms(samples: Iterable[int]) -> str:
     ordered = sorted(samples)
     if not ordered:
         return ""

@@ -17,7 +17,7 @@ __all__ = [
     "classify_status",
     "classify_submit",
     "error_for",
-    "is_away",
+    "is_retry_requested",
 ]
 
 STARTUP_ADVICE = "if the platform is still starting, try again once `relay status` shows it ready"
@@ -67,7 +67,7 @@ def classify_status(answer: Message) -> StatusVerdict:
     return StatusVerdict.ENDED
 
 
-def is_away(answer: Message) -> bool:
+def is_retry_requested(answer: Message) -> bool:
     """Return whether the gateway or the manager asks for a retry."""
     if isinstance(answer, _Submit):
         failed = answer.status == _Submit.ERROR and answer.error_code in _UNAVAILABLE_CODES

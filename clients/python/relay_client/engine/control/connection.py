@@ -62,25 +62,25 @@ class Connection:
         """Subscribe to all topics on new sockets, and start the probe that confirms the subscriptions."""
         self._last_seen_ns = now_ns
         self._nonce = ""
-        closing = self._route.on_fresh_sockets()
-        return [*closing, *map(Subscribe, [*self._topics, *self._route.names]), *self._begin_barrier(now_ns)]
+        closing = self._route.on_sockets_reopened()
+        return [*closing, *map(Subscribe, [*self._topics, *self._route.names]), *self._begin_subscription_probe(now_ns)]
 
     def hold(self, topics: Sequence[bytes], now_ns: int) -> list[Command]:
         """Subscribe to more topics, also on later connections, and start the probe that confirms them."""
-        return [*self._route.hold(topics), *self._begin_barrier(now_ns)]
+        return [*self._route.hold(topics), *self._begin_subscription_probe(now_ns)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
         """Unsubscribe from topics."""
         return self._route.release(topics)
 
-    def confirm_again(
+    def reconfirm_subscriptions(
         self, commands: Sequence[Command], now_ns: int, *, was_interrupted: bool = False
     ) -> list[Command]:
         """Confirm the subscriptions with a new probe, after a change of transport or a disconnect."""
         self._was_interrupted = self._was_interrupted or was_interrupted
         # Let a running confirmation continue: if every disconnect restarted it, it might never complete.
         if commands or (was_interrupted and self.is_subscribed):
-            return [*commands, *self._begin_barrier(now_ns)]
+            return [*commands, *self._begin_subscription_probe(now_ns)]
         return []
 
     def due_ns(self) -> int:
@@ -99,7 +99,7 @@ class Connection:
         if known is None or known == epoch:
             return []
         self._was_interrupted = True
-        return [*self._route.on_cut(), *self._begin_barrier(now_ns)]
+        return [*self._route.on_cut(), *self._begin_subscription_probe(now_ns)]
 
     def on_probe_reply(self, reply: request_pb2.ProbeReply, now_ns: int) -> list[Command]:
         """Cache the gateway's probe reply, and apply its epoch and the transports that it offers."""
@@ -120,7 +120,7 @@ class Connection:
 
     def on_echo(self, topic: bytes) -> list[Command]:
         """Treat the subscriptions as confirmed if this is the echo of the current probe. Ignore older echoes."""
-        if not self._nonce or topic != _topic(self._nonce):
+        if not self._nonce or topic != _encode_probe_topic(self._nonce):
             return []
         self._nonce = ""
         self.is_subscribed = True
@@ -149,14 +149,14 @@ class Connection:
         self._probe_wait_ns = min(2 * self._probe_wait_ns, _PROBE_MAX_NS)
         return [Send(PROBE_CORRELATION, self._route.probe(self._nonce))]
 
-    def _begin_barrier(self, now_ns: int) -> list[Command]:
-        commands: list[Command] = [Unsubscribe(_topic(self._nonce))] if self._nonce else []
+    def _begin_subscription_probe(self, now_ns: int) -> list[Command]:
+        commands: list[Command] = [Unsubscribe(_encode_probe_topic(self._nonce))] if self._nonce else []
         self._nonce = self._new_nonce()
         self.is_subscribed = False
         self._probe_due_ns = now_ns
         self._probe_wait_ns = _PROBE_NS
-        return [*commands, Subscribe(_topic(self._nonce))]
+        return [*commands, Subscribe(_encode_probe_topic(self._nonce))]
 
 
-def _topic(nonce: str) -> bytes:
+def _encode_probe_topic(nonce: str) -> bytes:
     return probe_topic(nonce).encode()

@@ -22,7 +22,7 @@ from relay_client.engine.control.answers import (
     classify_status,
     classify_submit,
     error_for,
-    is_away,
+    is_retry_requested,
 )
 from relay_client.engine.control.commands import Command, Fail, Resolve, Send, SessionTimes
 
@@ -70,7 +70,7 @@ class _PendingRequest:
 
 
 @dataclass(slots=True)
-class _Watch:
+class _HistoryRequestWaiter:
     key: int
     request_id: str
     deadline_ns: int
@@ -88,7 +88,7 @@ class RequestTracker:
         self._address = address
         self._manager_term = 0
         self._pending: dict[int, _PendingRequest] = {}
-        self._watches: dict[int, _Watch] = {}
+        self._watches: dict[int, _HistoryRequestWaiter] = {}
         self._correlation = 0
         self._paced_until_ns = self._interval_ns = 0
 
@@ -125,7 +125,7 @@ class RequestTracker:
         With ``fails_fast``, the wait fails once two status answers in a row report a failure of the exchange.
         """
         query_due_ns = now_ns if submitted is None else now_ns + self._times.status_ns
-        self._watches[key] = _Watch(key, request_id, deadline_ns, query_due_ns, submitted, fails_fast)
+        self._watches[key] = _HistoryRequestWaiter(key, request_id, deadline_ns, query_due_ns, submitted, fails_fast)
 
     def forget(self, key: int) -> None:
         """Cancel the query or the wait that a key identifies."""
@@ -178,7 +178,7 @@ class RequestTracker:
         for correlation, ask in list(self._pending.items()):
             if now_ns >= ask.deadline_ns:
                 del self._pending[correlation]
-                commands += _failed(ask.key, _unanswered_error(ask, self._address, is_connected=is_subscribed))
+                commands += _fail_commands(ask.key, _unanswered_error(ask, self._address, is_connected=is_subscribed))
             elif now_ns >= ask.due_ns and ask.may_be_sent(is_subscribed=is_subscribed):
                 ask.is_held = room <= 0 and not isinstance(ask.message, request_pb2.Probe)
                 if ask.is_held or ask.key in unchecked:
@@ -198,7 +198,7 @@ class RequestTracker:
             return []
         ask.in_window_until_ns = 0
         ask.is_held = False
-        if is_away(answer):
+        if is_retry_requested(answer):
             return self._schedule_retry(ask, answer, now_ns)
         if isinstance(ask.message, _Submit):
             return self._on_submitted(correlation, ask, ask.message, answer, now_ns)
@@ -218,7 +218,7 @@ class RequestTracker:
             del self._watches[key]
         return [Resolve(key, notification) for key in keys]
 
-    def _poll_watch(self, watch: _Watch, now_ns: int) -> list[Command]:
+    def _poll_watch(self, watch: _HistoryRequestWaiter, now_ns: int) -> list[Command]:
         if now_ns >= watch.deadline_ns:
             del self._watches[watch.key]
             held = [ask for ask in self._pending.values() if ask.limit_code and ask.request_id == watch.request_id]
@@ -266,7 +266,7 @@ class RequestTracker:
             del self._pending[correlation]
             if classify_submit(answer) is SubmitVerdict.REFUSED:
                 return self._fail_waiters(ask, error_for(answer.error_code, answer.error_message))
-            return _resolved(ask.key, answer)
+            return _resolve_commands(ask.key, answer)
         if not isinstance(answer, request_pb2.HistoryReadyNotification):
             return []
         if classify_status(answer) is StatusVerdict.UNKNOWN:
@@ -274,7 +274,7 @@ class RequestTracker:
             ask.due_ns = now_ns
             return []
         del self._pending[correlation]
-        return [*_resolved(ask.key, _as_accepted(message)), *self.on_ended(answer)]
+        return [*_resolve_commands(ask.key, _accepted_response(message)), *self.on_ended(answer)]
 
     def _on_status(self, request_id: str, answer: request_pb2.HistoryReadyNotification, now_ns: int) -> list[Command]:
         verdict = classify_status(answer)
@@ -312,15 +312,15 @@ class RequestTracker:
         return [Fail(key, error) for key in keys]
 
 
-def _resolved(key: int, message: Message) -> list[Command]:
+def _resolve_commands(key: int, message: Message) -> list[Command]:
     return [] if key == INTERNAL_KEY else [Resolve(key, message)]
 
 
-def _failed(key: int, error: RelayError) -> list[Command]:
+def _fail_commands(key: int, error: RelayError) -> list[Command]:
     return [] if key == INTERNAL_KEY else [Fail(key, error)]
 
 
-def _as_accepted(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.SubmitResponse:
+def _accepted_response(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.SubmitResponse:
     """Reconstruct a lost reply, as a repeated submission would get it."""
     topic = response_topic(message.client_id) if message.client_id else request_topic(message.request_id)
     return request_pb2.SubmitResponse(
@@ -358,7 +358,7 @@ def _address_hint(address: str) -> str:
     return f". The address is {address}" if address else ""
 
 
-def _still_running_error(watch: _Watch) -> RetryableError:
+def _still_running_error(watch: _HistoryRequestWaiter) -> RetryableError:
     return RetryableError(
         f"request {watch.request_id} has not ended by the deadline; it continues: wait again with a longer timeout, "
         "what has been fetched is not fetched twice" + (f"; {watch.notice}" if watch.notice else ""),

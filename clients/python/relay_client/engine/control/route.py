@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 from relay.errors import SettingsError
 from relay.protocol.envelope import SBE_VERSION
-from relay.protocol.topics import DEMAND_PREFIX, SBE_DEMAND_PREFIX, is_broadcast_topic, is_whole_in_sbe
+from relay.protocol.topics import DEMAND_PREFIX, SBE_DEMAND_PREFIX, is_broadcast_topic, is_lossless_in_sbe
 from relay.protocol.v1 import common_pb2, request_pb2
 from relay_client.engine.control.commands import (
     CloseBroadcast,
@@ -34,7 +34,7 @@ _NOT_OFFERED = {
 _PROBE_TOPIC_BYTES_MAX = 32_000
 
 
-class _Phase(Enum):
+class _TransportPhase(Enum):
     """Where market data come from.
 
     ::
@@ -69,7 +69,7 @@ class Route:
         self._choice = choice
         self._wants_sbe = is_sbe
         self._is_sbe = False
-        self._phase = _Phase.TCP
+        self._phase = _TransportPhase.TCP
         self._tcp_topics: dict[bytes, None] = {}
         self._broadcast_topics: dict[bytes, None] = {}
         self._offers: list[OpenBroadcast] = []
@@ -83,10 +83,10 @@ class Route:
     @property
     def transport(self) -> str:
         """The current transport of market data: ``tcp``, ``shm`` or ``udp``."""
-        return self.candidate if self._phase in (_Phase.LIVE, _Phase.LEAVING) else "tcp"
+        return self.candidate_transport if self._phase in (_TransportPhase.LIVE, _TransportPhase.LEAVING) else "tcp"
 
     @property
-    def candidate(self) -> str:
+    def candidate_transport(self) -> str:
         """The transport other than TCP that is in use, or to be tried."""
         return self._offer.transport if self._offer else "udp" if self._choice == "udp" else "shm"
 
@@ -99,7 +99,7 @@ class Route:
 
         With UDP unicast it also requests the stream, unfiltered if the topics do not fit into the probe.
         """
-        if not self._udp_port or self._phase is _Phase.TCP:
+        if not self._udp_port or self._phase is _TransportPhase.TCP:
             return request_pb2.Probe(nonce=nonce)
         topics = self._carried_topics()
         fits = sum(map(len, topics)) <= _PROBE_TOPIC_BYTES_MAX
@@ -118,12 +118,14 @@ class Route:
         if self._refusal:
             return self._refusal
         if self._has_probe_reply and self._offer is None:
-            return _NOT_OFFERED[self.candidate]
+            return _NOT_OFFERED[self.candidate_transport]
         return (
-            f"{_TRANSPORT_NAMES[self.candidate]} is being joined" if self._offer else "the relay has not answered yet"
+            f"{_TRANSPORT_NAMES[self.candidate_transport]} is being joined"
+            if self._offer
+            else "the relay has not answered yet"
         )
 
-    def is_muted(self, topic: bytes) -> bool:
+    def is_delivered_by_broadcast(self, topic: bytes) -> bool:
         """Return whether a socket message must be dropped, because the broadcast delivers it."""
         return topic in self._broadcast_topics and self.transport != "tcp"
 
@@ -134,42 +136,42 @@ class Route:
 
     def hold(self, topics: Sequence[bytes]) -> list[Command]:
         """Subscribe to topics: through the broadcast if it is joined and carries them, otherwise over TCP."""
-        is_joined = self._phase in (_Phase.JOINING, _Phase.LIVE)
-        shared = [topic for topic in topics if is_joined and self._is_carried(topic)]
-        plain = [topic for topic in topics if not (is_joined and self._is_carried(topic))]
+        is_joined = self._phase in (_TransportPhase.JOINING, _TransportPhase.LIVE)
+        shared = [topic for topic in topics if is_joined and self._is_carried_by_broadcast(topic)]
+        plain = [topic for topic in topics if not (is_joined and self._is_carried_by_broadcast(topic))]
         return [*self._subscribe_broadcast(shared), *self._subscribe(plain)]
 
     def release(self, topics: Sequence[bytes]) -> list[Command]:
         """Remove topics, and leave the broadcast once none is left."""
         commands = [*self._unsubscribe(topics), *self._unsubscribe_broadcast(topics)]
-        if self._phase is not _Phase.TCP and not self._carried_topics():
+        if self._phase is not _TransportPhase.TCP and not self._carried_topics():
             commands += self._close()
         return commands
 
     def on_offer(self, relay_epoch: int, transports: Iterable[common_pb2.Transport]) -> None:
         """Record which of the gateway's transports this client can use."""
         self._has_probe_reply = True
-        self._offers = [offer for one in transports if (offer := self._offer_of(one, relay_epoch))]
+        self._offers = [offer for one in transports if (offer := self._offer_to_open_command(one, relay_epoch))]
 
     def join(self) -> list[Command]:
         """Try to switch to a broadcast, once the subscriptions are confirmed and the gateway's transports are known."""
         # The confirmation of the subscriptions may arrive before the probe reply that lists the transports.
-        if self._phase is not _Phase.TCP or not self._carried_topics() or not self._has_probe_reply:
+        if self._phase is not _TransportPhase.TCP or not self._carried_topics() or not self._has_probe_reply:
             return []
         if self._refusal:
-            return self._fail_if_required() if self._is_refused else []
+            return self._fail_if_transport_required() if self._is_refused else []
         if self._offer is not None:
             return [self._offer]
-        return self.on_refused(_NOT_OFFERED[self.candidate]) if self._choice in _TRANSPORT_NAMES else []
+        return self.on_refused(_NOT_OFFERED[self.candidate_transport]) if self._choice in _TRANSPORT_NAMES else []
 
     def on_opening(self, udp_port: int) -> None:
         """Start waiting for a UDP stream. With a port (unicast), the caller must send a probe to request the stream."""
-        self._phase = _Phase.OPENING
+        self._phase = _TransportPhase.OPENING
         self._udp_port = udp_port
 
     def on_opened(self) -> list[Command]:
         """Request the topics through the newly opened broadcast. The caller must then confirm the subscriptions."""
-        self._phase = _Phase.JOINING
+        self._phase = _TransportPhase.JOINING
         # Fix the encoding until this broadcast closes, since unsubscribing needs the same prefix as subscribing.
         self._is_sbe = self._offer is not None and self._offer.is_sbe
         self._laps.clear()
@@ -177,24 +179,24 @@ class Route:
 
     def on_refused(self, reason: str) -> list[Command]:
         """Try the next transport after one failed to open. The failed one is retried only after a gateway restart."""
-        self._phase = _Phase.TCP
+        self._phase = _TransportPhase.TCP
         if self._offer_index + 1 < len(self._offers):
             self._offer_index += 1
             return self.join()
         self._refusal = reason
         self._is_refused = True
-        return self._fail_if_required()
+        return self._fail_if_transport_required()
 
     def on_subscribed(self) -> list[Command]:
         """Complete a pending switch of transport, now that the gateway has confirmed the subscriptions."""
-        if self._phase is _Phase.JOINING:
-            self._phase = _Phase.LIVE
+        if self._phase is _TransportPhase.JOINING:
+            self._phase = _TransportPhase.LIVE
             return [ReadBroadcast(), *self._unsubscribe(list(self._broadcast_topics))]
-        if self._phase is _Phase.LEAVING:
+        if self._phase is _TransportPhase.LEAVING:
             return [*self._unsubscribe_broadcast(list(self._broadcast_topics)), *self._close()]
         return []
 
-    def on_lapped(self, now_ns: int) -> list[Command]:
+    def on_broadcast_overrun(self, now_ns: int) -> list[Command]:
         """Record that unread records were overwritten, and fall back to TCP if that happens too often.
 
         If commands are returned, the caller must then confirm the subscriptions.
@@ -202,11 +204,11 @@ class Route:
         self._laps.append(now_ns)
         while self._laps[0] < now_ns - LAP_WINDOW_NS:
             self._laps.popleft()
-        is_joined = self._phase in (_Phase.JOINING, _Phase.LIVE)
+        is_joined = self._phase in (_TransportPhase.JOINING, _TransportPhase.LIVE)
         if len(self._laps) < LAPS_MAX or self._choice in _TRANSPORT_NAMES or not is_joined:
             return []
         self._refusal = f"it was overtaken {len(self._laps)} times within {LAP_WINDOW_NS // 10**9} s"
-        self._phase = _Phase.LEAVING
+        self._phase = _TransportPhase.LEAVING
         return self._subscribe([topic for topic in self._broadcast_topics if topic not in self._tcp_topics])
 
     def on_lost(self, reason: str, *, is_gone: bool = False) -> list[Command]:
@@ -215,25 +217,25 @@ class Route:
         Args:
             is_gone: the cause is that the relay has stopped.
         """
-        if self.candidate == "udp":
-            return self._fall_back()  # the network may recover, so UDP is tried once more
+        if self.candidate_transport == "udp":
+            return self._fall_back_to_tcp()  # the network may recover, so UDP is tried once more
         self._refusal = reason
         self._is_refused = not is_gone
-        return [*self._fall_back(), *([] if is_gone else self._fail_if_required())]
+        return [*self._fall_back_to_tcp(), *([] if is_gone else self._fail_if_transport_required())]
 
     def on_cut(self) -> list[Command]:
         """Fall back to TCP after a restart of the gateway, whose earlier broadcasts are invalid."""
         self._forget_offer()
-        return self._fall_back()
+        return self._fall_back_to_tcp()
 
-    def on_fresh_sockets(self) -> list[Command]:
+    def on_sockets_reopened(self) -> list[Command]:
         """Move all topics back to TCP, because the sockets were reopened."""
         self._forget_offer()
         self._tcp_topics |= self._broadcast_topics
         self._broadcast_topics.clear()
-        return self._close() if self._phase is not _Phase.TCP else []
+        return self._close() if self._phase is not _TransportPhase.TCP else []
 
-    def _offer_of(self, offered: common_pb2.Transport, relay_epoch: int) -> OpenBroadcast | None:
+    def _offer_to_open_command(self, offered: common_pb2.Transport, relay_epoch: int) -> OpenBroadcast | None:
         if offered.kind == offered.SHM and self._choice != "udp":
             is_sbe = self._wants_sbe and SBE_VERSION in offered.record_versions
             return OpenBroadcast(offered.address, offered.host_id, relay_epoch, is_sbe=is_sbe)
@@ -251,7 +253,7 @@ class Route:
         self._is_refused = False
         self._refusal = "" if self._choice != "tcp" else self._refusal
 
-    def _fail_if_required(self) -> list[Command]:
+    def _fail_if_transport_required(self) -> list[Command]:
         """End the feeds with an error if the user has required the transport that is unavailable."""
         if self._choice not in _TRANSPORT_NAMES:
             return []
@@ -260,23 +262,23 @@ class Route:
         text = f"expected market data by {name}, as asked for, but {reason}; ask for transport auto or tcp"
         return [EndFeeds(SettingsError(text))]
 
-    def _fall_back(self) -> list[Command]:
-        if self._phase is _Phase.TCP:
+    def _fall_back_to_tcp(self) -> list[Command]:
+        if self._phase is _TransportPhase.TCP:
             return []
         demanded = list(self._broadcast_topics)
         missing = [topic for topic in demanded if topic not in self._tcp_topics]
         return [*self._subscribe(missing), *self._unsubscribe_broadcast(demanded), *self._close()]
 
     def _close(self) -> list[Command]:
-        self._phase = _Phase.TCP
+        self._phase = _TransportPhase.TCP
         return [CloseBroadcast()]
 
-    def _is_carried(self, topic: bytes) -> bool:
+    def _is_carried_by_broadcast(self, topic: bytes) -> bool:
         patterns = self._offer.topics if self._offer else ()
         return is_broadcast_topic(topic) and (not patterns or any(fnmatchcase(topic, p.encode()) for p in patterns))
 
     def _carried_topics(self) -> list[bytes]:
-        return [topic for topic in (self._tcp_topics | self._broadcast_topics) if self._is_carried(topic)]
+        return [topic for topic in (self._tcp_topics | self._broadcast_topics) if self._is_carried_by_broadcast(topic)]
 
     def _subscribe(self, topics: Sequence[bytes]) -> list[Command]:
         self._tcp_topics |= dict.fromkeys(topics)
@@ -293,7 +295,7 @@ class Route:
         return [Unsubscribe(self._broadcast_name(topic)) for topic in _remove_topics(topics, self._broadcast_topics)]
 
     def _broadcast_name(self, topic: bytes) -> bytes:
-        return (SBE_DEMAND_PREFIX if self._is_sbe and is_whole_in_sbe(topic) else DEMAND_PREFIX) + topic
+        return (SBE_DEMAND_PREFIX if self._is_sbe and is_lossless_in_sbe(topic) else DEMAND_PREFIX) + topic
 
 
 def _remove_topics(topics: Sequence[bytes], held: dict[bytes, None]) -> list[bytes]:

@@ -107,23 +107,27 @@ class SessionEngine:
 
     def on_broadcast_opened(self, now_ns: int) -> list[Command]:
         """Start switching the live topics to the broadcast that has just been opened."""
-        self._count(f"{self.route.candidate}.joined")
-        return [*self._connection.confirm_again(self.route.on_opened(), now_ns), *self.on_timer(now_ns)]
+        self._count(f"{self.route.candidate_transport}.joined")
+        return [*self._connection.reconfirm_subscriptions(self.route.on_opened(), now_ns), *self.on_timer(now_ns)]
 
     def on_broadcast_refused(self, reason: str) -> list[Command]:
         """Handle a broadcast that could not be opened, by trying the next transport."""
-        self._count(f"{self.route.candidate}.refused")
+        self._count(f"{self.route.candidate_transport}.refused")
         return self.route.on_refused(reason)
 
-    def on_broadcast_lapped(self, now_ns: int) -> list[Command]:
+    def on_broadcast_overrun(self, now_ns: int) -> list[Command]:
         """Make the feeds recover the records that the broadcast overwrote before they were read."""
-        self._count(f"{self.route.candidate}.lapped")
-        return self._connection.confirm_again(self.route.on_lapped(now_ns), now_ns, was_interrupted=True)
+        self._count(f"{self.route.candidate_transport}.lapped")
+        return self._connection.reconfirm_subscriptions(
+            self.route.on_broadcast_overrun(now_ns), now_ns, was_interrupted=True
+        )
 
     def on_broadcast_lost(self, reason: str, now_ns: int, *, is_gone: bool) -> list[Command]:
         """Fall back to TCP from a broadcast that is unusable, for example because the gateway has stopped."""
-        self._count(f"{self.route.candidate}.left")
-        return self._connection.confirm_again(self.route.on_lost(reason, is_gone=is_gone), now_ns, was_interrupted=True)
+        self._count(f"{self.route.candidate_transport}.left")
+        return self._connection.reconfirm_subscriptions(
+            self.route.on_lost(reason, is_gone=is_gone), now_ns, was_interrupted=True
+        )
 
     def on_received(self, now_ns: int) -> None:
         """Note that the relay is alive, for live messages that bypass :meth:`on_published`."""
@@ -137,7 +141,7 @@ class SessionEngine:
         self._probe_deadlines[key] = deadline_ns
         return []
 
-    def next_update(self, key: int, *, deadline_ns: int, now_ns: int) -> list[Command]:
+    def next_metadata_update(self, key: int, *, deadline_ns: int, now_ns: int) -> list[Command]:
         """Resolve the key at the next update of the symbol metadata."""
         del now_ns
         self._update_deadlines[key] = deadline_ns

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.rules import RepairRequest
-from relay_client.engine.feeds.sequences import Arrival, SequenceLedger
+from relay_client.engine.feeds.sequences import ArrivalOrder, SequenceLedger
 from relay_client.engine.feeds.time_repair import TimeRepair
 from relay_client.values.feed_events import Loss, Repaired
 
@@ -68,15 +68,15 @@ class BarFeed:
             known = self._ledger.stream(epoch)
             first = known.next if known is not None else 0
             arrival = self._ledger.take(epoch, sequence)
-            if arrival is Arrival.REPEAT:
+            if arrival is ArrivalOrder.REPEAT:
                 self._counters.repeated += 1
                 return
             # Repair from the earlier of the two publication times, since the publisher's clock may have been set back.
             published_ns = message.stamp.published_at
             since_ns = min(self._since_ns or published_ns, published_ns)
-            if arrival is Arrival.JUMP:
+            if arrival is ArrivalOrder.JUMP:
                 self._on_loss(sequence - first, since_ns, now_ns)
-            elif arrival is Arrival.NEW_EPOCH and before is not None:
+            elif arrival is ArrivalOrder.NEW_EPOCH and before is not None:
                 self._on_loss(0, since_ns, now_ns)
             self._since_ns = published_ns
         self._first_start_ns = min(message.timestamp, self._first_start_ns or message.timestamp)
@@ -125,7 +125,7 @@ class BarFeed:
     def _on_loss(self, count: int, since_ns: int, now_ns: int) -> None:
         self._missing_count += count
         if self._is_repairing:
-            self._repair.ask_from(max(0, since_ns - _REPAIR_MARGIN_NS), now_ns)
+            self._repair.schedule_repair_from(max(0, since_ns - _REPAIR_MARGIN_NS), now_ns)
         else:
             self._report_loss("repair is off")
 

@@ -13,7 +13,7 @@ from decimal import Context, Decimal
 from relay.model.periods import SECOND_NS
 from relay_client.values.bar import Bar
 
-__all__ = ["BarSeed", "start_ns_of"]
+__all__ = ["FirstBarCompleter", "start_ns_of"]
 
 _HOLD_NS = 10 * SECOND_NS
 _PAUSE_NS = 2 * SECOND_NS
@@ -26,7 +26,7 @@ def start_ns_of(bar: Bar) -> int:
     return int(bar.start.timestamp()) * SECOND_NS
 
 
-class BarSeed:
+class FirstBarCompleter:
     """Holds one topic's incomplete first bars briefly, and completes them with the exchange's data.
 
     Args:
@@ -58,7 +58,7 @@ class BarSeed:
         ready = []
         while self._held:
             bar, since_ns = self._held[0]
-            whole = self._completed(bar) if self._needs_completion(bar) else bar
+            whole = self._complete_bar(bar) if self._needs_completion(bar) else bar
             if whole is None and not self._has_failed and now_ns < since_ns + _HOLD_NS:
                 break
             self._held.popleft()
@@ -88,7 +88,7 @@ class BarSeed:
             if (
                 self._delivered_incomplete is not None
                 and not self._held
-                and self._completed(self._delivered_incomplete)
+                and self._complete_bar(self._delivered_incomplete)
             ):
                 self.take(self._delivered_incomplete, now_ns)
 
@@ -99,7 +99,7 @@ class BarSeed:
         has_ids = bar.trades is not None and (bar.last_trade_id or "").isdecimal()
         return bar.incomplete and has_ids and not self._is_over and self._is_current(bar)
 
-    def _completed(self, bar: Bar) -> Bar | None:
+    def _complete_bar(self, bar: Bar) -> Bar | None:
         if self._seed is None or (bar.start, bar.first_trade_id) != (self._seed[0].start, self._seed[0].first_trade_id):
             return None
         base, whole = self._seed

@@ -4,12 +4,21 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from relay.protocol.tick_batch import BACKFILL, HEADER, ROW, TickRow, batch_ends, batch_epoch, batch_rows, tick_of_row
+from relay.protocol.tick_batch import (
+    BACKFILL,
+    HEADER,
+    ROW,
+    TickRow,
+    batch_epoch,
+    batch_rows,
+    first_and_last_rows,
+    tick_of_row,
+)
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.sequences import Stream
 from relay_client.engine.feeds.trade_ids import TradeIds
 
-__all__ = ["fill_holes", "messages_of"]
+__all__ = ["batch_to_ticks", "fill_holes"]
 
 _SIGN_BYTES = tuple(8 * TickRow._fields.index(name) + 7 for name in ("time_ns", "received_ns", "published_ns"))
 """Offsets in a row of the sign bytes of the time fields, which must not be negative in a message."""
@@ -21,7 +30,7 @@ def fill_holes(batch: bytes, stream: Stream, ids: TradeIds) -> list[bytes] | Non
     Return None if the rows must be handled one by one: they are not consecutive live trades, or their stamps and ids
     disagree about what is missing.
     """
-    (first, last) = batch_ends(batch)
+    (first, last) = first_and_last_rows(batch)
     flags = batch[HEADER.size + ROW.size - 1 :: ROW.size]
     low = first.topic_sequence
     high = last.topic_sequence
@@ -40,12 +49,12 @@ def fill_holes(batch: bytes, stream: Stream, ids: TradeIds) -> list[bytes] | Non
         return None
     for start, end in holes:
         stream.missing.remove_span(start, end)
-        ids.take_span(start + shift, end + shift)
+        ids.mark_range_seen(start + shift, end + shift)
     rows = batch[HEADER.size :]
     return [rows[(start - low) * ROW.size : (end + 1 - low) * ROW.size] for start, end in holes]
 
 
-def messages_of(ticker: str, batch: bytes) -> list[market_pb2.Tick]:
+def batch_to_ticks(ticker: str, batch: bytes) -> list[market_pb2.Tick]:
     """Return the messages of a batch. An invalid row is left out, and so stays missing."""
     found = []
     epoch = batch_epoch(batch)

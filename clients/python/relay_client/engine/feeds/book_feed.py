@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from typing import NamedTuple
 
-from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, guessed_depth, narrowed
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, guessed_depth, narrow_bounds_to_depth
 from relay.model.kinds.registry import BOOK
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import market_pb2
@@ -17,7 +17,7 @@ from relay_client.engine.feeds.snapshot_requester import SnapshotRequester
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable
 
-__all__ = ["BookShape", "SubscribedBook", "joined_update"]
+__all__ = ["BookDeliveryOptions", "SubscribedBook", "merge_update_parts"]
 
 _BUFFERED_MAX = 2_000
 """The most deltas buffered while a snapshot is pending.
@@ -29,14 +29,14 @@ _UPDATE_TIMEOUT_NS = 500_000_000
 _PUBLISHER_CHANGE_NS = 3_000_000_000
 
 
-class BookShape(NamedTuple):
+class BookDeliveryOptions(NamedTuple):
     """Deliver books of this depth (0 for all levels) instead of updates; only the newest, if conflating."""
 
     depth: int
     is_conflating: bool
 
 
-class _CatchUp(NamedTuple):
+class _PublisherCatchUp(NamedTuple):
     """The wait for a new publisher whose book is behind the one already delivered.
 
     The fields are the exchange times of its first book and of the delivered book, and the deadline of the wait.
@@ -65,7 +65,7 @@ class SubscribedBook:
     def __init__(
         self,
         topic: MarketTopic,
-        shape: BookShape | None,
+        shape: BookDeliveryOptions | None,
         *,
         out: list[object],
         counters: FeedCounters,
@@ -75,7 +75,7 @@ class SubscribedBook:
         self._ticker = str(topic.ticker)
         self._out = out
         self._counters = counters
-        self._shape = BookShape(topic.depth[0], is_conflating=False) if topic.depth else shape
+        self._shape = BookDeliveryOptions(topic.depth[0], is_conflating=False) if topic.depth else shape
         self._is_snapshot_topic = topic.depth is not None
         self._changed = changed
         self._levels: PriceLevels | None = None
@@ -85,7 +85,7 @@ class SubscribedBook:
         self._last = BookUpdate()
         self._epoch = self._sequence = self._attempt = self._heard_ns = 0
         self._announced_update = 0, 0
-        self._catch_up: _CatchUp | None = None
+        self._catch_up: _PublisherCatchUp | None = None
         self._parts: list[BookUpdate] = []
         self._snapshot_parts: list[BookUpdate] = []
         self._buffered: deque[BookUpdate] = deque(maxlen=_BUFFERED_MAX)
@@ -178,7 +178,9 @@ class SubscribedBook:
             sequence = last.sequence if last.HasField("sequence") else None
             depth = self._shape.depth
             # Narrow the book's known price range to the feed's depth, unless the requested depth is within it.
-            bounds = self._bounds if 0 < depth <= self._depth else narrowed(levels, self._bounds, self._depth)
+            bounds = (
+                self._bounds if 0 < depth <= self._depth else narrow_bounds_to_depth(levels, self._bounds, self._depth)
+            )
             book = Book(self._ticker, levels, depth, last.timestamp, last.received_at, sequence, bounds, self._unit)
             self._out.append(book)
             return
@@ -194,7 +196,7 @@ class SubscribedBook:
             depth=self._depth,
             amount_unit=self._unit,
         )
-        self._out.append(BOOK.value(BOOK, joined_update(head, list(map(BookUpdate.FromString, levels.encode(0))))))
+        self._out.append(BOOK.value(BOOK, merge_update_parts(head, list(map(BookUpdate.FromString, levels.encode(0))))))
 
     def _with_limits(self, delta: BookUpdate) -> BookUpdate:
         low, high = self._bounds
@@ -213,7 +215,7 @@ class SubscribedBook:
         if self in self._changed:
             del self._changed[self]
             self.deliver()
-        self._catch_up = self._catch_up or _CatchUp(
+        self._catch_up = self._catch_up or _PublisherCatchUp(
             first.timestamp, self._last.timestamp, now_ns + _PUBLISHER_CHANGE_NS
         )
 
@@ -256,7 +258,7 @@ class SubscribedBook:
         try:
             if kind or levels is None:
                 levels = PriceLevels(last.price_decimals, last.amount_decimals)
-                self._bounds = _bounds_of(last)
+                self._bounds = _complete_price_range(last)
             for part in parts:
                 levels.apply_message(part.SerializeToString())
         except ValueError as error:
@@ -273,7 +275,7 @@ class SubscribedBook:
                 self.deliver()
         elif self._shape is None and not kind and not self.needs_snapshot:
             self._out.append(
-                BOOK.value(BOOK, self._with_limits(last if len(parts) == 1 else joined_update(last, parts)))
+                BOOK.value(BOOK, self._with_limits(last if len(parts) == 1 else merge_update_parts(last, parts)))
             )
         elif self._shape is not None and self._shape.is_conflating:
             self._changed[self] = None
@@ -281,13 +283,13 @@ class SubscribedBook:
             self.deliver()
 
 
-def _bounds_of(update: BookUpdate) -> Bounds:
+def _complete_price_range(update: BookUpdate) -> Bounds:
     """Return the price range within which a snapshot has every level."""
     low, high = (getattr(update, name) if update.HasField(name) else None for name in ("complete_from", "complete_to"))
     return low, high
 
 
-def joined_update(head: BookUpdate, parts: Sequence[BookUpdate]) -> BookUpdate:
+def merge_update_parts(head: BookUpdate, parts: Sequence[BookUpdate]) -> BookUpdate:
     """Return one message with the levels of all parts."""
     whole = BookUpdate()
     whole.CopyFrom(head)

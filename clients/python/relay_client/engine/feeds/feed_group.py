@@ -11,7 +11,7 @@ from relay.model.kinds.registry import BOOK, GAP, KINDS, QUOTE
 from relay.protocol.topics import MarketTopic, StatisticsTopic, heartbeat_topic, market_topic, split_feed
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.bar_feed import BarFeed
-from relay_client.engine.feeds.book_feed import BookShape, SubscribedBook
+from relay_client.engine.feeds.book_feed import BookDeliveryOptions, SubscribedBook
 from relay_client.engine.feeds.liveness import Liveness
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.plain_feed import PlainFeed
@@ -20,7 +20,7 @@ from relay_client.engine.feeds.quote_feed import QuoteFeed
 from relay_client.engine.feeds.rules import FeedRules, RepairRequest
 from relay_client.engine.feeds.snapshot_requester import SnapshotRequester
 from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
-from relay_client.engine.feeds.trade_ids import number_of
+from relay_client.engine.feeds.trade_ids import parse_trade_number
 from relay_client.values.feed_events import FeedState, Gap, StateChanged
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol
@@ -52,13 +52,13 @@ class _FeedTopics:
     def all_feeds(self) -> list[Feed]:
         return [*([self.gaps] if self.gaps else []), *self.feeds.values()]
 
-    def on_publisher(self, heartbeat: market_pb2.Heartbeat, now_ns: int, *, is_accepted: bool) -> None:
+    def on_ingestor_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int, *, is_accepted: bool) -> None:
         """Use an ingestor's heartbeat to detect a second publisher, and to record how far the feed has got."""
         if self.ticks is not None and self.publisher_tracker.take(heartbeat, now_ns, is_accepted=is_accepted):
             self.ticks.on_second_publisher(has_second_publisher=self.publisher_tracker.has_second_publisher)
         for feed in self.feeds.values():
             if is_accepted and isinstance(feed, PlainFeed):
-                feed.on_last_number(heartbeat.epoch, number_of(heartbeat.last_trade_id) or 0)
+                feed.on_last_number(heartbeat.epoch, parse_trade_number(heartbeat.last_trade_id) or 0)
 
 
 class FeedGroup:
@@ -77,7 +77,12 @@ class FeedGroup:
     """
 
     def __init__(
-        self, rules: FeedRules, *, is_scaled: bool = False, is_strict: bool = False, shape: BookShape | None = None
+        self,
+        rules: FeedRules,
+        *,
+        is_scaled: bool = False,
+        is_strict: bool = False,
+        shape: BookDeliveryOptions | None = None,
     ) -> None:
         self._shape = shape
         self._is_subscribed = False
@@ -156,12 +161,12 @@ class FeedGroup:
                 rules=self._rules if kind and kind.is_repaired else replace(self._rules, is_repairing=False),
                 out=self.out,
                 counters=counters,
-                deliver=self._deliverer(counters, partial(kind.value, kind) if kind else Symbol.of),
+                deliver=self._make_delivery_handler(counters, partial(kind.value, kind) if kind else Symbol.of),
             )
             self.handlers[text.encode()] = plain.take
             if kind and kind.has_state:
                 self._snapshot_requesters[text] = SnapshotRequester(
-                    topic.feed, lambda: plain.is_stale, plain.take_current
+                    topic.feed, lambda: plain.is_stale, plain.deliver_current_value
                 )
         # Subscribe to heartbeats last, so that all data published after the first heartbeat reaches this client.
         return sorted(set(self.handlers) - before, key=heartbeat_topic(topic.feed).encode().__eq__)
@@ -202,7 +207,7 @@ class FeedGroup:
         if isinstance(feed, TickFeed | QuoteFeed):
             feed.use_lane(lane)
 
-    def take_run(self, bodies: Batch, *, is_quotes: bool = False) -> None:
+    def deliver_lane_messages(self, bodies: Batch, *, is_quotes: bool = False) -> None:
         """Deliver messages that lanes have accepted."""
         self.lane_ticks += len(bodies)
         self.out.append(QuoteRun(bodies) if is_quotes else LiveRun(bodies, self._is_scaled))
@@ -260,7 +265,9 @@ class FeedGroup:
         for feed_topics in self._topics_by_feed.values():
             received = sum(self._counters[topic].received for topic in (*feed_topics.feeds, *feed_topics.books))
             received += feed_topics.ticks.lane_ticks() if feed_topics.ticks else 0
-            received += sum(feed.lane_quotes() for feed in feed_topics.feeds.values() if isinstance(feed, QuoteFeed))
+            received += sum(
+                feed.lane_quote_count() for feed in feed_topics.feeds.values() if isinstance(feed, QuoteFeed)
+            )
             if received != feed_topics.received:
                 feed_topics.received = received
                 feed_topics.liveness.on_data(now_ns)
@@ -305,7 +312,7 @@ class FeedGroup:
     def _add_feed(self, name: str, now_ns: int) -> _FeedTopics:
         def on_gap(message: market_pb2.Gap, now_ns: int) -> None:
             if feed_topics.ticks is not None:
-                message = feed_topics.ticks.with_start(message)
+                message = feed_topics.ticks.fill_in_gap_start(message)
             # A ticker's first gap only shows when its recording began, so hide it from subscribers of live data alone.
             is_beginning = message.cause == market_pb2.Gap.DISCONNECT and not message.from_trade_id
             if not is_beginning or self._has_start or gap_topic in self._gap_topics:
@@ -327,7 +334,7 @@ class FeedGroup:
     def _on_heartbeat(self, feed_topics: _FeedTopics, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
         is_accepted = feed_topics.liveness.accepts(heartbeat, now_ns)
         if heartbeat.source == market_pb2.Heartbeat.INGESTOR:
-            feed_topics.on_publisher(heartbeat, now_ns, is_accepted=is_accepted)
+            feed_topics.on_ingestor_heartbeat(heartbeat, now_ns, is_accepted=is_accepted)
         if not is_accepted:
             return
         self._emit_state_change(feed_topics, feed_topics.liveness.on_heartbeat(heartbeat, now_ns))
@@ -350,7 +357,7 @@ class FeedGroup:
         counters.received += 1
         self.out.append(bar_of(message))
 
-    def _deliverer(self, counters: FeedCounters, value_of: Callable[[Any], object]) -> Handler:
+    def _make_delivery_handler(self, counters: FeedCounters, value_of: Callable[[Any], object]) -> Handler:
         def deliver(message: object, now_ns: int) -> None:
             del now_ns
             counters.received += 1

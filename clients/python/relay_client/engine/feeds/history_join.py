@@ -38,7 +38,7 @@ class HistoryJoin:
         start_ns: exchange time of the first tick.
 
     Attributes:
-        held: ticks, as they came, with their numbers; :meth:`in_order` puts them in order.
+        held: ticks, as they came, with their numbers; :meth:`sorted_held_ticks` puts them in order.
         newest: highest id of history before those that are held; None before.
         heartbeat: last id that a heartbeat named.
         must_reread_page: whether the rest of the current page is skipped, and the page read again.
@@ -117,7 +117,7 @@ class HistoryJoin:
             return self._has_reached_live
         return self._lowest is not None and number > self._lowest
 
-    def in_order(self) -> list[tuple[Tick, int | None]]:
+    def sorted_held_ticks(self) -> list[tuple[Tick, int | None]]:
         """Return the held ticks: in arrival order if all are live, otherwise by id, with non-numeric ids last."""
         if not self._is_mixed:
             return self.held
@@ -163,7 +163,7 @@ class HistoryJoin:
         wait_ns = backoff_ns(self._rules.backoff_ns, self._failures - 1, max_ns=self._rules.backoff_max_ns)
         self._due_ns = now_ns + wait_ns
         # Live ticks are held during retries, so give up within the limit for holding them (``order_wait_ns``).
-        if is_final or now_ns - self._failing_ns >= min(self._rules.outage_ns, self._rules.order_wait_ns):
+        if is_final or now_ns - self._failing_ns >= min(self._rules.outage_timeout_ns, self._rules.order_wait_ns):
             self.text = text
             self._close(now_ns)
 

@@ -67,7 +67,7 @@ class Liveness:
             return StateChanged(self._ticker, state, before, heartbeat.reason, self._kind)
         if state is FeedState.UP:
             self._reason = ""
-        return self._change(state, "no ingestor serves the ticker" if is_manager else _TEXTS[state])
+        return self._change_state(state, "no ingestor serves the ticker" if is_manager else _TEXTS[state])
 
     def on_lag(self, heartbeat: market_pb2.Heartbeat) -> Lagging | CaughtUp | None:
         """Return an event if a heartbeat shows that the feed's lag has begun, doubled or ended."""
@@ -85,22 +85,22 @@ class Liveness:
 
     def on_relay_away(self) -> StateChanged | None:
         """Change the state to RELAY_AWAY, and return the change, if any."""
-        return self._change(FeedState.RELAY_AWAY, "the relay is silent; reconnecting")
+        return self._change_state(FeedState.RELAY_AWAY, "the relay is silent; reconnecting")
 
     def on_relay_back(self, now_ns: int) -> StateChanged | None:
         """Leave the state RELAY_AWAY once the gateway has confirmed the subscription again."""
         self._last_seen_ns = now_ns
         if self.state is not FeedState.RELAY_AWAY:
             return None
-        return self._change(FeedState.CONNECTING, "the relay is back; waiting for the next heartbeat")
+        return self._change_state(FeedState.CONNECTING, "the relay is back; waiting for the next heartbeat")
 
     def on_timer(self, now_ns: int) -> StateChanged | None:
         """Change the state to NO_BEATS if neither a heartbeat nor data has arrived within the timeout."""
         if self.state is FeedState.RELAY_AWAY or now_ns - self._last_seen_ns < self._silence_ns:
             return None
-        return self._change(FeedState.NO_BEATS, "no heartbeat for the ticker from ingestor or manager")
+        return self._change_state(FeedState.NO_BEATS, "no heartbeat for the ticker from ingestor or manager")
 
-    def _change(self, state: FeedState, text: str) -> StateChanged | None:
+    def _change_state(self, state: FeedState, text: str) -> StateChanged | None:
         before = self.state
         self.state = state
         return None if before is state else StateChanged(self._ticker, state, before, text, self._kind)

@@ -129,7 +129,7 @@ class LossTracker:
     def __bool__(self) -> bool:
         return bool(self._gaps)
 
-    def open_sequences(
+    def start_sequence_repair(
         self,
         epoch: int,
         span: Interval,
@@ -150,11 +150,11 @@ class LossTracker:
         open_after = before if after is None else None
         gap = _Gap(epoch, *span, now_ns, due_ns, ids, is_quiet=is_quiet, open_after=open_after)
         # More stamps than ids mean backfill, which may have been published at any time.
-        if ids is not None and _size([ids]) == _size([span]):
+        if ids is not None and _total_span_length([ids]) == _total_span_length([span]):
             gap.published_after_ns = in_sync_ns
         self._add(gap)
 
-    def open_ids(self, first: int, last: int, *, now_ns: int) -> None:
+    def start_trade_id_repair(self, first: int, last: int, *, now_ns: int) -> None:
         """Start repairing a range of missing trade ids."""
         self._add(_Gap(0, first, last, now_ns, now_ns + self._rules.settle_ns, (first, last)))
 
@@ -191,7 +191,7 @@ class LossTracker:
             return None
         head = due[0]
         method = head.methods[head.method]
-        first, last, gaps = self._span_of(head, method)
+        first, last, gaps = self._repair_range(head, method)
         if method == "sequence" and not head.is_probe and not head.cursor:
             gaps = self._gaps_to_combine(head, due)
             last = max(gap.last for gap in gaps)
@@ -241,7 +241,7 @@ class LossTracker:
             self._is_unanswered = not is_final
             for gap in asked.gaps:
                 gap.reason = text
-                if is_final or (gap.is_probe and now_ns - gap.renewed_ns >= self._rules.outage_ns):
+                if is_final or (gap.is_probe and now_ns - gap.renewed_ns >= self._rules.outage_timeout_ns):
                     self._abandon(gap)
                 else:
                     gap.method = 0
@@ -260,7 +260,7 @@ class LossTracker:
     def sweep(self, now_ns: int) -> None:
         """Finish the losses that are fully repaired, and report those whose repair has timed out."""
         repaired = 0
-        timeout_ns = self._rules.outage_ns if self._is_unanswered else self._rules.repair_ns
+        timeout_ns = self._rules.outage_timeout_ns if self._is_unanswered else self._rules.repair_ns
         for gap in list(self._gaps):
             if gap.is_probe or (self._asked is not None and gap in self._asked.gaps):
                 continue
@@ -286,7 +286,7 @@ class LossTracker:
             gap.reason = f"more than {self._rules.repair_max} messages at once are not repaired"
             self._abandon(gap)
 
-    def _span_of(self, head: _Gap, method: str) -> tuple[int, int, list[_Gap]]:
+    def _repair_range(self, head: _Gap, method: str) -> tuple[int, int, list[_Gap]]:
         if method == "trade_id" and head.ids is not None:
             return (*head.ids, [head])
         stream = self._ledger.stream(head.epoch)
@@ -312,7 +312,7 @@ class LossTracker:
         if gap.epoch:
             missing = self._ledger.missing(gap.epoch, gap.first, gap.last)
             return missing - self._received_from_other_publisher(gap, missing)
-        return _size(self._ids.missing(gap.first, gap.last)) if self._ids is not None else 0
+        return _total_span_length(self._ids.missing(gap.first, gap.last)) if self._ids is not None else 0
 
     def _received_from_other_publisher(self, gap: _Gap, missing: int) -> int:
         """Return how many of the missed trades another ingestor has delivered, as after a handover."""
@@ -348,12 +348,12 @@ class LossTracker:
             known = self._ids.lost.count(*gap.ids) if self._ids is not None and gap.ids is not None else 0
             count = left - known
             self._mark_lost(gap, count)
-            self._report(gap, count, spans, reason)
+            self._report_loss(gap, count, spans, reason)
         elif self._ids is not None:
             spans = [s for w in self._ids.missing(gap.first, gap.last) for s in self._ids.lost.absent(*w)]
             for span in spans:
                 self._ids.lost.add_span(*span)
-            self._report(gap, _size(spans), (), reason)
+            self._report_loss(gap, _total_span_length(spans), (), reason)
         if gap.ids is not None:
             self.lost_ids.append(gap.ids)
 
@@ -362,11 +362,11 @@ class LossTracker:
         if self._ids is None or gap.ids is None or gap.is_quiet:
             return
         spans = [s for w in self._ids.missing(*gap.ids) for s in self._ids.lost.absent(*w)]
-        if _size(spans) <= count:
+        if _total_span_length(spans) <= count:
             for span in spans:
                 self._ids.lost.add_span(*span)
 
-    def _report(self, gap: _Gap, count: int, sequences: Sequence[Interval], reason: str) -> None:
+    def _report_loss(self, gap: _Gap, count: int, sequences: Sequence[Interval], reason: str) -> None:
         if count <= 0 or gap.is_quiet:
             return
         self._counters.lost += count
@@ -384,10 +384,10 @@ class LossTracker:
             newest = self._ids.newest or 0
             named += self._ids.missing(gap.open_after + 1, newest if newest > gap.open_after else newest + count)
         # A lost message may also have been backfill, whose ids are lower than those of the trades around the loss.
-        if gap.ids is None or count > _size(self._ids.missing(*gap.ids)):
+        if gap.ids is None or count > _total_span_length(self._ids.missing(*gap.ids)):
             named += self._ids.unseen_backfill()
         return named
 
 
-def _size(spans: Sequence[Interval]) -> int:
+def _total_span_length(spans: Sequence[Interval]) -> int:
     return sum(last - first + 1 for first, last in spans)

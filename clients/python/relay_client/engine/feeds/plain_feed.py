@@ -7,7 +7,7 @@ from typing import Any
 
 from relay_client.engine.feeds.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.feeds.rules import FeedRules, RepairRequest
-from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
+from relay_client.engine.feeds.sequences import ArrivalOrder, SequenceLedger, Stream
 
 __all__ = ["PlainFeed"]
 
@@ -70,22 +70,22 @@ class PlainFeed:
             known = self._ledger.stream(epoch)
             first = known.next if known is not None else 0
             arrival = self._ledger.take(epoch, sequence)
-            if arrival is Arrival.REPEAT:
+            if arrival is ArrivalOrder.REPEAT:
                 self._counters.repeated += 1
                 return
-            if arrival is Arrival.FOUND:
+            if arrival is ArrivalOrder.FOUND:
                 self._counters.lost -= 1
-            elif arrival is Arrival.JUMP:
-                self._losses.open_sequences(epoch, (first, sequence - 1), between=(None, None), now_ns=now_ns)
-            elif arrival is Arrival.NEW_EPOCH and before is not None:
-                self._probe(before, now_ns)
+            elif arrival is ArrivalOrder.JUMP:
+                self._losses.start_sequence_repair(epoch, (first, sequence - 1), between=(None, None), now_ns=now_ns)
+            elif arrival is ArrivalOrder.NEW_EPOCH and before is not None:
+                self._probe_for_tail_loss(before, now_ns)
         if self._is_repeated(getattr(message, "number", 0), epoch) and not self.is_stale:
             self._counters.repeated += 1
             return
         self.is_stale = False
         self._deliver(message, now_ns)
 
-    def take_current(self, message: Any, now_ns: int) -> None:
+    def deliver_current_value(self, message: Any, now_ns: int) -> None:
         """Deliver the current value from a snapshot request, unless a live message has arrived meanwhile."""
         if self.is_stale:
             self.is_stale = False
@@ -98,7 +98,9 @@ class PlainFeed:
             self._losses.on_resync(now_ns)
         if was_interrupted and (stream := self._ledger.current) is not None:
             # Wait for a heartbeat if it can reveal the loss, since checking the log reads every tick of that time.
-            self._probe(stream, now_ns + (_HEARTBEAT_WAIT_NS if stream.epoch == self._announcing_epoch else 0))
+            self._probe_for_tail_loss(
+                stream, now_ns + (_HEARTBEAT_WAIT_NS if stream.epoch == self._announcing_epoch else 0)
+            )
 
     def on_last_stamp(self, epoch: int, sequence: int, now_ns: int) -> None:
         """Start a repair if a heartbeat shows that the publisher's last message has not arrived."""
@@ -109,7 +111,7 @@ class PlainFeed:
         if (first := stream.next) <= sequence:
             stream.missing.add_span(first, sequence)
             stream.next = sequence + 1
-            self._losses.open_sequences(epoch, (first, sequence), between=(None, None), now_ns=now_ns)
+            self._losses.start_sequence_repair(epoch, (first, sequence), between=(None, None), now_ns=now_ns)
 
     def on_last_number(self, epoch: int, number: int) -> None:
         """Record the number of the last message that the feed's latest attempt has published."""
@@ -154,5 +156,5 @@ class PlainFeed:
             self._epochs_by_number = dict(list(self._epochs_by_number.items())[-_NUMBERS_MAX:])
         return self._epochs_by_number.setdefault(number, epoch) != epoch
 
-    def _probe(self, stream: Stream, now_ns: int) -> None:
+    def _probe_for_tail_loss(self, stream: Stream, now_ns: int) -> None:
         self._losses.probe(stream.epoch, stream.next, now_ns=now_ns)

@@ -24,7 +24,7 @@ class QuoteFeed(PlainFeed):
         self._close_lane()
         self._lane = lane
 
-    def lane_quotes(self) -> int:
+    def lane_quote_count(self) -> int:
         """Return how many quotes the lane has delivered; the counters do not include them."""
         self._close_lane()
         self._open_lane()

@@ -43,7 +43,7 @@ class StrictOrder:
             self._out.append(tick)
             self._next = number + 1
             if self._buffered or self._skipped_ids:
-                self._advance(now_ns)
+                self._release_ready_ticks(now_ns)
         elif number < self._next:
             self._counters.late += 1
         else:
@@ -51,22 +51,22 @@ class StrictOrder:
                 self._blocked_ns = now_ns
             self._buffered[number] = tick
             if self._skipped_ids:
-                self._advance(now_ns)
+                self._release_ready_ticks(now_ns)
             if len(self._buffered) > self._rules.order_max:
-                self._skip(now_ns, f"{self._rules.order_max} ticks were held")
+                self._skip_missing_ticks(now_ns, f"{self._rules.order_max} ticks were held")
 
     def skip(self, spans: Sequence[Interval], now_ns: int) -> None:
         """Skip ids that are already reported as lost."""
         for first, last in spans:
             self._skipped_ids.add_span(first, last)
-        self._advance(now_ns)
+        self._release_ready_ticks(now_ns)
 
     def on_timer(self, now_ns: int) -> None:
         """Skip the missing ticks once the wait for them has timed out."""
         if self._buffered and now_ns - self._blocked_ns >= self._rules.order_wait_ns:
-            self._skip(now_ns, f"waited {self._rules.order_wait_ns // 1_000_000} ms in vain")
+            self._skip_missing_ticks(now_ns, f"waited {self._rules.order_wait_ns // 1_000_000} ms in vain")
 
-    def _advance(self, now_ns: int) -> None:
+    def _release_ready_ticks(self, now_ns: int) -> None:
         started = self._next
         while self._next is not None:
             tick = self._buffered.pop(self._next, None)
@@ -80,11 +80,11 @@ class StrictOrder:
         if self._next != started:
             self._blocked_ns = now_ns
 
-    def _skip(self, now_ns: int, text: str) -> None:
+    def _skip_missing_ticks(self, now_ns: int, text: str) -> None:
         lowest = min(self._buffered)
         if self._next is not None:
             missing = self._skipped_ids.absent(self._next, lowest - 1)
             count = sum(last - first + 1 for first, last in missing)
             self._out.append(Skipped(self._topic, count, str(self._next), str(lowest - 1), text))
         self._next = lowest
-        self._advance(now_ns)
+        self._release_ready_ticks(now_ns)

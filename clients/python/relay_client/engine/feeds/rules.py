@@ -89,6 +89,6 @@ class FeedRules:
     log_delay_ns: int = 1_200 * MILLISECOND_NS
 
     @property
-    def outage_ns(self) -> int:
+    def outage_timeout_ns(self) -> int:
         """How long a loss waits for a manager or a log that does not answer; by default, longer than a restart."""
         return _OUTAGE_FACTOR * self.repair_ns

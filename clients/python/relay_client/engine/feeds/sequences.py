@@ -7,13 +7,13 @@ from enum import Enum
 
 from relay.model.intervals import Interval, IntervalSet
 
-__all__ = ["Arrival", "SequenceLedger", "Stream"]
+__all__ = ["ArrivalOrder", "SequenceLedger", "Stream"]
 
 _EPOCHS_MAX = 64
 _LOST_SPANS_MAX = 4_096
 
 
-class Arrival(Enum):
+class ArrivalOrder(Enum):
     """How a message's sequence number relates to the expected one.
 
     ::
@@ -55,22 +55,22 @@ class SequenceLedger:
         """Return the sequence state of an epoch; None if the epoch is unknown."""
         return self._streams.get(epoch)
 
-    def take(self, epoch: int, sequence: int) -> Arrival:
+    def take(self, epoch: int, sequence: int) -> ArrivalOrder:
         """Record and classify a sequence number. After a JUMP, the skipped ones are in ``stream(epoch).missing``."""
         stream = self._streams.get(epoch)
         if stream is None:
-            return self._begin(epoch, sequence)
+            return self._begin_epoch(epoch, sequence)
         self.current = stream
         if sequence == stream.next:
             stream.next = sequence + 1
-            return Arrival.NEXT
+            return ArrivalOrder.NEXT
         if sequence > stream.next:
             stream.missing.add_span(stream.next, sequence - 1)
             stream.next = sequence + 1
-            return Arrival.JUMP
+            return ArrivalOrder.JUMP
         if stream.missing.remove(sequence):
-            return Arrival.LATE
-        return Arrival.FOUND if stream.lost.remove(sequence) else Arrival.REPEAT
+            return ArrivalOrder.LATE
+        return ArrivalOrder.FOUND if stream.lost.remove(sequence) else ArrivalOrder.REPEAT
 
     def settle(self, epoch: int, sequence: int) -> None:
         """Record a message from history as no longer missing, without changing the next expected sequence number."""
@@ -95,9 +95,9 @@ class SequenceLedger:
                 stream.lost.add_span(*span)
         return lost
 
-    def _begin(self, epoch: int, sequence: int) -> Arrival:
+    def _begin_epoch(self, epoch: int, sequence: int) -> ArrivalOrder:
         is_first = not self._streams
         self.current = self._streams[epoch] = Stream(epoch, sequence + 1)
         if len(self._streams) > _EPOCHS_MAX:
             del self._streams[next(iter(self._streams))]
-        return Arrival.FIRST if is_first else Arrival.NEW_EPOCH
+        return ArrivalOrder.FIRST if is_first else ArrivalOrder.NEW_EPOCH

@@ -12,13 +12,13 @@ from relay.model.overlapping_trades import OverlappingTrades
 from relay.model.scaled import INT64_MAX
 from relay.protocol.tick_batch import batch_epoch
 from relay.protocol.v1 import market_pb2
-from relay_client.engine.feeds.batch_repair import fill_holes, messages_of
+from relay_client.engine.feeds.batch_repair import batch_to_ticks, fill_holes
 from relay_client.engine.feeds.history_join import HistoryJoin, JoinPhase
 from relay_client.engine.feeds.loss_tracker import FeedCounters, LossTracker
 from relay_client.engine.feeds.reorder_buffer import StrictOrder
 from relay_client.engine.feeds.rules import FeedRules, RepairRequest
-from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
-from relay_client.engine.feeds.trade_ids import TradeIds, number_of
+from relay_client.engine.feeds.sequences import ArrivalOrder, SequenceLedger, Stream
+from relay_client.engine.feeds.trade_ids import TradeIds, parse_trade_number
 from relay_client.values.feed_events import HistoryJoined
 from relay_client.values.tick import Origin, Tick
 from relay_client.values.tick_runs import RepairedRun
@@ -131,13 +131,13 @@ class TickFeed:
         if self._since_ns is None and published_ns:
             self._since_ns = published_ns - _HEARTBEAT_NS
 
-    def with_start(self, gap: market_pb2.Gap) -> market_pb2.Gap:
+    def fill_in_gap_start(self, gap: market_pb2.Gap) -> market_pb2.Gap:
         """Return the gap with its missing first id filled in, if this subscription has seen trades before its end.
 
         An ingestor omits that id, as for a new ticker, if its predecessor died before reporting any trade to the
         manager.
         """
-        last = number_of(gap.to_trade_id)
+        last = parse_trade_number(gap.to_trade_id)
         if gap.from_trade_id or last is None:
             return gap
         self._close_lane()
@@ -150,8 +150,8 @@ class TickFeed:
 
     def on_gap(self, gap: market_pb2.Gap, now_ns: int) -> None:
         """Note a gap that the ingestor declares. Its ids arrive as backfill or never, so they are not a loss."""
-        first = number_of(gap.from_trade_id or "0")
-        last = number_of(gap.to_trade_id)
+        first = parse_trade_number(gap.from_trade_id or "0")
+        last = parse_trade_number(gap.to_trade_id)
         if first is None or last is None or last < first:
             return
         self._ids.declare(first, last, is_fillable=bool(gap.from_trade_id) and gap.state != market_pb2.Gap.UNFILLABLE)
@@ -161,7 +161,7 @@ class TickFeed:
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
         """Compare the newest received trade with a heartbeat's last one, to detect the loss of the latest ticks."""
         self._losses.on_heartbeat(heartbeat.stamp.published_at)
-        number = number_of(heartbeat.last_trade_id)
+        number = parse_trade_number(heartbeat.last_trade_id)
         if number is None:
             return
         self._close_lane()
@@ -207,9 +207,11 @@ class TickFeed:
         """Deliver the ticks that a request for history or for a repair has returned."""
         self._close_lane()
         if request.by == "time" and self._join is not None:
-            numbers = [n for n in (number_of(m.trade_id) for m in messages) if n is not None]
+            numbers = [n for n in (parse_trade_number(m.trade_id) for m in messages) if n is not None]
             # Sort by id for strict order, since the log holds a late trade after newer ones.
-            ordered = messages if self._order is None else sorted(messages, key=lambda m: number_of(m.trade_id) or 0)
+            ordered = (
+                messages if self._order is None else sorted(messages, key=lambda m: parse_trade_number(m.trade_id) or 0)
+            )
             for message in ordered:
                 self._ledger.settle(message.stamp.publisher_epoch, message.stamp.topic_sequence)
                 self._deliver_if_new(message, Origin.HISTORY, now_ns)
@@ -217,14 +219,14 @@ class TickFeed:
                     break
             self._join.on_page(next_from, numbers, now_ns)
         else:
-            for message in chain.from_iterable(map(self._unpacked, messages)):
+            for message in chain.from_iterable(map(self._unpack_repair_record, messages)):
                 if self._ledger.stream(message.stamp.publisher_epoch) is not None:
                     self._on_stamp(message, Origin.REPAIR, now_ns)
                 self._deliver_if_new(message, Origin.REPAIR, now_ns)
             self._losses.on_answer(next_from, now_ns)
         self.on_timer(now_ns)
 
-    def _unpacked(self, record: market_pb2.Tick | bytes) -> Sequence[market_pb2.Tick]:
+    def _unpack_repair_record(self, record: market_pb2.Tick | bytes) -> Sequence[market_pb2.Tick]:
         """Return the ticks of a repair's record. A batch that can be applied in bulk is delivered here instead."""
         if not isinstance(record, bytes):
             return [record]
@@ -233,9 +235,9 @@ class TickFeed:
         is_plain = self._is_direct and not self._is_changing_publisher and self._first_live is not None
         if is_plain and stream is not None and (spans := fill_holes(record, stream, self._ids)) is not None:
             self._out += (runs := [RepairedRun(ticker, stream.epoch, rows, self._is_scaled) for rows in spans])
-            self._count(Origin.REPAIR, sum(map(len, runs)))
+            self._update_counters(Origin.REPAIR, sum(map(len, runs)))
             return []
-        return messages_of(ticker, record)
+        return batch_to_ticks(ticker, record)
 
     def on_failed(self, request: RepairRequest, text: str, now_ns: int, *, is_final: bool) -> None:
         """Handle a request for history or for a repair that timed out, or was refused permanently."""
@@ -250,7 +252,7 @@ class TickFeed:
         """Check the timeouts of repairs, of the join with history, and of strict order."""
         self._close_lane()
         if self._tail is not None:
-            self._check_tail(now_ns)
+            self._check_for_tail_loss(now_ns)
         if self._losses:
             self._losses.sweep(now_ns)
         if self._join is not None and self._join.phase is JoinPhase.CLOSING:
@@ -286,7 +288,7 @@ class TickFeed:
         self._lane_start = None
         if count := self._lane.close():
             stream.next += count
-            self._ids.take_span(first, first + count - 1)
+            self._ids.mark_range_seen(first, first + count - 1)
             self._lane_ticks += count
             self._losses.end_probe(stream.epoch)
 
@@ -297,16 +299,16 @@ class TickFeed:
         known = self._ledger.stream(epoch)
         newest = self._ids.newest
         first = known.next if known is not None else 0
-        number = number_of(message.trade_id)
+        number = parse_trade_number(message.trade_id)
         arrival = self._ledger.take(epoch, sequence)
         if origin is Origin.LIVE:
             self._stream = self._ledger.current
             if before is not None and before.epoch != epoch:
                 self._is_changing_publisher = True
-        if arrival is Arrival.JUMP:
+        if arrival is ArrivalOrder.JUMP:
             # After a change of publisher, or if newer ids have arrived, the loss is reported by trade ids instead.
             is_passed = origin is Origin.REPAIR and number is not None and number <= (newest or 0)
-            self._losses.open_sequences(
+            self._losses.start_sequence_repair(
                 epoch,
                 (first, sequence - 1),
                 between=(
@@ -317,9 +319,9 @@ class TickFeed:
                 is_quiet=is_passed or (self._is_changing_publisher and number is not None),
                 in_sync_ns=self._in_sync_ns,
             )
-        elif arrival is Arrival.FOUND and (number is None or number not in self._ids.lost):
+        elif arrival is ArrivalOrder.FOUND and (number is None or number not in self._ids.lost):
             self._counters.lost -= 1
-        elif arrival in (Arrival.FIRST, Arrival.NEW_EPOCH):
+        elif arrival in (ArrivalOrder.FIRST, ArrivalOrder.NEW_EPOCH):
             if before is not None:
                 self._losses.probe(before.epoch, before.next, now_ns=now_ns)
             self._is_changing_publisher = self._is_changing_publisher or (origin is Origin.LIVE and self._join is None)
@@ -333,12 +335,12 @@ class TickFeed:
         # Keep checking until a live tick arrives: repaired and backfilled ticks may predate the new publisher.
         self._is_changing_publisher = not is_latest
         if newest is not None and number > known_until + 1:
-            self._losses.open_ids(known_until + 1, number - 1, now_ns=now_ns)
+            self._losses.start_trade_id_repair(known_until + 1, number - 1, now_ns=now_ns)
 
     def _deliver_if_new(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
         trade_id = message.trade_id
         counters = self._counters
-        number = number_of(trade_id)
+        number = parse_trade_number(trade_id)
         if self._is_changing_publisher and number is not None:
             self._check_publisher_change(number, now_ns, is_latest=origin is Origin.LIVE and not message.backfill)
         if not self._ids.take(trade_id, number):
@@ -365,7 +367,7 @@ class TickFeed:
         if origin is Origin.LIVE:
             counters.received += 1
         else:
-            self._count(origin)
+            self._update_counters(origin)
         if not self._is_direct:
             self._deliver_or_hold(tick, number, origin, now_ns)
 
@@ -377,7 +379,7 @@ class TickFeed:
         follows_live = number is not None and self._first_live is not None and number > self._first_live
         return not follows_live and message.timestamp < (self._since_ns or 0)
 
-    def _count(self, origin: Origin, change: int = 1) -> None:
+    def _update_counters(self, origin: Origin, change: int = 1) -> None:
         self._counters.received += change
         if origin is Origin.REPAIR:
             self._counters.repaired += change
@@ -390,14 +392,14 @@ class TickFeed:
             origin is Origin.LIVE or self._join.is_behind(number, is_repair=origin is Origin.REPAIR)
         ):
             for dropped, dropped_number in self._join.hold(tick, number):
-                self._count(dropped.origin, -1)
+                self._update_counters(dropped.origin, -1)
                 self._ids.forget(dropped.trade_id, dropped_number)
         elif self._order is not None:
             self._order.take(tick, number, now_ns)
         else:
             self._out.append(tick)
 
-    def _check_tail(self, now_ns: int) -> None:
+    def _check_for_tail_loss(self, now_ns: int) -> None:
         if self._tail is None or self._join is not None:
             return
         number, since_ns = self._tail
@@ -409,7 +411,7 @@ class TickFeed:
             first = max(newest, self._requested_until or 0) + 1
             self._requested_until = number
             if self._ids.missing(first, number):
-                self._losses.open_ids(first, number, now_ns=now_ns)
+                self._losses.start_trade_id_repair(first, number, now_ns=now_ns)
 
     def _close_join(self, join: HistoryJoin, now_ns: int) -> None:
         bounds = join.bounds(now_ns)
@@ -423,11 +425,11 @@ class TickFeed:
         wanted = [w for low, high in self._ids.missing(first, last) for w in self._ids.lost.absent(low, high)]
         if wanted:
             self._requested_until = max(last, self._requested_until or 0)
-            self._losses.open_ids(wanted[0][0], last, now_ns=now_ns)
+            self._losses.start_trade_id_repair(wanted[0][0], last, now_ns=now_ns)
             return
         self._join = None
         join.phase = JoinPhase.DONE
         self._is_direct = self._order is None
         self._out.append(HistoryJoined(self.topic, self._history_count, not join.text, join.text))
-        for tick, number in join.in_order():
+        for tick, number in join.sorted_held_ticks():
             self._deliver_or_hold(tick, number, Origin.LIVE, now_ns)

@@ -9,7 +9,7 @@ __all__ = ["TimeRepair"]
 
 _BACKOFF_NS = 200_000_000
 _BACKOFF_MAX_NS = 10_000_000_000
-_REPORT_AFTER_NS = FeedRules().outage_ns
+_REPORT_AFTER_NS = FeedRules().outage_timeout_ns
 _EARLIEST_START_NS = 1
 """The start time that requests the whole log, since 0 on the wire means that no start is given."""
 
@@ -46,7 +46,7 @@ class TimeRepair:
         """Pause repairs while the gateway is unreachable."""
         self._is_subscribed = False
 
-    def ask_from(self, from_ns: int, now_ns: int) -> None:
+    def schedule_repair_from(self, from_ns: int, now_ns: int) -> None:
         """Schedule a repair from a time on. One in progress restarts, since it may be past the lost messages."""
         self._asked_ns = from_ns if self._asked_ns is None else min(self._asked_ns, from_ns)
         self._request = None

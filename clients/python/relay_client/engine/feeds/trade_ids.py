@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from relay.model.intervals import Interval, IntervalSet
 
-__all__ = ["TradeIds", "number_of"]
+__all__ = ["TradeIds", "parse_trade_number"]
 
 _TEXT_IDS_MAX = 100_000
 _DIGITS_MAX = 18
 
 
-def number_of(trade_id: str) -> int | None:
+def parse_trade_number(trade_id: str) -> int | None:
     """Return the number of an id; None if it is not a plain number."""
     return int(trade_id) if trade_id.isascii() and trade_id.isdigit() and len(trade_id) <= _DIGITS_MAX else None
 
@@ -50,7 +50,7 @@ class TradeIds:
             self.newest = number
         return True
 
-    def take_span(self, first: int, last: int) -> None:
+    def mark_range_seen(self, first: int, last: int) -> None:
         """Record a range of consecutive trade ids as seen."""
         self._seen.add_span(first, last)
         self.newest = max(last, self.newest or 0)

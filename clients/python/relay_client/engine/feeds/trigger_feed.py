@@ -132,7 +132,7 @@ class TriggerFeed:
         sequence = message.stamp.topic_sequence
         is_next = not self._epoch or (epoch == self._epoch and sequence <= self._sequence + 1)
         if epoch and not is_next:
-            self._repair.ask_from(self._since_ns, now_ns)
+            self._repair.schedule_repair_from(self._since_ns, now_ns)
         if epoch:
             self._sequence = max(self._sequence, sequence) if epoch == self._epoch else sequence
             self._epoch = epoch
@@ -153,7 +153,7 @@ class TriggerFeed:
         """Resume repairs once the subscription is confirmed. After a disconnect, fetch the missed firings."""
         self._repair.on_subscribed()
         if was_interrupted:
-            self._repair.ask_from(self._since_ns, now_ns)
+            self._repair.schedule_repair_from(self._since_ns, now_ns)
 
     def on_relay_away(self) -> None:
         """Pause repairs while the gateway is unreachable."""

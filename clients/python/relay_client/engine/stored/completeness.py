@@ -15,13 +15,21 @@ from relay.model.intervals import IntervalSet
 from relay.model.ranges import Range, subtract, union
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 
-__all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of", "unstored_of"]
+__all__ = [
+    "Completeness",
+    "KnownGap",
+    "MissingIds",
+    "clip_to_past",
+    "measure_completeness",
+    "unfilled_gaps",
+    "unstored_ranges",
+]
 
 _STORAGE_LAG_NS = 30 * 10**9
 """How far the tables normally lag the present: a quiet feed's margin, a heartbeat interval and a commit."""
 
 
-def fold_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
+def unfilled_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
     """Return the gaps that are still open or will never be filled, given all gap messages in order."""
     open_gaps: list[KnownGap] = []
     for_ever: list[KnownGap] = []
@@ -39,12 +47,12 @@ def fold_gaps(reported: Iterable[KnownGap]) -> list[KnownGap]:
     return [*for_ever, *open_gaps]
 
 
-def past_of(span: Range, now_ns: int) -> Range:
+def clip_to_past(span: Range, now_ns: int) -> Range:
     """Return the part of a span that has passed, which may be empty."""
     return Range(span.start_ns, max(span.start_ns, min(span.end_ns, now_ns)))
 
 
-def measure(
+def measure_completeness(
     ticker: str,
     asked: Range,
     *,
@@ -61,20 +69,20 @@ def measure(
     Args:
         runs, neighbors: the stored trades in the range, and those next to it; ascending.
         known: the proved time, ascending.
-        gaps: from :func:`fold_gaps`. They only explain what is missing, and prove nothing.
+        gaps: from :func:`unfilled_gaps`. They only explain what is missing, and prove nothing.
         unnumbered: how many trades in the range were imported without ids.
         incomplete: when a book has no known best level.
     """
     around = joined([*runs, *neighbors])
     # Move "now" past the newest stored data, in case the local clock is behind.
     now_ns = max([now_ns, *(run.last_ns + 1 for run in around[-1:]), *(part.end_ns + 1 for part in known[-1:])])
-    span = past_of(asked, now_ns)
+    span = clip_to_past(asked, now_ns)
     unproved = subtract(span, known)
     if incomplete:
         incomplete = subtract(span, [*unproved, *subtract(span, incomplete)])
         unproved = union([*unproved, *incomplete])
     times = IntervalSet((part.start_ns, part.end_ns - 1) for part in unproved)
-    touching = [gap for gap in gaps if times.present(gap.from_ns, _last_ns(gap, span))]
+    touching = [gap for gap in gaps if times.present(gap.from_ns, _gap_end_ns(gap, span))]
     first, last = (runs[0].first, runs[-1].last) if runs else (None, None)
     inside = [run for run in around if runs and run.last >= runs[0].first and run.first <= runs[-1].last]
     stored = unnumbered + sum(run.last - run.first + 1 for run in runs)
@@ -105,7 +113,7 @@ def measure(
     )
 
 
-def unstored_of(report: Completeness) -> Sequence[Range]:
+def unstored_ranges(report: Completeness) -> Sequence[Range]:
     """Return the missing time that may lack rows, leaving out stored books without a known best level.
 
     Only this time is fetched, or interrupts a replay.
@@ -122,7 +130,7 @@ def _add_open_ended_gap(open_gaps: list[KnownGap], message: KnownGap) -> list[Kn
     return [*(gap for gap in open_gaps if not message.ids.replaces(gap.ids)), started]
 
 
-def _last_ns(gap: KnownGap, span: Range) -> int:
+def _gap_end_ns(gap: KnownGap, span: Range) -> int:
     """Return the time at which a gap ends; for a gap without an end, the end of the range."""
     return max(gap.to_ns or span.end_ns, gap.from_ns)
 

@@ -18,7 +18,7 @@ from relay_client.stored.fetching import fetch_rows
 from relay_client.stored.requests import OnProgress
 from relay_client.values.book import Book, BookUnavailableError
 
-__all__ = ["BookFetch", "fetched_book", "fetched_book_updates", "spans_around"]
+__all__ = ["BookFetch", "daily_covering_ranges", "read_or_fetch_book", "read_or_fetch_book_updates"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class BookFetch:
         return "; ".join(filter(None, dict.fromkeys(warnings)))
 
 
-def spans_around(times: Iterable[int]) -> list[Range]:
+def daily_covering_ranges(times: Iterable[int]) -> list[Range]:
     """Return one range of whole minutes per day that covers the given times, since archives have one file a day."""
     spans = []
     for _, group in groupby(sorted(times), lambda time_ns: time_ns // DAY_NS):
@@ -52,7 +52,7 @@ def spans_around(times: Iterable[int]) -> list[Range]:
     return spans
 
 
-def fetched_book(
+def read_or_fetch_book(
     context: ClientContext, ticker: str, at_ns: int, depth: int, fetch: BookFetch, *, timeout_s: float | None
 ) -> Flow[Book]:
     """Read the book at a time. If it is not known, its minute is fetched."""
@@ -61,7 +61,7 @@ def fetched_book(
     except BookUnavailableError:
         if not fetch.is_on:
             raise
-    warning = yield from fetch.run(context, ticker, spans_around([at_ns]), timeout_s)
+    warning = yield from fetch.run(context, ticker, daily_covering_ranges([at_ns]), timeout_s)
     try:
         return (yield from read_book(context, ticker, at_ns, depth, timeout_s=timeout_s))
     except BookUnavailableError as error:
@@ -70,7 +70,7 @@ def fetched_book(
         raise BookUnavailableError(f"{error}. It could not be fetched: {warning}", gap=error.gap) from None
 
 
-def fetched_book_updates(
+def read_or_fetch_book_updates(
     context: ClientContext, ticker: str, span: Range, fetch: BookFetch, *, timeout_s: float | None
 ) -> Flow[BookUpdates]:
     """Read the updates of a range."""

@@ -37,7 +37,7 @@ __all__ = [
     "open_quotes",
     "read_book",
     "read_book_updates",
-    "read_incomplete",
+    "read_incomplete_ranges",
     "read_update_pages",
 ]
 
@@ -82,11 +82,11 @@ class UpdatePages(RecordPages):
 
 def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, timeout_s: float | None) -> Flow[Book]:
     """Read the book at a time."""
-    from relay.model.books.stored import last_update_ns, sampled, stretches_of
+    from relay.model.books.stored import last_update_ns, read_stretches, sampled
 
     ticker, read = yield from open_book_rows(context, ticker, Range(at_ns, at_ns + 1), timeout_s)
     quotes = yield from open_quotes(context, ticker, timeout_s)
-    [cursor] = yield from call(lambda: list(sampled(stretches_of(read, Range(at_ns, at_ns + 1)), [at_ns], quotes)))
+    [cursor] = yield from call(lambda: list(sampled(read_stretches(read, Range(at_ns, at_ns + 1)), [at_ns], quotes)))
     if cursor is None:
         error = yield from context.read(lambda tables: _unavailable_error(tables, ticker, at_ns), timeout_s=timeout_s)
         if error.gap == Range(0, TIME_NS_MAX):
@@ -114,7 +114,7 @@ def read_book_updates(
     if not len(rows):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
     missing = subtract(span, union(one for _, proved, _ in pages for one in proved))
-    incomplete = yield from read_incomplete(context, ticker, span, timeout_s)
+    incomplete = yield from read_incomplete_ranges(context, ticker, span, timeout_s)
     unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
     return BookUpdates(ticker, span, tuple(union([*missing, *incomplete])), is_simulated, rows, unit)
 
@@ -135,18 +135,20 @@ def open_book_rows(
     """Return the checked ticker and a reader of its stored book rows. Warn if a verdict disputes the range."""
     context.session.check_usable()
     ticker = checked_ticker(ticker)
-    reply = yield from context.located(timeout_s=timeout_s)
+    reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)
     yield from warn_if_differing(context, ticker, BOOK.name, span, timeout_s)
     return ticker, UpdatePages(context, reply).rows_of(ticker)
 
 
 def open_quotes(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[StoredQuotes]:
     """Return a lazy reader of the stored quotes that can confirm a book's best levels."""
-    reply = yield from context.located(timeout_s=timeout_s)
+    reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)
     return UpdatePages(context, reply).quotes_of(ticker)
 
 
-def read_incomplete(context: ClientContext, ticker: str, span: Range, timeout_s: float | None) -> Flow[list[Range]]:
+def read_incomplete_ranges(
+    context: ClientContext, ticker: str, span: Range, timeout_s: float | None
+) -> Flow[list[Range]]:
     """Return the ranges in which a book's rows are stored, but a best level is unknown."""
     return context.read(lambda tables: tables.read_incomplete(ticker, within=span), timeout_s=timeout_s)
 

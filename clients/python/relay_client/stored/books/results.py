@@ -46,7 +46,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
     def __iter__(self) -> Iterator[T]:
         for batch in self._rows.to_batches(max_chunksize=1_024):
-            yield from map(self._value, batch.to_pylist())
+            yield from map(self._row_to_value, batch.to_pylist())
 
     @overload
     def __getitem__(self, index: int) -> T: ...
@@ -55,7 +55,7 @@ class _StoredBooks(Tabular, Generic[T]):
     def __getitem__(self, index: int | slice) -> T | list[T]:
         if isinstance(index, slice):
             return [self[one] for one in range(len(self))[index]]
-        return self._value(row_at(self._rows, index))
+        return self._row_to_value(row_at(self._rows, index))
 
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
@@ -74,7 +74,7 @@ class _StoredBooks(Tabular, Generic[T]):
             return RequestStatus.OK
         return RequestStatus.NOT_FOUND if self.missing == (self.span,) else RequestStatus.PARTIAL
 
-    def _value(self, row: Mapping[str, Any]) -> T:
+    def _row_to_value(self, row: Mapping[str, Any]) -> T:
         raise NotImplementedError
 
     def _index(self) -> list[str]:
@@ -97,7 +97,7 @@ class BookUpdates(_StoredBooks[BookUpdate]):
 
         return level_table(self._rows)
 
-    def _value(self, row: Mapping[str, Any]) -> BookUpdate:
+    def _row_to_value(self, row: Mapping[str, Any]) -> BookUpdate:
         return cast("BookUpdate", BOOK.value(BOOK, BOOK.message(**BOOK.storage.series_fields(row))))
 
 
@@ -114,11 +114,13 @@ class BookSamples(_StoredBooks[Book | None]):
 
     def to_arrow(self) -> pa.Table:
         """Return ``time``, ``is_valid``, ``sequence``, ``asks[0].price`` to ``bids[N].amount``, and ``mid``."""
-        from relay.model.books.samples import in_base_asset
+        from relay.model.books.samples import amounts_to_base_asset
 
-        return in_base_asset(self._rows, known_unit(self.ticker, self._unit)) if self._is_in_base else self._rows
+        return (
+            amounts_to_base_asset(self._rows, known_unit(self.ticker, self._unit)) if self._is_in_base else self._rows
+        )
 
-    def _value(self, row: Mapping[str, Any]) -> Book | None:
+    def _row_to_value(self, row: Mapping[str, Any]) -> Book | None:
         edges = row["complete_from"], row["complete_to"]
         if not row["is_valid"] and edges == (None, None):
             return None
@@ -145,5 +147,5 @@ class QuoteSamples(_StoredBooks[Mapping[str, Any] | None]):
         """Return ``time``, ``is_valid``, the prices and amounts, ``mid``, and the quote's own times and clock."""
         return self._rows
 
-    def _value(self, row: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    def _row_to_value(self, row: Mapping[str, Any]) -> Mapping[str, Any] | None:
         return row if row["is_valid"] else None

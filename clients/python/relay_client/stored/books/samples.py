@@ -15,18 +15,18 @@ from relay.model.contracts import AmountUnit, parse_unit
 from relay.model.kinds.registry import BOOK
 from relay.model.ranges import Range, union
 from relay.model.research_arguments import checked_size
-from relay.model.time_arguments import checked_every
+from relay.model.time_arguments import parse_interval_ns
 from relay.model.times import TimeUnit
 from relay.protocol.codes import ErrorCode
 from relay_client.common.arguments import check_choice, flag, whole
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
 from relay_client.market_flows import check_readable, collect_unknown_ticker, has_simulated_rows, warn_unknown
-from relay_client.stored.books.fetching import BookFetch, spans_around
+from relay_client.stored.books.fetching import BookFetch, daily_covering_ranges
 from relay_client.stored.books.flows import SAMPLE_DEPTH_MAX, open_book_rows, open_quotes
 from relay_client.stored.books.results import BookSamples
 from relay_client.stored.units import read_unit_text
-from relay_client.ticker_lists import ByTicker, expand_tickers, is_several
+from relay_client.ticker_lists import ByTicker, expand_tickers, is_list_or_pattern
 from relay_client.values.book import known_unit
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ class Sampling:
         """With ``fetch=True``, fetch the books that the samples need. Return why some stay missing, if any do."""
         if not self.fetch.is_on:
             return ""
-        spans = [self.span] if isinstance(self.times, range) else spans_around(self.times)
+        spans = [self.span] if isinstance(self.times, range) else daily_covering_ranges(self.times)
         return (yield from self.fetch.run(context, ticker, spans, timeout_s))
 
 
@@ -169,13 +169,13 @@ def read_book_samples(
             "read the range in parts or with book_batches(), or run `relay job sample-books`",
             code=ErrorCode.TOO_MANY_ROWS,
         )
-    if not is_several(tickers):
-        return (yield from _fetched_samples(context, names[0], sampling, timeout_s))
+    if not is_list_or_pattern(tickers):
+        return (yield from _fetch_and_read_samples(context, names[0], sampling, timeout_s))
     found = ByTicker[BookSamples]()
     unknown: dict[str, PeerError] = {}
     for name in names:
         with collect_unknown_ticker(name, unknown):
-            found[name] = yield from _fetched_samples(context, name, sampling, timeout_s)
+            found[name] = yield from _fetch_and_read_samples(context, name, sampling, timeout_s)
     found.unknown = _report_unknown(unknown, names)
     return found
 
@@ -219,7 +219,7 @@ def sample_times(
 
     if at is None:
         span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
-        grid = grid_of(span, checked_every(every))
+        grid = grid_of(span, parse_interval_ns(every))
         return span, grid, grid.step
     if any(one is not None for one in (start, end, last)) or every != "1s":
         raise SettingsError(
@@ -276,7 +276,7 @@ def _ascending_order(times: Sequence[int]) -> pa.Array | None:
 def _expanded_tickers(
     context: ClientContext, tickers: str | Iterable[str], sampling: Sampling, timeout_s: float | None
 ) -> Flow[list[str]]:
-    if not is_several(tickers):
+    if not is_list_or_pattern(tickers):
         return [tickers]  # type: ignore[list-item]
     since_ns = sampling.span.start_ns
     return (yield from expand_tickers(context, tickers, kind=BOOK.name, since_ns=since_ns, timeout_s=timeout_s))
@@ -304,14 +304,16 @@ def _open_source(context: ClientContext, ticker: str, sampling: Sampling, timeou
     return _Source(ticker, read, quotes, text, unit if sampling.is_in_base else None, order)
 
 
-def _fetched_samples(
+def _fetch_and_read_samples(
     context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None
 ) -> Flow[BookSamples]:
     warning = yield from sampling.fetched(context, ticker, timeout_s)
-    return replace((yield from _samples(context, ticker, sampling, timeout_s)), warning=warning)
+    return replace((yield from _read_ticker_samples(context, ticker, sampling, timeout_s)), warning=warning)
 
 
-def _samples(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[BookSamples]:
+def _read_ticker_samples(
+    context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None
+) -> Flow[BookSamples]:
     source = yield from _open_source(context, ticker, sampling, timeout_s)
     is_simulated = yield from has_simulated_rows(context, source.ticker, timeout_s)
     rows = yield from call(partial(_sample_rows, source, sampling))
@@ -345,7 +347,7 @@ def _batches(sources: Sequence[_Source], sampling: Sampling) -> Iterator[pa.Reco
     import numpy as np
     import pyarrow as pa
 
-    from relay.model.books.samples import in_base_asset, sample_tables
+    from relay.model.books.samples import amounts_to_base_asset, sample_tables
 
     rows = max(1, _BATCH_LEVELS // (max(sampling.depth, 10) * len(sources)))
     sample = partial(sample_tables, rows=rows, beyond_range=sampling.beyond_range, by_receipt=sampling.by_receipt)
@@ -355,7 +357,7 @@ def _batches(sources: Sequence[_Source], sampling: Sampling) -> Iterator[pa.Reco
     for tables in zip(*each, strict=True):
         pairs = zip(tables, sources, strict=True)
         whole = pa.concat_tables(
-            in_base_asset(table, one.converted) if one.converted else table for table, one in pairs
+            amounts_to_base_asset(table, one.converted) if one.converted else table for table, one in pairs
         )
         by_time = np.arange(len(whole)).reshape(len(sources), -1).T.ravel()
         yield from whole.take(by_time).combine_chunks().to_batches()

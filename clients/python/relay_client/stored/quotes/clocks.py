@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from relay_client.connection.context import ClientContext
 
-__all__ = ["ClockWarning", "QuoteClock", "clocked_batches", "clocked_records"]
+__all__ = ["ClockWarning", "QuoteClock", "batches_with_quote_clock", "records_with_quote_clock"]
 
 QuoteClock = Literal["exchange", "stored"]
 
@@ -32,7 +32,7 @@ class ClockWarning(UserWarning):
     """The ``time`` of some quotes is not on the clock of their market's trades."""
 
 
-def clocked_records(
+def records_with_quote_clock(
     context: ClientContext, reading: Flow[StoredRecords[Any]], clock: QuoteClock | None, limit: int | None
 ) -> Flow[StoredRecords[Any]]:
     """Read records, and apply the ``clock`` argument to the times of quotes. Other kinds are unchanged."""
@@ -41,7 +41,7 @@ def clocked_records(
     return (yield from map_results(found, lambda records: _apply_clock(context, records, clock, limit)))
 
 
-def clocked_batches(
+def batches_with_quote_clock(
     context: ClientContext, reading: Flow[StoredBatches], clock: QuoteClock | None
 ) -> Flow[StoredBatches]:
     """Open batches, and apply the ``clock`` argument to the times of quotes. Warns at most once."""
@@ -57,16 +57,16 @@ def clocked_batches(
     if clock == "exchange":
         batches = yield from _batches_by_exchange_time(context, ticker, batches.span)
     else:
-        estimates = exchange_clock(context, (yield from context.located(timeout_s=None)), ticker)
+        estimates = exchange_clock(context, (yield from context.fetch_probe_reply(timeout_s=None)), ticker)
         batches = batches.mapped(partial(with_exchange_times, clock=estimates), QUOTE_COLUMNS)
     warning = ""
 
-    def warned(rows: pa.Table) -> pa.Table:
+    def warn_once_about_clock(rows: pa.Table) -> pa.Table:
         nonlocal warning
-        warning = warning or _warn(ticker, rows, clock)
+        warning = warning or _warn_if_receipt_time(ticker, rows, clock)
         return rows
 
-    return batches.mapped(warned, QUOTE_COLUMNS)
+    return batches.mapped(warn_once_about_clock, QUOTE_COLUMNS)
 
 
 def _check_clock(clock: QuoteClock | None) -> None:
@@ -86,9 +86,9 @@ def _apply_clock(
         rows = yield from call(partial(_first_rows, batches, limit))
         found = replace(found, completeness=batches.completeness or found.completeness, _missing=batches.missing)
     else:
-        estimates = exchange_clock(context, (yield from context.located(timeout_s=None)), found.ticker)
+        estimates = exchange_clock(context, (yield from context.fetch_probe_reply(timeout_s=None)), found.ticker)
         rows = yield from call(partial(with_exchange_times, found.to_arrow(), estimates))
-    notes = found.warning, _warn(found.ticker, rows, clock)
+    notes = found.warning, _warn_if_receipt_time(found.ticker, rows, clock)
     return replace(found, _rows=rows, warning="; ".join(filter(None, notes)))
 
 
@@ -97,7 +97,7 @@ def _batches_by_exchange_time(context: ClientContext, ticker: str, span: Range) 
     from relay_client.stored.quotes.dated_rows import IS_ESTIMATED, DatedRows
     from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
-    reply = yield from context.located(timeout_s=None)
+    reply = yield from context.fetch_probe_reply(timeout_s=None)
     pages = RecordPages(context, reply, QUOTE)
     estimates = exchange_clock(context, reply, ticker)
     dating = yield from call(partial(DatedRows, pages, ticker, span, estimates, logs=False))
@@ -122,7 +122,7 @@ def _first_rows(batches: StoredBatches, limit: int | None) -> pa.Table:
     return pa.Table.from_batches(parts, batches.schema).slice(0, limit)
 
 
-def _warn(ticker: str, rows: pa.Table, clock: QuoteClock | None) -> str:
+def _warn_if_receipt_time(ticker: str, rows: pa.Table, clock: QuoteClock | None) -> str:
     """Warn if ``time`` is a time of receipt that was not asked for. Return the text, which is otherwise empty."""
     from relay.tables.read.exchange_clock import is_undated
 

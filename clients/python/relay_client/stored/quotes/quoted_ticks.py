@@ -31,7 +31,14 @@ if TYPE_CHECKING:
     from relay.tables.read.quote_joins import QuoteJoin, QuoteSources
     from relay_client.connection.context import ClientContext
 
-__all__ = ["Markouts", "checked_join", "look_up_rechecked", "quoted_batches", "quoted_ticks", "stored_quotes"]
+__all__ = [
+    "Markouts",
+    "checked_join",
+    "join_quotes_to_batches",
+    "join_quotes_to_ticks",
+    "look_up_quotes_with_retry",
+    "open_quote_sources",
+]
 
 Markouts = SpanLike | Iterable[SpanLike]
 _Sources = Callable[[Sequence[Range]], "QuoteSources"]
@@ -50,7 +57,7 @@ def checked_join(*, with_quote: bool, markouts: Markouts, mid_of: str | None = N
     return QuoteJoin(with_quote, checked_markouts(given), None if mid_of is None else checked_ticker(mid_of))
 
 
-def quoted_ticks(
+def join_quotes_to_ticks(
     context: ClientContext, reading: Flow[StoredTicks], join: QuoteJoin | None, *, timeout_s: float | None
 ) -> Flow[StoredTicks | ByTicker[StoredTicks]]:
     """Read the trades of one ticker or several, and add the columns of a join."""
@@ -60,7 +67,7 @@ def quoted_ticks(
     return (yield from map_results(found, lambda ticks: _with_quotes(context, ticks, join, timeout_s)))
 
 
-def quoted_batches(
+def join_quotes_to_batches(
     context: ClientContext, reading: Flow[StoredBatches], join: QuoteJoin | None, *, timeout_s: float | None
 ) -> Flow[StoredBatches]:
     """Add the columns of a join to each batch of trades."""
@@ -109,7 +116,7 @@ def _with_quotes(
     return replace(ticks, _rows=rows, warning="; ".join(warnings))
 
 
-def stored_quotes(
+def open_quote_sources(
     context: ClientContext, ticker: str, span: Range, timeout_s: float | None
 ) -> Flow[tuple[_Sources, Proof]]:
     """Return a factory of a ticker's quote sources, and the parts of a range in which its quotes are complete."""
@@ -117,7 +124,7 @@ def stored_quotes(
     from relay_client.stored.quotes.exchange_times import exchange_clock
 
     report = (yield from read_reports(context, QUOTE, [ticker], span, timeout_s=timeout_s))[ticker]
-    reply = yield from context.located(timeout_s=timeout_s)
+    reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)
     proof = Proof(context, reply, QUOTE, ticker, subtract(report.span, report.missing_ranges))
     read = partial(RecordPages(context, reply, QUOTE).before, ticker)
     clock = exchange_clock(context, reply, ticker)
@@ -129,20 +136,20 @@ def _quote_sources(
     context: ClientContext, ticker: str, span: Range, join: QuoteJoin, timeout_s: float | None
 ) -> Flow[list[tuple[_Sources, Proof]]]:
     """Return the quotes of the trades' market, and then those of ``mid_of``."""
-    markets = [(yield from stored_quotes(context, ticker, join.quote_span(span), timeout_s))]
+    markets = [(yield from open_quote_sources(context, ticker, join.quote_span(span), timeout_s))]
     if join.mid_of is not None:
         yield from check_readable(context, join.mid_of, timeout_s=timeout_s)
-        markets.append((yield from stored_quotes(context, join.mid_of, join.quote_span(span), timeout_s)))
+        markets.append((yield from open_quote_sources(context, join.mid_of, join.quote_span(span), timeout_s)))
     return markets
 
 
 def _join_quotes(trades: pa.Table, *, join: QuoteJoin, markets: Sequence[tuple[_Sources, Proof]]) -> pa.Table:
     times = trades["time_ns"]
     needed = join.quote_span(Range(times[0].as_py(), times[-1].as_py() + 1)) if len(trades) else Range(0, 0)
-    return look_up_rechecked(partial(join.apply, trades), markets, needed)
+    return look_up_quotes_with_retry(partial(join.apply, trades), markets, needed)
 
 
-def look_up_rechecked(
+def look_up_quotes_with_retry(
     look_up: Callable[..., pa.Table], markets: Sequence[tuple[_Sources, Proof]], needed: Range
 ) -> pa.Table:
     """Call ``look_up`` with each market's quote sources. If quotes were deleted meanwhile, repeat without that time."""

@@ -16,11 +16,11 @@ from relay_client.common.flow import Flow, call
 from relay_client.market_flows import has_simulated_rows
 from relay_client.stored.books.results import QuoteSamples
 from relay_client.stored.books.samples import SampleClock, missing_samples
-from relay_client.stored.quotes.quoted_ticks import look_up_rechecked, stored_quotes
+from relay_client.stored.quotes.quoted_ticks import look_up_quotes_with_retry, open_quote_sources
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.units import read_unit_text
 from relay_client.stored.verdicts import warn_if_differing
-from relay_client.ticker_lists import takes_lists
+from relay_client.ticker_lists import accept_multiple_tickers
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -33,7 +33,7 @@ __all__ = ["read_quote_samples"]
 _SAMPLES_MAX = 10_000_000
 
 
-@takes_lists
+@accept_multiple_tickers
 def read_quote_samples(
     context: ClientContext,
     ticker: str,
@@ -56,9 +56,9 @@ def read_quote_samples(
         )
     ticker = checked_ticker(ticker)
     needed = Range(max(0, span.start_ns - QUOTE_REACH_NS), span.end_ns + QUOTE_REACH_NS)
-    sources, proof = yield from stored_quotes(context, ticker, needed, timeout_s)
-    sample = partial(_rows, RecordPages(context, proof.reply, QUOTE), ticker, times, clock)
-    rows = yield from call(partial(look_up_rechecked, sample, [(sources, proof)], needed))
+    sources, proof = yield from open_quote_sources(context, ticker, needed, timeout_s)
+    sample = partial(_sample_quote_rows, RecordPages(context, proof.reply, QUOTE), ticker, times, clock)
+    rows = yield from call(partial(look_up_quotes_with_retry, sample, [(sources, proof)], needed))
     missing = yield from missing_samples(context, ticker, rows, span, step_ns)
     warning = yield from warn_if_differing(context, ticker, kind, span, timeout_s)
     if missing == (span,) and intersect(span, proof.proved):
@@ -68,7 +68,7 @@ def read_quote_samples(
     return QuoteSamples(ticker, span, missing, is_simulated, rows, unit, warning=warning)
 
 
-def _rows(
+def _sample_quote_rows(
     pages: RecordPages, ticker: str, wanted: Sequence[int], clock: SampleClock, sources: QuoteSources
 ) -> pa.Table:
     import numpy as np
@@ -80,7 +80,7 @@ def _rows(
 
     times = np.array(wanted, np.int64)
     if clock == "receipt":
-        quotes = sources.quotes.received_by(times, partial(pages.each, ticker))
+        quotes = sources.quotes.last_quotes_received_by(times, partial(pages.each, ticker))
     else:
         quotes = quotes_at(times, sources)
     is_valid = np.asarray(quotes["time_ns"].is_valid(), np.bool_)

@@ -63,7 +63,7 @@ class ArrivalClock:
             )
         return np.asarray(np.where(is_received, received, times + (self.latency_ns or 0)), np.int64)
 
-    def survey(self, pages: Iterable[pa.Table], holes: Sequence[Range]) -> Arrivals:
+    def scan_arrival_times(self, pages: Iterable[pa.Table], holes: Sequence[Range]) -> Arrivals:
         """Scan all rows' times to find how far they are reordered, and when each hole is played.
 
         The pages must ascend by time and not be empty.

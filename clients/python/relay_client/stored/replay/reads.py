@@ -16,7 +16,7 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, FUNDING, QUOTE, TICK
 from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range, intersect
-from relay.model.time_arguments import SpanLike, checked_every
+from relay.model.time_arguments import SpanLike, parse_interval_ns
 from relay.model.times import TimeUnit
 from relay.protocol.codes import ErrorCode
 from relay.protocol.topics import MarketTopic, split_feed
@@ -24,11 +24,11 @@ from relay_client.common.arguments import check_choice, checked_kind, flag
 from relay_client.common.flow import Flow, call
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
-from relay_client.engine.stored.completeness import unstored_of
+from relay_client.engine.stored.completeness import unstored_ranges
 from relay_client.stored.books.flows import UpdatePages, checked_depth
 from relay_client.stored.fetching import fetch_rows
-from relay_client.stored.flows import history_query, known_history
-from relay_client.stored.lives import read_omitted_funding_ranges, report_in_life
+from relay_client.stored.flows import history_query, read_listed_history
+from relay_client.stored.lives import limit_report_to_lifetime, read_omitted_funding_ranges
 from relay_client.stored.record_pages import RecordPages
 from relay_client.stored.tick_flows import check_ticker_if_empty, read_reports
 from relay_client.stored.units import read_unit_text
@@ -150,7 +150,7 @@ class ReplayReads:
                     if fetched.warning:
                         _LOG.warning("%s|%s was not fetched in full: %s", one, name, fetched.warning)
             reports = yield from read_reports(context, kind, tickers, self._span, timeout_s=timeout_s)
-            reply = yield from context.located(timeout_s=timeout_s)
+            reply = yield from context.fetch_probe_reply(timeout_s=timeout_s)
             pages = UpdatePages(context, reply) if kind is BOOK else RecordPages(context, reply, kind)
             self._opened[name] = pages, reports
         pages, reports = self._opened[name]
@@ -164,28 +164,28 @@ class ReplayReads:
         report = reports[ticker]
         unsettled: Sequence[Range] = ()
         if pages.kind is FUNDING:
-            report = yield from report_in_life(context, report)
+            report = yield from limit_report_to_lifetime(context, report)
             if not self._after_end:
                 unsettled = yield from read_omitted_funding_ranges(context, ticker, self._span)
-        missing: Sequence[Range] = unstored_of(report)
+        missing: Sequence[Range] = unstored_ranges(report)
         dated = None
-        clock = (yield from self._clock(ticker)) if pages.kind.may_be_undated else None
+        clock = (yield from self._open_exchange_clock(ticker)) if pages.kind.may_be_undated else None
         if clock is not None and not self._is_by_receipt and len(self._topics) > 1:
-            dated, missing = yield from self._dated(pages, ticker, missing, clock)
+            dated, missing = yield from self._open_retimer_and_holes(pages, ticker, missing, clock)
         depth = self._book_depth if pages.kind is BOOK else None
         has_unit = pages.kind is QUOTE or depth is not None
         unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if has_unit else ""
-        arrivals = (yield from self._arrivals(ticker, pages.kind, missing)) if self._is_by_receipt else None
-        holes = _holes(ticker, name, missing)
+        arrivals = (yield from self._scan_arrival_times(ticker, pages.kind, missing)) if self._is_by_receipt else None
+        holes = _ranges_to_gaps(ticker, name, missing)
         return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated, unsettled, clock)
 
-    def _clock(self, ticker: str) -> Flow[ExchangeClock]:
+    def _open_exchange_clock(self, ticker: str) -> Flow[ExchangeClock]:
         from relay_client.stored.quotes.exchange_times import exchange_clock
 
-        reply = yield from self._context.located(timeout_s=self._timeout_s)
+        reply = yield from self._context.fetch_probe_reply(timeout_s=self._timeout_s)
         return exchange_clock(self._context, reply, ticker)
 
-    def _dated(
+    def _open_retimer_and_holes(
         self, pages: RecordPages, ticker: str, missing: Sequence[Range], clock: ExchangeClock
     ) -> Flow[tuple[DatedRows, list[Range]]]:
         """Return the converter of a topic's rows to exchange time, and its holes in exchange time."""
@@ -198,15 +198,17 @@ class ReplayReads:
             missing = (yield from reading)[ticker].missing_ranges
         return dated, (yield from call(lambda: dated.holes(missing)))
 
-    def _arrivals(self, ticker: str, kind: Kind, missing: Sequence[Range]) -> Flow[Arrivals]:
+    def _scan_arrival_times(self, ticker: str, kind: Kind, missing: Sequence[Range]) -> Flow[Arrivals]:
         """Scan all arrival times up front, so that a row without one fails a backtest at once, not after hours."""
         from relay.tables.rows.receipts import RECEIPT_COLUMNS
         from relay_client.stored.replay.arrivals import ArrivalClock
 
-        pages = RecordPages(self._context, (yield from self._context.located(timeout_s=self._timeout_s)), kind)
+        pages = RecordPages(
+            self._context, (yield from self._context.fetch_probe_reply(timeout_s=self._timeout_s)), kind
+        )
         names = [name for name in RECEIPT_COLUMNS if name in kind.storage.columns.names]
         clock = ArrivalClock(ticker, kind.name, self._latency_ns)
-        return (yield from call(lambda: clock.survey(pages.each(ticker, self._span, names), missing)))
+        return (yield from call(lambda: clock.scan_arrival_times(pages.each(ticker, self._span, names), missing)))
 
     def bars(self, ticker: str, period_seconds: int) -> Flow[Track[Bar]]:
         """Fetch and read the bars that both start and close within the range."""
@@ -223,10 +225,10 @@ class ReplayReads:
             after_end=self._after_end,
         )
         closed_ns = align_down_ns(min(span.end_ns, time.time_ns()), period_seconds)
-        found = yield from known_history(self._context, query, timeout_s=self._timeout_s, on_progress=None)
+        found = yield from read_listed_history(self._context, query, timeout_s=self._timeout_s, on_progress=None)
         missing = intersect(Range(align_up_ns(span.start_ns, period_seconds), closed_ns), found.missing)
         bars = takewhile(lambda bar: int(bar.start.timestamp()) * SECOND_NS < closed_ns, found)
-        return Track(bars, _holes(ticker, "ohlc", missing, period_seconds), self._latency_ns or 0)
+        return Track(bars, _ranges_to_gaps(ticker, "ohlc", missing, period_seconds), self._latency_ns or 0)
 
 
 def _checked_latency(latency: SpanLike | None, topics: Sequence[MarketTopic], *, is_by_receipt: bool) -> int | None:
@@ -243,7 +245,7 @@ def _checked_latency(latency: SpanLike | None, topics: Sequence[MarketTopic], *,
     if latency in ("0ms", "0s", timedelta(0)):
         return 0
     try:
-        return checked_every(latency)
+        return parse_interval_ns(latency)
     except SettingsError:
         raise SettingsError(
             f"latency: expected a span such as 0ms, 50ms or 1s, got {latency!a:.80}", code=ErrorCode.INVALID_TIME
@@ -260,7 +262,9 @@ def _checked_book_depth(depth: int | None, topics: Sequence[MarketTopic], *, boo
     return checked_depth(depth)
 
 
-def _holes(ticker: str, kind: str, ranges: Iterable[Range], period_seconds: int | None = None) -> tuple[Gap, ...]:
+def _ranges_to_gaps(
+    ticker: str, kind: str, ranges: Iterable[Range], period_seconds: int | None = None
+) -> tuple[Gap, ...]:
     return tuple(
         Gap(ticker, "UNFILLABLE", "NOT_STORED", "", "", r.start_ns, r.end_ns, period_seconds, kind) for r in ranges
     )

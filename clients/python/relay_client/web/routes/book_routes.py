@@ -12,7 +12,7 @@ from relay.model.books.levels import LEVELS_MAX
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import KINDS, QUOTE
 from relay.model.periods import SECOND_NS
-from relay.model.time_arguments import checked_every
+from relay.model.time_arguments import parse_interval_ns
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_ticker
 from relay_client.common.flow import run_async
@@ -20,9 +20,9 @@ from relay_client.common.times import parse_time_ns
 from relay_client.stored.books.flows import SAMPLE_DEPTH_MAX
 from relay_client.values.book import BookUnavailableError
 from relay_client.web.encoding import Format, pages_response
-from relay_client.web.problems import ApiError, parameter
-from relay_client.web.queries import TicksQuery, file_name, iso_text, range_of, stored_count
-from relay_client.web.rights import require
+from relay_client.web.problems import ApiError, attribute_errors_to_parameter
+from relay_client.web.queries import TicksQuery, file_name, normalize_time_parameter, span_to_range, stored_count
+from relay_client.web.rights import require_access
 from relay_client.web.schemas import BOOK, RECORDS
 from relay_client.web.spool import Spool
 from relay_client.web.stored_rows import spool_records, spool_samples, spool_updates
@@ -62,10 +62,12 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
     @router.get("/book", responses=BOOK)
     async def book(query: Annotated[BookQuery, Query()]) -> Response:
         """The live order book, or the stored one at a time. If it is unavailable, 404 says why."""
-        require(Role.SUBSCRIBE if query.at is None else Role.READ, ticker=query.ticker)
-        with parameter("at"):
-            at_ns = None if (text := iso_text("at", query.at)) is None else parse_time_ns(text, what="at")
-        with parameter("ticker"):
+        require_access(Role.SUBSCRIBE if query.at is None else Role.READ, ticker=query.ticker)
+        with attribute_errors_to_parameter("at"):
+            at_ns = (
+                None if (text := normalize_time_parameter("at", query.at)) is None else parse_time_ns(text, what="at")
+            )
+        with attribute_errors_to_parameter("ticker"):
             try:
                 found = await client.book(checked_ticker(query.ticker), at=at_ns, unit="ns", depth=query.depth)
             except BookUnavailableError as error:
@@ -75,14 +77,14 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
     @router.get("/book-samples", responses=RECORDS)
     async def samples(query: Annotated[SamplesQuery, Query()]) -> Response:
         """The best levels of the stored book at regular times of up to one day; null where it is not known."""
-        span = _span(query)
-        with parameter("every"):
-            every_ns = checked_every(query.every)
+        span = _authorize_and_check_span(query)
+        with attribute_errors_to_parameter("every"):
+            every_ns = parse_interval_ns(query.every)
         count = (span["end"] - span["start"]) // every_ns
         query.check_size(count * query.depth, rows_max(query.format), "samples times depth")
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             reading = spool_samples(
-                client._context, span["ticker"], range_of(span), every_ns=every_ns, depth=query.depth
+                client._context, span["ticker"], span_to_range(span), every_ns=every_ns, depth=query.depth
             )
             found = await run_async(reading)
         return pages_response(found.pages, query.format, name=file_name(span, "book samples"), summary=found.summary)
@@ -90,30 +92,30 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
     @router.get("/book-updates", responses=RECORDS)
     async def updates(query: Annotated[TicksQuery, Query()]) -> Response:
         """The stored book at the start and its updates, with one row for each level."""
-        span = _span(query)
-        with parameter("ticker"):
+        span = _authorize_and_check_span(query)
+        with attribute_errors_to_parameter("ticker"):
             stored = await stored_count(client, KINDS["book"], span)
             query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
-            found = await run_async(spool_updates(client._context, span["ticker"], range_of(span)))
+            found = await run_async(spool_updates(client._context, span["ticker"], span_to_range(span)))
         pages = _level_pages(found.pages)
         return pages_response(pages, query.format, name=file_name(span, "book updates"), summary=found.summary)
 
     @router.get("/quotes", responses=RECORDS)
     async def quotes(query: Annotated[TicksQuery, Query()]) -> Response:
         """Stored best bids and asks of up to one day."""
-        span = _span(query)
-        with parameter("ticker"):
+        span = _authorize_and_check_span(query)
+        with attribute_errors_to_parameter("ticker"):
             report = await client.completeness(**span, kind=QUOTE.name)
             query.check_size(report.stored, rows_max(query.format), "quotes")
-            found = await run_async(spool_records(client._context, QUOTE, report, range_of(span)))
+            found = await run_async(spool_records(client._context, QUOTE, report, span_to_range(span)))
         pages = (page.select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"]) for page in found.pages)
         return pages_response(pages, query.format, name=file_name(span, "quotes"), summary=found.summary)
 
     return router
 
 
-def _span(query: TicksQuery) -> dict[str, Any]:
-    require(Role.READ, ticker=query.ticker)
+def _authorize_and_check_span(query: TicksQuery) -> dict[str, Any]:
+    require_access(Role.READ, ticker=query.ticker)
     span = query.span()
     query.check_size((span["end"] - span["start"]) // SECOND_NS, _SECONDS_MAX, "seconds")
     return span
@@ -121,8 +123,12 @@ def _span(query: TicksQuery) -> dict[str, Any]:
 
 def _level_pages(updates: Spool) -> Iterator["pa.Table"]:
     from relay.model.books.updates import level_table
-    from relay.model.row_bytes import bounded_parts
+    from relay.model.row_bytes import split_into_bounded_tables
 
-    parts = bounded_parts(updates, rows_max=updates.rows, bytes_max=_EXPANDED_BYTES) if updates.rows else updates
+    parts = (
+        split_into_bounded_tables(updates, rows_max=updates.rows, bytes_max=_EXPANDED_BYTES)
+        if updates.rows
+        else updates
+    )
     for part in parts:
         yield level_table(part).drop_columns(["time"])

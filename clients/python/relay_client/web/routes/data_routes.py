@@ -20,22 +20,22 @@ from relay_client.common.flow import run_async
 from relay_client.common.times import from_ns
 from relay_client.stored.derived import find_derivable
 from relay_client.stored.inventory import read_series
-from relay_client.stored.lives import series_in_life
+from relay_client.stored.lives import cover_holes_after_market_end
 from relay_client.values.recording import RecordingHole, RecordingProblem
-from relay_client.web.problems import ApiError, parameter
+from relay_client.web.problems import ApiError, attribute_errors_to_parameter
 from relay_client.web.queries import KindSpan, SeriesQuery, SpanQuery
-from relay_client.web.rights import require
+from relay_client.web.rights import require_access
 from relay_client.web.routes.code_routes import code_routes
 from relay_client.web.routes.verdict_routes import verdict_routes
 from relay_client.web.stored_time import (
     Cell,
     State,
     StateRange,
-    cells_of,
-    columns_of,
-    day_ns,
+    build_calendar_cells,
+    calendar_columns,
+    day_start_ns,
     enclosing_period,
-    spans_of,
+    split_into_state_ranges,
 )
 
 __all__ = ["data_routes"]
@@ -163,27 +163,27 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         within: _Within = None,
     ) -> Calendar:
         """What is stored, with the completeness of each day up to `last_day` (today), and of each part of `within`."""
-        caller = require(Role.READ)
+        caller = require_access(Role.READ)
         now = datetime.now(UTC)
-        with parameter("tickers"):
+        with attribute_errors_to_parameter("tickers"):
             stored = await run_async(read_series(client._context, tickers, timeout_s=None))
         found = [one for one in stored if caller.may_use(one.ticker)]
-        found = await run_async(series_in_life(client._context, found))
+        found = await run_async(cover_holes_after_market_end(client._context, found))
         if within == "fit":
             within = enclosing_period(found, now.date())
         try:
-            columns = columns_of(within, found, now.date()) if within else {}
+            columns = calendar_columns(within, found, now.date()) if within else {}
         except ValueError:
             raise ApiError(400, "INVALID_TIME", f"within: expected a day that exists, got {within}", "within") from None
         holes = await _reported_holes(client, caller) if within else []
         first_day = (last_day or now.date()) - timedelta(days - 1)
-        first_ns = day_ns(first_day)
+        first_ns = day_start_ns(first_day)
         day_ranges = [Range(start, start + DAY_NS) for start in range(first_ns, first_ns + days * DAY_NS, DAY_NS)]
         now_ns = int(now.timestamp()) * SECOND_NS
 
         def describe(series: StoredSeries) -> SeriesDays:
-            shares = [cell.share for cell in cells_of(series, day_ranges, (), now_ns)]
-            cells = cells_of(series, list(columns.values()), holes, now_ns) if columns else []
+            shares = [cell.share for cell in build_calendar_cells(series, day_ranges, (), now_ns)]
+            cells = build_calendar_cells(series, list(columns.values()), holes, now_ns) if columns else []
             return _series_days(series, shares, cells)
 
         return Calendar(
@@ -202,27 +202,27 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
 
         Bars that a read makes from trades or shorter bars have the source `derived`.
         """
-        caller = require(Role.READ, ticker=query.ticker)
+        caller = require_access(Role.READ, ticker=query.ticker)
         span = query.span()
-        with parameter("period"):
+        with attribute_errors_to_parameter("period"):
             period = checked_period(query.period) if query.period else 0
-        with parameter("kind"):
+        with attribute_errors_to_parameter("kind"):
             kind = "ohlc" if period else checked_kind(query.kind).name
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             stored = await client.inventory(span["ticker"], kind=kind)
         nothing = StoredSeries(span["ticker"], kind, period, Range(0, 0), 0, 0, ())
         series = next((one for one in stored if one.period_seconds == period), nothing)
         within = Range(span["start"], span["end"])
         if period:
-            series = await _with_derived(client, series, within)
+            series = await _with_derivable_bars(client, series, within)
         holes = await _reported_holes(client, caller)
-        found = await asyncio.to_thread(spans_of, series, within, holes)
+        found = await asyncio.to_thread(split_into_state_ranges, series, within, holes)
         return Spans(count=len(found), spans=[_span_summary(one) for one in found[-_SPANS_MAX:]])
 
     return router
 
 
-async def _with_derived(client: AsyncClient, series: StoredSeries, within: Range) -> StoredSeries:
+async def _with_derivable_bars(client: AsyncClient, series: StoredSeries, within: Range) -> StoredSeries:
     """Add the bars that a read would derive from trades or shorter bars, so the spans agree with the code snippets."""
     period = series.period_seconds
     buckets = Range(align_down_ns(within.start_ns, period), align_up_ns(within.end_ns, period))
@@ -247,19 +247,19 @@ def _fetch_routes(client: AsyncClient) -> APIRouter:
     @router.post("/fetch-ticks")
     async def fetch_ticks(query: SpanQuery) -> FetchedTicks:
         """Fetch the missing trades of up to one day. After two minutes the answer is 503, and the fetch continues."""
-        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
+        require_access(Role.READ, Role.SUBMIT, ticker=query.ticker)
         span = query.span()
         query.check_size((span["end"] - span["start"]) // SECOND_NS, DAY_NS // SECOND_NS, "seconds")
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             done = await client.fetch_ticks(**span, timeout=_WAIT_SECONDS)
         return FetchedTicks(trades=done.trades, warning=done.warning)
 
     @router.post("/fetch-records")
     async def fetch_records(query: KindSpan) -> FetchedRecords:
         """Fetch the missing records of a data kind, such as `funding`. Otherwise like `/api/fetch-ticks`."""
-        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
+        require_access(Role.READ, Role.SUBMIT, ticker=query.ticker)
         kind, span = query.records()
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             done = await client.fetch_records(**span, kind=kind.name, timeout=_WAIT_SECONDS)
         return FetchedRecords(rows=done.rows, warning=done.warning)
 
@@ -274,7 +274,7 @@ def _recording_routes(client: AsyncClient) -> APIRouter:
     @router.get("/recordings")
     async def list_recordings() -> list[RecordingSummary]:
         """The standing recordings of all users. With keys, this needs the role `admin`, and so do changes."""
-        require(Role.ADMIN)
+        require_access(Role.ADMIN)
         return [
             RecordingSummary(
                 name=one.name,
@@ -292,8 +292,8 @@ def _recording_routes(client: AsyncClient) -> APIRouter:
     @router.post("/recordings", status_code=204)
     async def add_recording(recording: NewRecording) -> None:
         """Start a recording, or extend the one of that name."""
-        caller = require(Role.ADMIN)
-        with parameter("name"):
+        caller = require_access(Role.ADMIN)
+        with attribute_errors_to_parameter("name"):
             await client.recordings.add(
                 recording.name,
                 kinds=recording.kinds,
@@ -305,8 +305,8 @@ def _recording_routes(client: AsyncClient) -> APIRouter:
     @router.delete("/recordings", status_code=204)
     async def remove_recording(name: _Name) -> None:
         """Stop a recording. Its data is kept."""
-        require(Role.ADMIN)
-        with parameter("name"):
+        require_access(Role.ADMIN)
+        with attribute_errors_to_parameter("name"):
             if not await client.recordings.remove(name):
                 raise ApiError(404, "UNKNOWN_REQUEST", f"no recording is named {name}", "name")
 

@@ -18,9 +18,9 @@ from relay_client.market_flows import has_simulated_rows
 from relay_client.stored.outcome import Progress
 from relay_client.stored.result import History
 from relay_client.web.encoding import Format, plain, simulated_header, table_response, unit_summary
-from relay_client.web.problems import api_error, parameter
+from relay_client.web.problems import api_error, attribute_errors_to_parameter
 from relay_client.web.queries import BarSpan, BarsQuery, file_name
-from relay_client.web.rights import require
+from relay_client.web.rights import require_access
 from relay_client.web.routes.book_routes import book_routes
 from relay_client.web.routes.moment_routes import moment_routes
 from relay_client.web.routes.record_routes import record_routes
@@ -42,9 +42,9 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
     @router.get("/history", responses=BARS)
     async def history(query: Annotated[BarsQuery, Query()]) -> Response:
         """Bars that start in the range. After two minutes the answer is 503, and the fetch continues."""
-        fetch = require(Role.READ, ticker=query.ticker).has_any([Role.SUBMIT]) and query.fetch
+        fetch = require_access(Role.READ, ticker=query.ticker).has_any([Role.SUBMIT]) and query.fetch
         span = query.bars(rows_max(query.format))
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             bars = await client.history(**span, fetch=fetch, timeout=_WAIT_SECONDS)
         name = file_name(span, format_period(span["period"]))
         summary = _summary(bars) | unit_summary(await client.amount_unit(query.ticker))
@@ -53,8 +53,10 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
     @router.post("/fetch", response_class=StreamingResponse, responses={200: {"content": {"application/x-ndjson": {}}}})
     async def fetch(query: BarSpan) -> Response:
         """Fetch missing bars. Streams JSON lines: `{"progress": 0.4}`, then `{"done": {…}}` or `{"error": {…}}`."""
-        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
-        return StreamingResponse(_fetch(client, query.bars(settings.rows_max)), media_type="application/x-ndjson")
+        require_access(Role.READ, Role.SUBMIT, ticker=query.ticker)
+        return StreamingResponse(
+            _stream_fetch_progress(client, query.bars(settings.rows_max)), media_type="application/x-ndjson"
+        )
 
     router.include_router(record_routes(client, rows_max))
     router.include_router(book_routes(client, rows_max))
@@ -69,25 +71,25 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         contracts: bool = False,
     ) -> Response:
         """Markets that match `text`, which may be a name such as BTCUSDT."""
-        require(Role.READ)
-        with parameter("exchange"):
+        require_access(Role.READ)
+        with attribute_errors_to_parameter("exchange"):
             found = await client.symbols(text, exchange=exchange.upper(), contracts=contracts, limit=limit)
         return JSONResponse(await asyncio.to_thread(plain, {"rows": found, "notices": found.notices}))
 
     @router.get("/statistics", responses=STATISTICS)
     async def statistics(exchange: _Text, *, contracts: bool = False) -> Response:
         """The last 24 hours of every market of an exchange."""
-        if not (caller := require(Role.READ)).may_use_exchange(exchange.upper()):
-            raise caller.outside_list(f"all of {exchange}")
-        with parameter("exchange"):
+        if not (caller := require_access(Role.READ)).may_use_exchange(exchange.upper()):
+            raise caller.outside_ticker_list_error(f"all of {exchange}")
+        with attribute_errors_to_parameter("exchange"):
             found = await asyncio.to_thread(plain, await client.statistics(exchange, contracts=contracts))
         return JSONResponse(found, headers=simulated_header(is_simulated=(await client.probe()).is_simulated))
 
     @router.get("/simulated", include_in_schema=False)
     async def simulated(ticker: _Text) -> dict[str, bool]:
         """Whether a market's stored prices are simulated, and whether its live ones are."""
-        require(Role.READ, ticker=ticker)
-        with parameter("ticker"):
+        require_access(Role.READ, ticker=ticker)
+        with attribute_errors_to_parameter("ticker"):
             ticker = checked_ticker(ticker)
         is_stored = await run_async(has_simulated_rows(client._context, ticker, None))
         return {"stored": is_stored, "live": (await client.probe()).simulates(ticker)}
@@ -100,7 +102,7 @@ def _summary(bars: History) -> dict[str, Any]:
     return {name: getattr(bars, name) for name in names}
 
 
-async def _fetch(client: AsyncClient, arguments: dict[str, Any]) -> AsyncIterator[str]:
+async def _stream_fetch_progress(client: AsyncClient, arguments: dict[str, Any]) -> AsyncIterator[str]:
     share = 0.0
 
     def on_progress(progress: Progress) -> None:

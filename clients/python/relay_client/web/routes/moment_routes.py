@@ -21,10 +21,10 @@ from relay_client.market_flows import has_simulated_rows
 from relay_client.values.book import BookUnavailableError
 from relay_client.web.encoding import plain
 from relay_client.web.moment_quotes import QuoteReader
-from relay_client.web.moments import Neighbors, Recent, read_neighbors, read_recent
-from relay_client.web.problems import parameter
+from relay_client.web.moments import NeighborTimes, RecentRows, read_neighbors, read_recent
+from relay_client.web.problems import attribute_errors_to_parameter
 from relay_client.web.queries import MomentQuery
-from relay_client.web.rights import require
+from relay_client.web.rights import require_access
 from relay_client.web.schemas import DERIVATIVE_ROW, LIQUIDATION_ROW, MOMENT, QUOTE_ROW, TRADE_ROW
 
 __all__ = ["moment_routes"]
@@ -46,9 +46,9 @@ def moment_routes(client: AsyncClient) -> APIRouter:
         `previous` and `next` are the times of the neighboring rows. A quote's `clock` says whether its time is the
         exchange's, estimated from its receipt, or that of its receipt.
         """
-        require(Role.READ, ticker=query.ticker)
+        require_access(Role.READ, ticker=query.ticker)
         ticker, at_ns = query.moment()
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             found = await _read_moment(client, quotes, ticker, at_ns)
         return JSONResponse(plain(found))
 
@@ -56,27 +56,27 @@ def moment_routes(client: AsyncClient) -> APIRouter:
 
 
 async def _read_moment(client: AsyncClient, quotes: QuoteReader, ticker: str, at_ns: int) -> dict[str, Any]:
-    async def recent(kind: Kind, count: int) -> Recent:
+    async def recent(kind: Kind, count: int) -> RecentRows:
         read = partial(read_recent, kind=kind, ticker=ticker, at_ns=at_ns, count=count)
         return await run_async(client._context.read(read, timeout_s=None))
 
     async def trades() -> dict[str, Any]:
-        return {"trades": _events(await recent(TICK, _TRADES), TRADE_ROW)}
+        return {"trades": _recent_rows_section(await recent(TICK, _TRADES), TRADE_ROW)}
 
     async def states() -> dict[str, Any]:
-        found: dict[str, Any] = {"quote": _state(await run_async(quotes.read(ticker, at_ns)), QUOTE_ROW)}
+        found: dict[str, Any] = {"quote": _latest_value_section(await run_async(quotes.read(ticker, at_ns)), QUOTE_ROW)}
         if not is_contract(ticker):
             return found | {"derivative": None, "liquidations": None}
-        found["derivative"] = _state(await recent(KINDS["derivative"], 1), DERIVATIVE_ROW)
-        found["liquidations"] = _events(await recent(KINDS["liquidation"], _TRADES), LIQUIDATION_ROW)
+        found["derivative"] = _latest_value_section(await recent(KINDS["derivative"], 1), DERIVATIVE_ROW)
+        found["liquidations"] = _recent_rows_section(await recent(KINDS["liquidation"], _TRADES), LIQUIDATION_ROW)
         return found
 
-    book, of_trades, of_states = await asyncio.gather(_book(client, ticker, at_ns), trades(), states())
+    book, of_trades, of_states = await asyncio.gather(_read_book_section(client, ticker, at_ns), trades(), states())
     is_simulated = await run_async(has_simulated_rows(client._context, ticker, None))
     return {"ticker": ticker, "at_ns": at_ns, "is_simulated": is_simulated, "book": book, **of_trades, **of_states}
 
 
-async def _book(client: AsyncClient, ticker: str, at_ns: int) -> dict[str, Any]:
+async def _read_book_section(client: AsyncClient, ticker: str, at_ns: int) -> dict[str, Any]:
     read = partial(read_neighbors, kind=BOOK, ticker=ticker, at_ns=at_ns)
     neighbors = await run_async(client._context.read(read, timeout_s=None))
     try:
@@ -86,7 +86,7 @@ async def _book(client: AsyncClient, ticker: str, at_ns: int) -> dict[str, Any]:
     return {"value": book, **_navigation_fields(neighbors, None)}
 
 
-def _state(recent: Recent, names: Collection[str]) -> dict[str, Any]:
+def _latest_value_section(recent: RecentRows, names: Collection[str]) -> dict[str, Any]:
     """Return the last row as the value at the requested time, or a null value if a later row may be missing."""
     if not recent.rows:
         recent = replace(recent, missing=Range(0, recent.neighbors.next_ns or TIME_NS_MAX))
@@ -94,7 +94,7 @@ def _state(recent: Recent, names: Collection[str]) -> dict[str, Any]:
     return {"value": value, **_navigation_fields(recent.neighbors, recent.missing)}
 
 
-def _events(recent: Recent, names: Collection[str]) -> dict[str, Any]:
+def _recent_rows_section(recent: RecentRows, names: Collection[str]) -> dict[str, Any]:
     rows = [{name: row[name] for name in names} for row in recent.rows]
     return {
         "rows": rows,
@@ -103,7 +103,7 @@ def _events(recent: Recent, names: Collection[str]) -> dict[str, Any]:
     }
 
 
-def _navigation_fields(neighbors: Neighbors, missing: Range | None) -> dict[str, Any]:
+def _navigation_fields(neighbors: NeighborTimes, missing: Range | None) -> dict[str, Any]:
     """Return the response's fields for the missing range and the neighboring rows. A time of 0 is encoded as null."""
     edges = None
     if missing is not None:

@@ -13,9 +13,9 @@ from relay.model.ranges import Range, intersect, union
 from relay_client.async_client import AsyncClient
 from relay_client.common.flow import run_async
 from relay_client.web.encoding import Format, pages_response, plain
-from relay_client.web.problems import parameter
-from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery, file_name, range_of, stored_count
-from relay_client.web.rights import require
+from relay_client.web.problems import attribute_errors_to_parameter
+from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery, file_name, span_to_range, stored_count
+from relay_client.web.rights import require_access
 from relay_client.web.schemas import RANGES, RECORDS, TICKS
 from relay_client.web.stored_rows import spool_records
 
@@ -33,29 +33,31 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
     @router.get("/ticks", responses=TICKS)
     async def ticks(query: Annotated[TicksQuery, Query()]) -> Response:
         """Stored trades of up to one day. A ticker is recorded while it is subscribed or in a recording."""
-        require(Role.READ, ticker=query.ticker)
+        require_access(Role.READ, ticker=query.ticker)
         span = query.span()
         query.check_size((span["end"] - span["start"]) // SECOND_NS, _TICK_SECONDS_MAX, "seconds")
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             report = await client.completeness(**span)
             query.check_size(report.stored, rows_max(query.format), "ticks")
-            found = await run_async(spool_records(client._context, TICK, report, range_of(span)))
+            found = await run_async(spool_records(client._context, TICK, report, span_to_range(span)))
         # Check the limit again, because more rows may have been stored since they were counted.
         query.check_size(found.pages.rows, rows_max(query.format), "ticks")
         summary = found.summary | {"missing_count": report.missing_count}
-        return pages_response(map(_trades, found.pages), query.format, name=file_name(span, "ticks"), summary=summary)
+        return pages_response(
+            map(_select_trade_columns, found.pages), query.format, name=file_name(span, "ticks"), summary=summary
+        )
 
     @router.get("/records", responses=RECORDS)
     async def records(query: Annotated[RecordsQuery, Query()]) -> Response:
         """Stored records of a data kind, in the columns of its table. The range of a live kind is up to one day."""
         from relay.model.kinds.storage import PROVENANCE
 
-        require(Role.READ, ticker=query.ticker)
+        require_access(Role.READ, ticker=query.ticker)
         kind, span = query.records()
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             query.check_size(await stored_count(client, kind, span), rows_max(query.format), "records")
             report = await client.completeness(**span, kind=kind.name)
-            reading = spool_records(client._context, kind, report, range_of(span), after_end=query.after_end)
+            reading = spool_records(client._context, kind, report, span_to_range(span), after_end=query.after_end)
             found = await run_async(reading)
         query.check_size(found.pages.rows, rows_max(query.format), "records")
         pages = (page.drop_columns(["time", *PROVENANCE]) for page in found.pages)
@@ -64,16 +66,16 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
     @router.get("/repaired", responses=RANGES)
     async def repaired(query: Annotated[SpanQuery, Query()]) -> Response:
         """Ranges in which the live feed missed trades that were fetched afterwards."""
-        require(Role.READ, ticker=query.ticker)
+        require_access(Role.READ, ticker=query.ticker)
         span = query.span()
         filled = await client.filled_gaps(span["ticker"])
         # A feed that died before its first report leaves a gap without a start time. Only its end can be marked.
         gaps = union(Range(gap.from_ns or gap.to_ns, gap.to_ns + 1) for gap in filled if gap.to_ns)
-        return JSONResponse(plain(list(intersect(range_of(span), gaps))))
+        return JSONResponse(plain(list(intersect(span_to_range(span), gaps))))
 
     return router
 
 
-def _trades(stored: "pa.Table") -> "pa.Table":
+def _select_trade_columns(stored: "pa.Table") -> "pa.Table":
     rows = stored.select(["ticker", "time_ns", "price", "amount", "taker_buy", "backfill", "quote_amount"])
     return rows.add_column(1, "trade_id", stored["trade_number"].cast("string"))

@@ -10,7 +10,7 @@ from pydantic import BaseModel
 
 from relay.access.rates import TokenBucket
 from relay.access.table import Caller
-from relay_client.web.logins import COOKIE, SESSION_SECONDS, Logins, bearer_of
+from relay_client.web.logins import COOKIE, SESSION_SECONDS, Logins, bearer_token
 from relay_client.web.problems import ApiError
 from relay_client.web.settings import WebSettings
 
@@ -75,7 +75,7 @@ def session_routes(logins: Logins, check_password: PasswordCheck, settings: WebS
         """Open a session of one hour. `DELETE /api/session` revokes it."""
         if given.user:
             caller = await check_password(request, given.user, given.password)
-            opened = logins.open_for(caller) if caller else None
+            opened = logins.open_password_session(caller) if caller else None
         else:
             opened = logins.open(given.token)
         if opened is None:
@@ -95,7 +95,7 @@ def session_routes(logins: Logins, check_password: PasswordCheck, settings: WebS
 
     @router.delete("/session", status_code=204, include_in_schema=False)
     async def log_out(request: Request, response: Response) -> None:
-        logins.close(bearer_of(request) or request.cookies.get(COOKIE, ""))
+        logins.close(bearer_token(request) or request.cookies.get(COOKIE, ""))
         response.delete_cookie(COOKIE)
 
     return router

@@ -11,13 +11,13 @@ from fastapi import APIRouter, Query, WebSocket, WebSocketDisconnect
 
 from relay.access.policy import authorize_subscription
 from relay.access.table import Caller, Role
-from relay.protocol.topics import parse_demand, split_feed
-from relay_client.live.options import topics_of
-from relay_client.web.hub import Hub
+from relay.protocol.topics import parse_feed_subscription, split_feed
+from relay_client.live.options import parse_topics
+from relay_client.web.hub import SubscriptionHub
 from relay_client.web.logins import Logins
 from relay_client.web.outbox import SendQueue, Update
-from relay_client.web.problems import ApiError, parameter
-from relay_client.web.rights import require
+from relay_client.web.problems import ApiError, attribute_errors_to_parameter
+from relay_client.web.rights import require_access
 
 __all__ = ["stream_routes"]
 
@@ -28,7 +28,7 @@ _FRAME_INTERVAL_S = 0.05
 _POLICY_VIOLATION = 1008
 
 
-def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
+def stream_routes(hub: SubscriptionHub, logins: Logins) -> APIRouter:
     router = APIRouter(tags=["markets"])
     feeds_by_user: defaultdict[str, list[set[str]]] = defaultdict(list)
 
@@ -55,11 +55,11 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
             now = logins.caller(socket)
             return now is not None and (now.user.roles, now.user.tickers) == (caller.user.roles, caller.user.tickers)
 
-        caller = require(Role.SUBSCRIBE)
+        caller = require_access(Role.SUBSCRIBE)
         topics = _checked_topics(socket.query_params.getlist("topic"))
-        with _within_user_limits(caller, topics, feeds_by_user[caller.name]), hub.subscribed(topics, deliver):
+        with _enforce_user_limits(caller, topics, feeds_by_user[caller.name]), hub.subscribed(topics, deliver):
             await socket.accept()
-            sender = asyncio.create_task(_send(socket, outbox, ready, is_admitted))
+            sender = asyncio.create_task(_run_send_loop(socket, outbox, ready, is_admitted))
             try:
                 while (await socket.receive())["type"] != "websocket.disconnect":
                     pass
@@ -70,18 +70,18 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
 
 
 @contextmanager
-def _within_user_limits(caller: Caller, topics: list[str], held: list[set[str]]) -> Iterator[None]:
+def _enforce_user_limits(caller: Caller, topics: list[str], held: list[set[str]]) -> Iterator[None]:
     """Check a new WebSocket against the user's rights and limits. ``held`` has the feeds of each of their open ones."""
     for topic in topics:
         authorize_subscription(caller, topic.encode())
-    feeds = {demand.feed for topic in topics if (demand := parse_demand(topic.encode()))}
+    feeds = {demand.feed for topic in topics if (demand := parse_feed_subscription(topic.encode()))}
     all_feeds = feeds.union(*held)
     if len(held) >= caller.user.limits.connections:
-        raise caller.over_limit("connections", "close a tab")
+        raise caller.over_limit_error("connections", "close a tab")
     if len({split_feed(feed)[0] for feed in all_feeds}) > caller.user.limits.live_tickers:
-        raise caller.over_limit("live_tickers", "follow fewer tickers")
+        raise caller.over_limit_error("live_tickers", "follow fewer tickers")
     if len(all_feeds) > caller.user.limits.feeds:
-        raise caller.over_limit("feeds", "follow fewer topics")
+        raise caller.over_limit_error("feeds", "follow fewer topics")
     held.append(feeds)
     try:
         yield
@@ -92,11 +92,13 @@ def _within_user_limits(caller: Caller, topics: list[str], held: list[set[str]])
 def _checked_topics(topics: list[str]) -> list[str]:
     if not 1 <= len(topics) <= _TOPICS_MAX:
         raise ApiError(400, "INVALID_TOPIC", f"expected 1 to {_TOPICS_MAX} topics, got {len(topics)}", "topic")
-    with parameter("topic"):
-        return [str(topic) for topic in topics_of(topics)]
+    with attribute_errors_to_parameter("topic"):
+        return [str(topic) for topic in parse_topics(topics)]
 
 
-async def _send(socket: WebSocket, outbox: SendQueue, ready: asyncio.Event, is_admitted: Callable[[], bool]) -> None:
+async def _run_send_loop(
+    socket: WebSocket, outbox: SendQueue, ready: asyncio.Event, is_admitted: Callable[[], bool]
+) -> None:
     with suppress(WebSocketDisconnect):
         while is_admitted():
             recheck_at = time.monotonic() + _HEARTBEAT_S

@@ -20,8 +20,8 @@ from relay_client.triggers.flows import Trigger
 from relay_client.web.encoding import plain
 from relay_client.web.event_text import EventText, event_text
 from relay_client.web.firings import RecentFirings
-from relay_client.web.problems import ApiError, parameter
-from relay_client.web.rights import is_visible, require
+from relay_client.web.problems import ApiError, attribute_errors_to_parameter
+from relay_client.web.rights import is_visible, require_access
 from relay_client.web.schemas import FIRINGS
 
 __all__ = ["trigger_routes"]
@@ -71,20 +71,20 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
     @router.get("/triggers")
     async def list_triggers() -> list[TriggerSummary]:
         """The active triggers."""
-        require(Role.TRIGGERS)
+        require_access(Role.TRIGGERS)
         return [_summary(trigger) for trigger in await client.triggers.list() if is_visible(trigger.trigger_id)]
 
     @router.post("/triggers", status_code=201)
     async def create_price_alert(alert: PriceAlert) -> TriggerSummary:
         """Register a price alert. It runs until it is cancelled."""
-        require(Role.TRIGGERS, ticker=alert.ticker)
-        with parameter("ticker"):
+        require_access(Role.TRIGGERS, ticker=alert.ticker)
+        with attribute_errors_to_parameter("ticker"):
             market = when(checked_ticker(alert.ticker))
         crosses = {"above": market.crosses_above, "below": market.crosses_below, "either": market.crosses}
-        with parameter("price"):
+        with attribute_errors_to_parameter("price"):
             pattern = crosses[alert.direction](alert.price).build()
         cooldown = timedelta(seconds=alert.cooldown_seconds) or None
-        with parameter("ticker"):
+        with attribute_errors_to_parameter("ticker"):
             trigger = await client.triggers.register(
                 pattern, cooldown=cooldown, one_shot=alert.one_shot, listen=False, notify=True
             )
@@ -94,15 +94,15 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
     @router.delete("/triggers/{trigger_id}", status_code=204)
     async def cancel_trigger(trigger_id: UUID) -> None:
         """Cancel a trigger."""
-        require(Role.TRIGGERS)
+        require_access(Role.TRIGGERS)
         if not is_visible(str(trigger_id)) or not await client.triggers.cancel(str(trigger_id)):
             raise ApiError(404, "UNKNOWN_REQUEST", f"no trigger {trigger_id} is registered", "trigger_id")
 
     @router.get("/firings", responses=FIRINGS)
     async def firings(ticker: str = "") -> Response:
         """Up to 1,000 recent firings, newest first. The first call starts reading them from the log, so poll."""
-        require(Role.TRIGGERS)
-        with parameter("ticker"):
+        require_access(Role.TRIGGERS)
+        with attribute_errors_to_parameter("ticker"):
             wanted = ticker and checked_ticker(ticker)
         recent.follow_only(await client.triggers.list())
         relay = await client.probe()
@@ -117,7 +117,7 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
     @router.get("/events")
     async def user_events() -> list[EventSummary]:
         """The newest stored user events, newest first. Listing them acknowledges nothing."""
-        async with client.events(user=require().name, newest=100, follow=False, acknowledge=False) as events:
+        async with client.events(user=require_access().name, newest=100, follow=False, acknowledge=False) as events:
             return [EventSummary(**event.to_dict(), described=event_text(event)) async for event in events][::-1]
 
     return router
@@ -126,13 +126,13 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
 def _summary(trigger: Trigger) -> TriggerSummary:
     values = {name: getattr(trigger, name) for name in TriggerSummary.model_fields if name != "levels"}
     pattern = trigger.pattern()
-    return TriggerSummary(**values | {"pattern": pattern_text(pattern), "levels": list(_levels(pattern))})
+    return TriggerSummary(**values | {"pattern": pattern_text(pattern), "levels": list(_threshold_levels(pattern))})
 
 
-def _levels(message: Message) -> Iterator[tuple[str, str]]:
+def _threshold_levels(message: Message) -> Iterator[tuple[str, str]]:
     if isinstance(message, ThresholdCondition):
         yield message.ticker, message.price
     for field, value in message.ListFields():
         if field.message_type is not None:
             for inner in (value,) if isinstance(value, Message) else value:
-                yield from _levels(inner)
+                yield from _threshold_levels(inner)

@@ -40,7 +40,7 @@ class NewToken(BaseModel, extra="forbid"):
 def user_routes(keys: KeysFolder, check_password: PasswordCheck) -> APIRouter:
     router = APIRouter(prefix="/users", tags=["users"])
 
-    def admin(name: str, *, may_be_own: bool = False) -> Admin:
+    def authorize_admin(name: str, *, may_be_own: bool = False) -> Admin:
         caller = CALLER.get()
         if not (may_be_own and name == caller.name):
             caller.require_permission("manage_users")
@@ -58,24 +58,24 @@ def user_routes(keys: KeysFolder, check_password: PasswordCheck) -> APIRouter:
     @router.post("", status_code=204)
     def create_user(user: NewUser) -> None:
         """Create a user. Needs `manage_users`."""
-        admin(user.name).add_user(**user.model_dump(mode="json", exclude_unset=True))
+        authorize_admin(user.name).add_user(**user.model_dump(mode="json", exclude_unset=True))
 
     @router.patch("/{name}", status_code=204)
     def update_user(name: str, rights: Rights) -> None:
         """Change a user's rights. Needs `manage_users`."""
-        admin(name).update(name, **rights.model_dump(mode="json", exclude_unset=True))
+        authorize_admin(name).update(name, **rights.model_dump(mode="json", exclude_unset=True))
 
     @router.delete("/{name}", status_code=204)
     def delete_user(name: str) -> None:
         """Delete a user, with all keys, tokens and sessions. Needs `manage_users`."""
-        admin(name).revoke(name)
+        authorize_admin(name).revoke(name)
 
     @router.put("/{name}/password", status_code=204)
     async def change_password(
         name: str, request: Request, password: Annotated[str, Body()], current: Annotated[str, Body()] = ""
     ) -> None:
         """Change your own password, given the current one, or another user's with `manage_users`."""
-        editor = admin(name, may_be_own=True)
+        editor = authorize_admin(name, may_be_own=True)
         if name == CALLER.get().name and await check_password(request, name, current) is None:
             raise AccessError("the current password is wrong")
         await asyncio.to_thread(editor.set_password, name, password)
@@ -83,14 +83,14 @@ def user_routes(keys: KeysFolder, check_password: PasswordCheck) -> APIRouter:
     @router.post("/{name}/tokens", status_code=201)
     def create_token(name: str, token: NewToken) -> dict[str, str]:
         """Create a token, which is shown only once. Needs your own password login, or `manage_users`."""
-        editor = admin(name, may_be_own=True)
+        editor = authorize_admin(name, may_be_own=True)
         _check_token_creator()
         return {"token": editor.add_token(name, token.name, days=token.days)}
 
     @router.delete("/{name}/tokens/{label}", status_code=204)
     def delete_token(name: str, label: str) -> None:
         """Revoke a token and its sessions."""
-        admin(name, may_be_own=True).revoke(f"{name}/{label}", kinds=("tokens",))
+        authorize_admin(name, may_be_own=True).revoke(f"{name}/{label}", kinds=("tokens",))
 
     return router
 

@@ -15,9 +15,9 @@ from relay_client.common.flow import run_async
 from relay_client.common.times import parse_time_ns
 from relay_client.stored.verdicts import read_verdicts
 from relay_client.values.verification import VerifiedDay
-from relay_client.web.problems import parameter
-from relay_client.web.queries import iso_text
-from relay_client.web.rights import require
+from relay_client.web.problems import attribute_errors_to_parameter
+from relay_client.web.queries import normalize_time_parameter
+from relay_client.web.rights import require_access
 
 __all__ = ["verdict_routes"]
 
@@ -39,8 +39,10 @@ class VerdictsQuery(BaseModel):
         """Return the checked range."""
         edges = []
         for name, text, usual_ns in (("start", self.start, 0), ("end", self.end, TIME_NS_MAX)):
-            with parameter(name):
-                edges.append(usual_ns if text is None else parse_time_ns(iso_text(name, text) or "", what=name))
+            with attribute_errors_to_parameter(name):
+                edges.append(
+                    usual_ns if text is None else parse_time_ns(normalize_time_parameter(name, text) or "", what=name)
+                )
         return Range(edges[0], max(edges))
 
 
@@ -86,9 +88,9 @@ def verdict_routes(client: AsyncClient) -> APIRouter:
     @router.get("/verdicts")
     async def verdicts(query: Annotated[VerdictsQuery, Query()]) -> Verdicts:
         """The stored verdicts of `relay verify`, for each market, data kind and UTC day."""
-        caller = require(Role.READ)
+        caller = require_access(Role.READ)
         span = query.span()
-        with parameter("tickers"):
+        with attribute_errors_to_parameter("tickers"):
             pattern = checked_pattern(query.tickers)
             read = read_verdicts(client._context, pattern, span, verdict=query.verdict or "", timeout_s=None)
             days = [day for day in await run_async(read) if caller.may_use(day.ticker)]

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from ingestors.exchanges.coinbase.advanced.stand_in.payloads import product_entry
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.books.stream import best_texts
-from ingestors.simulation.candle_conventions import float_volume
+from ingestors.simulation.candle_conventions import volume_with_float_noise
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.limits import CallBucket, Limits
@@ -75,7 +75,7 @@ class CoinbaseAdvancedRest:
         text = message or name.lower().replace("_", " ")
         return json_answer({"error": name, "error_details": text, "message": text}, status=status or 500)
 
-    def _refused(self, message: str) -> RefusedCall:
+    def _bad_request_error(self, message: str) -> RefusedCall:
         return RefusedCall(self.failure(400, message=message))
 
     def _time(self, call: RestRequest) -> RestResponse:
@@ -90,33 +90,33 @@ class CoinbaseAdvancedRest:
     def _products(self, call: RestRequest) -> RestResponse:
         listed = [source for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
         wanted_type = call.parameters.get("product_type", "SPOT")
-        entries = [self._entry(source, call) for source in listed if wanted_type == "SPOT"]
-        offset = self._integer(call, "offset", default=0)
-        entries = entries[offset : offset + self._integer(call, "limit", default=len(entries))]
+        entries = [self._product_entry(source, call) for source in listed if wanted_type == "SPOT"]
+        offset = self._integer_parameter(call, "offset", default=0)
+        entries = entries[offset : offset + self._integer_parameter(call, "limit", default=len(entries))]
         return json_answer({"products": entries, "num_products": len(entries), "pagination": None})
 
     def _one_product(self, call: RestRequest) -> RestResponse:
-        return json_answer(self._entry(self._market(call), call))
+        return json_answer(self._product_entry(self._require_market(call), call))
 
-    def _entry(self, source: MarketSource, call: RestRequest) -> dict[str, object]:
+    def _product_entry(self, source: MarketSource, call: RestRequest) -> dict[str, object]:
         listings = [other.listing for other in self._markets.values()]
         aliases = [x.symbol.replace("/", "-") for x in listings if x.alias_of == source.listing.symbol]
         return product_entry(source, aliases=aliases, now_ns=call.now_ns)
 
     def _candles(self, call: RestRequest) -> RestResponse:
-        source = self._market(call)
+        source = self._require_market(call)
         period_seconds = _GRANULARITY_SECONDS.get(call.parameters.get("granularity", ""))
         if period_seconds is None:
-            raise self._refused("granularity is not a valid enum value")
+            raise self._bad_request_error("granularity is not a valid enum value")
         if "start" not in call.parameters or "end" not in call.parameters:
-            raise self._refused("start and end are required")
+            raise self._bad_request_error("start and end are required")
         grid = FixedGrid(period_seconds)
-        start_ns = grid.ceil_ns(self._integer(call, "start", default=0) * SECOND_NS)
-        end_ns = self._integer(call, "end", default=0) * SECOND_NS
-        limit = self._integer(call, "limit", default=_CANDLES_MAX)
+        start_ns = grid.ceil_ns(self._integer_parameter(call, "start", default=0) * SECOND_NS)
+        end_ns = self._integer_parameter(call, "end", default=0) * SECOND_NS
+        limit = self._integer_parameter(call, "limit", default=_CANDLES_MAX)
         count = (grid.floor_ns(end_ns) - start_ns) // (period_seconds * SECOND_NS) + 1
         if count > _CANDLES_MAX or not 1 <= limit <= _CANDLES_MAX:
-            raise self._refused(f"number of candles requested should be at most {_CANDLES_MAX}")
+            raise self._bad_request_error(f"number of candles requested should be at most {_CANDLES_MAX}")
         if call.ignores_start:
             start_ns = 0
             end_ns = call.now_ns
@@ -127,41 +127,41 @@ class CoinbaseAdvancedRest:
         return json_answer({"candles": [_candle_entry(row, source.listing) for row in reversed(bent(rows, call))]})
 
     def _ticker(self, call: RestRequest) -> RestResponse:
-        source = self._market(call)
-        limit = self._integer(call, "limit", default=_TICKER_TRADES)
+        source = self._require_market(call)
+        limit = self._integer_parameter(call, "limit", default=_TICKER_TRADES)
         if not 1 <= limit <= _TICKER_TRADES_MAX:
-            raise self._refused("limit is out of range")
+            raise self._bad_request_error("limit is out of range")
         if "start" in call.parameters and "end" not in call.parameters:
-            raise self._refused("end is required with start")
+            raise self._bad_request_error("end is required with start")
         start = 0
         end = source.position_at(call.visible.until_ns)
         newest = source.trades(end - 1, end)
         if "end" in call.parameters and not call.ignores_start:
-            end_ns = (self._integer(call, "end", default=0) + 1) * SECOND_NS
+            end_ns = (self._integer_parameter(call, "end", default=0) + 1) * SECOND_NS
             end = min(end, source.position_at(end_ns))
-            start = source.position_at(self._integer(call, "start", default=0) * SECOND_NS)
+            start = source.position_at(self._integer_parameter(call, "start", default=0) * SECOND_NS)
         trades = bent(source.trades(max(end - limit, start), end), call)
         price = shortest_text(newest[-1].price_units, source.listing.price_decimals) if newest else ""
         rows = [_trade_entry(trade, source.listing) for trade in reversed(trades)]
         return json_answer({"trades": rows, "best_bid": price, "best_ask": price})
 
     def _best_levels(self, call: RestRequest) -> RestResponse:
-        bid, bid_amount, ask, ask_amount = best_texts(self._market(call), call.now_ns)
+        bid, bid_amount, ask, ask_amount = best_texts(self._require_market(call), call.now_ns)
         book = {"bids": [{"price": bid, "size": bid_amount}], "asks": [{"price": ask, "size": ask_amount}]}
         return json_answer({"pricebook": {"product_id": call.parameters["product_id"], **book}})
 
-    def _market(self, call: RestRequest) -> MarketSource:
+    def _require_market(self, call: RestRequest) -> MarketSource:
         source = self._markets.get(call.parts.get("product") or call.parameters.get("product_id", ""))
         if source is None or source.listing.listed_ns > call.now_ns:
             raise RefusedCall(self.failure(404, message="valid product_id is required"))
         return source
 
-    def _integer(self, call: RestRequest, name: str, *, default: int) -> int:
+    def _integer_parameter(self, call: RestRequest, name: str, *, default: int) -> int:
         text = call.parameters.get(name)
         if text is None:
             return default
         if not (text.isascii() and text.isdigit() and len(text) <= 12):
-            raise self._refused(f"{name} is not a whole number")
+            raise self._bad_request_error(f"{name} is not a whole number")
         return int(text)
 
 
@@ -173,7 +173,7 @@ def _candle_entry(row: Candle, listing: SimulatedListing) -> dict[str, str]:
         "high": shortest_text(row.high_units, price),
         "open": shortest_text(row.open_units, price),
         "close": shortest_text(row.close_units, price),
-        "volume": float_volume(listing, row) or shortest_text(row.volume_units, listing.size_decimals),
+        "volume": volume_with_float_noise(listing, row) or shortest_text(row.volume_units, listing.size_decimals),
     }
 
 

@@ -54,17 +54,19 @@ class CoinbaseAdvancedSession(PlainSession):
         try:
             asked = msgspec.json.decode(text)
         except msgspec.DecodeError:
-            return [_failure("failure to parse message")]
+            return [_encode_error("failure to parse message")]
         if not isinstance(asked, dict) or asked.get("type") not in ("subscribe", "unsubscribe"):
-            return [_failure("type is required and must be subscribe or unsubscribe")]
+            return [_encode_error("type is required and must be subscribe or unsubscribe")]
         channel = asked.get("channel")
         products = asked.get("product_ids") or []
         if channel not in (_TRADES, _BOOKS, _HEARTBEATS) or not isinstance(products, list):
-            return [_failure(f"channel {channel} is not supported")]
+            return [_encode_error(f"channel {channel} is not supported")]
         unknown = [name for name in products if not self._is_known(name, moment)]
         if unknown or (channel != _HEARTBEATS and not products):
             return [
-                _failure(f"{', '.join(map(str, unknown))} is not a valid product_id" if unknown else "no product_ids")
+                _encode_error(
+                    f"{', '.join(map(str, unknown))} is not a valid product_id" if unknown else "no product_ids"
+                )
             ]
         if asked["type"] == "unsubscribe":
             return self._unsubscribe(channel, products, moment)
@@ -85,17 +87,17 @@ class CoinbaseAdvancedSession(PlainSession):
             return ()
         self._heartbeat_ns = wall_ns
         self._heartbeats += 1
-        event = {"current_time": _go_time(moment.now_ns), "heartbeat_counter": str(self._heartbeats)}
-        return [self._message(_HEARTBEATS, [event], moment)]
+        event = {"current_time": _format_go_time(moment.now_ns), "heartbeat_counter": str(self._heartbeats)}
+        return [self._encode_message(_HEARTBEATS, [event], moment)]
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return updates of at most a hundred trades each, newest first inside a message."""
         pages = (trades[n : n + _MESSAGE_TRADES_MAX] for n in range(0, len(trades), _MESSAGE_TRADES_MAX))
-        return [self._message(_TRADES, [_event(feed, page, "update")], moment) for page in pages]
+        return [self._encode_message(_TRADES, [_encode_trades_event(feed, page, "update")], moment) for page in pages]
 
     def snapshot(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return one snapshot message."""
-        return [self._message(_TRADES, [_event(feed, trades, "snapshot")], moment)]
+        return [self._encode_message(_TRADES, [_encode_trades_event(feed, trades, "snapshot")], moment)]
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:
         """Return one ``l2_data`` message."""
@@ -108,7 +110,7 @@ class CoinbaseAdvancedSession(PlainSession):
         updates = ",".join(filter(None, level_texts(step.best(), form, (-1, -1), sides=("bid", "offer"))))
         kind = "snapshot" if step.is_snapshot else "update"
         event = msgspec.Raw(f'{{"type":"{kind}","product_id":"{product}","updates":[{updates}]}}'.encode())
-        return [self._message("l2_data", [event], moment)]
+        return [self._encode_message("l2_data", [event], moment)]
 
     def _is_known(self, name: object, moment: Moment) -> bool:
         return isinstance(name, str) and name in self._feeds and self._feeds[name].is_listed(moment.now_ns)
@@ -116,9 +118,9 @@ class CoinbaseAdvancedSession(PlainSession):
     def _subscribe(self, channel: str, products: Sequence[str], moment: Moment) -> list[ToSend]:
         if channel == _HEARTBEATS:
             self._wants_heartbeats = True
-            return [self._subscriptions(moment)]
+            return [self._encode_subscriptions(moment)]
         if channel == _BOOKS and len({*self._books, *products}) > _BOOKS_MAX:
-            return [_failure("too many L2 streams requested in a single session")]
+            return [_encode_error("too many L2 streams requested in a single session")]
         answers: list[ToSend] = []
         for name in products:
             feed = self._feeds[name]
@@ -130,7 +132,7 @@ class CoinbaseAdvancedSession(PlainSession):
             feed.join(self, now_ns=moment.now_ns)
             self._products[name] = None
             answers += self.snapshot(feed, feed.newest(self._limits.snapshot_trades), moment)
-        return [*answers, self._subscriptions(moment)]
+        return [*answers, self._encode_subscriptions(moment)]
 
     def _unsubscribe(self, channel: str, products: Sequence[str], moment: Moment) -> list[ToSend]:
         if channel == _HEARTBEATS:
@@ -143,17 +145,17 @@ class CoinbaseAdvancedSession(PlainSession):
             for name in products:
                 self._books.pop(name, None)
                 self._feeds[name].book.leave(self)
-        return [self._subscriptions(moment)]
+        return [self._encode_subscriptions(moment)]
 
-    def _subscriptions(self, moment: Moment) -> bytes:
+    def _encode_subscriptions(self, moment: Moment) -> bytes:
         channels: dict[str, object] = {_TRADES: list(self._products)} if self._products else {}
         if self._books:
             channels[_BOOKS] = list(self._books)
         if self._wants_heartbeats:
             channels[_HEARTBEATS] = [_HEARTBEATS]
-        return self._message("subscriptions", [{"subscriptions": channels}], moment)
+        return self._encode_message("subscriptions", [{"subscriptions": channels}], moment)
 
-    def _message(self, channel: str, events: Sequence[object], moment: Moment) -> bytes:
+    def _encode_message(self, channel: str, events: Sequence[object], moment: Moment) -> bytes:
         message = {
             "channel": channel,
             "client_id": "",
@@ -166,7 +168,7 @@ class CoinbaseAdvancedSession(PlainSession):
         return msgspec.json.encode(message)
 
 
-def _event(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> msgspec.Raw:
+def _encode_trades_event(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> msgspec.Raw:
     listing = feed.source.listing
     product = (listing.alias_of or listing.symbol).replace("/", "-")  # an alias's trades carry the main product's id
     price = number_writer(listing.price_decimals, is_shortest=True)
@@ -184,10 +186,10 @@ def _iso_nanoseconds(time_ns: int) -> str:
     return f"{format_ns(seconds * SECOND_NS)[:-1]}.{rest:09d}Z"
 
 
-def _go_time(time_ns: int) -> str:
+def _format_go_time(time_ns: int) -> str:
     text = _iso_nanoseconds(time_ns)
     return f"{text[:10]} {text[11:-1]} +0000 UTC m=+{time_ns // SECOND_NS % 10**6}.{time_ns % SECOND_NS:09d}"
 
 
-def _failure(message: str) -> bytes:
+def _encode_error(message: str) -> bytes:
     return msgspec.json.encode({"type": "error", "message": message})

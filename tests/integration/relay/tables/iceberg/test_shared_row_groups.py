@@ -11,7 +11,7 @@ from relay.model.kinds.storage import STORED_TIME
 from relay.model.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.iceberg.row_groups import RowGroup
-from relay.tables.schema import fitted
+from relay.tables.schema import conform_to_schema
 from relay.tables.store.bulk import BulkWriter
 
 TICKERS = [f"C{number:03}/USDT.BINANCE" for number in range(120)]
@@ -34,7 +34,7 @@ def stored(tmp_path_factory):
         columns["time"] = pa.array(times // 1_000, STORED_TIME)
         columns |= {name: pa.repeat(-1, len(names)) for name in ("log_partition", "log_offset")}
         view = writer.view(QUOTE.storage.table, TICKERS[0])
-        writer.commit(view, view.write(fitted(pa.table(columns), QUOTE.storage.columns)))
+        writer.commit(view, view.write(conform_to_schema(pa.table(columns), QUOTE.storage.columns)))
         keys += zip(names.tolist(), times.tolist(), numbers.tolist(), strict=True)
     return writer.view(QUOTE.storage.table, TICKERS[0]).snapshot(), sorted(keys)
 

@@ -103,7 +103,7 @@ def test_on_a_local_disk_only_commits_of_many_tickers_share_a_file_and_an_ended_
     settings = lake_in(tmp_path)
     tables = open_writable_tables(settings)
     buckets = archive(tables, 0)
-    tables.share_files("quotes")
+    tables.enable_shared_bucket_files("quotes")
     assert [archive(tables, batch) for batch in range(1, 5)] == [1] * 4
     assert compacted(settings, now_ns=FIRST_DAY_NS + 1).commits == 0, "too few for the running hour"
     assert archive(tables, 5) == 1

@@ -13,7 +13,7 @@ from relay.tables import TableSettings
 from relay.tables.iceberg import data_files
 from relay.tables.read import rows_before
 from relay.tables.read.quote_joins import QuoteLookup
-from relay.tables.schema import fitted
+from relay.tables.schema import conform_to_schema
 from relay.tables.store.bulk import BulkWriter
 
 TICKER = "BTC/USDT.BINANCE"
@@ -29,7 +29,7 @@ def quotes(ticker, times, numbers):
     columns |= {"time": pa.array(times // 1_000, STORED_TIME), "time_ns": times, "received_ns": times + 1}
     columns |= {name: pa.repeat(-1, len(times)) for name in ("log_partition", "log_offset")}
     columns["ask_price"] = prices.take(pa.array(np.arange(len(times)), mask=numbers % 5_000 == 0))
-    return fitted(pa.table(columns), QUOTE.storage.columns)
+    return conform_to_schema(pa.table(columns), QUOTE.storage.columns)
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -9,7 +9,7 @@ import pytest
 
 from relay.model.books.journal import BookJournal
 from relay.model.books.levels import PriceLevels
-from relay.model.evidence import joined, proved, runs_of, spans_of
+from relay.model.evidence import find_consecutive_runs, joined, proved, unrefuted_spans
 from relay.model.kinds.registry import GAP, TICK
 from relay.model.ranges import Range, intersect
 from relay.observability import Counters
@@ -75,8 +75,10 @@ def by_rows(lake):
     found = {}
     for ticker in set(rows["ticker"].to_pylist()):
         own = rows.filter(pa.compute.equal(rows["ticker"], ticker))
-        spans = spans_of(open_tables(lake).read_spans(TICK, ticker, within=EVER), GAP.storage.columns.empty_table())
-        found[ticker] = len(own), tuple(proved(joined(runs_of(own)), spans))
+        spans = unrefuted_spans(
+            open_tables(lake).read_spans(TICK, ticker, within=EVER), GAP.storage.columns.empty_table()
+        )
+        found[ticker] = len(own), tuple(proved(joined(find_consecutive_runs(own)), spans))
     return found
 
 

@@ -13,7 +13,7 @@ from relay.tables.iceberg import data_files
 from relay.tables.iceberg.row_groups import RowGroup
 from relay.tables.read import series_index, series_snapshot
 from relay.tables.reader import open_tables
-from relay.tables.schema import fitted
+from relay.tables.schema import conform_to_schema
 from relay.tables.store.bulk import BulkWriter
 from relay.tables.verify.reads import MarketReads
 from tests.support.servers.reader import remote_tables, running_reader
@@ -39,7 +39,7 @@ def book_rows(ticker, count, levels, start_ns=START_NS):
     steps = np.tile(np.arange(1, levels // 2 + 1), count)
     for name, values in zip(LEVEL_COLUMNS, (1_000 - steps, steps, 1_000 + steps, steps), strict=True):
         columns[name] = pa.ListArray.from_arrays(np.arange(count + 1) * (levels // 2), values)
-    return fitted(pa.table(columns), BOOK.storage.columns)
+    return conform_to_schema(pa.table(columns), BOOK.storage.columns)
 
 
 def stored(folder, *parts):

@@ -21,7 +21,7 @@ from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
-from relay.tables.upkeep.compaction import CompactionRules, SmallFile, compact, groups_of
+from relay.tables.upkeep.compaction import CompactionRules, SmallFile, compact, plan_merge_groups
 from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance_service import maintain_once
 from spark_jobs.runtime.checkpoints import lock_checkpoints
@@ -277,7 +277,7 @@ def small(path: str, *, rows: int = 10, size_bytes: int = 1_000, partition: str 
 
 def test_groups_hold_small_files_of_one_partition_in_order_up_to_their_bounds():
     rules = CompactionRules(target_file_bytes=2_500, small_file_bytes=2_000, small_files_min=3, rows_max=100)
-    found = groups_of(
+    found = plan_merge_groups(
         [
             *(small(f"a{place}", place=9 - place) for place in range(4)),
             *(small(f"b{place}", partition="b") for place in range(2)),

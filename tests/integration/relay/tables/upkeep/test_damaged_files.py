@@ -27,7 +27,7 @@ from relay.tables.backup.upload import upload_tables
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.manifests import FILE_SUMMARIES
 from relay.tables.errors import DamagedFileError
-from relay.tables.iceberg.checked_reads import Protection, check_file
+from relay.tables.iceberg.checked_reads import ChecksumProtection, check_file
 from relay.tables.iceberg.files import SyncedFileIO
 from relay.tables.iceberg.row_groups import row_groups
 from relay.tables.port import FeedRange
@@ -141,7 +141,7 @@ def test_a_check_finds_a_flip_of_any_byte_but_those_of_the_mark(lake):
             unnoticed[place] = check_file(file)
         flip(path, place, place % 8)
     mark = sound.rindex(b"MRC1")
-    assert unnoticed == dict.fromkeys(range(mark, mark + 4), Protection.PAGES)
+    assert unnoticed == dict.fromkeys(range(mark, mark + 4), ChecksumProtection.PAGES)
 
 
 def test_the_page_checksums_of_another_engine_are_checked(lake):
@@ -252,8 +252,8 @@ def test_a_checksum_from_a_rewrite_is_never_taken_for_one_from_the_start(lake):
     for day, writing in enumerate((without_checksums, as_spark, nullcontext)):
         with writing():
             add_ticks(lake.writer, range(100 * day, 100 * day + 10), day=day)
-    assert protections() == [Protection.NONE, Protection.PAGES, Protection.FULL]
-    rewritten = [Protection.SINCE_REWRITE, Protection.SINCE_REWRITE, Protection.FULL]
+    assert protections() == [ChecksumProtection.NONE, ChecksumProtection.PAGES, ChecksumProtection.FULL]
+    rewritten = [ChecksumProtection.SINCE_REWRITE, ChecksumProtection.SINCE_REWRITE, ChecksumProtection.FULL]
     compact_all(lake.settings)
     assert protections() == rewritten
     add_ticks(lake.writer, range(10, 20))
@@ -273,7 +273,9 @@ def test_a_check_of_a_range_gives_each_of_its_files_a_verdict(lake):
         (10, Range(at(10), at(19) + 1), True),
     ]
     assert len(lake.reader.check_files("tick", None, within=EVERYTHING)) == 4
-    assert [one.protection for one in lake.reader.check_files("ohlc", BTC, within=span(0, 1))] == [Protection.FULL]
+    assert [one.protection for one in lake.reader.check_files("ohlc", BTC, within=span(0, 1))] == [
+        ChecksumProtection.FULL
+    ]
     assert lake.reader.check_files("book", BTC, within=EVERYTHING) == []
 
 
@@ -429,7 +431,7 @@ def test_files_of_a_disk_that_was_away_are_taken_only_by_name_and_never_removed(
     replaced = stored_paths(lake.settings, "ticks")[0]
     compact_all(lake.settings)
     with closing(TableMaintenance(lake.settings)) as tables:
-        tables.reclaim("ticks")
+        tables.reclaim_disk_space("ticks")
         tables.remove_orphans("ticks", older_than=datetime.max.replace(tzinfo=UTC))
     assert (path.exists(), replaced.exists()) == (True, False)
 

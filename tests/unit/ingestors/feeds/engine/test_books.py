@@ -9,11 +9,11 @@ from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
 from ingestors.feeds.engine.books import buffer
 from ingestors.feeds.engine.books.engine import BookEngine
 from ingestors.feeds.engine.books.schedule import BookAction
-from ingestors.feeds.engine.connections.isolation import IsolatedBooks
+from ingestors.feeds.engine.connections.isolation import FaultIsolatingProtocol
 from ingestors.feeds.engine.freshness import ConnectionFreshness
 from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, LostCause
 from relay.model.books.journal import BookJournal
-from relay.model.books.levels import is_within
+from relay.model.books.levels import is_best_within_bounds
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.support.feeds.book_world import PROTOCOLS, START_NS, TURN_NS, BookWorld, Kept
 from tests.support.feeds.books import levels_of, pager, step_levels, stored_books, table_of
@@ -179,7 +179,7 @@ def test_outside_the_range_of_its_snapshot_a_book_is_incomplete():
     assert kept.journal.levels is None
     kept.engine.on_change(BookChange("T", b"[[99,0],[90,0],[80,1]]", b"", START_NS, START_NS, False, 51, 50))
     assert kept.journal.bounds == (90, 110)
-    assert not is_within(kept.journal.levels.best(), kept.journal.bounds)
+    assert not is_best_within_bounds(kept.journal.levels.best(), kept.journal.bounds)
     assert kept.engine.on_timer(START_NS + TURN_NS) is BookAction.FETCH
 
 
@@ -239,7 +239,7 @@ def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(a
     ]
     for _ in range(400):
         protocols = [
-            IsolatedBooks(make(), bytes_max=10**6)
+            FaultIsolatingProtocol(make(), bytes_max=10**6)
             for make in (PROTOCOLS[api], BinanceQuoteProtocol, KrakenQuoteProtocol)
         ]
         for protocol, seed in zip(protocols, seeds, strict=True):
@@ -250,7 +250,7 @@ def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(a
             for event in protocol.on_message(bytes(damaged), world.now_ns):
                 if isinstance(event, BookChange):
                     kept.engine.on_change(event)
-        protocol = IsolatedBooks(PROTOCOLS[api](), bytes_max=10**6)
+        protocol = FaultIsolatingProtocol(PROTOCOLS[api](), bytes_max=10**6)
         protocol.subscribe([listing])
         [event] = protocol.on_message(text[: rng.randrange(len(text))], world.now_ns)
         assert (type(event), event.ticker) == (BadMessage, ticker)

@@ -1,6 +1,6 @@
 import pytest
 
-from ingestors.feeds.engine.clock_steps import ForwardClockSteps
+from ingestors.feeds.engine.clock_steps import ForwardClockStepDetector
 
 MS = 10**6
 
@@ -12,7 +12,7 @@ MS = 10**6
 def test_only_steps_count_and_not_the_time_that_passes(steps_ms, total_ms):
     monotonic_ns = 5_000 * MS
     wall_ns = 1_700_000_000_000 * MS
-    steps = ForwardClockSteps()
+    steps = ForwardClockStepDetector()
     for step_ms in [0, *steps_ms]:
         monotonic_ns += 7_000 * MS
         wall_ns += (7_000 + step_ms) * MS

@@ -6,8 +6,8 @@ import pytest
 
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.feeds.engine.connections.commands import PlanRules
-from ingestors.feeds.engine.connections.lifetime import Lifetime
-from ingestors.feeds.engine.connections.reconnect import ConnectGate, Rank
+from ingestors.feeds.engine.connections.lifetime import ConnectionLifetimeEstimator
+from ingestors.feeds.engine.connections.reconnect import ConnectGate, ConnectPriority
 from ingestors.feeds.engine.values import Leave, LostCause, Subscribed
 from tests.support.feeds.live import SECOND_NS
 from tests.unit.ingestors.feeds.engine.plans import LIMITS, PlannedExchange
@@ -100,7 +100,7 @@ def test_a_used_up_window_is_named_as_the_reason():
 
 
 def test_a_lifetime_is_learned_from_three_closes_at_about_one_age():
-    lifetime = Lifetime(None)
+    lifetime = ConnectionLifetimeEstimator(None)
     for generation, seconds in enumerate((10_400, 10_002, 10_592), 1):
         assert lifetime.ns is None
         lifetime.on_closed(seconds * SECOND_NS, generation * 3 * HOUR_NS)
@@ -108,7 +108,7 @@ def test_a_lifetime_is_learned_from_three_closes_at_about_one_age():
 
 
 def test_neither_one_outage_nor_closes_at_any_age_are_a_lifetime():
-    lifetime = Lifetime(None)
+    lifetime = ConnectionLifetimeEstimator(None)
     for _ in range(20):
         lifetime.on_closed(HOUR_NS, HOUR_NS)
     for day, hours in enumerate((5, 2, 9, 3), 1):
@@ -117,9 +117,9 @@ def test_neither_one_outage_nor_closes_at_any_age_are_a_lifetime():
 
 
 def test_a_daily_cut_soon_after_each_replacement_is_no_lifetime():
-    lifetime = Lifetime(24 * HOUR_NS)
+    lifetime = ConnectionLifetimeEstimator(24 * HOUR_NS)
     for day in range(1, 10):
-        lifetime.on_lived(23 * HOUR_NS)
+        lifetime.on_still_open(23 * HOUR_NS)
         lifetime.on_closed(HOUR_NS, day * 24 * HOUR_NS)
     assert lifetime.ns == 24 * HOUR_NS
 
@@ -130,12 +130,12 @@ def test_an_endpoint_that_keeps_failing_does_not_hold_up_the_hosts_others(outcom
     books = set(range(10))
     for now_ns in range(0, 210 * SECOND_NS, SECOND_NS // 10):
         for key in "abcde":
-            if gate.admits(key, Rank(activity=1_000), now_ns, room=3, endpoint="trades"):
+            if gate.admits(key, ConnectPriority(activity=1_000), now_ns, room=3, endpoint="trades"):
                 gate.failed(key, outcome, now_ns, rules=PlanRules(), jitter=lambda _: 0)
                 gate.finished(key, now_ns)
         if now_ns >= 200 * SECOND_NS:
             for key in sorted(books):
-                if gate.admits(key, Rank(has_no_books=False), now_ns, room=3, endpoint="books"):
+                if gate.admits(key, ConnectPriority(has_no_books=False), now_ns, room=3, endpoint="books"):
                     gate.succeeded(key, now_ns)
                     books.remove(key)
     assert not books
@@ -147,7 +147,7 @@ def test_after_maintenance_an_endpoint_follows_the_first_success_once_unless_it_
     refusal = CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503", wait_ns)
 
     def admits(endpoint, second):
-        return gate.admits(endpoint, Rank(), second * SECOND_NS, room=3, endpoint=endpoint)
+        return gate.admits(endpoint, ConnectPriority(), second * SECOND_NS, room=3, endpoint=endpoint)
 
     def books_fail_and_quotes_connect(second):
         gate.failed("books", refusal, second * SECOND_NS, rules=PlanRules(), jitter=lambda _: 0)

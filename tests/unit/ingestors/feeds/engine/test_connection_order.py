@@ -20,7 +20,7 @@ T0 = 1_700_000_000_000 * MS
 
 def engine_of(sequencer):
     engine = MessageEngine(sequencer, quiet_ns=0)
-    engine.follow_state()
+    engine.treat_messages_as_states()
     engine.on_connected()
     return engine
 

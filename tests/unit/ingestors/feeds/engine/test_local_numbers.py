@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from ingestors.feeds.engine.local_numbers import Bridge, LocalNumbering
+from ingestors.feeds.engine.local_numbers import InterruptionCoverage, LocalNumbering
 from ingestors.feeds.engine.values import LiveTrade
 from relay.model.evidence import LOCAL_NUMBERS
 
@@ -41,11 +41,11 @@ def test_whatever_is_missed_repeated_or_late(seed):
             # REST is behind the stream or ahead of it.
             end = at + chance.randint(-6, 6)
             page = trades(end - chance.choice([10, 60]), end)
-            bridge = numbering.bridge(page)
-            if bridge is Bridge.COMPLETE and (numbering.is_holding or end >= at):
+            bridge = numbering.interruption_coverage(page)
+            if bridge is InterruptionCoverage.COMPLETE and (numbering.is_holding or end >= at):
                 missed, held = numbering.resume(page)
                 out += missed + held
-            elif bridge is Bridge.TOO_SHORT:
+            elif bridge is InterruptionCoverage.TOO_SHORT:
                 out += numbering.restart()
         elif numbering.is_holding:
             out += numbering.restart()
@@ -63,10 +63,10 @@ def test_a_page_that_holds_the_last_trade_and_the_first_new_one_continues_the_ru
     last = numbering.on_live(trades(0, 5))[-1].number
     numbering.interrupt()
     assert numbering.on_live(trades(9, 11)) == []
-    assert [numbering.bridge(trades(*span)) for span in ((0, 9), (5, 12), (4, 10))] == [
-        Bridge.BEHIND,
-        Bridge.TOO_SHORT,
-        Bridge.COMPLETE,
+    assert [numbering.interruption_coverage(trades(*span)) for span in ((0, 9), (5, 12), (4, 10))] == [
+        InterruptionCoverage.BEHIND,
+        InterruptionCoverage.TOO_SHORT,
+        InterruptionCoverage.COMPLETE,
     ]
     missed, held = numbering.resume(trades(4, 14))
     assert (ids(missed), ids(held), held[-1].number) == ([5, 6, 7, 8], [9, 10, 11], last + 7)
@@ -74,7 +74,7 @@ def test_a_page_that_holds_the_last_trade_and_the_first_new_one_continues_the_ru
 
 def test_a_new_attempt_leaves_out_what_the_one_before_may_have_published():
     numbering = LocalNumbering(resume_after=T0_NS // 1_000 + 10**6, resumed_ns=trades(0, 3)[-1].time_ns)
-    assert numbering.on_repeated(trades(3, 6)) == []
+    assert numbering.on_snapshot_trades(trades(3, 6)) == []
     found = numbering.on_live(trades(0, 8))
     assert (ids(found), found[0].number) == ([6, 7], T0_NS // 1_000 + 10**6 + 2)
 
@@ -103,6 +103,6 @@ def test_what_a_mute_connection_has_missed_before_it_was_replaced_is_fetched():
     numbering.on_live(trades(0, 1))
     numbering.on_replaced()
     assert numbering.on_live(trades(6, 7)) + numbering.on_live(trades(7, 8)) == []
-    assert numbering.bridge(trades(0, 8)) is Bridge.COMPLETE
+    assert numbering.interruption_coverage(trades(0, 8)) is InterruptionCoverage.COMPLETE
     missed, held = numbering.resume(trades(0, 8))
     assert (ids(missed), ids(held)) == ([1, 2, 3, 4, 5], [6, 7])

@@ -10,7 +10,7 @@ from ingestors.feeds.engine.messages.numbering import Numbering
 from ingestors.feeds.engine.messages.order import MessageOrder
 from ingestors.feeds.engine.messages.staleness import StateStaleness
 from ingestors.feeds.engine.ordering import Latest, Rising
-from ingestors.feeds.engine.quiet import QuietTime
+from ingestors.feeds.engine.quiet import QuietTimeTracker
 from ingestors.feeds.engine.resumption import local_resumption
 from ingestors.feeds.engine.values import BookChange, Connected, LiveTrade, Stalled, Trades
 from relay.model.books.validity import TimestampCheck
@@ -43,11 +43,11 @@ def test_a_time_from_the_future_is_passed_on_as_suspect_and_hides_no_later_state
 def test_a_suspect_state_is_stored_only_once_it_is_confirmed():
     for is_confirmed, stored, gaps in ((True, [3], 0), (False, [], 1)):
         order = order_of_states(Latest)
-        numbering = Numbering(order, QuietTime())
+        numbering = Numbering(order, QuietTimeTracker())
         order.timestamps.is_suspect = True
         numbering.number(quote(3), T0)
         assert (numbering.take_rows(), numbering.is_whole) == ([], False)
-        numbering.decide(is_confirmed=is_confirmed)
+        numbering.resolve_suspect_messages(is_confirmed=is_confirmed)
         assert ([row.sequence for row in numbering.take_rows()], numbering.gap_count) == (stored, gaps)
 
 
@@ -97,8 +97,8 @@ def test_after_three_failed_fetches_a_book_subscribes_again():
 def test_the_deltas_of_a_connection_that_is_ahead_wait_until_the_book_has_reached_them():
     replacement = ReplacementMessages()
     delta = BookChange("T", b"", b"", T0, T0, sequence=8, previous=7)
-    replacement.add_ahead(delta)
-    assert [replacement.take_reached(sequence) for sequence in (6, 7, 8)] == [None, delta, None]
+    replacement.buffer_future_delta(delta)
+    assert [replacement.pop_applicable_delta(sequence) for sequence in (6, 7, 8)] == [None, delta, None]
 
 
 def test_a_lag_begins_at_the_limit_and_ends_at_half_of_it_but_not_without_a_connection():

@@ -205,7 +205,7 @@ def test_a_feed_hears_of_a_replacement_before_its_socket_has_had_a_trade():
 
 def following_quotes(ordering, proof):
     engine = MessageEngine(ordering, quiet_ns=SECOND_NS)
-    engine.follow_state()
+    engine.treat_messages_as_states()
     engine.on_connection_assigned(proof)
     engine.on_connected()
     return engine

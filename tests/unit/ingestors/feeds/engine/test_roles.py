@@ -107,7 +107,7 @@ class Stage:
             words.append("ready")
         if isinstance(role, Ended):
             words += [f"{_named(role.cut)} for {role.cut.successor}"] if role.cut else filter(None, [role.failure])
-        elif (standby := role.relied_on) is not None:
+        elif (standby := role.reported_standby) is not None:
             words.append(f"relies on {standby.attempt}" + (f" from {_named(standby.mark)}" if standby.mark else ""))
         return ", ".join(words)
 

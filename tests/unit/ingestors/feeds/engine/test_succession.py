@@ -13,7 +13,7 @@ TIMES_MS = (1, 2, 2, 2, 3, 4)
 def _engine(strategy):
     engine = MessageEngine(strategy, quiet_ns=0)
     if strategy is not DistinctEvents:
-        engine.follow_state()
+        engine.treat_messages_as_states()
     engine.on_connected()
     return engine
 

@@ -9,7 +9,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ingestors.feeds.engine.commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapFillRules, GapPhase
+from ingestors.feeds.engine.commands import (
+    EmitGap,
+    EmitTrades,
+    FeedCommand,
+    FeedPhase,
+    FetchMissingTrades,
+    GapFillRules,
+    GapPhase,
+)
 from ingestors.feeds.engine.trades import TradeEngine
 from ingestors.feeds.engine.values import LatestTrade, LiveTrade, LostCause
 
@@ -27,15 +35,15 @@ def trades(numbers: Iterable[int]) -> list[LiveTrade]:
 
 
 def emitted(commands: Iterable[FeedCommand]) -> list[int]:
-    return [t.number for c in commands if isinstance(c, Emit) for t in c.trades]
+    return [t.number for c in commands if isinstance(c, EmitTrades) for t in c.trades]
 
 
 def gaps(commands: Iterable[FeedCommand]) -> list[tuple[GapPhase, int | None, int | None]]:
     return [(c.state, c.first, c.last) for c in commands if isinstance(c, EmitGap)]
 
 
-def fills(commands: Iterable[FeedCommand]) -> list[Fill]:
-    return [c for c in commands if isinstance(c, Fill)]
+def fills(commands: Iterable[FeedCommand]) -> list[FetchMissingTrades]:
+    return [c for c in commands if isinstance(c, FetchMissingTrades)]
 
 
 class Counts(Counter[str]):
@@ -84,11 +92,11 @@ def test_a_hole_is_declared_after_the_hold_and_later_trades_go_on() -> None:
     feed.on_trades(trades([5, 6]), 0)
     commands = feed.on_timer(50 * MS)
     assert gaps(commands) == [(GapPhase.OPEN, 2, 4)]
-    assert fills(commands) == [Fill(2, 4, T0 + SECOND)]
+    assert fills(commands) == [FetchMissingTrades(2, 4, T0 + SECOND)]
     assert emitted(commands) == [5, 6]
     filled = feed.on_filled(trades([2, 3, 4]))
     assert emitted(filled) == [2, 3, 4]
-    assert all(c.is_backfill for c in filled if isinstance(c, Emit))
+    assert all(c.is_backfill for c in filled if isinstance(c, EmitTrades))
     assert gaps(filled) == [(GapPhase.FILLED, 2, 4)]
     assert counts["feed.backfilled"] == 3
     assert len(feed._gaps) == 0
@@ -144,7 +152,7 @@ def test_a_lost_connection_is_a_gap_at_once_and_its_hole_is_fetched_case_59() ->
     commands = feed.on_timer(41 * SECOND)
     assert gaps(commands) == [(GapPhase.OPEN, 3, 8), (GapPhase.FILLED, 3, 2)]
     assert next(c for c in commands if isinstance(c, EmitGap)).cause is LostCause.DISCONNECT
-    assert fills(commands) == [Fill(3, 8, T0 + 2 * SECOND)]
+    assert fills(commands) == [FetchMissingTrades(3, 8, T0 + 2 * SECOND)]
     assert feed.state is FeedPhase.UP
 
 
@@ -154,7 +162,7 @@ def test_a_silent_market_after_a_reconnect_is_looked_at() -> None:
     feed.on_connected(SECOND)
     assert fills(feed.on_timer(2 * SECOND)) == []
     (fetch_latest,) = fills(feed.on_timer(3 * SECOND))
-    assert fetch_latest == Fill(3, None, T0 + 2 * SECOND)
+    assert fetch_latest == FetchMissingTrades(3, None, T0 + 2 * SECOND)
     found = feed.on_filled(trades([3, 4]))
     assert emitted(found) == [3, 4]
     assert gaps(feed.on_fill_done(fetch_latest)) == [(GapPhase.FILLED, 3, 4)]
@@ -179,7 +187,7 @@ def test_a_proof_of_newer_trades_declares_the_tail() -> None:
     assert feed.on_latest(LatestTrade("X", 3, T0 + 9 * SECOND), 0) == []
     commands = feed.on_timer(50 * MS)
     assert gaps(commands) == [(GapPhase.OPEN, 2, 3)]
-    assert fills(commands) == [Fill(2, 3, T0 + SECOND)]
+    assert fills(commands) == [FetchMissingTrades(2, 3, T0 + SECOND)]
 
 
 def test_a_proof_that_nothing_is_missing_moves_the_time_reached() -> None:
@@ -284,7 +292,7 @@ class Run:
         self.count, self.gone, self.now = count, gone, 0
         self.feed, _ = engine(resume_after=0)
         self.commands: list[FeedCommand] = []
-        self.open_fills: list[Fill] = []
+        self.open_fills: list[FetchMissingTrades] = []
         self.took(self.feed.start())
 
     def took(self, new: list[FeedCommand]) -> None:
@@ -340,7 +348,7 @@ def test_every_id_is_emitted_once_or_said_to_be_unfillable(
     assert lost <= gone
     assert not lost & set(seen)
     assert len(run.feed._gaps) == 0
-    live = [t.number for c in run.commands if isinstance(c, Emit) and not c.is_backfill for t in c.trades]
+    live = [t.number for c in run.commands if isinstance(c, EmitTrades) and not c.is_backfill for t in c.trades]
     assert live == sorted(live)
 
 
@@ -408,7 +416,7 @@ def test_a_long_fill_survives_failures_while_it_makes_progress_and_resumes_where
         feed.on_filled(trades([number]))
         assert feed.on_fill_failed(fill, hours * 3_600 * SECOND, is_final=False) == []
         (fill,) = fills(feed.on_timer((hours * 3_600 + 1) * SECOND))
-        assert fill == Fill(number + 1, 8, trade(number).time_ns)
+        assert fill == FetchMissingTrades(number + 1, 8, trade(number).time_ns)
     assert gaps(feed.on_fill_failed(fill, 4 * 3_600 * SECOND, is_final=False))[0] == (GapPhase.UNFILLABLE, 5, 8)
 
 

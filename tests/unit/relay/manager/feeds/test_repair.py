@@ -12,7 +12,7 @@ import pytest
 from relay.errors import PeerError, RetryableError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.feeds.engine.repair import read_replay
+from relay.manager.feeds.engine.repair import parse_replay_request
 from relay.manager.feeds.repairs import RepairService, replay
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION_FRAME, decode_record, encode
@@ -49,7 +49,7 @@ class Log:
 
     def ask(self, **fields: object) -> tuple[int, list[str], int]:
         request = request_pb2.ReplayRequest(**{"topic": TOPIC, **fields})  # type: ignore[arg-type]
-        response = replay(self.log, TICK_TOPIC, read_replay(request))
+        response = replay(self.log, TICK_TOPIC, parse_replay_request(request))
         ticks = [decode_record(record)[1] for record in response.records]
         assert all(isinstance(t, market_pb2.Tick) and t.ticker == BTC for t in ticks)
         return response.status, [t.trade_id for t in ticks if isinstance(t, market_pb2.Tick)], response.next_from
@@ -96,7 +96,7 @@ def test_gaps_that_touch_the_range_are_replayed() -> None:
         gap = market_pb2.Gap(ticker=BTC, from_trade_id=str(first), to_trade_id=str(last) if last else "")
         log.append(BTC, "gap", gap)
     request = request_pb2.ReplayRequest(topic=f"{BTC}|gap", from_trade_id="4", to_trade_id="30")
-    response = replay(log.log, TICK_TOPIC, read_replay(request))
+    response = replay(log.log, TICK_TOPIC, parse_replay_request(request))
     assert len(response.records) == 3
 
 
@@ -122,7 +122,7 @@ def test_records_that_are_no_messages_are_passed_over() -> None:
 )
 def test_a_question_that_makes_no_sense_is_refused_with_words(fields: dict[str, object], code: str) -> None:
     with pytest.raises(PeerError) as caught:
-        read_replay(request_pb2.ReplayRequest(**fields))  # type: ignore[arg-type]
+        parse_replay_request(request_pb2.ReplayRequest(**fields))  # type: ignore[arg-type]
     assert caught.value.code == code
     assert "expected" in str(caught.value)
 
@@ -151,7 +151,7 @@ def test_bars_come_by_the_time_they_were_made_with_their_revisions_and_of_the_as
         request = request_pb2.ReplayRequest(
             topic=f"{BTC}|ohlc:60", start=T0 + start, end=T0 + end, from_sequence=cursor, limit=limit
         )
-        response = replay(log, HISTORY_TOPIC, read_replay(request))
+        response = replay(log, HISTORY_TOPIC, parse_replay_request(request))
         bars = [decode_record(record)[1] for record in response.records]
         return [(bar.timestamp, bar.revision) for bar in bars], response.next_from
 
@@ -185,13 +185,13 @@ def test_a_question_that_is_asked_again_while_the_log_is_slow_costs_one_scan_and
     replays = RepairService(pool, topic_prefix="")
     asked = request_pb2.ReplayRequest(topic=TOPIC, publisher_epoch=7, from_sequence=1, to_sequence=1)
     for routing in ((b"one",), (b"one",), (b"two",), (b"one",)):
-        assert replays.ask(read_replay(asked), routing) is None
+        assert replays.ask(parse_replay_request(asked), routing) is None
     log.go.set()
     answers = pool.finish()
     assert [answer.routing for answer in answers] == [(b"one",), (b"two",)]
     assert all(answer.message.status == Status.OK for answer in answers)
     assert log.reads == 1
-    assert replays.ask(read_replay(asked), (b"one",)) is None
+    assert replays.ask(parse_replay_request(asked), (b"one",)) is None
     pool.finish()
     assert log.reads == 2
 
@@ -201,7 +201,7 @@ def test_gaps_by_trade_ids_are_all_found_although_there_are_more_of_them_than_id
     for state in ("OPEN", "FILLED", "OPEN", "FILLED"):
         log.append(BTC, "gap", market_pb2.Gap(ticker=BTC, from_trade_id="2", to_trade_id="3", state=state))
     asked = request_pb2.ReplayRequest(topic=f"{BTC}|gap", from_trade_id="2", to_trade_id="3", limit=10)
-    assert len(replay(log.log, TICK_TOPIC, read_replay(asked)).records) == 4
+    assert len(replay(log.log, TICK_TOPIC, parse_replay_request(asked)).records) == 4
 
 
 def test_a_replay_by_time_of_more_records_than_one_scan_reads_goes_on_where_the_scan_ended(
@@ -214,7 +214,7 @@ def test_a_replay_by_time_of_more_records_than_one_scan_reads_goes_on_where_the_
     pages, cursor, records = 0, 0, []
     while pages == 0 or cursor:
         request = request_pb2.ReplayRequest(topic=f"{BTC}|gap", start=T0, from_sequence=cursor)
-        response = replay(log.log, TICK_TOPIC, read_replay(request))
+        response = replay(log.log, TICK_TOPIC, parse_replay_request(request))
         assert response.next_from > cursor or response.status == Status.OK
         pages, cursor, records = pages + 1, response.next_from, records + list(response.records)
     assert (pages, len(records)) == (3, 1)
@@ -264,7 +264,7 @@ def many_tickers(**fields):
     for number in range(1, 11):
         for ticker in tickers:
             log.append(ticker, "tick", market_pb2.Tick(trade_id=str(number), ticker=ticker, timestamp=T0 + number))
-    return log.log, [read_replay(request_pb2.ReplayRequest(topic=f"{one}|tick", **fields)) for one in tickers]
+    return log.log, [parse_replay_request(request_pb2.ReplayRequest(topic=f"{one}|tick", **fields)) for one in tickers]
 
 
 @pytest.mark.parametrize("step", [7, 1_000])
@@ -309,7 +309,7 @@ def test_a_search_by_sequence_goes_no_further_back_than_asked(age_s, reads) -> N
     log.go.set()
     request = request_pb2.ReplayRequest(topic=f"{BTC}|gap", publisher_epoch=7, from_sequence=2, to_sequence=2**62)
     request.published_after = 0 if age_s is None else time.time_ns() - age_s * 10**9
-    assert (replay(log, TICK_TOPIC, read_replay(request)).status, log.reads) == (Status.GONE, reads)
+    assert (replay(log, TICK_TOPIC, parse_replay_request(request)).status, log.reads) == (Status.GONE, reads)
 
 
 class AgedLog(MemoryEventLog):
@@ -336,8 +336,10 @@ def test_a_search_far_back_does_not_hold_up_the_repair_of_a_recent_loss(new_pool
     aged.young_offset = 2
     log.tick(2)
     replays = RepairService(pool := new_pool(aged), topic_prefix="")
-    replays.ask(read_replay(request_pb2.ReplayRequest(topic=TOPIC, **fields)), (b"old",))
-    replays.ask(read_replay(request_pb2.ReplayRequest(topic=TOPIC, from_trade_id="2", to_trade_id="2")), (b"new",))
+    replays.ask(parse_replay_request(request_pb2.ReplayRequest(topic=TOPIC, **fields)), (b"old",))
+    replays.ask(
+        parse_replay_request(request_pb2.ReplayRequest(topic=TOPIC, from_trade_id="2", to_trade_id="2")), (b"new",)
+    )
     try:
         first = wait_until(lambda: pool.collect(now_ns=0), what="the answer about the recent loss")
     finally:

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 from relay.errors import RetryableError
 from relay.manager.fetches.job_checks import JobChecks
-from relay.manager.fetches.log_watch import LogWatch
+from relay.manager.fetches.log_watch import LogEndsPoller
 from relay.observability import Counters
 from relay.supervisor.status_page import verdict
 
@@ -13,7 +13,7 @@ SECOND = 10**9
 
 def test_a_failure_is_shown_after_a_minute_and_ends_although_no_job_waits_any_more():
     task_queue = Mock(tasks=[])
-    watch = LogWatch(Mock(new_queue=lambda _: task_queue), topic_prefix="")
+    watch = LogEndsPoller(Mock(new_queue=lambda _: task_queue), topic_prefix="")
     checks = JobChecks(Mock(), watch, Counters(), reconcile_ns=SECOND)
     no_jobs = Mock(waits_for_coverage=lambda **_: False, take_marked=lambda **_: [])
 

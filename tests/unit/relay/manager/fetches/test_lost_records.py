@@ -8,7 +8,7 @@ from relay.eventlog import HISTORY_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.evidence import LogEnds
 from relay.manager.engine.model import Job, JobKind
-from relay.manager.fetches.log_watch import LogWatch
+from relay.manager.fetches.log_watch import LogEndsPoller
 from relay.manager.fetches.lookups import JobsLookup, TableLookups
 from relay.model.ranges import from_wire, to_wire
 from relay.protocol.codes import ErrorCode
@@ -115,7 +115,7 @@ def test_the_watch_tells_which_log_it_is_and_where_it_ends(new_pool):
     log.ensure_topics(platform_topics(prefix="p.", partitions=2, retention_hours=1))
     log.append("p." + HISTORY_TOPIC, key=b"k", value=b"v")
     pool = new_pool(log)
-    watch = LogWatch(pool, topic_prefix="p.")
+    watch = LogEndsPoller(pool, topic_prefix="p.")
     assert watch.latest is None
     watch.ask()
     pool.finish()

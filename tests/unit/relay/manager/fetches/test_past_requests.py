@@ -10,10 +10,10 @@ from relay.errors import PeerError
 from relay.manager.engine.evidence import JobEvidence
 from relay.manager.engine.model import JobKind
 from relay.manager.engine.requests import RequestRules, new_history_job, read_request
-from relay.manager.fetches.engine.outcomes import outcome_of
+from relay.manager.fetches.engine.outcomes import build_outcome
 from relay.manager.job_codec import decode_job, decode_request, encode_job, encode_request
 from relay.model.ranges import Range
-from relay.protocol.released import current_work
+from relay.protocol.released import upgrade_work_request
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification, SubmitHistoricalRequest
 from relay.protocol.v1.work_pb2 import DataRequest
 
@@ -29,7 +29,7 @@ def submitted(request_type, kind=""):
 
 
 def answer(request, job, evidence):
-    return HistoryReadyNotification.FromString(outcome_of(job, request, evidence, now_ns=END).notification)
+    return HistoryReadyNotification.FromString(build_outcome(job, request, evidence, now_ns=END).notification)
 
 
 @pytest.mark.parametrize(("old", "new", "kind"), RELEASED)
@@ -37,7 +37,7 @@ def test_a_released_type_is_the_same_job_on_the_wire_and_on_disk(old, new, kind)
     request, job = submitted(old)
     assert job == submitted(new, kind)[1]
     assert (job.kind, job.data_kind) == (JobKind[new], kind)
-    work = current_work(DataRequest(type=old, ticker="A/B.X"))
+    work = upgrade_work_request(DataRequest(type=old, ticker="A/B.X"))
     assert work == DataRequest(type=new, ticker="A/B.X", historical={"kind": kind})
 
     def as_format_5(text):
@@ -49,7 +49,7 @@ def test_a_released_type_is_the_same_job_on_the_wire_and_on_disk(old, new, kind)
 
 
 def test_two_kinds_of_one_range_are_two_jobs_and_an_unknown_kind_is_refused():
-    assert submitted("PAST", "mark")[1].join_key != submitted("PAST", "index")[1].join_key
+    assert submitted("PAST", "mark")[1].deduplication_key != submitted("PAST", "index")[1].deduplication_key
     with pytest.raises(PeerError, match=r"expected the kind tick \(trades\) or"):
         submitted("PAST", "marks")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
 from relay.manager.engine.model import Assignment
 from relay.manager.engine.slots import Slot, SlotState
-from relay.manager.markets.statistics_reader import _Assembler
+from relay.manager.markets.statistics_reader import _StatisticsAssembler
 from relay.protocol.v1 import market_pb2, work_pb2
 
 SECOND = 10**9
@@ -13,7 +13,7 @@ HOUR = 3_600 * SECOND
 
 
 def newest_statistics(records):
-    fold = _Assembler()
+    fold = _StatisticsAssembler()
     for record in records:
         fold.take(record)
     return fold.newest

@@ -6,7 +6,7 @@ import pytest
 
 from relay.errors import AccessError
 from relay.model.ranges import Range, intersect, subtract, union
-from relay.protocol.recordings import no_past_text
+from relay.protocol.recordings import no_history_error_prefix
 from relay.protocol.v1.recording_pb2 import RecordingHole
 from relay.protocol.v1.work_pb2 import WorkComplete, WorkHeartbeat
 from tests.support.stored.tables import MemoryTables
@@ -165,7 +165,9 @@ def test_a_kind_without_a_source_costs_one_request_a_day_and_is_no_problem():
     assert desk.fetch_problems() == []
 
 
-@pytest.mark.parametrize(("text", "is_shared"), [(no_past_text("BINANCE", "quotes"), True), ("not this one", False)])
+@pytest.mark.parametrize(
+    ("text", "is_shared"), [(no_history_error_prefix("BINANCE", "quotes"), True), ("not this one", False)]
+)
 def test_that_an_exchange_has_no_source_is_not_asked_for_each_market(text, is_shared):
     other = "Z/EUR.BINANCE"
     desk = Recording("*.BINANCE", kinds=["quote"], since=NOW - DAY)
