@@ -162,8 +162,8 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     )
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop)
-    # The supervisor sends these during relay restart. Only release 0.4.0 sends SIGUSR1, which by default would kill the
-    # process.
+    # The supervisor sends SIGUSR2 during `relay restart`. A supervisor of release 0.4.0 sends SIGUSR1, which is ignored
+    # because by default it would kill the process.
     loop.add_signal_handler(signal.SIGUSR1, lambda: None)
     loop.add_signal_handler(signal.SIGUSR2, partial(stop, may_stay=True))
     sharing = asyncio.create_task(
@@ -187,7 +187,9 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
 
 
 def _inherit_public_data_hosts(settings: IngestorSettings) -> IngestorSettings:
-    """Record which public data hosts the spill folder inherits, before opening the spill marks it as used.
+    """Save and apply the ``public_data`` hosts that an installation inherits from an earlier release.
+
+    Call this before the spill is opened, because opening it makes a new folder look used.
 
     Also warn about the hosts that a folder from an earlier release still uses.
     """
@@ -212,7 +214,8 @@ def _open_log(settings: IngestorSettings) -> EventLog:
         options=settings.log_options(),
         client_id="ingestor",
         buffer_bytes_max=settings.log_buffer_bytes_max,
-        # A flush of a thousand feeds takes this long, and Kafka's work grows with the requests, not their size.
+        # Batch records for as long as flushing a thousand feeds takes, because Kafka's load depends on the number of
+        # requests, not on their size.
         linger_ms=25,
         disk=settings.log_disk_path,
     )

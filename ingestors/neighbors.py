@@ -59,7 +59,10 @@ class _Usage(msgspec.Struct):
 
 
 _EndedUsages = dict[tuple[Path, int], _Usage]
-"""Ended processes' usage as first read, by file and time. Reread, it would not age while the clock is behind."""
+"""A cache of ended processes' rate-limit usage, by file and time.
+
+If the file were reread each time, the usage would not expire while the clock is behind.
+"""
 
 
 async def sync_budgets_with_neighbors(

@@ -31,7 +31,7 @@ SlotCount = Annotated[int, Field(ge=0, le=10_000)]
 
 
 class _CcxtTables(BaseModel):
-    """Takes every table that is not named after a registered exchange."""
+    """Accepts the settings table of any exchange that is not registered, and validates it as ccxt settings."""
 
     model_config = ConfigDict(frozen=True, extra="allow")
     __pydantic_extra__: dict[str, CcxtSettings] = Field(init=False)
@@ -224,7 +224,10 @@ class IngestorSettings(_Base):
         )
 
     def inherited_public_data(self) -> tuple[str, ...]:
-        """Return the public data inherited from the spill folder. Its lock file shows that it was used before."""
+        """Return the public data hosts that are enabled by default for this spill folder.
+
+        The default depends on whether the folder was used before, which its lock file shows.
+        """
         return inherited_public_data(self.spill_path, is_used=(self.spill_path / "lock").exists())
 
     def with_inherited_public_data(self) -> IngestorSettings:

@@ -85,7 +85,7 @@ def alias_modules(package: str, moved: Mapping[str, str], renamed: Mapping[str, 
 
     Args:
         moved: the current path for each released one. A package's entry also holds for its modules.
-        renamed: by a moved module's current path, the current name for each released name in it.
+        renamed: maps a moved module's current path to its renamed attributes, as {released name: current name}.
     """
     paths = {f"{package}.{released}": f"{package}.{current}" for released, current in moved.items()}
     names = {f"{package}.{current}": aliases for current, aliases in renamed.items()}

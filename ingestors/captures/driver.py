@@ -121,8 +121,9 @@ class OfflineBook:
         decimals: the least numbers of decimals of prices and amounts.
         is_fetched: snapshots are REST answers.
         is_trading: false for a halted market, whose book may be crossed.
-        has_deadlines: the recorder was a live feed, which fetched a new snapshot whenever a deadline invalidated
-            the book. In another program's capture none would follow, and the remaining updates would be lost.
+        has_deadlines: apply the engine's timeouts, which can invalidate the book. Set it only for a live feed's own
+            capture, where a new snapshot follows each timeout. In another program's capture none would follow, and the
+            remaining updates would be lost.
         count: counts snapshots, checksums and the engine's other events.
         count_loss: called with the reason whenever a message makes the book invalid.
     """
@@ -263,8 +264,9 @@ class OfflineMessages:
     def on_messages(self, messages: Sequence[Any], now_ns: int, silence: RecordedSilence = NO_SILENCE) -> None:
         """Order and store the messages of one frame. ``silence`` is the connection's most recent long silence."""
         engine = self._engine
-        # Messages without an exchange time may be delayed after a silence. Imports do not write the table of late
-        # states, so each is stored here as a separate run, which records no time as complete.
+        # After a silence, messages without an exchange time may have arrived late. Imports do not write the tables for
+        # late rows (such as market.late_quotes), so break the run before each message instead: it is stored, but proves
+        # no time complete.
         if silence.may_be_late(now_ns) and not all(map(is_dated, messages)):
             self.break_run("messages without an exchange time after a silence, stored with gaps")
         self.polled.add_to(messages, now_ns)

@@ -77,7 +77,7 @@ class RawMessageRecorder:
         """Return a new stream. It records the exchange's settings, except for addresses and secrets.
 
         Args:
-            is_sequenced: one market's messages cannot be read without the others.
+            is_sequenced: all markets of a connection share one sequence, so one market cannot be parsed separately.
             is_cumulative: a message builds on those before it.
         """
         own: dict[str, Any] = {
@@ -99,7 +99,10 @@ class RawMessageRecorder:
         return self._streams[-1]
 
     def flush(self) -> None:
-        """Queue the new blocks. If the writer is too far behind, drop them, which leaves a hole in their numbers."""
+        """Queue each stream's new block of messages for the writer thread.
+
+        If the writer is too far behind, drop the blocks. The loss then shows as a gap in the block numbers.
+        """
         blocks = [block for stream in self._streams if (block := stream.take()) is not None]
         size_bytes = sum(block.size_bytes for block in blocks)
         if self._queued_bytes - self._done_bytes > _QUEUED_BYTES_MAX:

@@ -28,7 +28,8 @@ class _Run:
     Attributes:
         last: the run's last row; None if the run cannot be continued.
         at_last_time: the messages with the same timestamp as ``last``.
-        repeats_due: how many messages identical to ``last`` another connection will deliver before ``last`` itself.
+        repeats_due: how many earlier messages look identical to ``last``. That many matches on the next connection are
+            skipped before one is taken for ``last`` itself.
     """
 
     first_ns: int

@@ -193,8 +193,8 @@ class _BookReader(_FeedReader):
 
     def begin(self, listing: Listing, side: RecordedSide, stream: str, time_ns: int) -> None:
         super().begin(listing, side, stream, time_ns)
-        # A live feed fetches no new REST snapshot for a replacement connection, so such a book is kept. Its sequence
-        # numbers reveal any gap.
+        # Keep the book across connections of one stream if its snapshots come by REST, because the live feed fetched no
+        # new snapshot for a replacement connection. Sequence numbers reveal any gap.
         if stream != self._stream or self._book_sync_rules.fetch is None:
             self._merger.begin()
             self._book = self._new_book()

@@ -53,7 +53,8 @@ class RecordedSide:
 
     def polled(self, listing: Listing, answer: CaptureLine) -> Any:
         """Run the adapter's REST poll on a recorded response; return its fields, or None if it needs more responses."""
-        # Use a new poll each time, because a poll remembers that an answer was missing.
+        # Rebuild the adapter's poller for each response, because a reused one would remember that an earlier response
+        # was missing.
         ordering = self._open().ordering
         if isinstance(ordering, SteadyState) and ordering.poll is not None:
             return self.fetched(ordering.poll, listing, answer)

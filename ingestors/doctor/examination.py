@@ -39,7 +39,7 @@ __all__ = ["Examination"]
 
 _CONTRACT_KINDS = ("derivative", "liquidation")
 _UNUSUAL_SHARE = 10
-"""An unusual market is listened to for 1/N of the busy market's time."""
+"""Divides the listening time of the main, busy market to give the time for each additional, unusual market."""
 
 
 class _ResponseRecorder:
@@ -62,7 +62,8 @@ class Examination:
     """Opens an exchange's adapters, and checks them with :meth:`run`.
 
     Args:
-        main: the examination of the exchange itself. A segment uses its adapters, so that they keep one rate limit.
+        main: when checking a segment, the examination of its exchange. Both use the same adapters, so that they share
+            one rate limit.
 
     Raises:
         SettingsError: no adapter serves the name, or its settings do not fit together.
@@ -303,7 +304,8 @@ class Examination:
             return compare_with_native_parser(trial, side, listing)
 
         if isinstance(side.ordering, LocalNumbers):
-            # The few recent trades must be from the time of the stream, so they are fetched while it runs.
+            # Fetch the recent trades while the stream runs: REST returns only a few, and they must overlap the streamed
+            # ones.
             recent = side.ordering.recent
             listening = asyncio.create_task(self._found.check(f"{kind} stream", listen()))
 

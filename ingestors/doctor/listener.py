@@ -32,7 +32,7 @@ __all__ = ["TrialSubscription"]
 
 _TURN_NS = SECOND_NS // 20
 _QUIET_NS = 25 * SECOND_NS
-"""How long a market is listened to at most, while it has sent too little to judge."""
+"""The time up to which listening is extended if a market has sent too few messages to check."""
 _Event = TypeVar("_Event")
 
 

@@ -29,7 +29,10 @@ def check_ticker_names(listings: Listings) -> FindingStatus:
 
 
 def unusual_markets(listings: Iterable[Listing], busy: Listing) -> list[Listing]:
-    """Return, for each type of trading market, one whose id has the rarest form. The busy one has its own checks."""
+    """Pick one active market of each type to check: the one whose exchange id has the rarest pattern.
+
+    ``busy`` is excluded, because it is checked separately.
+    """
     by_type: defaultdict[tuple[object, ...], list[Listing]] = defaultdict(list)
     for one in listings:
         if one.status is ListingStatus.ACTIVE and not one.alias_of and one.native_symbol != busy.native_symbol:

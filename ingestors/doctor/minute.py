@@ -21,7 +21,10 @@ _FIELDS = ("open", "high", "low", "close", "volume")
 def compare_candle_with_trades(
     span: Range, candle: FetchedBar, trades: Sequence[Trade], blocks: Container[str], conventions: CandleConventions
 ) -> FindingStatus:
-    """Compare a candle with its trades, given in any order from ``aggregate_ns`` before the minute.
+    """Compare the exchange's candle of one minute with a bar built from its trades.
+
+    The trades may be in any order. If the exchange aggregates fills, they must start one aggregation window
+    (``conventions.aggregate_ns``) before the minute, since an aggregate can span two candles.
 
     ``blocks`` has the ids of block trades.
     """

@@ -16,10 +16,13 @@ BACKOFF_MAX_NS = 60 * SECOND_NS
 _MARGIN_SHARE = 10
 """1/N of a minute's weight is left to other programs on the same address."""
 _LEAD_SHARE = 4
-"""1/N of a minute's weight may be used at its start. The rest becomes free evenly."""
+"""1/N of the per-minute request weight is available as a minute starts. The rest is released evenly during it."""
 _OBSERVED_NS = 15 * SECOND_NS
 _CLOSE_NS = SECOND_NS // 2
-"""The longest time between two answers from which a weight is learned. Over more, other programs distort it."""
+"""The longest time between two responses for learning an endpoint's weight from the rise in reported usage.
+
+Over a longer time, the requests of other programs distort that rise.
+"""
 
 Jitter = Callable[[int], int]
 """Returns a whole number of [0, n)."""
@@ -112,7 +115,7 @@ class HostBudget:
 
     @property
     def free_per_minute(self) -> int:
-        """What other programs have lately left of :attr:`usable_per_minute`; at least a tenth."""
+        """:attr:`usable_per_minute` minus the recent usage of other programs, but at least a tenth of it."""
         return max(self.usable_per_minute - self._others_per_minute, self.usable_per_minute // 10)
 
     @property

@@ -37,7 +37,7 @@ _RECURRING = (Need.WITNESS, Need.POLL)
 """The recurring classes. Each uses at most two thirds of the budget, to leave room for the user's programs."""
 _RECURRING_BURST_NS = SECOND_NS
 _SPARE_SHARE = 6
-"""A spare request gives way to other processes only until it would get less than 1/N of the budget."""
+"""Limits how long optional requests yield to other processes, so that they still get 1/N of the rate budget."""
 
 
 @dataclass(slots=True, eq=False)
@@ -57,7 +57,10 @@ class _Queue:
     since_ns: int = 0
     paced_until_ns: int = 0
     is_ready: bool = False
-    """Whether the first request's pacing delay is over. This stays set, because other classes now wait for it."""
+    """Whether the first request's pacing delay is over.
+
+    It is not rechecked for that request, because other priority classes may already be waiting for it to be sent.
+    """
 
 
 class RequestScheduler:
@@ -70,12 +73,13 @@ class RequestScheduler:
 
     @property
     def firsts(self) -> list[WaitingRequest]:
-        """The first request of each class. Only these may have become the next when another has left."""
+        """The oldest request of each priority class: the only candidates to be sent next when a request is removed."""
         return [queue.tickets[0] for queue in self._queues.values() if queue.tickets]
 
     def allotted_weight_per_minute(self, need: Need) -> int:
         """Return the weight per minute that a class gets, given the classes that are waiting now."""
-        # Witness and spare requests are left out, because they use little or yield.
+        # Do not count WITNESS requests as competitors, since they use little weight, nor SPARE ones, since they give
+        # way.
         competing = {need, *(one.need for one in self.firsts if one.need in (Need.FEED, Need.POLL, Need.FETCH))}
         return max(1, self._budget.free_per_minute * _SHARES[need] // sum(_SHARES[one] for one in competing))
 
@@ -89,7 +93,10 @@ class RequestScheduler:
         return ticket
 
     def wait_ns(self, ticket: WaitingRequest, now_ns: int) -> int | None:
-        """Return when a request should ask again: 0 if it may go, and None if another must leave first."""
+        """Return how long a request must wait before checking again.
+
+        0 means that it may be sent now, and None that another request is ahead of it.
+        """
         queue = self._queues[ticket.need]
         if queue.tickets[0] is not ticket:
             return None

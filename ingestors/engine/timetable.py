@@ -6,7 +6,10 @@ __all__ = ["Timetable"]
 
 
 class Timetable:
-    """Names by second. Those of one second keep their order, so that a seeded run repeats."""
+    """Stores names by the second at which they are due.
+
+    Names due in the same second keep their insertion order, so that a run with a fixed seed is reproducible.
+    """
 
     def __init__(self) -> None:
         self._seconds: dict[str, int] = {}

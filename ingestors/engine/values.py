@@ -182,7 +182,7 @@ class Listing:
         expires_ns: the expiry of a dated contract.
         segment: the part of the exchange that lists it; empty for spot.
         listed_as: the exchange's own name for it, where ``native_symbol`` is ccxt's.
-        released_as: the ticker that an earlier release gave it, if that is another.
+        released_as: the market's ticker in an earlier release, if it differs from the current one.
         index_symbol: the exchange's name of a contract's index.
         has_dated_funding: it pays funding although it expires.
         unserved: kinds that the exchange does not serve for this market, or ``BARS``, each with the reason.

@@ -55,7 +55,8 @@ class ChannelProtocol(ABC):
             return (BadMessage(scale.ticker if scale else "", f"unreadable message: {error}; {excerpt(data)}"),)
         first = events[0] if self._silent and events else None
         if type(first) is Messages and first.ticker in self._silent:
-            # Treat the first data as the acknowledgement: the current state may precede that, and is not repeated.
+            # Treat a market's first data as the confirmation of its subscription. The exchange may send the current
+            # state before the real confirmation, and does not send it again.
             self._silent.discard(first.ticker)
             return [Subscribed(first.ticker), *events]
         return events

@@ -145,7 +145,9 @@ class BookSync:
 
 @dataclass(frozen=True)
 class SteadyState:
-    """The ordering ``Merged``, for a channel that sends every few seconds: its silence is a fault.
+    """The ordering for a channel that sends changed fields of a state every few seconds.
+
+    The fields are merged into a whole state, as by ``Merged``. Silence on such a channel is treated as a fault.
 
     Attributes:
         poll: gets the fields that only REST has. They are published with the channel's next message.
@@ -244,8 +246,8 @@ class ExchangeDefinition(Generic[SettingsT]):
             past trades, if it is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
         busy_symbol: a market that trades all the time, for ``relay doctor --live``.
         open_stream: opens a trade stream, given the adapter, if ``live`` does not serve trades.
-        segments: parts of the exchange with other sockets or another host, by lower-case name. One whose ``open_rest``
-            is the exchange's own function shares its adapter, market list and budget.
+        segments: parts of the exchange with other sockets or another host, by lower-case name. A segment with the same
+            ``open_rest`` function as the exchange shares the exchange's adapter, market list and rate budget.
         segment_of: names the segment that serves a ticker; empty for this definition itself.
         is_listed: for a segment with its own host, returns whether its markets are listed under these settings.
     """

@@ -21,7 +21,9 @@ def make_derivative(
     funding_time_ns: int | None = None,
     open_interest: str | None = None,
 ) -> DerivativeTicker:
-    """Return a change of state for the ordering ``Merged``: None leaves a field as it is, and "" or 0 removes it.
+    """Build a partial update of a contract's state, which the feed merges into the whole state.
+
+    An argument of None leaves its field unchanged, and "" or 0 removes the field.
 
     A price or an open interest of zero is an exchange's placeholder, and removes the field too.
 

@@ -154,7 +154,7 @@ class MarketList:
         except ExchangeError as error:
             if error.outcome.kind is not OutcomeKind.BAD_SYMBOL:
                 raise
-            # No market was asked for, so a 404 says nothing about the user's symbol.
+            # Do not report a 404 as an unknown symbol, because this request names no market.
             text = f"expected the exchange's market list; check its URL in [ingestor.exchange]; {error}"
             raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, text, status=error.outcome.status)) from error
         if not listings and not listings.left_out:

@@ -112,7 +112,11 @@ class SnapshotTurns:
         return Need.SPARE if is_spare else Need.FEED
 
     def _may_prove_busy(self, book: BookDemand, now_ns: int) -> bool:
-        """Return whether to keep a shallow book queued, since it may yet rank as busy and get the higher priority."""
+        """Return whether to postpone the full-depth snapshot of a book that already has a shallow one.
+
+        While urgent snapshots are queued, it waits up to a minute, since it may yet rank as busy and get their
+        priority.
+        """
         return book.is_deepening and bool(self._queues[Need.FEED]) and now_ns - book.asked_ns < MINUTE_NS
 
     def _snapshot_weight(self, book: BookDemand) -> int:

@@ -39,7 +39,10 @@ UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 """The exceptions that decoding arbitrary bytes can raise."""
 TEXT_LENGTH_MAX = 64
 _DECIMALS_SENT_MAX = 2 * STORED_DECIMALS
-"""A number with more decimals cannot be cut to the stored ones: 64 bits hold at most eighteen trailing zeros."""
+"""The most decimals that a 64-bit scaled number can have and still be stored exactly.
+
+Decimals beyond the stored eighteen must be trailing zeros, and 64 bits hold at most eighteen of those.
+"""
 _EXPONENT = re.compile(r"([0-9]+)(?:\.([0-9]+))?[eE]([+-]?[0-9]{1,2})", re.ASCII)
 _POWERS: tuple[int, ...] = tuple(10**n for n in range(64))
 _EXCERPT_LENGTH = 120

@@ -12,7 +12,10 @@ __all__ = ["AliasedConnections"]
 
 
 class AliasedConnections:
-    """Gives each further ticker of a market other connections, since a connection has one ticker per market."""
+    """Subscribes each alias ticker of a market on separate connections.
+
+    One connection can deliver a market's messages under only one ticker.
+    """
 
     def __init__(self, first: LiveConnections, open_more: Callable[[], LiveConnections]) -> None:
         self._groups = [first]

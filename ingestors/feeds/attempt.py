@@ -39,7 +39,10 @@ LiveProgress = Callable[[int, int, LoggedPosition], None]
 """Called with emitted messages, the newest exchange time, and the watermark of the log."""
 
 _LONG_WAIT_NS = 40 * SECOND_NS
-"""The shortest snapshot wait to report. A shorter one depends on when the rate limit's minute starts."""
+"""The shortest estimated wait for book snapshots that is reported to the user.
+
+Shorter estimates are unreliable, because they depend on when the exchange's rate limit window starts.
+"""
 
 
 class Attempt:
@@ -157,7 +160,8 @@ class Attempt:
         feed.fault = connections.fault(self._ticker)
         feed.heartbeat()
         if self._own_connections is not None and not self._kind.has_state:
-            # Check for a stale connection, because a half-open one would outlast the shadow's buffer.
+            # Check whether the connection is silent or late. Otherwise a half-open connection would go unnoticed for
+            # longer than a shadow buffers the messages needed to take over.
             feed.is_connection_stale = not self.role.is_idle and self._own_connections.is_stale(self._ticker)
         self._drop_standby_after_pause()
         self._set_role(self.role.on_heartbeat(self._shared.monotonic_ns()))
@@ -221,7 +225,10 @@ class Attempt:
         self.feed.on_activated()
 
     def _drop_standby_after_pause(self) -> None:
-        """Drop the standby if a process pause explains the stale feed, because the standby may have paused too."""
+        """Stop relying on the standby if the feed is stale just after this process was paused.
+
+        The standby's process may have been paused as well.
+        """
         if self.role.standby is None or not self.feed.is_stale:
             return
         if self._shared.pauses.recent(self._shared.monotonic_ns()):

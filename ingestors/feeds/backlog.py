@@ -16,7 +16,10 @@ __all__ = ["FrameBacklog", "FrameHandler"]
 _SLICE_BYTES = 128 * 1024
 """The bytes processed in one loop iteration: about five hundred JSON trades of one read."""
 _DEFERRED_MAX = 64
-"""The most loop iterations in a row that only read. Each reads a socket once, and a large read leaves more."""
+"""The most event loop iterations in a row for which processing is postponed in order to drain the sockets.
+
+Each iteration reads a socket only once, and a large read suggests that more data is waiting.
+"""
 _FRAME_BYTES = 56
 _READ_BYTES = 200
 """The memory overhead of each queued frame, and of each queued read."""

@@ -302,7 +302,8 @@ class LiveConnections:
     def _process(self, number: int, messages: list[bytes], received_ns: int, read_ns: int, count: int) -> None:
         """Process the messages of one read. ``count`` includes the duplicates that were dropped."""
         if self._plan.has_ended(number):
-            # Ignore a closed connection. A lane would accept its messages and leave the successor's copies to Python.
+            # Ignore messages from a closed connection. If a lane accepted them, it would decline the same messages from
+            # the replacement connection, and Python would have to process those.
             return
         is_prompt = self._plan.on_read(number, read_ns, count)
         if self._batched is not None and self.lanes is None and len(messages) > 1:

@@ -62,7 +62,10 @@ class LogForwarder:
         self._has_refused_spill = False
         """Whether a record was given up since the spill was last empty."""
         self._arrived = 0
-        """New records since the last iteration. Each handles at least as many, or a busy feed would outrun it."""
+        """The number of records added since the last loop iteration.
+
+        An iteration forwards at least this many, so that it keeps up with a busy feed.
+        """
         self._oldest = 0
         self.appended = 0
         """How many records were handed to the log."""

@@ -22,11 +22,17 @@ _LOG = structlog.get_logger(__name__)
 _AT_ONCE = 32
 _FULL_RATE_FEEDS_MAX = 200
 _PHASES_S = {name: index for index, name in enumerate(sorted(KINDS, key=lambda name: name != TICK.name))}
-"""Each kind's offset for idle heartbeats, so that its feeds share log requests. Trades get 0, where bars end."""
+"""The offset in seconds of each data kind's idle heartbeats.
+
+Feeds of one kind send together, so that they share requests to the log. Trades have offset 0, which aligns their
+heartbeats with the ends of bars.
+"""
 
 
 def bar_wait_ns(due_ns: int, *, reported_ns: int, traded_ns: int) -> int:
-    """Return how long it is until a heartbeat may end a bar of one second, or of a multiple of five seconds.
+    """Return the time until a heartbeat could finalize a bar.
+
+    Only bar periods of one second, or of a multiple of five seconds, are considered.
 
     Args:
         due_ns: the watermark that a heartbeat would report if the connection had just had a frame.

@@ -97,7 +97,10 @@ class ExchangeLanes:
         return Lane(self._native, self._symbol_of(listing), (scale.price_decimals, scale.amount_decimals), self.newest)
 
     def without_repeats(self, messages: list[bytes]) -> list[bytes]:
-        """Drop the messages that are older than the newest of their open lane, as their feed would."""
+        """Drop each message that is older than the newest one in its market's open lane.
+
+        The market's feed would discard it as a duplicate anyway.
+        """
         return self._native.without_repeats(messages)
 
     def publish(self, messages: list[bytes], start: int, read: SocketRead) -> tuple[int, int]:

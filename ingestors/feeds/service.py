@@ -344,7 +344,10 @@ class LiveService:
             self._witnesses.activate(name)
 
     def _time_to_next_period_ns(self, period_ns: int, phase_ns: int = 0) -> int:
-        """Return the time to the next point of a grid on the wall clock. Timers may fire a little early."""
+        """Return the time until the wall clock next reaches a multiple of ``period_ns`` plus ``phase_ns``.
+
+        A moment that is almost reached is skipped, because timers may fire a little early.
+        """
         return period_ns + _EARLY_NS - (self._clock.wall_ns() + _EARLY_NS - phase_ns) % period_ns
 
     def _run_timer_iteration(self, now_ns: int) -> None:

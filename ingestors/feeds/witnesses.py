@@ -275,7 +275,10 @@ class MuteChannelMonitor:
         return True
 
     def _on_next_update(self, book: _ChannelWatchState, since_ns: int) -> None:
-        """Confirm the quotes' silence until ``since_ns``, because the book's next update came only after that."""
+        """Record that the market's quotes were unchanged until ``since_ns``, if they match the book.
+
+        The evidence is that the book had no update until then.
+        """
         quotes = self._watched.get(book.sibling)
         if quotes is not None and quotes.watch.agrees(quotes.best, book.best):
             quotes.unchanged_ns = since_ns - book.channel.feed.lag.age_ms * 1_000_000
@@ -350,7 +353,8 @@ class MuteChannelMonitor:
         for one in asked:
             self._timetable.put(one.name)
             if not self._is_unfinished:
-                # The channel was silent until the last round of checks, or a message would have activated it.
+                # Count the channel as silent up to the last round of checks, because any message would have scheduled
+                # it for that round.
                 one.checked_ns = max(one.checked_ns, self._checked_ns)
             if self._watched.get(one.name) is one and not self._has_new_message(one, now_ns):
                 self._on_answer(one, quotes.get(one.ticker), asked_ns, now_ns)

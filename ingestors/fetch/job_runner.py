@@ -60,7 +60,10 @@ _Type = work_pb2.DataRequest
 _RUNNING_SHARED_NS = 1_000_000_000
 _PAGES_AHEAD_MAX = 8
 _BURST_WEIGHT_A_PAGE = 100
-"""The burst weight per prefetched page. It keeps prefetching small, so that gap fills never queue behind it."""
+"""One page may be prefetched for each this much request weight that the rate limit allows in a burst.
+
+This keeps prefetching small, so that gap fills never queue behind it.
+"""
 _TOPICS = {
     _Type.SYMBOLS: SYMBOL_TOPIC,
     _Type.STATISTICS: TICKER_STATS_TOPIC,
@@ -161,7 +164,8 @@ class JobRunner:
         for segment, listings in lists:
             for listing in listings.values():
                 market = self._build_market_record(segment, listing)
-                # A reader with all records of one answer can then tell which markets are no longer listed.
+                # Add the market list's id and size, so that a reader knows when it has the whole list and can tell
+                # which markets are no longer listed.
                 market.listing_id = listing_id
                 market.listing_count = count
                 await attempt.emit_market(market)

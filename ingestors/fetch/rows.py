@@ -112,7 +112,7 @@ class PastFetch(FetchAttempt):
                 lack = await plan.run()
             except PeerError as error:
                 lack = Lack(error.code, str(error))
-                # An API whose history is too short has not failed, if an archive was tried before it.
+                # If an archive was tried first, do not count it as a failure that the API's history is too short.
                 if error.code not in OUT_OF_REACH or not (lacks or self._rows):
                     failure = error
             if lack is None:

@@ -47,8 +47,8 @@ def apply_exchange_candle_rules(
             trades = _trades_between(source, edge_ns, min(edge_ns + MINUTE_NS, visible.until_ns))
             regular = (one for one in trades if not is_block(source.listing, one))
             candles |= {row.start_ns: row for row in candles_of_trades(regular, [edge_ns, edge_ns + MINUTE_NS])}
-        # Move fills only across minute boundaries that are inside all longer candles, so that those remain the sums of
-        # their minutes.
+        # Move fills only across minute boundaries at which no longer-period candle starts, so that such candles remain
+        # the sums of their minutes.
         if rules.aggregate_ns and math.gcd(edge_ns, _QUIRK_PERIOD_NS) == MINUTE_NS:
             _move_last_fill(candles, _trades_between(source, edge_ns - rules.aggregate_ns + 1, edge_ns), edge_ns)
     return [candles[at] for at in edges_ns[:-1] if at in candles]

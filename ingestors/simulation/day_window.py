@@ -46,7 +46,8 @@ def _candles(source: MarketSource, now_ns: int) -> list[Candle]:
     start_ns = _MINUTE.floor_ns(now_ns - DAY_NS)
     visible = VisibilityCutoff(now_ns)
     if not source.fills_empty:
-        # Use only minutes for a recording: one of hourly candles would give just a part of the window.
+        # Use only one-minute candles for a replayed market. If it was recorded as hourly candles, using those would
+        # cover just a part of the 24 hours.
         return source.candles(_MINUTE, start_ns=start_ns, end_ns=now_ns, visible=visible)
     hour_ns = _HOUR.ceil_ns(start_ns)
     minutes = source.candles(_MINUTE, start_ns=start_ns, end_ns=hour_ns, visible=visible)

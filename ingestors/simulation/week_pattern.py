@@ -132,7 +132,7 @@ def _sort_offsets_per_minute(drawn_ns: Integers, minute_of: Integers) -> Integer
 def _tie_timestamps(offset_ns: Integers, minute_of: Integers, chosen: npt.NDArray[np.bool_]) -> None:
     """Move the chosen trades into their predecessor's millisecond, in place, so that some timestamps tie."""
     late = np.flatnonzero(chosen[1:] & (minute_of[1:] == minute_of[:-1])) + 1
-    late = late[late % 2 == 1]  # never two in a row: a pair's first must stay where it is
+    late = late[late % 2 == 1]  # Move only odd-indexed trades, so that the predecessor of a moved trade stays in place.
     before = offset_ns[late - 1]
     room = MILLISECOND_NS - 1 - before % MILLISECOND_NS
     movable = room > 1_000

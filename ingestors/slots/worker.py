@@ -216,7 +216,7 @@ class Worker:
                 self._enqueue_for_broker(command.message)
             elif isinstance(command, StartJob):
                 task = self._jobs[command.key] = asyncio.create_task(self._run_job(command.key, command.request))
-                # A callback also runs for a task that is cancelled before its first step.
+                # Use a done callback, because it runs even if the task is cancelled before it starts.
                 task.add_done_callback(partial(self._on_job_done, command.key, command.request.ticker))
             elif isinstance(command, CancelJob):
                 self._cancel(command)

@@ -90,7 +90,8 @@ class Admin:
     def allow_new_topics(self) -> list[str]:
         """Grant the ingestor the market topics that were added after the keys were created; return those topics.
 
-        A topic from which the right was withdrawn is still named in the table, and stays as it is.
+        A permission that was deliberately withdrawn is not granted again; its topic is still listed in the access
+        table.
         """
         ingestor = self.folder.table().users.get("ingestor")
         if ingestor is None:
@@ -207,7 +208,8 @@ class Admin:
                 for kind in kinds:
                     user[kind].pop(label, None)
                 if process_owning_key(name):
-                    # The revoked key file also holds this password, which would still open the event log.
+                    # Remove the process's password too. The revoked key file contains it, and it would still give
+                    # access to the event log.
                     user["password"] = None
             elif owner in ("root", *PARTS):
                 raise SettingsError(f"the user {owner} is built in; revoke single keys with {owner}/NAME")

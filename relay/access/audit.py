@@ -108,7 +108,7 @@ class AuditLog:
         try:
             self._write(entries, is_synced=False)
         except OSError as error:
-            # A full disk must stop neither a revocation nor the service.
+            # Only log the error, because a full disk must not block a key's revocation or stop the service.
             _LOG.error("audit_not_written", error=str(error), entries=entries)
 
     def _write(self, entries: list[dict[str, object]], *, is_synced: bool) -> None:

@@ -33,7 +33,8 @@ def write_private(path: Path, text: str, *, mode: int = 0o600) -> None:
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             os.fchmod(descriptor, mode)
             if os.geteuid() == 0:
-                # After `sudo relay keys revoke`, the services must still be able to read the table.
+                # Keep the file's owner, so that the services can still read the access table after `sudo relay keys
+                # revoke`.
                 owner = (path if path.exists() else path.parent).stat()
                 os.fchown(descriptor, owner.st_uid, owner.st_gid)
             file.write(text)

@@ -78,7 +78,8 @@ def authorize_request(caller: Caller, message: Message) -> None:
         case request_pb2.ReplayRequest() if message.topic.startswith("CEP:"):
             authorize_subscription(caller, message.topic.encode())
         case request_pb2.ReplayRequest():
-            # A subscriber repairs its losses with replays.
+            # The role SUBSCRIBE is enough, because subscribers use replay requests to recover messages that they
+            # missed.
             if Role.SUBSCRIBE not in caller.user.roles:
                 caller.require(Role.READ)
             _require_market_topic(caller, message.topic)

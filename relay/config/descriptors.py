@@ -17,7 +17,7 @@ def allow_descriptors(wanted: int) -> int:
     Returns:
         The limit in force, or ``wanted`` if it is unlimited.
     """
-    # Windows has no such module, and clients there import this package.
+    # Imported here because Windows has no ``resource`` module, and Windows clients import this package.
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -95,7 +95,7 @@ def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes
 
     for key, value in waiting:
         log.append_then(topic, key=key, value=value, done=done)
-    # The last acknowledgements may have left the queue before their callbacks have run.
+    # Wait for the callbacks as well, because flush can return before the last ones have run.
     queued = log.flush(_ACK_TIMEOUT_S)
     if queued or not is_over.wait(_CALLBACK_TIMEOUT_S):
         raise RetryableError(f"the log has not acknowledged {queued or left} {what}", code=ErrorCode.UNAVAILABLE)

@@ -173,7 +173,8 @@ class KafkaEventLog:
             found_ms = read_retention(admin, [topic], timeout_s=_ADMIN_TIMEOUT_S)[topic]
             keep_ms = configured_retention_ms(found_ms)
             if keep_ms == found_ms:
-                # The broker deletes by age again, as after a change with its own tools. Suspend that once more.
+                # The broker's deletion by age has been enabled again, for example with Kafka's own tools. Suspend it,
+                # so that no record is deleted before it is stored.
                 update_retention(admin, [TopicSpec(topic, 0, keep_ms)], held=[topic], timeout_s=_ADMIN_TIMEOUT_S)
                 return 0
             # Read the end offsets first, so that a record appended between the two calls is not treated as expired.

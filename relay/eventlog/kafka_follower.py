@@ -79,7 +79,8 @@ class KafkaFollower:
             if len(self._ahead) > _AHEAD_MAX:
                 text = f"following the log: {len(self._ahead)} records lie ahead and {sum(left.values())} are missing"
                 raise RetryableError(text, code=ErrorCode.UNAVAILABLE)
-            # Records beyond the end offsets are no progress: they keep coming while other partitions are written to.
+            # Extend the deadline only when wanted records arrive. Records beyond the end offsets do not count, because
+            # they keep coming as long as other partitions are written to.
             if self._remaining_counts(wanted) != left:
                 deadline = time.monotonic() + _ANSWER_S
             elif time.monotonic() > deadline:

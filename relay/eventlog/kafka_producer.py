@@ -1,8 +1,8 @@
 """An idempotent Kafka producer that survives fatal errors.
 
-librdkafka gives a producer up for good when the broker's sequence numbers no longer match its own, which happens when
-a broker loses its newest records. The producer is then replaced, and unacknowledged records are sent again in order.
-The same keeps the records of a topic that the log lacks, until the jobs have created it again.
+librdkafka fails a producer permanently when the broker's sequence numbers no longer match its own, which happens when a
+broker loses its newest records. The producer is then replaced, and unacknowledged records are sent again in order.
+Records for a missing topic are also kept and resent this way, until the jobs have recreated the topic.
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ class RecoveringProducer:
         try:
             self.client.poll(timeout_s)
         except (KafkaException, SystemError) as error:
-            # A callback that runs while the fatal error is pending turns it into a SystemError.
+            # A fatal Kafka error is raised as a SystemError if a callback runs while that error is pending.
             self._record_failure(self.client, error)
 
     def _replace(self) -> None:

@@ -225,7 +225,10 @@ class EventLog(Protocol):
 
 
 def is_held(retention_ms: int) -> bool:
-    """Return whether a ``retention.ms`` includes :data:`HELD_MS`."""
+    """Return whether a job has suspended the broker's deletion by age for a topic.
+
+    A job does that by adding :data:`HELD_MS` to the topic's ``retention.ms``.
+    """
     return HELD_MS <= retention_ms < 2 * HELD_MS
 
 

@@ -1,7 +1,8 @@
 """Topic retention, and how a job keeps the broker from deleting records that it has not stored yet.
 
-A broker deletes by age alone. So a job that stores a topic *holds* it: it adds ``HELD_MS`` to the topic's
-``retention.ms``, and deletes the records itself. The wanted retention stays readable in the sum, whoever has set it.
+A broker deletes by age alone. So a job that stores a topic *holds* it: it adds the very large ``HELD_MS`` to the
+topic's ``retention.ms``, and deletes the records itself. Subtracting ``HELD_MS`` gives the configured retention again,
+whoever has set it.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ def retention_config(keep_ms: int, *, holds: bool) -> dict[str, str]:
     """Return a topic's settings."""
     if not (holds and 0 <= keep_ms < HELD_MS):
         return {"retention.ms": str(keep_ms)}
-    # Deleting records frees only closed segments.
+    # Close segments regularly, because deleting records frees disk space only in closed segments.
     segment_ms = max(keep_ms // _SEGMENTS_PER_RETENTION, _SEGMENT_MS_MIN)
     return {"retention.ms": str(HELD_MS + keep_ms), "segment.ms": str(segment_ms)}
 

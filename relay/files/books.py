@@ -39,7 +39,10 @@ _CLOCK_STEP_MAX_NS = 10**9
 _STEPS_BACK_MAX = 5
 """If more consecutive updates than this step back in time, the exchange's clock was set back."""
 SILENCE_MAX_NS = 10 * 10**9
-"""The longest silence allowed between whole books. Files do not mark disconnections; only a delta proves continuity."""
+"""A longer time between two snapshots counts as a gap.
+
+Files do not mark disconnections, and only a delta would prove that the feed continued.
+"""
 _FULL_DEPTH_VENUES = ("deribit", "coinbase", "bitmex")
 """The venues whose snapshots contain every level."""
 _TRUNCATED_LEVELS_MIN = 20
@@ -168,7 +171,8 @@ class BookReader:
             elif not is_damaged:
                 if self._follows_delta and self._journal.levels is not None:
                     self._counts["snapshots after updates, with a gap before them"] += 1
-                    # The files do not mark disconnections, and a snapshot usually follows one.
+                    # Assume a gap before this snapshot. Files do not mark disconnections, and a new snapshot usually
+                    # means that there was one.
                     self._journal.invalidate("a new snapshot follows in the file", received_ns)
                 self._apply_snapshot(changes, None, time_ns, received_ns)
             self._follows_delta = not is_snapshot

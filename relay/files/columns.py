@@ -277,13 +277,15 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
             times = () if (time := roles.get("time")) is None else sample[time]
             found = [at for at in found if at == free.get("receipttimestamp") or _are_receipt_times(sample[at], times)]
         if role == "is_taker" and "side" not in free and given.get("side") is None:
-            # The flag applies only to a column called side. A name such as taker_side already says whose side it is.
+            # Use an is_taker column only together with a column named "side". A name such as taker_side already says
+            # whose side it is.
             found = []
         if role in ("is_block", "is_taker"):
             found = [at for at in found if not sample[at] or _are_flags(sample[at])]
         if found:
             roles[role] = found[0]
-    # pandas leaves its index unnamed, and other programs put the time first under any name.
+    # If no column has a usual name for the time, try the index or first column: pandas leaves its index unnamed, and
+    # other programs put the time first under any name.
     others = (
         at for at in (free.get("indexlevel0"), 0) if at is not None and not re.search("close|end", header[at].lower())
     )

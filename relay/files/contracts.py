@@ -39,7 +39,7 @@ _RELABELLED_NS = 1_782_345_600 * 10**9
 always did (binance/binance-public-data#491)."""
 _METRICS_NS = 300 * 10**9
 _ALL_LIQUIDATIONS_NS = 1_740_528_000 * 10**9
-"""Tardis reads Bybit's complete channel from 26 February 2025 on (tardis-node, mappers/index.ts)."""
+"""26 February 2025, from when Tardis records all of Bybit's liquidations (tardis-node, mappers/index.ts)."""
 _TWO_SIDED_INTEREST_VENUES = ("bybit", "hyperliquid")
 """The exchanges whose open interest is the sum of longs and shorts."""
 _INTEREST_NAMES = ("openinterest", "openinterestamount", "oi", "openinterestvalue")

@@ -190,7 +190,7 @@ def _receipts_ns(cells: pa.Array) -> pa.Array:
     """
     text = cells.cast(pa.string())
     if pa.types.is_floating(cells.type):
-        # As text it would have an exponent.
+        # Convert float seconds to integer microseconds first, because a float's text would have an exponent.
         is_seconds = pc.and_(pc.greater(cells, 1e9), pc.less(cells, 4e9))
         text = pc.round(pc.multiply(pc.if_else(is_seconds, cells, None), 1e6)).cast(pa.int64()).cast(pa.string())
     micros = pc.if_else(pc.match_substring_regex(text, r"^[1-3][0-9]{15}$"), text, None)

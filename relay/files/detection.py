@@ -320,7 +320,8 @@ class _ColumnPlanDetector:
     def _are_book_levels(self, roles: dict[str, int]) -> bool:
         """Return whether the rows are book levels instead of trades.
 
-        Some sources call a taker's purchase a bid, but then its price is the higher one, and no amount is zero.
+        The words "bid" and "ask" do not decide it, because some trade files label a taker's purchase as a bid. In those
+        files, bids have higher prices than asks, and no amount is zero.
         """
         side = next((roles[role] for role in SIDES if role in roles), None)
         if side is None and "type" in self._names:

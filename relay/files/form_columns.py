@@ -146,7 +146,8 @@ def _roles_from_header(
     in_open = one.form.role_in_open
     if in_open and roles[in_open] is None and free.keys() >= _CANDLE:
         roles[in_open] = free["open"]
-    # Only our own exports number their rows as the table does, and only Tardis's name a venue that we know.
+    # Read the column "number" only from our own exports, which number rows as the table does. Read "exchange" only from
+    # Tardis files, whose venue names we know.
     if "timens" not in free:
         roles["number"] = None
     if not free.keys() >= TARDIS_NAMES:

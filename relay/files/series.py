@@ -146,7 +146,8 @@ class SeriesReader:
         else:
             is_after_gap = self._gaps(joined)
             is_after_gap[0] &= not is_first
-            # Start from the time, as a feed does, so that the numbers of two files are never consecutive.
+            # Start the row numbers at the first row's time in microseconds, as a feed does, so that the numbers of two
+            # files are never consecutive.
             self._number = self._number or rows["time"][0].as_py() // 1_000
             numbers = self._number + np.cumsum(is_after_gap.astype(np.int64) + ~is_repeat)
             self._number = int(numbers[-1])

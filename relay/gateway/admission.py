@@ -109,8 +109,8 @@ class Admission:
                 yield from handle(frames)
             if self._is_misaligned and not xpub.poll(0):
                 self._is_misaligned = False
-                # Request the canary's marker only once the queue is empty; repeating it at once would keep the queue
-                # from emptying.
+                # Ask the in-process test subscriber (the canary) for its marker subscription only once the queue is
+                # empty. Asking again at once would keep the queue from emptying.
                 canary.ask()
 
     def ticks(self, fast_path: Socket, messages_max: int) -> Iterator[list[bytes]]:

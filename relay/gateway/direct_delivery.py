@@ -72,7 +72,8 @@ class DirectDelivery:
     def forward(self, source: Socket, frames: list[bytes], now_ns: int) -> None:
         """Pass a producer's event to the sessions of its user."""
         user, _, public_key = self._producers[source]
-        # The gateway is the connecting side here, so the authenticator does not cut a revoked key off.
+        # Check the producer's key here. The authenticator disconnects revoked keys only on incoming connections, and
+        # the gateway opened this one.
         if not self._may_send(public_key, user):
             self._counters.add("events.fast.rejected")
             self._disconnect_producer(source)

@@ -99,7 +99,8 @@ class GatewayLoop:
         self._udp = udp
         self._requester = ""
         heartbeat = settings.heartbeat_ms
-        # libzmq cuts off a peer at twice the limit; up to the limit the engine answers with a reason.
+        # Set libzmq's size limit, at which it disconnects the client, to twice the request limit. The engine can then
+        # answer a somewhat oversized request with an error message.
         client = SocketLimits(
             settings.client_queue_max, settings.request_queue_max, 2 * settings.request_bytes_max, heartbeat
         )

@@ -49,6 +49,6 @@ class SubscriptionQueue:
                 yield from self._engine.on_subscription(frames)[2]
             if self._is_misaligned and not self._xpub.poll(0):
                 self._is_misaligned = False
-                # Request the canary's marker only once the queue is empty; repeating it at once would keep the queue
-                # from emptying.
+                # Ask the in-process test subscriber (the canary) for its marker subscription only once the queue is
+                # empty. Asking again at once would keep the queue from emptying.
                 self._canary.ask()

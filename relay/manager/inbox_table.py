@@ -73,7 +73,8 @@ class InboxTable:
             "SELECT stored_ns, is_acknowledged, body FROM events "
             "WHERE user_id = ? AND is_acknowledged = ? AND stored_ns > ?"
         )
-        # Two index ranges, merged: a session's poll never walks over acknowledged events.
+        # Query acknowledged and unacknowledged events as separate index ranges, so that a session's poll need not scan
+        # the acknowledged ones.
         sql = f"{side} UNION ALL {side} ORDER BY 1 {'DESC' if query.newest_first else 'ASC'} LIMIT ?"
         seen_ns = max(query.after, query.acknowledged_after) if query.HasField("acknowledged_after") else 2**63 - 1
         limit = query.limit if query.HasField("limit") else BATCH_MAX

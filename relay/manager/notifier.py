@@ -43,7 +43,8 @@ class TriggerNotifier:
         self._topic = settings.topic_prefix + TRIGGER_TOPIC
         self._task_queue = pool.new_queue("firings_reader_failed")
         self._firings: deque[CEPTriggerEvent] = deque(maxlen=_FIRINGS_MAX)
-        # Older firings may have left the inbox, and would be stored a second time.
+        # Read only the firings within the inbox's retention. Older ones may have been deleted from the inbox, and would
+        # be stored a second time.
         self._since_ns = now_ns - settings.retention_days * DAY_NS + _OVERLAP_NS
         self._due_ns = 0
         self._events: list[UserEvent] = []

@@ -70,7 +70,8 @@ def run_manager(
     """
     waker = Waker()
     context = new_context(key=settings.own_key())
-    # Each SQLite call gives up the interpreter's lock, and a table read would keep it for the default 5 ms.
+    # Switch threads more often. Each SQLite call releases the GIL, and a thread that reads tables would then hold it
+    # for the default 5 ms.
     sys.setswitchinterval(0.000_2)
     counters, shared = new_counters("manager", shared_memory=settings.shared_memory)
     stop = StopFlag(waker, parent_pid=parent_pid)

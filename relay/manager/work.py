@@ -157,7 +157,8 @@ class WorkEngine:
         job = self._realtime.jobs.get(message.job_id) or self._table.jobs.get(message.job_id)
         if lease is None or job is None:
             return []
-        # A rejection with a cut may only mean that the connection has failed, so the ingestor's slots stay in use.
+        # Keep using the ingestor's slots if the rejection includes a feed position (a cut), because then only the
+        # feed's connection may have failed.
         if not message.HasField("cut"):
             self._park_rejecting_slots(message, lease, job.exchange, now_ns=now_ns)
         return self._owner_of(name).on_rejected(name, message, now_ns=now_ns)

@@ -167,7 +167,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         runs = sorted(runs, key=lambda run: (run.first_ns, run.first))
     holes = []
     for index, run in enumerate(runs):
-        # A missing neighbor may have the same timestamp as the trade at a run's edge.
+        # Exclude the run's first and last timestamp, because a missing adjacent trade may share either one.
         start_ns = run.first_ns + 1
         end_ns = run.last_ns
         before = runs[index - 1] if index else None
@@ -178,7 +178,8 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         if run.last in ends and (after is None or ends[run.last] <= after.first_ns):
             end_ns = max(end_ns, ends[run.last])
         elif run.last in witnessed and after is not None:
-            # The next run begins with this state again, dated at its last change or at the subscription.
+            # Use the witnessed span although it reaches the next run. That run begins by repeating this state, with the
+            # time of either the state's last change or the new subscription.
             limit_ns = witnessed[run.last] if after.first_ns <= run.last_ns else after.first_ns
             end_ns = max(end_ns, min(witnessed[run.last], limit_ns))
         if after is not None:

@@ -29,7 +29,8 @@ def identifies_market(native_symbol: str, ticker: str) -> bool:
 def is_respelling(old: str, new: str, ticker: str) -> bool:
     """Return whether two native symbols are two spellings of a spot market's assets, as after a change of API.
 
-    ``TON2USD`` is no spelling of ``TON/USD``. Nor is any id of a contract, because several have the same assets.
+    For example, ``TON2USD`` is not a spelling of ``TON/USD``. The result is always False for a contract, because
+    several contracts have the same assets.
     """
     symbol = ticker.rpartition(".")[0]
     if ":" in symbol:

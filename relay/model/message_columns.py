@@ -52,7 +52,10 @@ class MessageColumns(Protocol):
         """Return a field's strings; null where it is empty."""
 
     def lists(self, name: str) -> tuple[Numbers, Numbers]:
-        """Return the offsets and the values of a repeated field. Signed ones are differences, and are summed up."""
+        """Return a repeated field as each message's offset and one flat array of values.
+
+        A signed field is delta-encoded, so its running sums within each message are returned.
+        """
 
 
 class DecodedMessageColumns:
@@ -78,7 +81,8 @@ class DecodedMessageColumns:
             raise ValueError(f"expected {name} of at most {INT64_MAX} units")
         values = values.astype(np.int64)
         if self._merged_message.DESCRIPTOR.fields_by_name[name].type == FieldDescriptor.TYPE_SINT64:
-            # The sums may wrap around, but their differences within a message do not.
+            # Undo the delta encoding. The running sum over all messages may overflow, but subtracting its value at each
+            # message's start still gives exact results.
             sums = np.append(0, np.cumsum(values))
             values = sums[1:] - np.repeat(sums[offsets[:-1]], lengths)
         return offsets, values
@@ -129,7 +133,8 @@ def columns_of_records(
 ) -> tuple[Numbers, MessageColumns]:
     """Return the number of messages decoded from each log record, and all their columns except ``ticker``.
 
-    A record gives none unless it is a record batch whose messages all have its key as their ticker.
+    A record is decoded only if it is a record batch and every message's ticker equals the record's key. Any other
+    record has the count 0.
 
     Raises:
         ImportError: the accelerator is not installed.

@@ -24,7 +24,7 @@ def value_bytes(kind: pa.DataType) -> int:
 
 
 def split_into_bounded_tables(pages: Iterable[pa.Table], *, rows_max: int, bytes_max: int) -> Iterator[pa.Table]:
-    """Yield the rows of some tables in parts that keep to both bounds, unless a single row does not."""
+    """Split tables into parts within the row and byte limits. An oversized row becomes its own part."""
     for page in pages:
         for part in RowBytes(page).slices(rows_max=rows_max, bytes_max=bytes_max):
             yield page[part]

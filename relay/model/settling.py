@@ -26,5 +26,8 @@ SLOWEST_SETTLING: Final = SettlingTimes(600, 60)
 
 
 def default_settling(exchange: str) -> SettlingTimes:
-    """Return the settling times for bars that no adapter has judged: imported ones, and those of format 1."""
+    """Return an exchange's default settling times, for bars to which no adapter has applied one.
+
+    These are imported bars and bars stored in table format 1.
+    """
     return _DEFAULTS.get(exchange, SLOWEST_SETTLING)

@@ -37,7 +37,7 @@ def is_fetched_source(source: str) -> bool:
 
 
 def check_source(source: str) -> str:
-    """Return a user's name of a source.
+    """Validate a source name that a user has given, and return it.
 
     Raises:
         SettingsError: it names none.

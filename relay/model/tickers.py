@@ -149,7 +149,7 @@ def check_exchange(text: str) -> str:
 
 
 def _is_canonical(text: str) -> bool:
-    """Return whether text outside ASCII is letters, marks and digits in their one spelling: upper case, NFC."""
+    """Return whether text is upper-case NFC, and its non-ASCII characters are letters, marks or digits."""
     return (
         all(one.isascii() or unicodedata.category(one)[0] in "LMN" for one in text)
         and text == unicodedata.normalize("NFC", text.upper())

@@ -41,7 +41,10 @@ _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT",
 _MONTH_CODES = "FGHJKMNQUVXZ"
 _FRIDAY = 4
 AGGREGATE_MARK = "0"
-"""The prefix of an aggregated trade's exported id. It leaves the number unchanged, and no Tardis id has it."""
+"""The leading zero that marks an exported trade id as that of an aggregated trade.
+
+It does not change the id's numeric value, and no Tardis id starts with a zero.
+"""
 
 
 def has_aggregate_ids(venue: str) -> bool:

@@ -45,7 +45,7 @@ class _AfterMatch(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class _Step:
-    """A step as it was read: its number, how it is joined, the mask of its condition, its window."""
+    """A parsed pattern step: its index, how it follows the previous step, its condition mask and time limit."""
 
     index: int
     contiguity: _Contiguity

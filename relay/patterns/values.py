@@ -248,7 +248,7 @@ class Stage:
 
     @property
     def is_strict(self) -> bool:
-        """Whether it matters which event is the very next."""
+        """Whether the stage puts a condition on the event directly after the previous stage's event."""
         return self.is_next or self.not_next != 0
 
 
@@ -256,7 +256,7 @@ class Stage:
 class TrailingNegation:
     """What must not come after the last matched event.
 
-    With ``not_between`` the match is complete when the window ends, else with the next event.
+    If ``not_between`` is set, the match completes when the time window ends. Otherwise it completes at the next event.
     """
 
     step: int
@@ -267,7 +267,7 @@ class TrailingNegation:
 
     @property
     def is_strict(self) -> bool:
-        """Whether it matters which event is the very next."""
+        """Whether the negation puts a condition on the event directly after the last matched event."""
         return self.not_next != 0
 
 
@@ -293,7 +293,7 @@ class CompiledPattern:
 
     @property
     def is_strict(self) -> bool:
-        """Whether it matters for any step which event is the very next."""
+        """Whether any step puts a condition on the event that directly follows a matched event."""
         return any(stage.is_strict for stage in self.stages) or (self.tail is not None and self.tail.is_strict)
 
     @property

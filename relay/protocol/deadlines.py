@@ -7,7 +7,10 @@ from itertools import pairwise
 from relay.model.periods import SECOND_NS
 
 READ_DELAY_NS = SECOND_NS // 10
-"""How long reads of a busy connection's replacement are delayed, so that its messages are duplicates by then."""
+"""How long data read from a new connection waits to be processed, while that connection replaces a busy one.
+
+By then the old connection has delivered the same messages, so those of the new one are duplicates.
+"""
 SKEW_NS = SECOND_NS // 2
 """The exchange may send a message this much later on one connection than on another."""
 PING_AFTER_NS = 1_200_000_000
@@ -32,7 +35,7 @@ KEEPALIVE_NS = SECOND_NS * 2 // 5
 PRESENT_NS = SECOND_NS
 """A standby takes over only if its ingestor was heard within this time."""
 GONE_NS = 2 * SECOND_NS
-"""The standbys take over from an ingestor that is silent for so long."""
+"""How long an ingestor may be silent before standbys take over its feeds."""
 WORK_HEARTBEAT_NS = 5 * SECOND_NS
 """The interval between a job's heartbeats."""
 LEASE_NS = 15 * SECOND_NS
@@ -41,13 +44,13 @@ HOLD_NS = 30 * SECOND_NS
 """How long a shadow keeps messages."""
 
 IN_USE_HEARTBEAT_NS = 5 * SECOND_NS
-"""Replaces ``IDLE_HEARTBEAT_NS`` for trade feeds that a subscriber or a trigger uses."""
+"""The heartbeat interval of trade feeds that a subscriber or a trigger uses, instead of ``IDLE_HEARTBEAT_NS``."""
 IDLE_HEARTBEAT_NS = 10 * SECOND_NS
 """The interval between a feed's heartbeats when nobody waits for them, in a process with many feeds."""
 RELEASE_NS = 35 * SECOND_NS
 """How long the old attempt of a handover waits for its data to pass its successor's start.
 
-On a quiet market that needs an idle connection's ping, or a row that records the quiet time.
+On a quiet market, the old attempt advances only when its idle connection is pinged or a row records the quiet time.
 """
 RESTART_NS = 180 * SECOND_NS
 """A feed that fails for this long gets a new attempt: the last resort, after the ingestor's own recovery."""

@@ -20,7 +20,10 @@ def _carries_stamp(message_class: type[Message]) -> bool:
 
 
 STAMPED_IDS = frozenset(i for i, c in channel_types(Channel.MARKET_DATA).items() if _carries_stamp(c))
-"""Type ids with room for a stamp; in Market and HistoryReadyNotification field 15 is something else."""
+"""The ids of the message types that can carry a publish stamp, which is protobuf field 15.
+
+Market and HistoryReadyNotification cannot, because they use that field for something else.
+"""
 
 
 class Stamper:

@@ -297,9 +297,9 @@ def parse_holder_topic(topic: bytes) -> tuple[str, str] | None:
 def is_refused_subscription(topic: bytes) -> bool:
     """Return whether a subscription would overhear private topics (or is not allowed at all).
 
-    Refused: the empty one, one that begins with 0xFF, one over ``TOPIC_BYTES_MAX``, every proper prefix of a
-    private topic, one that begins like a private topic but does not end in a UUID, and internal topics; the same behind
-    ``@`` and ``@@``, where a private topic has no place at all.
+    A subscription is refused if it is empty, begins with 0xFF, exceeds ``TOPIC_BYTES_MAX``, is a proper prefix of a
+    private topic, begins like a private topic without ending in a UUID, or names an internal topic. The same rules
+    apply after the broadcast prefixes ``@`` and ``@@``, where even a complete private topic is refused.
     """
     wanted = without_broadcast_prefix(topic)
     if (

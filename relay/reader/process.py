@@ -33,7 +33,7 @@ __all__ = ["ReaderServer", "run_reader"]
 _log = structlog.get_logger(__name__)
 _LIMITS = EnvelopeLimits(frames_max=3)
 _RULES = PortRules("reader", CLIENT_ROLES)
-"""Any client may connect, so that one without the role `read` can be told so."""
+"""The port admits every client role, so that a client without the role `read` gets a reply that says so."""
 _IDLE_S = 2.0
 """Freed memory returns to the system after this idle time. Sooner, the next page would allocate it again."""
 _Page = tuple[ReadPart, list[memoryview]]

@@ -103,7 +103,7 @@ def _page_span(tables: PagedTables, request: ReadRequest, page_by: PageBy, page_
 def _run_reads(
     tables: PagedTables, reads: Sequence[DeclaredRead[Any]], request: ReadRequest, span: Range, header: ReadPart
 ) -> pa.Table:
-    """Run the reads on one page's range, and put their columns side by side."""
+    """Run the reads on one page's time range, and combine the columns of their results into one table."""
     if request.kind == ReadRequest.SPANS:
         # A client's report reads the spans first, so this prefetches what its next requests need.
         tables.prepare(kind_of(request), request.ticker, within=span)

@@ -148,7 +148,7 @@ def ensure_tables(catalog: Catalog) -> None:
                 table = _create_table(catalog, name, columns)
             else:
                 _add_missing_columns(table, columns)
-                if table.properties.get(_VERSIONS_KEPT) == "20":  # the value in formats 1 to 3
+                if table.properties.get(_VERSIONS_KEPT) == "20":  # Table formats 1 to 3 kept 20 metadata files.
                     table.transaction().set_properties({_VERSIONS_KEPT: "5"}).commit_transaction()
             if name in SERIES_TABLES and not is_local(table.location()):
                 add_day_partition_spec(table)

@@ -50,7 +50,8 @@ class MovedVolume:
 
     Attributes:
         share, is_proved: see :class:`~relay.model.candles.cancelling.Cancellation`.
-        reported_share: the share in the last notice of the exchange's convention; 0 until a nightly run has set it.
+        reported_share: the share of moved volume that was last notified as a probable convention of the exchange's
+            candles; 0 until a nightly run has set it.
     """
 
     share: float
@@ -67,7 +68,7 @@ class CheckResult:
         silence: the same as ``skip_reason``. The constructor and the stored JSON use this name.
         is_independent: the witness came from the exchange by another channel. Only then can it confirm rows.
         unlisted: how many more differences there are.
-        disputed: time that differs beyond the minutes of the listed differences.
+        disputed: further time ranges in which the two sources differ, besides the minutes of the listed differences.
         stored_ns: the length of the stored time that was to be checked, or 0 if that is not known.
         basis: a fingerprint of the witness's data. The check is repeated when it changes.
         moved: is set if all differences cancel over neighboring minutes.

@@ -170,7 +170,7 @@ def multi_ticker_spans_filter(tickers: Iterable[str], kind: str, within: Range) 
 
 
 def stated_spans_filter(ticker: str, within: Range) -> BooleanExpression:
-    """Spans of ticks that touch a range and name no trade: those of ``relay import --complete``."""
+    """Match the trade spans that touch a range and have no trade ids, as ``relay import --complete`` stores them."""
     return And(spans_filter(ticker, "tick", within), And(IsNull("first_number"), IsNull("last_number")))
 
 

@@ -1,7 +1,8 @@
 """The event log offsets up to which a table is stored. They are kept in the table's own commits.
 
-Each table compares a replay with its own stored offsets, so a lost checkpoint or a crash between two commits changes
-nothing. Offsets count only for the log they came from: another cluster or topic id trims nothing.
+When log records are read again, each table skips those before its own stored offsets. So a lost checkpoint or a crash
+between two commits does no harm. Offsets apply only to the log that they came from: if the cluster id or the topic id
+differs, no record is skipped.
 """
 
 from __future__ import annotations
@@ -48,8 +49,9 @@ class SourceOffsets:
         cluster_id, topic_id: which log these offsets belong to.
         end_offsets: by partition.
         before_ms: see :class:`relay.eventlog.cursor.LogCursor`.
-        idle: the job's other tables that have nothing to store up to these offsets, and so need no commit. Each has the
-            :attr:`digest` of its own offsets, which invalidates the entry if that table is rolled back.
+        idle: the job's other tables that have nothing to store up to these offsets, and so need no commit. Each table's
+            name maps to the :attr:`digest` of its own stored offsets, so the entry stops matching if that table is
+            rolled back.
     """
 
     job: str
@@ -147,7 +149,7 @@ def snapshots_with_offsets(table: Table) -> set[int]:
 
 
 def latest_offset_properties(table: Table) -> dict[str, str]:
-    """Return the snapshot properties that hold the newest offsets, for a commit that changes no row to copy.
+    """Return the snapshot properties with the newest offsets, so that a commit without row changes can keep them.
 
     Older snapshots and their files can then expire. The offsets of other jobs and logs are not copied.
     """

@@ -142,7 +142,7 @@ class TableReader(ReadSender):
 
     @served(ReadRequest.LOG_REACHED, results.AsOffsets(), scope=TickerScope.ALL)
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
-        """Return up to which offset of each partition of a history log every batch is in ``market.coverage``.
+        """Return, by history log partition, the offset up to which all batches are in ``market.coverage``.
 
         A partition that is left out is not known to have been read. A log with another identity gives no offsets.
         """
@@ -193,7 +193,7 @@ class TableReader(ReadSender):
 
     @served(ReadRequest.BOOK_REPEATS, results.AsRanges(), if_unsupported=lambda _: [])
     def read_repeats(self, ticker: str, *, within: Range) -> list[Range]:
-        """Return the numbers of a book's rows in a range that another run repeats."""
+        """Return the ranges of row numbers of a book's rows that an overlapping run duplicates."""
 
     # Markets, inventory and verification
 
@@ -318,7 +318,7 @@ class TableReader(ReadSender):
         return self.proved_of(wanted)
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:  # noqa: ARG002
-        """Return the ranges that hold a row, or held a deleted one. A remote reader returns none."""
+        """Return the wanted ranges that contain a row, or did before a deletion. A remote reader returns none."""
         return []
 
     def imported_markets(self) -> frozenset[str]:

@@ -116,8 +116,9 @@ class LocalTableReader(FeedReads, TableReader):
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
         """Return the offset of each partition up to which every batch is in ``market.coverage``.
 
-        Quarantine is committed after coverage, so what it has reached is covered, too; and the bars made from ticks,
-        which add no coverage rows, record with each commit how far coverage is complete.
+        The result is the furthest offset of three tables. Besides coverage itself, the quarantine table counts because
+        it is committed after coverage. Bars made from ticks add no coverage rows, so each commit of their table records
+        how far coverage is complete.
         """
         reached = SourceOffsets(HISTORY_JOB, cluster_id, topic_id)
         with storage_errors("reading how far the tables have come"):
@@ -218,9 +219,8 @@ class LocalTableReader(FeedReads, TableReader):
             starts_ns: nanoseconds since the epoch; a start that was never made has no row.
 
         Returns:
-            Rows in the columns of ``market.tick_bars``. Records before the offsets that :meth:`offsets` gave before
-                this
-            call are in the answer whole; what is behind them the log holds.
+            Rows in the columns of ``market.tick_bars``.
+            They reflect all log records before an earlier result of :meth:`offsets`. Later records are in the log.
         """
         keys = pa.table(
             {
@@ -274,10 +274,10 @@ class LocalTableReader(FeedReads, TableReader):
         return disputed_pairs(self, paired_bars(complete.select(names), fetched.select(names)))
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
-        """Return up to where of a topic a job has stored a table; empty when it has stored nothing of this log.
+        """Return the log offsets up to which a job has stored a topic in a table; empty if it has stored nothing.
 
         Args:
-            job: that writes it (:data:`~relay.tables.offsets.HISTORY_JOB` for bars made from ticks).
+            job: the job that writes the table (:data:`~relay.tables.offsets.HISTORY_JOB` for bars made from ticks).
             cluster_id, topic_id: which log the offsets are of.
         """
         with storage_errors(f"reading how far market.{name} has come"):

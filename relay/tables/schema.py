@@ -122,9 +122,12 @@ COVERAGE_COLUMNS = pa.schema(
         pa.field("is_bracketed", pa.bool_()),
     ]
 )
-"""One row a batch. ``covered_from`` and ``covered_to`` bound ``covered``, ``provisional`` and ``unknown``.
-``settling_seconds`` is null in format version 1, which applied no settling time. ``is_bracketed`` says that
-covered time without a bar lies between two rows; it is not set for imports, nor before format 4."""
+"""One row for each batch.
+
+``covered_from`` and ``covered_to`` enclose the ranges in ``covered``, ``provisional`` and ``unknown``.
+``settling_seconds`` is null in format version 1, which applied no settling time. ``is_bracketed`` means that any
+covered time without a bar has fetched rows on both sides; it is not set for imports, nor before format 4.
+"""
 SYMBOL_COLUMNS = pa.schema(
     [
         required("ticker", pa.string()),

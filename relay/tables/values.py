@@ -75,7 +75,8 @@ class StoredSeries:
 
     Attributes:
         kind: a data kind such as "tick", or "ohlc" for bars, which have a ``period_seconds`` above 0.
-        span: from the first row to the end of the last, or of an imported file whose book is lost before it ends.
+        span: the time from the first row to the end of the last. If an imported file's book becomes unknown before the
+            file ends, the span extends to the file's end.
         size_bytes: an estimate, because a file holds several tickers.
         covered: the time that is proved to be stored in full; it can reach beyond ``span``.
         provisional: bars that were fetched within the settling time, and are not covered yet.
@@ -96,9 +97,10 @@ class StoredSeries:
 
     @property
     def inner(self) -> Range:
-        """The part of ``span`` that can be missing, for the inventory and for an export of the whole series.
+        """The part of ``span`` in which the inventory, or an export of the whole series, can report missing time.
 
-        Nothing proves the instants of the first and the last row, because another row may share them.
+        Except for bars, it excludes the timestamps of the first and the last row. Those cannot be proved complete,
+        because another row may have the same timestamp.
         """
         edge_ns = 0 if self.period_seconds else 1
         start_ns = self.span.start_ns + edge_ns

@@ -101,9 +101,9 @@ class TableWriter:
             rows: bars, in the table's columns; of one key there may be several.
             reached: offsets to keep in the commit.
             batch_id: information only.
-            known: offsets that the table must still have; None to commit whatever it has.
-            on_contradicted: is given what :func:`~relay.tables.rows.merge.contradicted_tick_bars` finds, after the
-                commit, if that is anything.
+            known: commit only if the table still has these stored offsets; None skips the check.
+            on_contradicted: called after the commit with the bars made from ticks that a fetched bar contradicts, if
+                there are any; see :func:`~relay.tables.rows.merge.contradicted_tick_bars`.
 
         Returns:
             The snapshot id of the commit; None when nothing changed.

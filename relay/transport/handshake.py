@@ -45,7 +45,7 @@ def refusal_of(endpoint: str, key: KeyFile | None, server: str, *, is_part: bool
     event, status = _handshake(endpoint, key, server)
     if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
         return _refusal_error(endpoint, key, status)
-    # A server that is shutting down also breaks handshakes, but it does not greet afterwards.
+    # Probe again to rule out a server that is shutting down: it also fails handshakes, but then sends no greeting.
     if event & _FAILED and _probe_security_mechanism(endpoint) == b"CURVE":
         return AccessError(
             f"expected the {server} of the key {key.name} at {endpoint}, found another server: the port belongs to "

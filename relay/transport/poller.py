@@ -49,8 +49,9 @@ class Poller:
         """Return what has input, at the latest after ``timeout_ms``.
 
         Args:
-            used: all sockets that the last wait returned or that were used since. The others show new input on their
-                descriptors, which saves two system calls each; the result may then be empty before the timeout.
+            used: all sockets that the last wait returned or that were used since. Only these are queried directly. The
+                others are watched through their file descriptors, which saves two system calls each, but may cause an
+                empty result before the timeout.
         """
         if used is None or self._descriptors is None:
             return {source for source, _ in self._poller.poll(timeout_ms)}

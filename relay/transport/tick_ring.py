@@ -76,7 +76,10 @@ class RingWriter:
         return self._is_read
 
     def has_subscribed(self, readers: SubscriptionSet) -> bool:
-        """Return whether the gateway reads this ring and has exactly these subscriptions; False for an old one."""
+        """Return whether the gateway reads this ring and has exactly these subscriptions.
+
+        Always False for an older gateway that publishes no digest of its subscriptions.
+        """
         return self._is_read and self._digest is not None and self._digest.get() == readers.digest
 
     def offer(self, topic: bytes, body: bytes) -> bool:

@@ -32,7 +32,7 @@ class BarPublisher:
         topic: the log topic for final bars, keyed by ticker.
         starts: by partition, the offset from which logged bars are read back. Earlier bars are in the table.
         announced: by partition, the offset up to which the previous process announced its bars; later bars are
-            announced by :meth:`republish`. Nothing for a partition that is not named.
+            announced by :meth:`republish`. No bars are republished for a partition that is missing here.
         source: a 32-bit id of the tick topic whose records close the bars. It is the low half of each stamp's epoch;
             the partition is the high half.
 
@@ -79,7 +79,8 @@ class BarPublisher:
         than its last revision, which happens when records are replayed after a restart.
 
         Args:
-            made: bars from the engine, or from the store, whose data is never older than the last revision's.
+            made: bars from the live engine, or bars built from stored ticks. The data of the latter is never older than
+                the last revision's.
             stored: given for bars built from stored ticks. It looks up the last revisions that are not cached here.
 
         Raises:

@@ -67,7 +67,8 @@ class BarResult:
     """What a step has produced.
 
     Attributes:
-        final: the final bars. Each revision has its bucket, in case the driver must build it from the tables instead.
+        final: the final bars. A revised bar is paired with its bucket, in case the driver must rebuild it from the
+            tables.
         pending: buckets that were not seen completely, to be made from the tables.
         moved: for each ticker that has left a partition: that partition, and its last trade and gap offsets there.
         unencodable: ticker, start and error text of the bars whose values do not fit an OHLC message.

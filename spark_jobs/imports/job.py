@@ -200,7 +200,7 @@ class _SeriesImport:
     def _complete_ranges(self) -> tuple[Range, ...]:
         """Return the stored complete ranges around the files' time.
 
-        Empty for kinds where new rows contradict nothing.
+        The result is empty for kinds in which a new row in already complete time is not an error.
         """
         kind = self._kind or TICK
         if self._tables is None or (kind.no_feed and matching_of(kind).is_exhaustive is None):

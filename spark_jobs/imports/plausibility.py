@@ -97,7 +97,10 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
 
 
 def _anomalies_between(files: Sequence[FileReport]) -> Iterator[tuple[str, _Anomaly]]:
-    """Compare each file's first prices with those of the earlier-starting file that ends last."""
+    """Yield an anomaly for each file whose first prices are far from those of the preceding file.
+
+    Among the files that start earlier, the one that ends last counts as preceding.
+    """
     ordered = sorted(filter(_sampled_prices, files), key=lambda file: file.first_ns)
     furthest = accumulate(ordered, partial(max, key=lambda file: file.last_ns))
     for earlier, file in zip(furthest, ordered[1:], strict=False):
@@ -105,7 +108,7 @@ def _anomalies_between(files: Sequence[FileReport]) -> Iterator[tuple[str, _Anom
             continue
         expected = _prices_around(earlier, file.first_ns)
         found = _prices_around(file, file.first_ns)
-        # Sampled rows may be far apart, so the wider factor applies.
+        # Sampled rows may be far apart in time, so tolerate the price change that is allowed for a whole day.
         if min(found) > max(expected) * _FACTOR_IN_A_DAY or min(expected) > max(found) * _FACTOR_IN_A_DAY:
             text = (
                 f"expected prices near {plain_text(median_low(expected))}, as {earlier.path} has around "
@@ -137,7 +140,8 @@ def _rate_anomalies(file: FileReport) -> Iterator[_Anomaly]:
         return
     common = {rate for rate, count in Counter(rates).items() if 10 * count >= len(rates)}
     if any(100 * rate in _NEUTRAL_PERCENTS for rate in common):
-        # A frequent calm-market rate shows that the unit is right, even if a long squeeze has extreme rates.
+        # The standard rate of a calm market is frequent in the file, so the unit is right, even if a prolonged squeeze
+        # has made other rates extreme.
         return
     usual = next((one for one in _NEUTRAL_PERCENTS if one in common), median_low(map(abs, rates)))
     if usual > _USUAL_RATE_MAX or usual in common.intersection(_NEUTRAL_PERCENTS):
@@ -247,7 +251,10 @@ class _MarketPlausibilityCheck:
 
 
 def _evenly_spaced_samples(priced: Sequence[tuple[int, Decimal]]) -> list[tuple[int, Decimal]]:
-    """Return evenly spaced rows: three, and one more for each day, because only one day may be stored."""
+    """Return evenly spaced samples: three, plus one for each day that the rows span.
+
+    Each day needs a sample, because the tables may have prices for only one of the days.
+    """
     if not priced:
         return []
     count = min(_PROBES_MAX, 3 + (priced[-1][0] - priced[0][0]) // _REACH_NS)

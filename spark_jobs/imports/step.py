@@ -59,7 +59,8 @@ class ImportParameters:
     """What all chunks share. ``period_seconds`` is 0 unless ``kind`` is ``bars``; ``view`` is None in a dry run.
 
     Attributes:
-        proved: the stored complete ranges around the files' time; empty for kinds where new rows contradict nothing.
+        proved: the stored complete ranges around the files' time; empty for kinds in which a new row in already
+            complete time is not an error.
     """
 
     ticker: str

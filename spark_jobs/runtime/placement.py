@@ -59,7 +59,7 @@ class PlacementRules:
         """Return whether the driver's own consumer reads so many records. Otherwise Spark reads them."""
         records_max = self._driver_records_max()
         if self.has_local_task and self.ticks_per_record:
-            # This limit bounds the driver's memory, so it assumes the larger of the recent records.
+            # This limit bounds the driver's memory, so assume the highest recent number of ticks per record.
             fitting = int(self.spec.followed_ticks_max / max(self.ticks_per_record))
             records_max = max(records_max, min(fitting, self.spec.batch_records_max // 2))
         return records_max > 0 and records <= min(records_max, self.spec.batch_records_max)

@@ -32,7 +32,10 @@ _TIMER_S = 0.5
 _VERIFY_EVERY = 10
 _WAIT_S = 0.2
 _AHEAD_SHARE = 4
-"""The driver reads ahead by at most 1/N of a micro-batch, because Spark rereads that when a backlog starts."""
+"""The driver reads ahead of Spark's planned offsets by at most the micro-batch limit divided by this.
+
+The limit exists because Spark reads those records again when a backlog starts.
+"""
 _TIMER_FAILED = {"history": "held_bars_not_committed", "bars": "bars_not_given"}
 _KAFKA_OPTIONS = {
     # The job notices lost records by its own offsets, reports them, and continues.

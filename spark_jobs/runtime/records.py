@@ -155,8 +155,8 @@ def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_
 def count_ticks(records: pa.Table) -> int:
     """Return the rows of the tick batches among records, plus one for every other record.
 
-    A record batch counts as the tick batch of its size, which takes about as much memory and time. So does a
-    heartbeat that carries one.
+    A batch of other messages counts as many ticks as would fit into its bytes, because it takes about as much memory
+    and time. The same applies to a heartbeat that carries such a batch.
     """
     values = records["value"]
     is_batch = pc.or_(pc.starts_with(values, BATCH_PREFIX), pc.starts_with(values, RECORD_BATCH_PREFIX))

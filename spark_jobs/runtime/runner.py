@@ -149,7 +149,8 @@ class StreamRunner:
         the first.
 
         Args:
-            each_max: read at most so many records of each partition, and in the driver whatever their number.
+            each_max: if set, the driver itself reads up to this many records of each partition, however large the
+                total.
 
         Raises:
             RetryableError: the job has to be restored.
@@ -334,7 +335,7 @@ class StreamRunner:
         return [one.result for one in outputs]
 
     def _skip_records_if_idle(self, batch_id: int) -> tuple[Sequence[Any], BatchEnd] | None:
-        """Give an idle job its parameters. If it stays idle, pass the pending records without reading them."""
+        """Give an idle job its new parameters. If it stays idle, skip the pending records without reading them."""
         job = self.job
         results = job.step_in_driver(job.parameters(self._read_control(), 0), NO_RECORDS)
         if not job.is_idle:

@@ -27,7 +27,7 @@ _PROJECTIONS = "spark.sql.codegen.factoryMode"
 _COMPILERS = {
     # With C1 alone, Java keeps only 48 MiB of code. Spark needs more, so its methods would be compiled over and over.
     "c1": ("-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m"),
-    # These are ten times Java's default compile thresholds, with which compiling takes a third of a core for minutes.
+    # Raise Java's compile thresholds tenfold. With the defaults, compiling takes a third of a core for minutes.
     "c2": (
         "-XX:Tier4InvocationThreshold=50000",
         "-XX:Tier4MinInvocationThreshold=6000",
@@ -92,9 +92,10 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
         # A batch job on a cluster keeps Spark's 200; on one machine that many tasks take minutes even without data.
         **({} if is_batch and not settings.master.startswith("local") else {"spark.sql.shuffle.partitions": "4"}),
         "spark.sql.execution.arrow.pyspark.enabled": "true",
-        # Java doubles and clears its buffers up to this size for every task.
+        # Keep Arrow batches small: in every task, Java doubles and zeroes its buffers until they reach this size.
         "spark.sql.execution.arrow.maxBytesPerBatch": "2m",
-        # Otherwise glibc returns a worker's temporary columns to the kernel, which clears them again for the next ones.
+        # Make glibc keep the memory of a worker's temporary columns. Otherwise it goes back to the kernel, which must
+        # zero it again for the next columns.
         "spark.executorEnv.MALLOC_MMAP_THRESHOLD_": str(32 << 20),
         "spark.executorEnv.MALLOC_TRIM_THRESHOLD_": str(96 << 20),
         "spark.sql.streaming.metricsEnabled": "false",
@@ -150,7 +151,7 @@ def projection_codegen_mode(session: SparkSession, *, are_compiled: bool) -> Ite
     The Kafka source generates this code for every partition of every micro-batch, which pays only for large ones.
 
     Args:
-        session: whose setting is changed; other sessions keep theirs.
+        session: the session whose setting is changed; other sessions are not affected.
         are_compiled: True compiles them, as Spark does by default.
     """
     before = session.conf.get(_PROJECTIONS)
@@ -179,7 +180,7 @@ def check_spark_version(version: str) -> None:
 
 def _driver_properties(settings: JobSettings, *, compiler: str, archiving: bool) -> dict[str, str]:
     """Return the driver's JVM properties. They have no effect under spark-submit, whose JVM is already running."""
-    # Java's own first limit for classes is 21 MiB, and each step beyond it costs a full collection.
+    # Start with a large metaspace: Java's default is 21 MiB, and each increase costs a full garbage collection.
     options = ["-XX:+UseSerialGC", "-XX:MetaspaceSize=160m", *_COMPILERS[compiler]]
     if settings.driver_memory_mebibytes <= _SMALL_HEAP_MEBIBYTES:
         options += _SMALL_HEAP

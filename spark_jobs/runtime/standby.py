@@ -81,8 +81,8 @@ class DriverLease:
                 with suppress(EnvelopeError):
                     reply = decode(frames, Channel.MANAGER_REPLY).message
                     if isinstance(reply, work_pb2.LeaderReply):
-                        # Count the lease from the query, and use only two thirds, so that this driver stops before
-                        # another starts.
+                        # Count the lease from when the request was sent, and use only two thirds of it, so that this
+                        # driver stops before another starts.
                         self._until_ns = max(self._until_ns, reply.sent_at + reply.lease_ms * 10**6 * 2 // 3)
 
 

@@ -37,7 +37,7 @@ _DRIVER_LIMITS = {
 
 
 class ShardState(Protocol):
-    """A shard's state as a live object. It travels, and is saved, as bytes."""
+    """A shard's state as an in-memory object. It is encoded as bytes for executors and for snapshots."""
 
     def encode(self) -> bytes: ...
 
@@ -79,16 +79,17 @@ class StreamSpec:
     """How a job's query runs.
 
     Attributes:
-        name: of the query, and prefix of its metrics.
+        name: the query's name, which is also the prefix of its metrics.
         topics: whose records go to the step.
         trigger_ms: time between micro-batches; 0 starts one as soon as there are records.
         batch_records_max: size limit of a micro-batch.
         driver_records_max: larger micro-batches run on executors; 0 sends all there.
         driver_ticks_max: micro-batches with more ticks also run on executors; 0 for no limit. A record holds up to 100.
-        driver_bytes_max: a micro-batch of more records still stays in the driver up to this size.
+        driver_bytes_max: a micro-batch above ``driver_records_max`` still runs in the driver if it fits into this size.
         control_topic: read by the driver and turned into parameters.
         save_seconds: time between snapshots; 0 for a job without state, which needs no order across partitions.
-        followed_ticks_max: on one machine, the driver reads so many ticks itself even if executors process them.
+        followed_ticks_max: on one machine, the most ticks that the driver reads from the log itself, even if executors
+            then process them.
         is_paced: micro-batches are also limited by their measured time.
     """
 

@@ -54,8 +54,8 @@ class TableSink:
     def mark_finished(self, names: Iterable[str], end: BatchEnd) -> None:
         """Mark tables as finished with a micro-batch, so that the next commit to another table records their progress.
 
-        A restart may then skip the micro-batch, so first commit the tables that the job's start offsets do not depend
-        on.
+        After that commit, a restart may skip the micro-batch. So the caller must first commit every table whose offsets
+        are not considered when the job resumes.
         """
         for name in names:
             self._passed[name] = self.complete(name).advanced(end.cursors[self.topic].offsets)

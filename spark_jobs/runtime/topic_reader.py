@@ -25,8 +25,9 @@ _SAMPLE_RECORDS = 1_000
 """The records sampled to detect added partitions. About half or more of all keys move then, so a sample shows it."""
 _EMPTIED_START_MIN = 10**15
 _EMPTIED_JUMP_MIN = 10**9
-"""Offsets and jumps above these mean an emptied partition, which the embedded log continues at the clock's microseconds
-(decision 0050).
+"""The smallest start offset and offset jump that together show that a partition was emptied.
+
+The embedded log restarts such a partition at an offset equal to the current time in microseconds (decision 0050).
 """
 
 
@@ -38,13 +39,13 @@ class TopicReader:
     """Tracks what a job has processed of a topic.
 
     Args:
-        identity: of the topic when the job restored.
+        identity: the topic's identity at the time when the job was restored.
         starts: next offset by partition. Records that retention has removed since are counted as lost.
         job: prefix of the metrics.
 
     Attributes:
         cursor: after the last processed record.
-        end: of the topic, at the last :meth:`refresh`.
+        end: the topic's end offsets at the last :meth:`refresh`.
         is_patient: see :meth:`~relay.eventlog.EventLog.follow`.
     """
 
@@ -198,7 +199,11 @@ class TopicReader:
             follower.close()
 
     def _sample_pending_records(self) -> Iterator[LogRecord]:
-        """Yield each partition's first pending records, and those just before the highest partition's first one."""
+        """Yield samples of the pending records, to detect keys that have moved to another partition.
+
+        Each partition is sampled at its first pending records, and just before the time of the highest partition's
+        first pending record.
+        """
         begun_ns = None
         for partition, start in sorted(self.cursor.offsets.items()):
             if records := self._sample_partition(partition, start, self.end.offsets[partition]):

@@ -30,7 +30,7 @@ SINKS = {
     kinds[0].storage.table: kinds
     for kinds in (tuple(kind for kind in _LIVE_KINDS if kind.log_topic == topic) for topic in LOG_TOPICS)
 }
-"""The kinds of each log topic, by the name of its query: the table of its first kind."""
+"""Maps each sink query's name to the data kinds in its log topic. A query is named after its first kind's table."""
 _BUSY_ROWS = 100_000
 _FOLLOWED_TICKS_MAX = 1_200_000
 """The most ticks that the driver reads from the log itself, about 80 MB. Unused if ``driver_ticks_max`` is set."""
@@ -77,7 +77,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         if TICKS_TABLE in self._series_tables:
             stored_ms = self._sink.stored(TICKS_TABLE).before_ms
             if not stored_ms:
-                # The log is new, as after a restore. Trades lost with the old log follow the table's newest ones.
+                # The log is new, as after a restore. Any trades lost with the old log come after the table's newest
+                # trades, so start looking there.
                 stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
             self._holes = LostTradeTracker(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
         # Include the small tables' offsets, although they are committed first, because one may have been rolled back.

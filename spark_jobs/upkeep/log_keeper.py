@@ -91,7 +91,8 @@ class LogRetentionThread:
                 # Skip the topic: the jobs report an unreachable log, and create a missing topic.
                 continue
             is_log_there = True
-            # Run the steps independently: a full disk fails only the first, and a damaged table only the second.
+            # Run the steps independently: a full disk only prevents recording the identity, and a damaged table only
+            # prevents retention.
             self._try_step(
                 f"the identity of {topic} cannot be noted", partial(self._record_identity, topic, identity, now_ns)
             )

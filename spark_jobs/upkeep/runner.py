@@ -1,7 +1,7 @@
 """One maintenance run: for each table merging of evidence, compaction and manifests, then expiry and orphan removal.
 
-In this order each step leaves work to the next one only: compaction leaves snapshots with the old files, expiry leaves
-files that no snapshot names. A step that loses a race against a writer is retried in a later run.
+In this order, each step cleans up after the previous one: compaction leaves snapshots that refer to the old files, and
+expiring them leaves files that no snapshot refers to. A step that conflicts with a writer is retried in a later run.
 """
 
 from __future__ import annotations

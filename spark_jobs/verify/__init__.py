@@ -1,1 +1,1 @@
-"""Verifies stored days on the server: each finished day by itself, and long ranges on Spark."""
+"""Verifies stored days on the server: each finished day automatically, and long ranges on Spark."""

@@ -39,7 +39,10 @@ _RUN_HOURS_MAX = 20
 
 
 class DailyVerification:
-    """One thread calls :meth:`poll` every few seconds. Times are seconds since 1970."""
+    """Starts the daily verification process when it is due.
+
+    One thread calls :meth:`poll` every few seconds. Times are seconds since 1970.
+    """
 
     def __init__(self, settings: JobSettings, counters: Counters, *, now_s: float) -> None:
         self._settings = settings
@@ -58,7 +61,7 @@ class DailyVerification:
 
     @property
     def warnings(self) -> list[str]:
-        """Its lines for ``relay status``."""
+        """A warning for ``relay status`` if the last run has failed."""
         if not self._failure:
             return []
         return [f"the daily verification {self._failure}; it is tried again each hour; see the log of the jobs"]

@@ -34,7 +34,7 @@ _NO_RECORD = RawRecord("", 0, 0, b"", b"")
 
 
 class Archives(Protocol):
-    """See ``ingestors.fetch.archived_trades.ArchivedTrades``."""
+    """Reads trades from the exchanges' daily files; see ``ingestors.fetch.archived_trades.ArchivedTrades``."""
 
     is_simulated: bool
     raw_folder: Path
@@ -62,7 +62,7 @@ def open_archives(config: Path | None) -> Archives | None:
 
 
 def check_against_archive(reads: MarketReads, span: Range, archives: Archives) -> CheckResult:
-    """Compare the time of which both sides have all trades."""
+    """Compare the stored trades with the exchange's daily file, in the time for which both are complete."""
     comparison = _ArchiveComparison(reads, span)
     try:
         archives.read(reads.ticker, span, comparison.take)

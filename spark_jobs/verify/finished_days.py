@@ -44,7 +44,10 @@ _TRIES_MAX = 3
 _RECHECK_DAYS = 30
 """A day's files are checked again at this interval."""
 _COMMITS_MAX = 200
-"""The commits for one day. Each rewrites all its verdicts, so with more markets than this, several share a commit."""
+"""The most commits of verdicts for one day, limited because each rewrites all of that day's verdicts.
+
+With more markets than this, several share a commit.
+"""
 _ROW_WITNESSES_S = 3_600
 _STORE_EVERY_S = 60
 _KILLED = "the process was killed twice while it read this market, perhaps for lack of memory"
@@ -194,7 +197,8 @@ class _DayVerifier:
             keys = [(one.ticker, kind) for one in markets for kind in one.kinds - one.skipped]
             before = {key: rows_version(catalog, *key, self._span) for key in keys}
             verdicts = [verdict for of_market in islice(pending, len(markets)) for verdict in of_market]
-            # Differences that cancel raise no alarm until the other markets are known.
+            # Treat candle differences that cancel out as an exchange convention for now, so that they raise no alarm
+            # before the other markets are verified.
             self._store(list(map(conventions.as_convention, verdicts)))
             changed = {one.ticker for one in verdicts if has_changed(catalog, one, before[_verdict_key(one)])}
             if not changed:
@@ -258,7 +262,8 @@ class _DayVerifier:
     def _store(self, verdicts: Sequence[VerifiedDay]) -> None:
         self._night.notices.report_verdicts(verdicts, self._known)
         self._night.writer.store(verdicts)
-        # Keep the earlier verdict under a probable convention, so that its difference is not notified a second time.
+        # If the new verdict shows only a probable convention, keep remembering the earlier verdict, so that its
+        # difference is not notified a second time.
         self._known |= {
             _verdict_key(one): one for one in verdicts if one.difference_count or not one.has_probable_convention
         }

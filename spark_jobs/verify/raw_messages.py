@@ -35,7 +35,7 @@ __all__ = ["NOT_KEPT", "check_against_raw_messages", "raw_message_ranges", "with
 
 NOT_KEPT = "no raw messages of the stored time are kept"
 _WINDOW_NS = 60 * MINUTE_NS
-"""So much of one feed is unpacked into temporary files at a time."""
+"""The length of the time window of one feed's raw messages that is unpacked into temporary files at once."""
 _SCALED = {
     "price_decimals": ("bid_prices", "ask_prices", "complete_from", "complete_to"),
     "amount_decimals": ("bid_amounts", "ask_amounts"),
@@ -53,7 +53,7 @@ def with_raw_messages(verdicts: Sequence[VerifiedDay], folder: Path, settings: T
 
 
 def raw_message_ranges(folder: Path) -> list[Range]:
-    """Return the time of which there may be raw messages."""
+    """Return the time ranges for which a folder may hold raw messages."""
     return union(Range(one.start_ns - FILE_NS_MAX, one.start_ns + 2 * FILE_NS_MAX) for one in raw_files(folder))
 
 
@@ -99,13 +99,14 @@ def _compare(
             if kind is TICK:
                 rows = _deduplicate_trades(rows)
                 runs = joined([*runs, *find_consecutive_runs(rows.filter(rows["id"].is_valid()), "id")])
-            # Only trades prove that no message is missing.
+            # Only for trades can the raw messages be proved complete.
             complete = trim_edge_milliseconds(intersect(part, common(proved, whole))) if kind is TICK else []
             wider = Range(max(0, part.start_ns - RECEIPT_LAG_NS), part.end_ns + RECEIPT_LAG_NS)
             absent, extra = _unequaled(kind, rows, reads.pages(kind, wider), complete)
             is_proved = range_indices(proved, absent["time_ns"]) >= 0
             is_altered = _is_same_message(absent, extra)
-            # Another connection begins with a state of its own, and may bundle the changes differently.
+            # For kinds that hold a state, report only altered rows, not absent ones: another connection starts with its
+            # own initial state, and may bundle the changes differently.
             absent = absent.filter(is_proved & is_altered if kind.has_state else is_proved | is_altered)
             is_reported = _is_same_message(extra, absent) | (range_indices(complete, extra["time_ns"]) >= 0)
             record_unmatched_rows(findings, kind, stored=extra.filter(is_reported), witnessed=absent)

@@ -39,7 +39,10 @@ def names_a_file(verdict: VerifiedDay) -> bool:
 
 
 def has_other_rows(verdict: VerifiedDay, contents: DayContents) -> bool:
-    """Return whether rows were added or removed. A replacement withdraws the verdict itself."""
+    """Return whether the day's row count has changed since a verdict was made.
+
+    Replaced rows need no check here, because replacing them withdraws the verdict.
+    """
     series = contents.series.get((verdict.ticker, verdict.kind))
     return verdict.rows not in (None, series.rows if series else 0)
 

@@ -39,7 +39,7 @@ _FREE_BYTES_MIN = 2 * 10**9
 
 @dataclass(frozen=True)
 class RowWitnesses:
-    """The daily files, and the raw messages of trades, quotes and books."""
+    """Compares stored rows with the exchanges' daily files, and with the raw messages of trades, quotes and books."""
 
     settings: TableSettings
     archives: Archives | None = None
@@ -68,7 +68,7 @@ class RowWitnesses:
                 break
             check = partial(check_against_raw_messages, replace(day, span=hour), self.raw_folder, self.settings)
             later = _run_check(day, RAW, check)
-            # An hour without stored rows must not hide why another could not be checked.
+            # Ignore an hour with nothing to compare, so that its skip reason does not replace another hour's.
             if later.difference_count or later.skip_reason != NOT_KEPT:
                 result = result.extended(later)
                 yield day.with_result(result)

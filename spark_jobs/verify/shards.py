@@ -24,7 +24,7 @@ from relay.tables.verify.verdicts import VerifiedDay
 __all__ = ["VerifyJob", "plan_verify_shards"]
 
 _LISTED_MAX = 100
-"""The differences that a result lists. They are limited because the driver collects all verdicts."""
+"""The most differences that one check result lists, limited because the driver collects all verdicts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,10 @@ class VerifyJob:
         return [one.shortened(_LISTED_MAX) for one in verify_days(open_pinned(self.tables), shard)]
 
     def store(self, verdicts: Sequence[VerifiedDay], settings: TableSettings) -> tuple[int, int]:
-        """Store the verdicts on whole, finished days. Return how many are valid, and how many new rows outdated."""
+        """Store the verdicts on whole, finished days.
+
+        Return how many are valid, and how many were withdrawn because their rows have changed meanwhile.
+        """
         now_ns = time.time_ns()
         whole = [one for one in verdicts if one.span.start_ns + DAY_NS == one.span.end_ns <= now_ns]
         with closing(VerdictWriter(settings)) as writer, closing(FollowedCatalog(settings)) as catalog:

@@ -65,7 +65,7 @@ def statistics_records(
     Args:
         exchange: upper-case name.
         rows: one for each market. If a ticker is repeated, the later row wins.
-        generated_at_ns: when the exchange answered; the same in all records, which belong together by it.
+        generated_at_ns: when the exchange answered. All records carry this time, which identifies them as one set.
         limits: a record holds no more rows and no more bytes.
 
     Returns:
@@ -135,7 +135,7 @@ def _estimated_quote_volume(row: DayStatistics) -> Decimal | None:
 def _change_percent(row: DayStatistics) -> Decimal | None:
     """Return the change as sent, else from open to last, rounded half to even to 3 decimals.
 
-    None without both, or where it would fit no column of the tables.
+    Return None if the change must be computed but a price is missing, or the result is too large for the tables.
     """
     if row.change_percent is not None or row.open is None or row.last is None or row.open <= 0:
         return row.change_percent

@@ -89,7 +89,11 @@ class MarketNames:
         return named
 
     def _forget_outdated(self, markets: dict[_Key, Listing]) -> None:
-        """Free the names whose stored id identifies no market, or is the old spelling of a listed market's id."""
+        """Release outdated ticker assignments, so that the listed markets can take those tickers.
+
+        An assignment is outdated if its stored exchange id identifies no market, or is an old spelling of the listed
+        market's id.
+        """
         for market in markets.values():
             name = self._by_ticker.get(str(market.ticker))
             if name is None or _key_of_name(name) in markets:

@@ -104,7 +104,10 @@ def usd_volume(quote_volume: Decimal, rate: DerivedRate) -> Decimal:
 
 
 def _extend_conversion_paths(edges: Mapping[str, list[_Edge]], known: Mapping[str, _Path]) -> dict[str, _Path]:
-    """Return the conversion paths of all currencies that a market joins to a known one: through the most liquid."""
+    """Return a conversion path to USD for each currency that trades against one whose rate is known.
+
+    If several markets qualify, use the one with the highest USD turnover.
+    """
     found = {}
     for name, candidates in edges.items():
         usable = [edge for edge in candidates if edge.other in known]

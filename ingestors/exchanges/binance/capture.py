@@ -24,7 +24,7 @@ __all__ = ["CONNECTION", "is_usdm", "unified"]
 
 _QUOTE_ASSETS = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
 _OFF_BOOK = ("INSURANCE_FUND", "ADL", "NA")
-"""The values of ``X`` in a contract's single trades that no aggregate includes."""
+"""The trade types (field ``X``) of a contract's off-book trades, which Binance leaves out of its aggregates."""
 _SINGLE_TRADES = "single-trades"
 """A flag in a connection's URL query: the capture has no aggregates, so a contract's single trades are stored."""
 _SNAPSHOT_DEPTHS = (5_000, 1_000, 500, 100)
@@ -86,7 +86,7 @@ class _Connection(CapturedConnection):
                 f"{', '.join(symbols):.80}; split a file of several markets, and convert one of COIN-M to a table"
             )
         depth = f"depth?symbol={symbols[0]}"
-        # Spot's depth, trades and quotes lack these fields.
+        # Recognize a USD-M capture by fields that spot's book, trade and quote messages do not have.
         if re.search(rb'"pu":|"X":|"e": ?"(bookTicker|markPriceUpdate)"', head):
             query = "" if b"@aggTrade" in head else _SINGLE_TRADES
             return CaptureUrls(f"wss://fstream.binance.com/stream?{query}", f"https://fapi.binance.com/{depth}")

@@ -50,7 +50,8 @@ class BinanceSbeProtocol(BinanceProtocol):
         return "/ws"
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        # JSON has no zero byte where a header of this schema has one.
+        # An SBE message can also start with "{". Tell them apart by the sixth byte, which is zero in this schema's
+        # header and never in JSON.
         if data.startswith(b"{") and data[5:6] != b"\0":
             return super().on_message(data, received_ns)
         try:

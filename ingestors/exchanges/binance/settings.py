@@ -13,7 +13,7 @@ __all__ = ["ARCHIVE", "MARKET_DATA_HOST", "VISION", "BinanceSettings"]
 
 VISION = "binance.vision"
 ARCHIVE = "binance-archive"
-"""Names in ``ingestor.public_data``."""
+"""The values of the setting ``ingestor.public_data`` that enable Binance's public data hosts."""
 MARKET_DATA_HOST = "data-api.binance.vision"
 """This host serves public data to locations that the main host blocks, but has no ``historicalTrades``."""
 

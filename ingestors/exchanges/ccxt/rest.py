@@ -43,7 +43,7 @@ __all__ = ["CcxtAdapter", "is_known_to_ccxt", "keep_numbers_as_text", "open_ccxt
 
 _PAGE_ROWS_MAX = 100
 _AHEAD_MAX_NS = 120 * SECOND_NS
-"""A local clock may be this far ahead of an answer's date, which is coarse and may come from a cache."""
+"""How far the local clock may be ahead of a response's ``Date`` header, which is coarse and may come from a cache."""
 _ONLY_TRADES = tuple((kind, "only trades and candles come through ccxt") for kind in ("book", "quote"))
 _PRECISION_DECIMAL_PLACES = 2
 _PRECISION_TICK_SIZE = 4
@@ -215,7 +215,8 @@ class CcxtAdapter:
             # A configured retention limit only saves requests: bars before it are still found.
             beyond_ns = await run(rows.earlier(edge_ns)) if before_ns < edge_ns else None
             if beyond_ns is not None and before_ns < beyond_ns:
-                # The known limit has a margin, so the real one is usually at this bar.
+                # A bar exists before the configured retention limit, which includes a margin. It is usually the oldest
+                # one served, so check once more from there.
                 edge_ns = beyond_ns
                 beyond_ns = await run(rows.earlier(edge_ns))
             if before_ns < edge_ns and beyond_ns is None:
@@ -262,7 +263,10 @@ class CcxtAdapter:
         await self.client.close()
 
     def _check_clock(self, end_ns: int) -> None:
-        """Refuse bars that only look settled because the local clock is ahead of the newest answer's date."""
+        """Raise if the local clock is so far ahead that bars which may still change would be taken as final.
+
+        The exchange's time is read from the ``Date`` header of its last response.
+        """
         sent = getattr(self.client, "last_response_headers", None) or {}
         headers = {name.lower(): value for name, value in sent.items()}
         if (date_ns := http_date_ns(headers.get("date", ""))) is None:

@@ -197,16 +197,16 @@ class CcxtStream:
                 self._client = self._configure_client(
                     getattr(module, rest.id)({"options": {"tradesLimit": _CACHED_TRADES}})
                 )
-                # Open the client here, since its own ``fetch``, which would do so, is replaced. Some exchanges need a
-                # token before their first socket.
+                # Open the client explicitly: ccxt normally does that in `fetch`, which we have replaced. Some exchanges
+                # need to request a token before their first socket.
                 self._client.open()
             wanted = self._adapter.client.markets
             if symbol not in (self._client.markets or ()):
                 await self._client.load_markets(True)
             loaded = self._client.markets
             if wanted and any(loaded.get(name, {}).get("id") != market["id"] for name, market in wanted.items()):
-                # The client's list is newer or has duplicates, so a symbol might mean another market than the
-                # adapter's.
+                # Give the socket client the REST adapter's market list. Its own list is newer or has duplicates, so the
+                # two could resolve one symbol to different markets.
                 self._client.set_markets(list(wanted.values()))
         return self._client
 

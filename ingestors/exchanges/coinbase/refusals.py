@@ -13,7 +13,9 @@ _ROUNDS = 2
 
 
 class RefusedProductFinder:
-    """Retries each product of a refused request alone. Those still unconfirmed after all answers are the refused ones.
+    """Finds which products made Coinbase refuse a subscription, by retrying each in a separate request.
+
+    A product that is still unconfirmed once all requests are answered is taken as refused.
 
     Args:
         pending: the protocol's unconfirmed products by id; refused ones are removed from it.
@@ -64,7 +66,10 @@ class RefusedProductFinder:
         return [name for name in self._asked if name in self._pending]
 
     def _caused_error(self, names: list[str]) -> bool:
-        """Return whether the products caused the error. Until one is confirmed, the exchange itself may be failing."""
+        """Return whether an error can be blamed on these products rather than on a failure of the exchange.
+
+        It can if some subscription has been confirmed, or if none of these products is active.
+        """
         return self._has_confirmed or all(self._pending[name].status is not ListingStatus.ACTIVE for name in names)
 
     def _finish_round(self) -> list[FeedEvent]:

@@ -178,8 +178,8 @@ class HyperliquidBooks(HyperliquidProtocol):
         row = _BOOKS.decode(data)
         if (scale := self._scales.get(row.coin)) is None:
             return ()
-        # Drop an out-of-order snapshot, which only its time reveals. If the time steps back by more than the limit, the
-        # previous time was wrong instead.
+        # Drop a snapshot that is slightly older than the previous one; only the timestamp shows that it is out of
+        # order. Accept a much older one, because the previous timestamp must then have been wrong.
         if 0 < self._newest_ms.get(row.coin, 0) - row.time <= _LATE_MAX_MS:
             return ()
         self._newest_ms[row.coin] = row.time

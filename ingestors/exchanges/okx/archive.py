@@ -72,7 +72,7 @@ async def _locate(context: AdapterContext[Any], rest: RestSide, module: int, tas
     else:
         query["instType"] = "SPOT"
         query["instIdList"] = listing.exchange_id
-    # The margin makes the answer independent of the zone in which the index reads these times.
+    # Start the query a day early, so that it finds the file whichever time zone OKX's file index uses.
     query["begin"] = (file.span.start_ns - DAY_NS) // MILLISECOND_NS
     query["end"] = file.span.end_ns // MILLISECOND_NS
     answer = await task.ask(partial(rest.host.get, "/api/v5/public/market-data-history", query, weight=4))

@@ -101,5 +101,5 @@ class GridPages:
         return len(rows)
 
     async def _listed_ns(self, task: PastTask, before_ns: int) -> int:
-        """Return when the market's bars begin, or a time before ``before_ns``; 0 if that is not known."""
+        """Return the time of any bar before ``before_ns``, or else of the market's first bar; 0 if unknown."""
         return await task.ask(partial(task.exchange.adapter.history_start_ns, task.listing, before_ns=before_ns)) or 0

@@ -47,7 +47,7 @@ class _TradeRangePlan(NamedTuple):
 
     @property
     def paged(self) -> int:
-        """An estimate of how many of the piece's trades no file holds."""
+        """The estimated number of this range's trades that are in no archive file, and must be paged from the API."""
         traded = Range(min(max(self.within.start_ns, self.first_ns), self.within.end_ns - 1), self.within.end_ns)
         rest = subtract(traded, [file.span for file in self.files])
         return self.trades * sum(r.end_ns - r.start_ns for r in rest) // (traded.end_ns - traded.start_ns)
@@ -83,7 +83,8 @@ class TradesFetch:
         for piece in pieces:
             await self._fetch(piece)
         if self._restart_notice:
-            # The trades on one side of the id restart are fetched, and a retry can fetch the other side at once.
+            # The trade ids restarted within the range, and only one side of the restart was fetched. Report the rest as
+            # available now, so that a retry fetches it at once.
             return Lack(ErrorCode.NO_DATA, self._restart_notice, expected_ns=pieces[0].within.end_ns if pieces else 0)
         if self._skipped:
             return Lack(ErrorCode.NO_DATA, f"{self._exchange.name} did not send {self._skipped:,} of the trades")
@@ -170,7 +171,8 @@ class TradesFetch:
         if self._task.is_estimate or first[1] < within.start_ns:
             return True
         if first[0] <= 1:
-            # The market's first trade, unless it was listed before under this name. Only the tables can tell.
+            # An id of 0 or 1 marks the market's first trade. The ticker may have had an earlier listing with its own
+            # ids, but only the tables can show that.
             self._listed_ns = first[1]
             return True
         earlier = await self._earlier_trade(align_down_ns(within.start_ns, 1))
@@ -200,7 +202,7 @@ class TradesFetch:
         return any([trade.time_ns < before_ns async for page in pages for trade in page])
 
     def _check_same_series(self, piece: _TradeRangePlan, page: Sequence[LiveTrade]) -> None:
-        """Raise if the first id belongs to a later trade than planned.
+        """Raise if the first fetched trade has the expected id, but a later time than that id had during planning.
 
         After an id restart, an exchange may find old ids by time, yet send the new trades for those ids.
         """

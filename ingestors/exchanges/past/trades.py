@@ -19,7 +19,9 @@ __all__ = ["PastSide"]
 
 
 class PastSide(NamedTuple):
-    """An API of trades by id, and its archive. They are one source, because each fills the other's holes by id.
+    """A source of past trades that combines an exchange's API with its archive.
+
+    Both use the same trade ids, so each can supply the trades that the other lacks.
 
     Attributes:
         advice: how to switch on the archive, which is shown for a long fetch.

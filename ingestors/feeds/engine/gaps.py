@@ -46,8 +46,8 @@ class TradeGap:
         """Return whether the refetched trade before the gap reveals that the ids have restarted.
 
         In that case the new ids have overtaken the old ones, and trades after the gap are already published, so it is
-        too late to renumber them. The first id is left missing, or the time since the last old trade would look
-        complete.
+        too late to renumber them. The gap's first id is deliberately never filled, because consecutive ids would make
+        the time since the last old trade look complete.
         """
         had_restarted_ids = self.has_restarted_ids
         self.has_restarted_ids |= is_restart((trade.number, self.previous_until_ns), (trade.number, trade.time_ns))

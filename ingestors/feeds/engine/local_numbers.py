@@ -160,7 +160,8 @@ class LocalNumbering:
         first = held[0] if held else None
         ids = [trade.native_id for trade in recent]
         until = ids.index(first.native_id) if first else len(recent)
-        # REST may order the trades of one time differently than the stream, so both edges go by time.
+        # REST may order trades with equal timestamps differently than the stream, so also include the trades that share
+        # a timestamp with either end of the interruption.
         after = ids.index(self._last.native_id if self._last else "")
         level_before = [one for one in recent[:after] if self._began_ns < one.time_ns == last_ns]
         missed = [*level_before, *recent[after + 1 : until]]

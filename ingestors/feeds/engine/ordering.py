@@ -44,7 +44,10 @@ class Latest:
         self._time_ns = 0
         self._received_ns = 0
         self._stood_ns: int | None = None
-        """The time of the last state that lasted so long that a duplicate of it would look like a clock step."""
+        """The timestamp of the latest long-lived state.
+
+        A duplicate of that state would be old enough to be mistaken for a backward step of the clock.
+        """
         self._seen: set[bytes] = set()
         self._last = b""
 

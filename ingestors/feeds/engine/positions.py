@@ -65,7 +65,8 @@ class Positioned:
         if not self._recent:
             return False
         is_forgotten = len(self._recent) == _REMEMBERED and quote.received_at < self._recent[0][1]
-        # A new connection's first state may be old, so measure from the time at which each state was replaced.
+        # Measure a remembered quote's age from when it was replaced, not from when it arrived, because a new
+        # connection's first quote may have been unchanged for a long time.
         replaced = pairwise(self._recent)
         return is_forgotten or any(
             one == levels and quote.received_at - until_ns < STALE_NS for (one, _), (_, until_ns) in replaced

@@ -51,7 +51,8 @@ class QuietTimeTracker:
     def on_interrupted(self) -> None:
         """Cancel the pending offset measurement, since the next :meth:`on_alive` may be long after the last trade."""
         self._live_ns = 0
-        # After the machine has slept, the wall clock is right although it has jumped.
+        # Treat the clock offset as unmeasured. The machine may have slept, after which the wall clock has jumped but is
+        # correct.
         self._is_measured = False
 
     def on_clocks(self, monotonic_ns: int, wall_ns: int) -> None:

@@ -40,7 +40,9 @@ __all__ = ["TradeEngine"]
 _CLOCK_STEP_NS = 1_000_000_000
 _RELISTING_MIN_NS = 10_000_000_000
 _PASSABLE_ID_MAX = 10_000_000
-"""Restarted ids cannot overtake a higher id during a downtime, so the busiest markets skip the restart check."""
+"""Markets with trade ids above this skip the check for restarted ids, because new ids could not climb that high during
+a downtime.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,9 +31,13 @@ _LAG_MAX_NS = 10 * SECOND_NS
 _CONFIRM_NS = 3 * SECOND_NS
 _TRADING_SECONDS = 5
 _TRADING_PAUSE_NS = 5 * SECOND_NS // 2
-"""Trades in this many seconds, at most this far apart, make a silent channel suspect. Hidden orders are rarer."""
+"""A silent channel is suspected of being mute once its market has traded in ``_TRADING_SECONDS`` different seconds, at
+most ``_TRADING_PAUSE_NS`` apart.
+
+Hidden orders, which change no quote, trade less often.
+"""
 _TRADING_SECONDS_MAX = 30
-"""After trades in this many seconds, a witness that shows no change is treated as frozen."""
+"""Once the market has traded in this many different seconds, an unchanged witness is treated as frozen."""
 _UNWITNESSED_NS = 10 * SECOND_NS
 """After a failed poll, a silence of this length is unconfirmed, and a single trade marks the channel as mute."""
 _FIRST_POLL_NS = SECOND_NS
@@ -276,7 +280,8 @@ class MuteChannelDetector:
         self._levels_at_mute = suspicion.shown
         answer = self._answer
         if answer is not None and answer.shown == suspicion.shown and answer.since_ns <= suspicion.since_ns:
-            # REST has shown nothing else since, so it may have frozen before the last message.
+            # REST's answer has not changed since the suspicion arose, so REST may be stuck on a state older than the
+            # channel's last message.
             answer.may_be_old |= not answer.is_newer
         self.reset_silence(0, now_ns)
         self.is_mute = True
@@ -335,7 +340,7 @@ class MuteChannelDetector:
         if first is not None and not self._are_levels_equal(first, shown):
             self._record_mute_suspicion(None, now_ns, is_confirmed=True)
             return WitnessResult.NOTHING
-        # A channel that was mute a moment ago may still be, so the market must first show that it is quiet.
+        # A recently mute channel may still be mute, so require two equal answers before treating the market as quiet.
         was_mute = self._mutes > 0 and now_ns - self._resubscribed_ns < _UNPROVED_NS
         is_quiet = silence.is_quiet(now_ns) and not (first is None and was_mute)
         return WitnessResult.PRESENT_STATE if is_quiet else WitnessResult.NOTHING

@@ -126,7 +126,10 @@ class BookDriver:
         self.engine.on_disconnected("the feed has ended", self._shared.wall_ns())
 
     def _may_fetch_deeper_snapshot(self) -> bool:
-        """Return whether to fetch a deeper snapshot. Before the book has an exchange time, that would break its run."""
+        """Return whether to fetch a snapshot with more levels now.
+
+        The book must have an exchange time first, or the snapshot would interrupt its run of consecutive rows.
+        """
         is_idle = self._fetching is None or self._fetching.done()
         return is_idle and self._is_shallow() and self.engine.journal.is_dated
 

@@ -122,7 +122,10 @@ class MessageFeed(WitnessedFeed):
         self.heartbeat()
 
     def heartbeat_needed_ns(self) -> int:
-        """Request every heartbeat of a state in use, since triggers evaluate it only after a later UP heartbeat."""
+        """Request every heartbeat while a feed of states, such as quotes, is up and has live readers.
+
+        Triggers evaluate a state only after an UP heartbeat has followed it.
+        """
         if self.has_live_readers and self._kind.has_state and self._engine.state is FeedPhase.UP:
             return 0
         return super().heartbeat_needed_ns()
@@ -247,8 +250,8 @@ class MessageFeed(WitnessedFeed):
         if (expected := self._engine.expected) is None:
             return False
         if self.freshness.connection and str(self.market.listing.ticker) not in self.freshness.begun:
-            # The freshness tracker must see the first state, or it would mistake a later one for it and ignore its
-            # delay.
+            # Keep the lane closed until the freshness tracker has seen the subscription's first state. The tracker
+            # ignores the delay of the first state that it sees, which must not be a later one.
             return False
         terms = self._lane_terms(is_suppressed=bool(self._engine.staleness.reason))
         stamp = self.output.next_stamp
@@ -307,7 +310,8 @@ class MessageFeed(WitnessedFeed):
 
     def _on_messages(self, event: Messages, *, is_stored: bool = True) -> None:
         if event.was_held and all(map(self._engine.is_passed, event.messages)):
-            # Skip these old states. A run from them would lack the dropped duplicates, yet replace the complete run.
+            # Skip buffered states that are older than the last numbered one. Duplicates were dropped from the buffer,
+            # so these states would form an incomplete run that replaces the complete one.
             return
         ready, fault = self._engine.on_messages(
             event.messages, self._shared.wall_ns(), are_new=event.are_new, are_timely=event.are_timely

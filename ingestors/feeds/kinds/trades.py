@@ -224,7 +224,8 @@ class TradeFeed(Feed):
             self._engine.advance(record.last[0], record.newest_ns, received_ns)
         self.output.log_published(records)
         if not received_ns:
-            # Somebody waits for the next heartbeat, or the engine needs it to compare the clocks.
+            # Send heartbeats at the full rate: either a live reader waits for the next one, or the engine has no time
+            # of receipt and needs a heartbeat to measure the clock offset.
             self.output.boost_heartbeat_rate()
         lane.newest[self._records.ticker] = records[-1].last[0]
         return True

@@ -32,11 +32,16 @@ _ANSWERS = 2
 _DENSE_ANSWERS = 3
 _COARSE_FACTOR_MIN = 8
 _FINE_SHAPES = {1: (2, 0), 4: (0, 2), 7: (1, 1)}
-"""For each round that queries the same period, how many halves of the window's spare rows precede the gap.
+"""Where the gap lies in the query window, by round: 0 at the start, 1 in the middle, 2 at the end.
+
+Only the rounds that query the gap's own period are listed.
 
 The first number is for endpoints that accept an end time, the second for those that answer up to the present."""
 _WIDE_SHAPES = {1: (2, 0), 4: (1, 1), 7: (2, 0)}
-"""Like ``_FINE_SHAPES``, for gaps that fill the range: one number for each half of the range."""
+"""Gaps that fill the range are queried in two halves.
+
+By round, this says where each half lies in its query window: 0 at the start, 1 in the middle, 2 at the end.
+"""
 
 _GAPS_ONE_BY_ONE_MAX = 8
 """The most gaps that are queried separately. More are queried as one range."""
@@ -90,7 +95,10 @@ class AbsenceCounter:
         return self._levels[-1]
 
     def proven_empty_ranges(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
-        """Return the confirmed empty ranges between rows of this period, or of a longer one also empty there."""
+        """Return the ranges that enough answers have shown as empty, and that have rows on both sides.
+
+        Those rows may be of a longer period, if that period has no row in the range either.
+        """
         longer = (part for period, empties in self._longer.items() for part in intersect(bounds.of(period), empties))
         return [
             part
@@ -201,7 +209,8 @@ def _same_period_queries(
 ) -> list[CandleQuery]:
     """Return windows around the gaps that include neighboring rows, but are smaller than the main window.
 
-    Only where gaps are everywhere (a sparse market) or fill the stretch, they are asked for in two wide windows.
+    If there are many gaps, as in a sparse market, or one is longer than half a window, return two full-size windows
+    instead.
     """
     period_ns = period_seconds * SECOND_NS
     rows_max = capabilities.window_rows_max or capabilities.page_rows_max
@@ -234,7 +243,10 @@ def _window_around(part: Range, rows: int, halves_before: int, period_ns: int) -
 def _longer_period_queries(
     gaps: Sequence[Range], period_seconds: int, capabilities: Capabilities, *, is_first: bool
 ) -> list[CandleQuery]:
-    """Return one window of a longer period around all gaps, a third or two thirds of it before them."""
+    """Return one query of a longer period whose window contains all gaps.
+
+    A third of the window's spare rows precede the gaps in the first query, and two thirds in the second.
+    """
     rows_max = capabilities.window_rows_max or capabilities.page_rows_max
     period_ns = period_seconds * SECOND_NS
     hull = Range(align_down_ns(gaps[0].start_ns, period_seconds), align_up_ns(gaps[-1].end_ns, period_seconds))

@@ -334,7 +334,10 @@ class HistoryEngine:
         return Settled(settled.span, settled.bars, settled.bad, tuple(covered), settled.unplaced)
 
     def _first_bucket_ns(self, listed_ns: int) -> int:
-        """Return the start of the first usable bucket. One whose first parts may have been dropped is skipped."""
+        """Return the start of the first bar to fetch, given the time at which the market's history begins.
+
+        Round up if the exchange drops old candles, because the bar that contains that time may be incomplete.
+        """
         align = align_up_ns if self._capabilities.may_drop_old_bars else align_down_ns
         return align(listed_ns, self._job.period_seconds)
 

@@ -271,7 +271,10 @@ class BarsReader:
         return subtract(stretch.span, [*known, *empty, self._unsettled_tail_range(known)])
 
     def _unsettled_tail_range(self, known: list[Range]) -> Range:
-        """Return the unsettled time after the last row. Asking again proves nothing there, so it is not a gap."""
+        """Return the time after the last row for which the exchange may still add bars.
+
+        It is not treated as a gap, because repeating the query could not prove it empty.
+        """
         return Range(max([self._unsettled_ns, *(bucket.end_ns for bucket in known)]), 2**63)
 
     def _plan_next_round(self, stretch: _PageRangeState) -> bool:
@@ -312,7 +315,10 @@ class BarsReader:
         return self._gaps(stretch, self._absence.proven_empty_ranges(self._period_seconds, self._bounds))
 
     def _on_probe(self, placed: BucketedRows, probe: CandleQuery) -> Settled | None:
-        """Skip the time that no answer gives evidence about, up to the first row of the longest period."""
+        """Handle a probe for candles of the longest period: skip ahead to the first one that it found.
+
+        The skipped time stays unknown, because no answer gives evidence about it.
+        """
         first_ns = min(placed.buckets, default=None)
         if first_ns is None and self._probes == 1:
             return None

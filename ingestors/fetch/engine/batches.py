@@ -132,8 +132,8 @@ class BatchWriter:
     ) -> list[market_pb2.OHLCBatch]:
         """Return the pending bars as batches, the last one marked with the total and the attempt's status.
 
-        An ERROR is a batch of its own without rows, after the rows that were fetched before it. What the attempt
-        has read of ``asked`` without proving it is named as unknown.
+        The status ERROR goes in a separate batch without rows, after the rows that were fetched before the error. The
+        last batch lists as unknown the parts of ``asked`` that the attempt has not proved complete.
         """
         batches = self.flush(now_ns) if self.has_pending else []
         if not batches or status == market_pb2.OHLCBatch.ERROR:

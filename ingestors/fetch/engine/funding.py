@@ -74,7 +74,10 @@ def funding_rows_and_coverage(
 
 
 def _settlement_intervals(times: Sequence[int], stated_ns: Mapping[int, int]) -> dict[int, int]:
-    """Return the time since the previous settlement, for those before which none seems to be missing."""
+    """Return the interval that precedes each settlement, by settlement time.
+
+    An interval is omitted if it is so long that a settlement seems to be missing.
+    """
     lengths = [late - early for early, late in pairwise(times)]
     found = {}
     for at, time_ns in enumerate(times[1:]):

@@ -33,7 +33,8 @@ class BookRecordBuilder:
 
     def add(self, body: bytes) -> None:
         """Add the journal's next row."""
-        # A delta's kind is the default and so not written. That spares parsing nearly all rows.
+        # Protobuf omits the field ``kind`` for deltas, its default value. So one byte identifies a delta, and nearly
+        # all rows need no parsing.
         if body[self._kind_at] != _KIND_TAG:
             self._section.append(body)
             return
@@ -81,7 +82,10 @@ class BookRecordBuilder:
         self._is_open = is_wanted and goes_on
 
     def _known_until_ns(self, section: Sequence[bytes]) -> int:
-        """Return up to when a record is complete. That includes its last moment, unless the next section shares it."""
+        """Return the exclusive end of the time for which the current log record is complete.
+
+        The record's last timestamp is included, unless the next section has a delta with the same timestamp.
+        """
         deltas = section[self._parts : self._parts + 1]
         is_shared = any(BookUpdate.FromString(one).timestamp == self._section_ns for one in deltas)
         return self._section_ns + (1 if self._is_open and not is_shared else 0)

@@ -103,7 +103,8 @@ class TradeIdRangeCursor:
         self.skip_to(trades.first)
         self.next = trades.last + 1
         self.next_ns = int(trades.times[-1])
-        # Times may be slightly out of order, so the range is cut by position and its ids stay consecutive.
+        # Slice the trades by index instead of filtering by time. Times may be slightly out of order, and the ids must
+        # stay consecutive.
         started = np.flatnonzero(trades.times >= self.within.start_ns)
         start = 0 if self._newest is not None else int(started[0]) if len(started) else len(trades.times)
         if start and self._newest is None:

@@ -35,7 +35,7 @@ _LOOKBACK_FACTOR = 8
 _TRIES_MAX = 5
 """How many answers to one request may fail to connect to the known trades before the gap is accepted."""
 _STARTS_MAX = 16
-"""The most tries to find the first page. Eleven reach back forty years."""
+"""The maximum number of tries to find the first page. Each starts earlier; eleven tries go back forty years."""
 _PAUSES_NS = (0, 0, SECOND_NS, 5 * SECOND_NS, 15 * SECOND_NS)
 
 
@@ -163,7 +163,10 @@ class TradesReader:
         return last is not None and first is not None and last < first <= last + 1 + bad
 
     def _gaps(self, fresh: Iterable[Trade], bad: int) -> list[tuple[Trade, Trade]]:
-        """Return the neighbours between which ids lack, unless unreadable rows explain them."""
+        """Return the pairs of adjacent trades that have missing ids between them.
+
+        Return none if the number of unreadable rows, ``bad``, accounts for all missing ids.
+        """
         numbered = sorted((n, trade) for trade in fresh if (n := _numeric_trade_id(trade)) is not None)
         last = _numeric_trade_id(self._last)
         if last is not None and self._last is not None:

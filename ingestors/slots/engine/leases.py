@@ -128,7 +128,7 @@ class SlotEngine:
         self._unanswered_since_ns: int | None = None
         """When the oldest unanswered heartbeat was sent."""
         self._ended_for_standby: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
-        """The feeds that have ended for their standbys since the broker's last answer."""
+        """The feeds that have stopped so that their standbys can take over, since the broker last answered."""
         self._shutdown: _Shutdown | None = None
         self._leaving: _ShutdownHandover | None = None
         self._pauses = PauseWatch()
@@ -171,7 +171,10 @@ class SlotEngine:
         return 0 if (job := self._jobs.get(key)) is None else self._write_deadline_ns(job)
 
     def is_confirmed(self, key: JobKey) -> bool:
-        """Return whether the broker has confirmed an attempt's lease, so that it ends no sooner there than here."""
+        """Return whether the broker has confirmed an attempt's lease.
+
+        A confirmed lease cannot expire at the broker before it expires in this ingestor.
+        """
         return (job := self._jobs.get(key)) is not None and job.is_confirmed
 
     def is_in_use(self, key: JobKey) -> bool:
@@ -248,7 +251,8 @@ class SlotEngine:
             job.covered = tuple(covered)
             job.has_advanced |= (job.last_event_ns, job.logged) != (last_event_ns, logged)
             job.last_event_ns = last_event_ns
-            # Until the manager has a trade id, a successor would begin afresh and leave the time between unfilled.
+            # Report the first logged trade id at once. Without it, a successor would not know where to resume, and
+            # would not fetch the trades that were missed in between.
             if logged.trade_id and not job.logged.trade_id:
                 self._reports.mark_due_now(job)
             job.logged = logged
@@ -333,7 +337,10 @@ class SlotEngine:
             self._standby_jobs.pop(job.key, None)
 
     def _drop_standbys(self, now_ns: int) -> list[SlotCommand]:
-        """Let feeds recover from interruptions by themselves, also those that have just ended for their standbys."""
+        """Stop relying on standbys, so that feeds recover from interruptions by themselves.
+
+        Also restart the feeds that have just stopped for a standby to take over.
+        """
         commands: list[SlotCommand] = [SetStandby(key) for key, job in self._standby_jobs.items() if job.standby]
         for key, (job, cut) in self._ended_for_standby.items():
             slot = self._slots.get(job.slot_id)
@@ -378,8 +385,8 @@ class SlotEngine:
     def _on_stop(self, stop: work_pb2.WorkStop, now_ns: int) -> list[SlotCommand]:
         key = JobKey(stop.job_id, stop.attempt)
         if stop.is_replaced and key in self._jobs and self._may_be_behind(now_ns):
-            # The sockets may still hold messages from before the successor began. The broker repeats the stop at each
-            # heartbeat.
+            # Keep reading for now, because the sockets may still hold messages from before the successor began. The
+            # broker repeats the stop request at each heartbeat.
             return [Abandon(key, reads_on=True)]
         silenced = [Abandon(key)] if stop.is_replaced else []
         return [*silenced, *self._cancel(stop.job_id, attempt_max=stop.attempt)]
@@ -398,7 +405,8 @@ class SlotEngine:
             self.counts.repeated_requests += 1
             return [SendToBroker(self._ended[key])]
         if (kept := self._attempt_outliving_lease(request, now_ns)) is not None:
-            # Starting again would leave a hole. The heartbeat makes the broker adopt the attempt, or stop it.
+            # Reject the request, because an earlier attempt still runs this feed and a restart would miss messages.
+            # That attempt's heartbeat makes the broker adopt it or stop it.
             reject = self._build_reject_message(key, work_pb2.WorkReject.NO_CAPACITY, (), wait_ns=0)
             return [*self._heartbeat_commands([self._jobs[kept]], now_ns), SendToBroker(reject)]
         slot = self._slots.free_slot_for_offer(request.slot_id, request.offer_sequence)
@@ -494,7 +502,7 @@ class SlotEngine:
             return commands
         self.counts.broker_restarts += 1
         self._slots.forget_offers()
-        # The new manager does not know the successors.
+        # Cancel the handovers and standbys, because the restarted manager does not know about them.
         kept: list[SlotCommand] = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
         kept += [SetStandby(key) for key, job in self._standby_jobs.items() if job.standby]
         return [

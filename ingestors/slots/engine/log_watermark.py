@@ -61,11 +61,13 @@ class LogWatermark:
             self._bound = number, self._time_ns
         number, until_ns = self._bound
         if number < self._base and until_ns and not self._times:
-            # Nothing bounds the time of these ids: they were given up, or an earlier attempt has logged them. Without
-            # a bound, the next attempt would drop the trades of a relisted market as repeats.
+            # Report the last id whose time has an upper bound. Later ids have none, because they were given up or
+            # logged by an earlier attempt. Without a bound, the next attempt would drop the trades of a relisted market
+            # as duplicates.
             return LoggedPosition(str(number), self._time_ns, until_ns)
         if number < self._base:
-            # The watermark lies in a gap, or inside a batch. The next trade that was seen is no earlier.
+            # The watermark lies in a gap or inside a batch, so its time is unknown. Use the time of the next recorded
+            # trade as the upper bound.
             until_ns = max(self._time_ns, self._times[0][1]) if self._times else 0
         return LoggedPosition(str(self._base), self._time_ns, until_ns)
 

@@ -51,7 +51,10 @@ def day_fractions_to_times(cells: pa.Array) -> pa.Array:
 
 
 def _to_datetime(cell: str) -> datetime:
-    """Return the roundest time that a day number's digits allow, since a third of a day has no exact fraction."""
+    """Convert a spreadsheet day number to a time, rounded as coarsely as its digits allow.
+
+    Times such as 08:00, a third of a day, have no exact decimal fraction.
+    """
     text = cell.replace(",", ".")
     micros = Decimal(text) * DAY_US
     error = max(2, Decimal(DAY_US) / 2 / 10 ** len(text.partition(".")[2]))

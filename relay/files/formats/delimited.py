@@ -87,7 +87,8 @@ def _detect_separator(lines: Sequence[str]) -> tuple[str, int]:
     separators = [declared[1]] if declared and declared[1] in _SEPARATORS else list(_SEPARATORS)
     numbers = {one: [_count_numeric_cells(_split_cells(line, one)) for line in lines] for one in separators}
     rows = {least: {one: sum(count >= least for count in numbers[one]) for one in separators} for least in (3, 2, 1)}
-    # Spaces and decimal commas can split a narrow table into extra numbers, but do not split its header into names.
+    # Prefer a separator that splits the header into known column names. Counting numbers can mislead in a narrow table,
+    # where splitting at spaces or decimal commas gives extra numbers.
     named = [
         one for one in separators if any(count_known_column_names(_split_cells(line, one)) >= 2 for line in lines[:20])
     ]

@@ -35,7 +35,8 @@ class EventPolicy:
                     f"relay keys allow {caller.name} --recipients {recipients}"
                 )
         elif request.user_id == LOCAL.name:
-            # This user owns the events and triggers from before keys were enabled. No key can have its name.
+            # The built-in user "local" owns the events and triggers from before keys were enabled. No key can have that
+            # name, so admins and proxies may read them.
             if not caller.has_any([Role.ADMIN, Role.PROXY]):
                 raise AccessError(f"{caller.name} may not read the events of {LOCAL.name}; that needs the role admin")
         elif request.user_id != caller.name and not caller.has_any([Role.PROXY]):

@@ -34,7 +34,7 @@ class Listener:
 
     def timer(self, transport: asyncio.BaseTransport | None) -> Callable[[float], None]:
         """Return a function that resets a connection's timeout, in seconds. The initial one is :data:`STALL_S`."""
-        # A TLS transport forgets its socket when it starts to close.
+        # Get the socket now, because a TLS transport no longer returns it once it starts to close.
         own = transport.get_extra_info("socket") if transport and not transport.is_closing() else None
 
         def reset_timeout(seconds: float) -> None:

@@ -83,8 +83,8 @@ def start_node(settings: ManagerSettings, replica: Replica, is_stopping: Callabl
         stall_timeout=settings.stall_timeout_seconds,
     )
     if settings.cluster_join and settings.store_path.exists() and not settings.is_member:
-        # Joining would replace this manager's job table. Starting once alone gives the node its own cluster id, so it
-        # refuses to join another cluster.
+        # Protect this manager's existing job table, which joining would replace. Start the node alone once, so that it
+        # gets its own cluster id and refuses to join another cluster.
         start().close(hand_over=False)
     is_reported = False
     while not is_stopping():

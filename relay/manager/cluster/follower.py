@@ -53,7 +53,10 @@ class Follower:
                     self._results.append(frames)
 
     def promote(self, service: ManagerService, *, now_ns: int) -> None:
-        """Announce the new leader. Attempts that ended during the election are not fetched again."""
+        """Announce this manager as the new leader.
+
+        First pass on the job results that arrived during the election, so that those fetches are not repeated.
+        """
         service.on_work(list(self._results), now_ns=now_ns)
         self._results.clear()
         service.announce(set(self._gateways), self._ingestors, now_ns=now_ns)

@@ -94,7 +94,8 @@ class ClusterMember:
             self._follower.promote(service, now_ns=time.time_ns())
             ready = None
             while not is_stopping() and self._node.leader_term == store.term:
-                # A process that was paused must not publish its backlog before it learns of its successor.
+                # Confirm leadership after a long pause. Another manager may have been elected, and this one must then
+                # not publish its backlog.
                 if time.monotonic_ns() - store.confirmed_ns > resources.settings.election_timeout_ms * 10**6:
                     store.confirm()
                 turn(service, resources.sockets, ready)
@@ -104,7 +105,8 @@ class ClusterMember:
             if service is not None:
                 service.clear_gauges()
             _log.info("leadership_ended", term=store.term)
-            # Closing waits for reads in progress, which must not keep this node from following.
+            # Close the pool on a thread. Closing waits for running reads, which must not delay this node in becoming a
+            # follower.
             threading.Thread(target=pool.close, name="pool-close", daemon=not is_stopping()).start()
 
     def _poll_and_tick(self) -> Container[object]:

@@ -34,7 +34,7 @@ class Replica:
     def apply(self, command: bytes) -> Applied:
         """Apply a batch once its last part is there. A failing disk raises, which stops only this node."""
         check_version(command[0])
-        # A first part discards what a deposed leader left unfinished.
+        # The first part of a new batch discards any incomplete batch that a former leader left behind.
         self._parts = (b"" if command[1] & FIRST else self._parts) + command[2:]
         if not command[1] & LAST:
             return 0

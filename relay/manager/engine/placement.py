@@ -17,7 +17,7 @@ __all__ = ["LiveFeed", "Placement"]
 _WEIGHTS = {BOOK.name: 4, QUOTE.name: 2}
 """The assumed relative load of a feed, by data kind. Other kinds count as 1."""
 _NEXT_OFFER_NS = 2 * SECOND_NS
-"""An ingestor offers a few slots at a time. After one was taken, a feed waits so long for the next."""
+"""How long a feed waits for an ingestor to offer its next slot, since only a few are offered at a time."""
 
 
 @dataclass(frozen=True, slots=True)

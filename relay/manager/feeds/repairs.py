@@ -51,7 +51,9 @@ _BATCH_STEP_RECORDS = 5_000
 _SCAN_RECORDS_MAX = 500_000
 """The most records of one key that a scan reads. A tick batch counts as ten."""
 _Answers = dict[RepairQuery, request_pb2.ReplayResponse | None]
-"""The reply to each request, or None if the request must be searched further back by the other queue."""
+"""The reply to each repair request; None if the request needs a search further back in the log, which runs on a
+separate queue.
+"""
 
 
 class RepairService:

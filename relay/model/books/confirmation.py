@@ -19,7 +19,11 @@ from relay.model.scaled import from_scaled
 __all__ = ["QUOTE_REACH_NS", "StoredQuotes"]
 
 QUOTE_REACH_NS = 2 * MINUTE_NS
-"""A row is compared with the quotes of its minute and of the two next to it, which may be on the host's clock."""
+"""How far from a book row's time quotes are read.
+
+A row is compared with the quotes of its own minute and of both adjacent minutes, because quotes may be timestamped by
+the host's clock.
+"""
 _COLUMNS = pa.schema(map(QUOTE.storage.columns.field, ("number", "time_ns", "received_ns", "sequence", *QUOTE_NUMBERS)))
 
 

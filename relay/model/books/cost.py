@@ -50,7 +50,8 @@ def order_cost(levels: PriceLevels, bounds: Bounds, unit: AmountUnit, size: Orde
     with localcontext(_HIGH_PRECISION):
         price_step = from_scaled(1, levels.decimals[0])
         amount_step = from_scaled(1, levels.decimals[1])
-        # A contract is a fixed quantity of one asset, and the price gives that of the other one.
+        # A contract is a fixed quantity of one asset (fixed_step). The quantity of the other asset depends on the price
+        # (priced_step).
         fixed_step = amount_step * unit.size
         priced_step = fixed_step / price_step if unit.is_inverse else fixed_step * price_step
         is_by_priced = size.measure == ("base" if unit.is_inverse else "value")

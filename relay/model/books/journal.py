@@ -156,9 +156,11 @@ class BookJournal:
         *,
         depth: int = 0,
     ) -> None:
-        """Replace the book, unless it stays crossed. With a time of 0, it is stored with the time of the row after it.
+        """Replace the book with a snapshot, or invalidate it if it has been crossed for too long.
 
-        The local clock would not do: it may be on either side of the times of the deltas that follow.
+        A snapshot without an exchange time (``time_ns`` is 0) is stored with the time of the next row.
+
+        The local clock cannot date it, because that may be ahead of or behind the timestamps of the following deltas.
         """
         if self._stays_crossed(levels, received_ns):
             self.invalidate(CROSSED, received_ns)
@@ -180,7 +182,7 @@ class BookJournal:
             bodies = self._undated_snapshot
             self._undated_snapshot = []
             self.time_ns = max(time_ns, self._row_ns)
-            # In protobuf, a later field replaces an earlier one.
+            # Set the timestamp by appending it to the serialized message. In protobuf, a field's last value wins.
             dated = BookUpdate(timestamp=self.time_ns).SerializeToString()
             self._store_whole_book([body + dated for body in bodies], self.time_ns)
         elif time_ns - self._whole_ns >= CHECKPOINT_NS:

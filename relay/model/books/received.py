@@ -52,7 +52,8 @@ def sample_books_by_receipt(
         cursor.play(stretch.page, stretch.start + played, stretch.end)
         book = cursor if is_live[-1] else None
         if arrivals[-1] > arrived_ns:
-            # Rows that repeat a quiet book have the receipt of its last update, so only that update shows a delay.
+            # Measure the delay on the last real update. Checkpoints and empty deltas only copy that update's time of
+            # receipt.
             arrived_ns = int(arrivals[-1])
             updates = np.flatnonzero((arrivals == arrived_ns) & is_update(rows))
             delay_ns = arrived_ns - int(stated[updates[-1] if len(updates) else arrivals.searchsorted(arrived_ns)])

@@ -387,7 +387,7 @@ def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
         while left:
             rows, reached_ns = read(left, None)
             left = Range(reached_ns, left.end_ns)
-            # A row that repeats the book has the time of receipt of its update.
+            # Find the update by its time of receipt, which the checkpoints and empty deltas after it have copied.
             is_alike = pc.equal(rows["received_ns"], cursor.value("received_ns"))
             rows = rows.filter(pc.and_(is_alike, pc.less_equal(rows["number"], cursor.value("number"))))
             is_repeated |= len(rows) > 0
@@ -434,7 +434,8 @@ def _disjoint_stretches(page: BookPage, next_number: int | None) -> list[Stretch
             end = before.index_at(run.first_ns)
             if end > before.start:
                 kept.append(replace(before, end=end, until_ns=run.first_ns - 1))
-            # With no row of its own left in this page, the older run still proves the time since the page before.
+            # The older run proves the time since the previous page even if the newer run replaces all its rows in this
+            # page. So the newer run continues without a hole.
             is_continued = end == before.start and before.is_continued and page.value("kind", run.start) == "SNAPSHOT"
             kept.append(replace(run, is_continued=is_continued))
         elif rest := _build_stretch(page, run.index_at(kept[-1].until_ns + 1), run.end, None):

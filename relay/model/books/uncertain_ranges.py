@@ -45,7 +45,9 @@ WITHDRAWN = "|withdrawn"
 That row is also listed as an uncertain range, for readers of older releases.
 """
 WHOLE = "|whole"
-"""Key suffix for the row numbers (not times) of whole books that begin a run, where :func:`may_begin_run` is false."""
+"""Key suffix for the row numbers (not times) of whole books that begin a run, if that cannot be inferred from their
+number and time (see :func:`may_begin_run`).
+"""
 OUTSIDE = "|outside"
 """Key suffix for the time in which a best level lies outside the known price range."""
 MAYBE_OUTSIDE = "|maybe-outside"

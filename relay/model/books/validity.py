@@ -67,9 +67,12 @@ class TimestampCheck:
 
     @property
     def leads(self) -> tuple[int, int] | None:
-        """The longest lead of two consecutive messages, and the last lead; None during warm-up or suspicion.
+        """The highest lead that two consecutive messages have both reached, and the last message's lead.
 
-        A next lead of at most the longer one plus :data:`STEP_NS` is not suspect.
+        A lead is a message's timestamp minus its time of receipt. The result is None during warm-up, and while a
+        timestamp is suspect.
+
+        The next timestamp is not suspect if its lead exceeds the larger of the two by at most :data:`STEP_NS`.
         """
         return None if self.is_suspect or self._count < _WARM_UP_MESSAGES else (self._lead_ns, self._previous_ns)
 
@@ -91,7 +94,8 @@ class TimestampCheck:
             self._lead_ns = max(self._lead_ns, min(lead_ns, self._previous_ns))
         known_ns = self._lead_ns if is_refuted else max(self._lead_ns, self._previous_ns)
         if self._count < _WARM_UP_MESSAGES:
-            # A subscription begins with states that have the time of their last change, which may be long ago.
+            # Do not use a negative lead as the baseline yet. A subscription's first states carry the time of their last
+            # change, which may be long ago.
             known_ns = max(known_ns, 0)
         self.is_suspect = lead_ns > self._at_least_connection_lead(known_ns) + STEP_NS
         self._previous_ns = lead_ns

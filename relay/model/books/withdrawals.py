@@ -1,6 +1,7 @@
 """Leaves out the stored rows that a later row has disproved. The hole in the numbers then ends their run.
 
-Rows are never rewritten, so this happens when they are read, and so it also covers those of earlier releases.
+Stored rows are never rewritten, so the filter runs at read time. It therefore also applies to rows that earlier
+releases wrote.
 """
 
 from __future__ import annotations
@@ -75,7 +76,7 @@ class WithdrawnRowFilter:
         last_ns = int(page.times[index])
         window_ns = QUIET_NS
         is_fault = False
-        # A run has a row at least every five minutes.
+        # Stop searching after five minutes without a row, because a run that continues has one at least that often.
         while start_ns <= last_ns + CHECKPOINT_NS:
             rows, start_ns = self._read(Range(start_ns, start_ns + window_ns), None)
             window_ns = min(window_ns * 16, 12 * CHECKPOINT_NS)

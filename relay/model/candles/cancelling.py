@@ -25,7 +25,10 @@ A minute matches by chance if it loses as much volume to the next as it gains fr
 _GROUPS_MAX = 8
 _TREND_MINUTES_MIN = 12
 _CHANCE_TREND_EVERY = 7
-"""One in this many series of differing minutes may show a trend by chance, since holes cut a day into many."""
+"""One in this many series of differing minutes is allowed to show a trend.
+
+Holes split a day into many series, so some show one by chance.
+"""
 _UNSEEN_PRICE_MOVE_MAX = Decimal("0.01")
 """How far the price may have moved in a neighboring minute that could not be compared."""
 _SHIFTS = (-3, -2, -1, 1, 2, 3)
@@ -141,7 +144,10 @@ def _do_differences_accumulate(run: Sequence[BarPair]) -> bool:
 
 
 def _has_near_prices(minutes: dict[int, BarPair], start_ns: int) -> bool:
-    """Return whether the highs and lows of trades and candle each lie in the other's range over three minutes."""
+    """Return whether a minute's trades and its candle have compatible highs and lows.
+
+    The prices of each must lie within the other's price range over this minute and the two adjacent ones.
+    """
     near = [minutes[at] for at in (start_ns - MINUTE_NS, start_ns, start_ns + MINUTE_NS) if at in minutes]
     slack = _UNSEEN_PRICE_MOVE_MAX if len(near) < 3 else Decimal(0)
     _, made, candle = minutes[start_ns]
@@ -159,7 +165,10 @@ def _lies_within(bar: Bar | None, prices: Sequence[Decimal], slack: Decimal) -> 
 
 
 def _is_time_shifted(minutes: dict[int, BarPair]) -> bool:
-    """Return whether most minutes fit another candle far better. That cancels too, but it is a wrong clock."""
+    """Return whether most minutes' trades match the candle of a nearby minute far better than their own.
+
+    Such differences also cancel out, but they indicate a wrong clock.
+    """
     traded = [pair for pair in minutes.values() if pair.made]
     differing = [pair for pair in traded if _volume_difference(pair)]
     for shift in _SHIFTS:

@@ -82,7 +82,10 @@ def find_mismatches(
 
 
 class _CarriedVolume:
-    """The bounds of the volume that one period's aggregates have put into the next candle."""
+    """Lower and upper bounds on the volume of a period's trades that is counted in the next candle.
+
+    This happens when an aggregate trade has fills on both sides of the period's end.
+    """
 
     def __init__(self, most: Decimal) -> None:
         self.least = _ZERO
@@ -129,7 +132,8 @@ class _Comparison:
             *self._volume_mismatches(pair, bars),
         ]
         if closes := {bar["close"] for bar in (*bars, pair.candle) if bar is not None}:
-            # A period of only block trades may leave the exchange's last price as it was.
+            # Without a candle, keep the earlier closes as candidates too, because a period with only block trades may
+            # not change the exchange's last price.
             self._closes = closes if pair.candle is not None else self._closes | closes
         return found
 
@@ -146,7 +150,8 @@ class _Comparison:
         for price in carried | {candle["open"]}:
             allowed["high"].update(max(bar["high"], price) for bar in bars)
             allowed["low"].update(min(bar["low"], price) for bar in bars)
-        # An earlier aggregate may hold the last fill.
+        # Accept other closing prices too, because the period's last fill may belong to an aggregate trade that began
+        # before the last one.
         allowed["close"] |= carried | {one.price for one in self._details.closing.get(pair.start_ns, ())}
         for name in _PRICES:
             if candle[name] not in allowed[name]:
@@ -185,7 +190,7 @@ class _Comparison:
     def _tolerance(self, name: str, pair: BarPair, stated: Decimal) -> Decimal:
         if name != "quote_volume":
             return stated * FLOAT_ERROR if self._conventions.has_float_volumes else _ZERO
-        # Each trade's value may be rounded, and the sum to the digits that it has.
+        # Allow for the rounding of each trade's value, and of the candle's total to its last digit.
         last_digit = Decimal(1).scaleb(min(0, int(stated.normalize().as_tuple().exponent)))
         trades: int = (pair.made or {}).get("trades") or 0
         return last_digit + trades * _VALUE_STEP + stated * FLOAT_ERROR

@@ -20,7 +20,10 @@ __all__ = ["Kind", "Record", "time_number"]
 
 
 def time_number(time_ns: int) -> int:
-    """Return the number of a row that only its time identifies. It is negative, so it proves nothing about others."""
+    """Return the row number for a row that is identified only by its time.
+
+    The number is negative, because consecutive negative numbers do not count as proof that no row is missing.
+    """
     return time_ns // 10**6 - 2**62
 
 

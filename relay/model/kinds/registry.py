@@ -103,7 +103,7 @@ LOG_TOPICS = tuple(dict.fromkeys(kind.log_topic for kind in KINDS.values() if no
 def kind_name(typed: str) -> str:
     """Return the name of the kind that a person means by a word such as "Trades"; "ohlc" for bars.
 
-    Any other text is returned as it is. Messages and stored files carry only the names themselves.
+    Unrecognized text is returned unchanged. Messages and stored files carry only exact names, never synonyms.
     """
     word = typed.lower().replace("_", "").replace("-", "").replace(" ", "")
     names = _SYNONYMS | {name: name for name in STORED_KINDS}

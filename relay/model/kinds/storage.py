@@ -60,7 +60,10 @@ def stored_numbers(units: Any, decimals: Any, is_null: Any) -> pa.Array:
 
 
 def _product_high_64_bits(numbers: Any, factors: Any) -> Any:
-    """Return the upper 64 bits of products, by halves of 32 bits. The factors are from 1 to 10^18."""
+    """Return the upper 64 bits of each number times its factor, computed from 32-bit halves.
+
+    The factors are from 1 to 10^18.
+    """
     half = (1 << 32) - 1
     high = numbers >> 32
     low = numbers & half

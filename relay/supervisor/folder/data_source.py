@@ -23,7 +23,8 @@ _MARKED_FILE = "imports-marked"
 def record_price_source(settings: UpSettings, report: Callable[[str], None] = lambda _: None) -> None:
     """Record where the data folder's prices come from, and keep its imported tickers out of the simulation.
 
-    A simulated folder may replay a file for a ticker that it has no bars of; from then on it needs that replay.
+    A folder of simulated prices may switch to replaying a file, if it has no bars of that file's ticker. Every later
+    start must then use that replay.
 
     Raises:
         SettingsError: the folder holds data of another source.

@@ -74,7 +74,10 @@ def cluster_environment(settings: UpSettings, manager: LocalManager) -> dict[str
 
 
 def check_manager_count(settings: UpSettings) -> None:
-    """Refuse to start fewer managers than the data folder's cluster has, or to revive a cluster that was left."""
+    """Refuse to start fewer managers than the data folder's cluster has.
+
+    Also refuse several managers while the folders of a cluster abandoned with ``--leave-cluster`` remain.
+    """
     members = _cluster_member_names(settings)
     table = settings.data_folder / "manager" / "jobs.sqlite"
     if "manager" in members and len(members) > settings.managers:

@@ -19,7 +19,8 @@ def with_free_ports(settings: UpSettings, report: Callable[[str], None]) -> UpSe
     with ExitStack() as held:
         for name in OPTIONAL_PORTS:
             wanted = ports.pop(name)
-            # Try an unset default port only beside the default request port, so that two platforms do not race for it.
+            # If the user has not set this port, try its default only when the request port is the default too.
+            # Otherwise two platforms on one machine would race for it.
             is_wanted = name in settings.ports.model_fields_set or settings.ports.request == Ports().request
             if is_wanted and wanted not in ports.values():
                 with suppress(OSError):

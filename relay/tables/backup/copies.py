@@ -145,7 +145,10 @@ class TableCopy:
         return named
 
     def _copy_metadata(self, head: _TableHead, named: set[Path]) -> list[tuple[str, Path, int]]:
-        """Add the copied files to ``named``; return location, place in the target and size of each data file."""
+        """Copy a table's metadata files, and add their paths to ``named``.
+
+        Return the source location, target path and size of each data file.
+        """
         path = _path_in_warehouse(self._target / "warehouse", head.location)
         folder = path.parents[1]
         self._originals[folder] = head.folder

@@ -37,7 +37,10 @@ class Repair:
     """The metadata file that the catalog named."""
     version: Version
     competing_version: Version | None
-    """Another complete version with that number. Only the lost catalog knew which of the two commits had won."""
+    """Another complete version with the same number as ``version``, written by a concurrent commit.
+
+    Only the lost catalog recorded which of the two commits had won.
+    """
 
 
 def rebuild_catalog(

@@ -65,7 +65,7 @@ class FileChange:
     Args:
         added, removed: data files. Without any, the snapshot only carries its properties.
         keeps_rows: whether the table has the same rows afterwards.
-        regrouped: manifests to write again, by window.
+        regrouped: manifests to rewrite, with their entries grouped by time window.
         summaries: new summaries for existing files, in the columns of ``FILE_SUMMARIES``.
         uncertain_ranges: by file name, the uncertain ranges of existing book files that have now been checked.
     """
@@ -283,7 +283,7 @@ def last_removal_snapshot_id(table: Table) -> str:
 def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, WindowScheme]) -> set[ManifestFile]:
     """Return the manifests to merge: ten or more of one window whose file counts have the same number of digits.
 
-    So an entry is rewritten at most three times.
+    Because only manifests of similar size are merged, each entry is rewritten at most three times.
     """
     tiers = {
         one: (one.partition_spec_id, calendars[one.partition_spec_id].window_of(one), len(str(live_file_count(one))))

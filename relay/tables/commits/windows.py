@@ -39,7 +39,7 @@ class ManifestWindow(NamedTuple):
 def windows_of(table: Table, closed_before_ns: int = 0) -> list[ManifestWindow]:
     """Return the windows, the newest first.
 
-    There is only one if another engine has written delete files, or a manifest that spans several.
+    The whole table is one window if another engine has written delete files, or a manifest that spans several windows.
     """
     name = table.name()[-1]
     found = defaultdict[int | None, list[ManifestFile]](list)
@@ -100,7 +100,10 @@ def _batch_manifests(manifests: Iterable[ManifestFile]) -> Iterator[list[Manifes
 
 
 def _manifests_with_window(table: Table) -> Iterator[tuple[int | None, ManifestFile]]:
-    """Yield each manifest that lists files, with its window if it lies in one of the present partitioning."""
+    """Yield the time window and the manifest, for each manifest that lists files.
+
+    The window is None unless the manifest lists data files of a single window of the current partitioning.
+    """
     calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     present = calendars[table.metadata.default_spec_id]
     for manifest in head_manifests(table):

@@ -151,7 +151,8 @@ class CheckedStream(io.RawIOBase):
     """A stream that verifies each read, by reading the whole extents (checksummed byte ranges) around it.
 
     Args:
-        tail: serves reads of the footer, in which pyarrow also requests row group bytes that it does not use.
+        tail: the file's last bytes, already read. Reads of the footer are served from them, because pyarrow's footer
+            read also covers row group bytes that it does not use.
     """
 
     def __init__(

@@ -140,7 +140,10 @@ def _take_rows(rows: pa.Table, indices: pa.Array | pa.ChunkedArray) -> pa.Table:
 
 
 def _indices_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) -> list[tuple[PartitionKey, np.ndarray]]:
-    """Return the indices of each partition's rows. Of neighbors with equal keys, only the first is transformed."""
+    """Return the indices of each partition's rows.
+
+    The partition is computed only once for each run of adjacent rows with equal keys.
+    """
     begins = np.zeros(len(keys), np.bool_)
     begins[0] = True
     for field in spec.fields:

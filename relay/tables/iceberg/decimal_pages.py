@@ -86,7 +86,10 @@ def _from_big_endian(stored: npt.NDArray[np.void]) -> pa.Array:
 
 
 def may_be_one_page(chunk: pq.ColumnChunkMetaData) -> bool:
-    """Return whether the footer allows for :func:`read_decimal_page`. It does not count a chunk's pages."""
+    """Return whether a column chunk's metadata show the format that :func:`read_decimal_page` needs.
+
+    The metadata have no page count, so the chunk may still have several pages.
+    """
     if chunk.physical_type != "FIXED_LEN_BYTE_ARRAY" or chunk.compression != "ZSTD":
         return False
     if chunk.has_dictionary_page or not _PLAIN.issuperset(chunk.encodings):

@@ -179,7 +179,10 @@ def decode_live_entries(manifest: ManifestFile, data: bytes) -> list[ManifestEnt
 
 
 def manifest_field_values(manifest: ManifestFile) -> list[Any]:
-    """Return the values from which a copy of a manifest's record is made; ``copy`` would share them."""
+    """Return a manifest record's field values, from which an independent copy can be built.
+
+    A record made with ``copy`` would share this list with the original.
+    """
     return manifest._data
 
 
@@ -194,7 +197,7 @@ def parquet_options(properties: Mapping[str, str]) -> dict[str, Any]:
 
 
 def split_by_partition(spec: PartitionSpec, schema: Schema, rows: pa.Table) -> Iterator[tuple[PartitionKey, pa.Table]]:
-    """Yield the rows of each partition, in their order."""
+    """Yield each partition's key and rows. The rows keep their original order."""
     for part in _determine_partitions(spec, schema, rows):
         yield part.partition_key, part.arrow_table_partition
 

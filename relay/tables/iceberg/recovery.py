@@ -149,7 +149,10 @@ def point_to(catalog: SqlCatalog, row: CatalogRow, metadata_location: str) -> bo
 
 
 def is_intact(path: Path, *, newest_only: bool = False) -> bool:
-    """Return whether a table version is in its own folder with all its files, or those of its newest commit."""
+    """Return whether a table version is at its recorded location, and its files have their recorded sizes.
+
+    With ``newest_only``, only the files of its newest commit are checked.
+    """
     try:
         metadata = _read_local_metadata(path)
         if not (newest_only or path.is_relative_to(plain_path(metadata.location))):

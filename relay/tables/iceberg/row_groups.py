@@ -36,7 +36,7 @@ _FIELD_ID = b"PARQUET:field_id"
 _LARGE_ROWS_MIN = 2_048
 """Below this, pyarrow decodes a column in less time than it takes to ask its statistics."""
 _SHARED_ROWS = 40_960
-"""The largest row group that the platform writes."""
+"""The row count of cached constant columns, which is that of the largest row group the platform writes."""
 _CONSTANT_TYPES = frozenset(kind.id for kind in (pa.string(), pa.int32(), pa.int64(), pa.bool_()))
 
 
@@ -59,7 +59,8 @@ class RowGroup:
     """A Parquet row group with its inclusive bounds. Without a ``footer``, a whole file that only PyIceberg can read.
 
     Attributes:
-        run: all its rows, if the statistics prove that they are one run of one ticker.
+        run: the group's range of numbers and times, if its statistics prove that it holds consecutively numbered rows
+            of one ticker; otherwise None.
         numbers: by name, the Parquet column index of each decimal column.
         lists: by name, the Parquet column index of each list column's items.
     """
@@ -106,7 +107,7 @@ class RowGroup:
                 yield conform_to_schema(pa.table(batch), columns)
 
     def read(self, io: FileIO, columns: pa.Schema, choose: Choose | None = None) -> pa.Table:
-        """Return all rows, or those that are chosen by their ``time_ns``. Columns of one value are not decoded."""
+        """Return all rows, or those that ``choose`` selects by ``time_ns``. Constant columns are not decoded."""
         found, pages = self._plan(columns)
         is_here = is_local(self.path)
         is_checked = self.checksums is not None

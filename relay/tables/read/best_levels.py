@@ -1,7 +1,8 @@
 """Finds the time in which a stored book has all its rows, but no known best level. All reports use this.
 
-Fills and fetches do not, so they never replace such rows. The ranges recorded in the manifests usually suffice. A book
-is rebuilt, once per process, only where those are uncertain, where runs overlap, or where quotes may confirm it.
+Fills and fetches do not treat this time as missing, so they never replace its rows. The ranges recorded in the
+manifests usually suffice to find it. A book is rebuilt, once per process, only where those ranges are uncertain, where
+runs overlap, or where quotes may confirm its best levels.
 """
 
 from __future__ import annotations

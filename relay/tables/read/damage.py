@@ -41,7 +41,7 @@ class FileVerdict:
     """What the check of a data file has found.
 
     Attributes:
-        span: from its first row to its last, of whatever ticker.
+        span: the time from the file's first row to its last, across all tickers.
         problem: why it is damaged or lost; empty if nothing was found.
         protection: how much the passed checksums guarantee; None if the file has a problem.
     """
@@ -76,7 +76,7 @@ def require_intact_files(table: Table, tickers: Sequence[str], within: Range) ->
     """Verify the checksums of a range's files before Spark, which does not, reads them. No tickers means all.
 
     Raises:
-        DamagedFileError, FileNotFoundError: of the first that fails.
+        DamagedFileError, FileNotFoundError: a file is damaged or missing. Only the first such file is reported.
     """
     locations = [
         file.file_path for file in _files_in_range(table, tickers, within) if file.file_format is FileFormat.PARQUET

@@ -37,7 +37,10 @@ UNKNOWN = -1
 _REACH_NS = 3 * OFFSET_MAX_NS + MINUTE_NS
 """Messages further than this from a time cannot affect its conversion."""
 _BUSY_SECONDS = 30
-"""If this many seconds of three minutes have a message, their smallest delay is close to the true minimum."""
+"""A market is busy if it has messages in at least this many different seconds of three minutes.
+
+The smallest delay among those messages is then close to the true minimum.
+"""
 _BUSY_MARGIN_NS = 10**6
 _QUIET_MARGIN_NS = 5 * 10**6
 """Subtracted from a quiet market's smallest delay, because even its fastest trade may be slower than a quote."""
@@ -55,8 +58,8 @@ class _HourDelays:
     """The message delays and the quoted time of each source in one hour.
 
     Attributes:
-        delays: the smallest delay of its messages in each minute, and how many of the minute's seconds have one.
-        quoted: the time from its first undated quote to its last.
+        delays: for each source and minute, the smallest message delay and the number of seconds that have a message.
+        quoted: for each source, the time from its first to its last quote without an exchange time.
     """
 
     delays: dict[_Source, Times] = field(default_factory=dict)
@@ -107,10 +110,10 @@ class ExchangeClock:
         return found
 
     def _minutes_near(self, times: Times) -> tuple[Times, Times, Times]:
-        """Return, for each nearby minute with a known delay, its start, its delay and the earliest receipt of later
-        ones.
+        """Return three arrays that describe the minutes near ``times`` whose message delay is known.
 
-        They begin with a minute before all times, so that every time has one that starts no later.
+        They hold each minute's start, its delay, and the earliest time of receipt of any later minute. The first entry
+        is a sentinel before all times, so that a search always finds a minute.
         """
         minutes = times // MINUTE_NS
         # Drop consecutive duplicates first, which costs less than sorting them.

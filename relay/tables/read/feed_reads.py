@@ -78,7 +78,7 @@ class FeedReads:
             return [] if table is None else check_files_in_range(table, [ticker] if ticker else [], within)
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> list[FeedRange]:
-        """Return the ranges that hold a row, or whose first one was deleted on purpose."""
+        """Return the wanted ranges that contain a row, or whose first row was deleted on purpose."""
         found = []
         for kind in sorted({one.kind for one in wanted}):
             asked = [(one.ticker, one.within) for one in wanted if one.kind == kind]

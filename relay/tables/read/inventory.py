@@ -55,8 +55,8 @@ __all__ = ["inventory", "proved_of"]
 _UNCHECKED_ROWS_MAX = 100_000
 """The most rows of unchecked book files that are rebuilt. Beyond that, maintenance must check the files first.
 
-Until then the inventory reports their time as unknown. Recordings judge them by their row numbers and recorded losses,
-or an upgrade would fetch all stored books again.
+Until then the inventory reports the time of those files as unknown. Recordings instead judge their completeness by row
+numbers and recorded losses, because otherwise an upgrade would fetch all stored books again.
 """
 _UNNOTICED_GAP_FILTER = parse("cause IN ('SILENCE', 'SEQUENCE')")
 _LOOKBACK_NS = DAY_NS
@@ -264,7 +264,7 @@ def _completeness_by_ticker(
     """Yield each ticker's rows and proved time. Both may reach beyond the range's end.
 
     Args:
-        checked_ns: nothing before it is rebuilt, so the caller must leave that time out.
+        checked_ns: books are rebuilt only from this time on, so the caller must ignore the result for earlier time.
     """
     checked = Range(max(within.start_ns, checked_ns), within.end_ns)
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))

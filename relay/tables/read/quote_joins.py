@@ -92,7 +92,7 @@ class QuoteLookup:
     def before(self, times: Times, names: Sequence[str]) -> pa.Table:
         """Return the last quote before each time, with ``names``, ``time_ns`` and ``received_ns``.
 
-        Any order will do.
+        The times need not be sorted.
         """
         columns = list(dict.fromkeys([*_TIMES, *names]))
         order = None if (times[1:] >= times[:-1]).all() else np.argsort(times, kind="stable")
@@ -124,7 +124,7 @@ class QuoteLookup:
         return quotes.take(pa.array(np.arange(len(times)), mask=~is_known))
 
     def _quotes_by_receipt(self, times: Times, pages: _EachPage) -> Iterator[pa.Table]:
-        """Yield the quotes for ascending times of receipt. One that was not received live gives nulls."""
+        """Yield the last quote received by each ascending time; nulls if that quote did not arrive live."""
         span = Range(max(0, int(times[0]) - OFFSET_MAX_NS), int(times[-1]) + OFFSET_MAX_NS)
         carried = self.before(np.array([span.start_ns]), _SAMPLED)
         for page in pages(span, [*_SAMPLED, "fetched_from"]):
@@ -254,7 +254,7 @@ class QuoteJoin:
         """Return the trades with the added columns. ``quote_clock`` is null where all others are.
 
         Args:
-            mids: the sources of ``mid_of``.
+            mids: the quote sources of the ticker ``mid_of``, whose mid prices are used for the markouts.
         """
         if len(trades) <= _PART_ROWS:
             return self._add_quote_columns(trades, sources, mids)

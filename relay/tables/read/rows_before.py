@@ -20,7 +20,10 @@ _MERGE_RATIO = 6
 
 
 def times_until(times: Times, end_ns: int) -> Times:
-    """Return the times up to ``end_ns``, and ``end_ns`` itself, whose row is carried over to the next page."""
+    """Return the times up to ``end_ns``, with ``end_ns`` appended.
+
+    The extra time finds the page's last row, which is carried over to the next page.
+    """
     return np.append(times[: times.searchsorted(end_ns, "right")], end_ns)
 
 

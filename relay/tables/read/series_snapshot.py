@@ -264,8 +264,8 @@ class SeriesSnapshot:
     ) -> Iterator[RowGroup]:
         """Yield the row groups that may hold rows, by first time, or for ``sign`` -1 back from the last.
 
-        Local files are opened lazily. In an object store many are opened at once; with ``is_searching`` one at first,
-        then twice as many each time.
+        Local files are opened lazily. In an object store, files are opened in large batches. With ``is_searching``, the
+        batches start at one file and then double.
         """
         if self._table is None:
             return
@@ -406,7 +406,7 @@ class SeriesSnapshot:
         """Return the groups' rows by time and number. Only row groups that overlap are sorted together.
 
         Args:
-            batch_rows: by path and index of the groups that are too large, how many rows to decode at a time.
+            batch_rows: maps the (path, index) of each oversized row group to the number of rows to decode at a time.
         """
         key = ("time_ns", self._storage.number)
         if absent := [self._storage.columns.field(name) for name in key if name not in columns.names]:

@@ -1,6 +1,7 @@
 """Judges by their prices whether trades and quotes of two sources were timed by one clock.
 
-A file does not name its host. But on one clock, trades meet the quotes just before them better than any others.
+A file does not say which host recorded it. But if the sources share a clock, trade prices match the quotes just before
+them better than they match earlier or later quotes.
 """
 
 from __future__ import annotations
@@ -15,14 +16,20 @@ __all__ = ["are_clocks_aligned", "count_price_matches"]
 
 _EARLIER_MS = (-10, -20, -50, -100, -200, -500, -1_000, -2_000, -5_000, -20_000, -60_000, -300_000)
 _LATER_MS = (500, 1_000, 2_000, 5_000, 20_000, 60_000, 300_000)
-"""The positive clock shifts to try. They start larger than the negative ones, as estimates are deliberately late."""
+"""The positive clock shifts to try.
+
+Small ones are left out, unlike among the negative shifts, because quotes' estimated times are deliberately late.
+"""
 _SHIFTS_NS = np.array([0, *_EARLIER_MS, *_LATER_MS]) * 10**6
 _TOLERANCE = 0.02
 """How much better a shifted clock may fit by chance, as a share of the difference between best and worst shift."""
 
 
 def count_price_matches(trades: pa.Table, quotes: pa.Table, delay_ns: int) -> Times:
-    """Return the number of compared trades, and then for each shift of the clock how many fit the quote before them."""
+    """Count the trades whose price matches the preceding quote, under each trial shift of the clock.
+
+    The result holds the number of compared trades, followed by one count for each shift.
+    """
     received = quotes["time_ns"].to_numpy()
     times = trades["time_ns"].to_numpy() + delay_ns
     # Only the first trade of an order is at the best price.

@@ -47,7 +47,7 @@ class SummaryQuery(NamedTuple):
         ticker: the only one that is wanted, if there is just one.
         wanted: returns the rows of the wanted tickers.
         since_ns: rows are counted from this time on.
-        lead_ns, until_ns: runs are wanted from this time, and at least up to that one.
+        lead_ns, until_ns: runs of consecutive numbers are returned from ``lead_ns`` to at least ``until_ns``.
     """
 
     ticker: str | None
@@ -159,7 +159,7 @@ def _map_manifests(table: Table, manifests: Sequence[ManifestFile], read: Callab
 def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int = 0) -> Iterator[pa.Table]:
     """Yield each file's summary, computed from its rows and cached.
 
-    It is reread if ``cut_ns`` splits one of its runs.
+    A file is read again if ``cut_ns`` falls inside one of the runs in its cached summary.
     """
     for at in range(0, len(tasks), REQUESTS_MAX):
         some = tasks[at : at + REQUESTS_MAX]

@@ -67,7 +67,7 @@ class UncertainRanges:
         return self._recorded_ranges(ticker + MAYBE_OUTSIDE)
 
     def whole_book_row_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
-        """Return the numbers of some rows with which a whole book begins."""
+        """Return the recorded numbers of rows at which a whole book begins. Not every such row is recorded."""
         return self._recorded_ranges(ticker + WHOLE).starts
 
     def unchecked_time(self, ticker: str, lasting_ns: int = 0) -> list[Range]:
@@ -76,7 +76,10 @@ class UncertainRanges:
         return [Range(file.first_ns - 1, min(file.last_ns + 2 + lasting_ns, INT64_MAX)) for file in files]
 
     def unsettled(self, ticker: str, others: Iterable[Range]) -> list[Range]:
-        """Return a ticker's uncertain ranges and ``others``, clamped to ``within``. One outside it becomes its edge."""
+        """Return a ticker's uncertain ranges and ``others``, clamped to ``within``.
+
+        A nearby range that lies outside ``within`` is mapped to the first or last nanosecond of ``within``.
+        """
         found = []
         for uncertain in (*self._recorded_ranges(ticker), *others):
             if uncertain.end_ns > self.around.start_ns and uncertain.start_ns < self.around.end_ns:

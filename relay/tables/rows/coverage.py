@@ -94,8 +94,9 @@ def coverage_row(row: dict[str, Any]) -> CoverageRow:
 def covered_ranges(rows: Sequence[dict[str, Any]], period_seconds: int) -> list[Range]:
     """Return what the :data:`COVERED_FIELDS` of one series' rows cover.
 
-    A range that a fetch left unknown is withdrawn from rows before format 4, unless the row's bars would not fit into
-    the rest: an exchange that has since dropped its bars does not make the stored ones missing.
+    A range that any fetch has reported as unknown is subtracted from the coverage rows older than format 4. It is not
+    subtracted if a row has more bars than its remaining time could hold: stored bars do not become missing just because
+    the exchange no longer serves them.
     """
     unknown = IntervalSet((span.start_ns, span.end_ns - 1) for row in rows for span in _cell_to_ranges(row["unknown"]))
     found: list[Range] = []

@@ -53,8 +53,8 @@ class Deletion:
         at_ns: when the deletion was ordered. Rows that a client fetches later are stored again.
         imported_from: delete only the rows of this file. Such a deletion does not block new rows.
         is_done: False while some of its rows may be left.
-        stored: by :func:`series_name`, the time that had rows or coverage, which is the time that stays empty.
-            None for the whole range: of retention, and in format 4.
+        stored: maps each :func:`series_name` to the time ranges that had rows or coverage. Only these ranges are kept
+            empty. None means the whole range, as in deletions by retention and in records of format 4.
         keep_days: for a deletion by retention, the value of that setting; 0 in format 4.
         source: delete only the rows of this source, which is not a file. This does not block new rows either.
     """
@@ -114,7 +114,7 @@ class Deletion:
     def preexisting_rows_filter(self, name: str) -> pc.Expression:
         """Return a filter for the rows that were stored or in flight when the deletion was ordered.
 
-        Other rows are not deleted, so a feed may still fill what was a hole then.
+        Other rows are not deleted, so a feed may still fill time that was already missing before the deletion.
         """
         if self.stored is None or "received_ns" not in TABLE_COLUMNS[name].names:
             return pc.scalar(True)
@@ -182,7 +182,7 @@ def without_blocked_rows(name: str, rows: pa.Table, properties: Mapping[str, str
 
 
 def is_being_deleted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int) -> bool:
-    """Return whether a deletion that was ordered before a fetch, and is not done, lies in the time of its rows."""
+    """Return whether an unfinished deletion, ordered before these rows were fetched, covers any of them."""
     for one in deletions(properties).values():
         if one.is_done or one.is_retention or fetched_ns <= one.at_ns:
             continue

@@ -27,7 +27,10 @@ def cut_coverage(cut_of: CutOf, coverage: pa.Table) -> pa.Table:
 
 
 def cut_spans(cut_of: CutOf, spans: pa.Table) -> pa.Table:
-    """Return the spans that remain. A span without ids is cut; one with an id has no effect without its trade."""
+    """Remove time ranges from spans, and return the spans that remain.
+
+    A span that names a trade id is not shortened, because it has no effect once that trade is removed.
+    """
     rows = []
     for row in spans.to_pylist():
         cut = cut_of(row)

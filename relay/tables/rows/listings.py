@@ -5,8 +5,8 @@
     record of a market ── facts differ from the present row ──► a change, valid from its updated_at
     all records of one listing are there ── a market of the exchange is in none ──► it becomes DELISTED
 
-A market is never deleted, an older record never replaces a newer one, and a ticker keeps its market. Pure;
-specification: ``proto/spec/0004-tables.md``.
+A market is never deleted, an older record never replaces a newer one, and a ticker is never reassigned to another
+market. No I/O. Specification: ``proto/spec/0004-tables.md``.
 """
 
 from __future__ import annotations
@@ -58,10 +58,10 @@ class MergedListings:
 
     Attributes:
         present: one row a market, ascending by ticker; columns of ``market.symbol_metadata``.
-        changes: rows of ``market.symbol_changes`` in the order they happened, each at the place of the record that
-            made it known.
-        implausible: listings that lack more than half of an exchange's markets (more than ten): nothing is delisted by
-            them, because that is an exchange's failure, not the end of its markets.
+        changes: rows of ``market.symbol_changes`` in the order they happened. Each has the log position of the record
+            that revealed the change.
+        implausible: the ids of the listings that lack more than half of an exchange's markets (more than ten). They
+            delist nothing, because such a listing indicates a failure at the exchange.
     """
 
     present: pa.Table

@@ -1,4 +1,4 @@
-"""Which row of one key wins: pure Arrow, shared by every writer and reader.
+"""Decides which row to keep when several have the same key. All writers and readers share this pure Arrow code.
 
 Rows of one bar (ticker, period_seconds, start) are first compared within their kind::
 
@@ -35,7 +35,10 @@ __all__ = [
 ]
 
 SPAN_GAP_BARS_MAX = 1_000
-"""Two bars of a series further apart than this are in two spans, so that a merge does not read the years between."""
+"""The largest distance, in bars, between neighboring bars that a merge reads as one time range.
+
+Bars further apart get separate ranges, so that the merge does not read the years between them.
+"""
 BAR_NUMBERS = ("open", "high", "low", "close", "volume", "quote_volume", "buy_volume", "sell_volume", "trades")
 """The columns in which two bars of one key are compared. Nulls are not compared."""
 
@@ -100,11 +103,11 @@ def contradicted_tick_bars(existing: pa.Table, incoming: pa.Table) -> pa.Table:
 
     Args:
         existing: bars of the table, one of each key.
-        incoming: bars of a batch, as they came: several of a key, and both kinds.
+        incoming: a batch's bars, both fetched and made from ticks. A key may occur several times.
 
     Returns:
-        One row for each such bar: the key, ``is_replaced`` (it was in the table; else it came and was refused), and of
-        each number ``made_…`` and ``fetched_…``. Of several refused ones of a key the last.
+        For each such bar: its key, both bars' values as ``made_…`` and ``fetched_…``, and ``is_replaced``.
+        That flag is true for a stored bar, and false for a refused incoming bar (only the last of each key).
     """
     is_fetched = fetched_mask(incoming)
     was_fetched = fetched_mask(existing)

@@ -106,7 +106,7 @@ def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
 
     Args:
         rows: with the :func:`summary_input_columns` of ``market.ohlc`` or of a series.
-        cut_ns: no row of the summary reaches across this time, as none reaches across midnight.
+        cut_ns: summary rows are split at this time, in addition to each midnight.
     """
     if not len(rows):
         return SUMMARY_COLUMNS.empty_table()

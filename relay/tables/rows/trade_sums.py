@@ -83,7 +83,10 @@ def trade_sums(trades: pa.Table, firsts: _Indices) -> pa.Table:
 
 
 def merge_trade_sums(sums: pa.Table, firsts: _Indices) -> pa.Table:
-    """Join each run of rows of :func:`trade_sums`, such as the two parts of a bar that two pages hold."""
+    """Merge adjacent rows of :func:`trade_sums`, such as the parts of a bar that spans two pages.
+
+    ``firsts`` has the index at which each group of rows begins.
+    """
     lasts = np.append(firsts[1:], len(sums)) - 1
     columns = {name: sums[name].take(firsts) for name in ("first_ns", "first_number", "open")}
     columns |= {name: sums[name].take(lasts) for name in ("last_ns", "last_number", "close")}
@@ -120,7 +123,8 @@ def trade_quote_amounts(trades: pa.Table) -> pa.Array:
         return sent
     price = _to_single_array(trades["price"])
     amount = _to_single_array(trades["amount"])
-    # Arrow cannot multiply two arbitrary stored numbers. But if the product can be stored, one factor is small.
+    # Arrow cannot multiply two decimals of the full stored precision, so narrow the smaller factor first. One factor is
+    # always small enough if the product can be stored.
     is_price_small = pc.less(pc.abs(price), _FACTOR_BELOW)
     small = pc.if_else(is_price_small, price, amount)
     large = pc.if_else(is_price_small, amount, price)
@@ -172,7 +176,8 @@ def _word_sums(
         pair = pairs[:, index] if is_counted is None else pairs[:, index] * is_counted
         is_highest = index == pairs.shape[1] - 1
         upper = np.add.reduceat((pair if is_highest else pair.view(np.uint64)) >> _WORD_BITS, firsts).view(np.int64)
-        # The sum of the pairs wraps around, but what is left of it without the upper words is exact.
+        # Summing whole 64-bit values may overflow, but subtracting the sum of their upper halves still leaves the exact
+        # sum of their lower halves.
         sums[:, 2 * index] = np.add.reduceat(pair, firsts) - (upper << _WORD_BITS)
         sums[:, 2 * index + 1] = upper
     return sums

@@ -69,7 +69,10 @@ class StaleBatch:
 
 @dataclass(slots=True)
 class UncommittedFetches:
-    """What earlier attempts in a micro-batch have written of one series, which the table does not show yet."""
+    """The numbers and time ranges of one series that a micro-batch's earlier fetch attempts have written.
+
+    They are not committed, so a read of the table does not show them yet.
+    """
 
     numbers: list[pa.Array] = field(default_factory=list)
     claimed: list[Range] = field(default_factory=list)
@@ -113,7 +116,7 @@ class FileRunBatch:
 
     Attributes:
         parts: the chunk's rows, by the index of their file.
-        extents: of all files of the import.
+        extents: the ranges of times and numbers of all files in the import.
     """
 
     table: SeriesView | None

@@ -35,7 +35,10 @@ __all__ = ["BULK_WRITE_PROPERTY", "REPLACED_PREFIX", "BulkWriter", "SeriesView",
 BULK_WRITE_PROPERTY = "market-relay.bulk-write"
 """A table property that changes with every bulk write, so that streaming writers drop what they have cached."""
 REPLACED_PREFIX = "market-relay.replaced."
-"""With ``TICKER.FILE`` appended, a table property that says that this import has overwritten stored rows."""
+"""The prefix of a table property that records that an import has overwritten stored rows.
+
+The full name ends in ``TICKER.FILE``.
+"""
 _CATALOG_SECRETS = ("uri", "token", "credential", "auth", "header.")
 
 

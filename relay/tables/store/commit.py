@@ -71,7 +71,7 @@ def commit_bulk(
 
     Args:
         read: the ranges whose stored rows were matched.
-        file_names, file_ranges: of the imported files. They are needed only if stored rows are replaced.
+        file_names, file_ranges: the imported files' names and time ranges, needed only if stored rows are replaced.
 
     Returns:
         False if another writer has changed the rows in ``read``. The caller must then store its batches again.

@@ -146,7 +146,7 @@ def check_continuation(extent: Extent, times: pa.ChunkedArray, ticker: str, kind
     """Raise if stored rows after the file continue its numbers. A read would apply them to the wrong book.
 
     Args:
-        times: of the stored rows that have the extent's numbers, or the next.
+        times: the times of the stored rows whose numbers lie in the extent or directly follow it.
     """
     later = times.filter(pc.greater_equal(times, extent.span.end_ns))
     if len(later):

@@ -69,8 +69,9 @@ def book_holes(stored: SeriesSnapshot, ticker: str, wanted: Iterable[Range]) -> 
 def book_runs_for_holes(source: ReadPage, holes: Iterable[Range], numbers: RunNumberAllocator) -> Iterator[pa.Table]:
     """Yield the runs to store. Each is held in memory, so cut long holes into parts.
 
-    A run proves the time from its first row to its last. Store a span without numbers for that time too, widened by a
-    nanosecond where it meets another run: by numbers alone, the moment between two runs is not proved.
+    A run proves the time from its first row to its last. The caller must also store a span without row numbers for that
+    time, widened by a nanosecond where it meets another run, because row numbers alone do not prove the moment between
+    two runs.
     """
     for hole in holes:
         for run in runs_within(source, hole):

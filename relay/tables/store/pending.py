@@ -36,7 +36,8 @@ class PendingWrite:
         unsettled: ranges that must not count as complete, such as those of provisional bars.
         counts: of an import or a fill, how many rows are ``ADDED``, ``UNCHANGED``, ``REPLACED`` and ``KEPT``.
         outcomes: of a ``FileRunBatch``, whether each extent is ``NEW``, ``EQUAL`` or ``REPLACING``.
-        highest, contested: updates for these attributes of the next ``TableVersion``.
+        highest, contested: by ticker, the new highest number, and the time up to which older runs overlap the newest.
+            They update the next ``TableVersion``.
         fetched_ns: when the rows were fetched; 0 if they are not from a fetch.
     """
 

@@ -80,5 +80,6 @@ def _spans_in_record(record: PastRows) -> Iterator[Span]:
         first, last = (getattr(one, name) if one.HasField(name) else None for name in ("first_number", "last_number"))
         yield Span(one.start, one.end, first, last)
     if record.taker_buys and record.covered.start < record.covered.end:
-        # The ids prove this time. The span only names its source, and has no effect without the trade.
+        # Consecutive trade ids already prove this time complete. The span only records the source, and has no effect
+        # unless its last trade is stored.
         yield Span(record.covered.start, record.covered.end, last=record.first_number + len(record.taker_buys) - 1)

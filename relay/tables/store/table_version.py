@@ -27,9 +27,9 @@ class TableVersion:
     """One version of a table. Can be pickled.
 
     Attributes:
-        properties: give access to the warehouse.
+        properties: the FileIO properties that are needed to access the warehouse.
         highest: the highest stored number of each ticker for which the writer knows it. Higher ones need no lookup.
-        contested: by ticker, the time up to which the table has rows of other runs than the ticker's newest.
+        contested: by ticker, the time up to which stored rows of other runs may duplicate rows of its newest run.
     """
 
     name: str

@@ -6,8 +6,8 @@
                                                                               │ another head   → the swap again on it
                                                                               └ a file is gone → its group is given up
 
-Only the swap races with writers, and a writer that loses such a race does its commit again on the new head. Whatever
-is not committed is in no snapshot, so a kill leaves files that :mod:`relay.tables.upkeep.orphans` removes.
+Only the final commit can conflict with other writers, and the loser retries on the table's new version. If compaction
+is killed, its uncommitted files are in no snapshot, and :mod:`relay.tables.upkeep.orphans` removes them.
 """
 
 from __future__ import annotations
@@ -253,7 +253,8 @@ def compact(
         closed_before_ns, now_ns: see :func:`small_files`.
         skipped: see :func:`due_groups`.
         stopping: when it is set, what is not committed is given up.
-        settled: the caller keeps this from run to run, so that past time without work is not looked at again.
+        settled: the past time windows in which earlier runs found no work, which are skipped. The caller keeps it
+            between runs.
 
     Raises:
         RetryableError: the table is unavailable; what has been committed stays.
@@ -317,7 +318,7 @@ def merge_groups(
 
 @dataclass(slots=True)
 class _FileReplacement:
-    """The old files of a group and what was written instead; ``rows`` are in both."""
+    """A group of old files and the new files that replace them. ``rows`` is the row count of either side."""
 
     old: list[DataFile]
     new: list[DataFile]
@@ -407,7 +408,7 @@ def _sorted_rows(table: Table, layout: _CompactionLayout, tasks: Sequence[FileSc
 def _commit(
     catalog: Catalog, name: str, swaps: list[_FileReplacement], done: Compacted, stopping: threading.Event
 ) -> None:
-    """Commit the swaps. Those that conflict are abandoned, and their new files are removed."""
+    """Commit the file replacements. Those that conflict are abandoned, and their new files are removed."""
     while swaps and not stopping.is_set():
         change = FileChange(
             (file for swap in swaps for file in swap.new),
@@ -443,7 +444,7 @@ def _commit_file_change(change: FileChange, done: Compacted, table: Table) -> No
 def _still_valid_swaps(
     catalog: Catalog, name: str, swaps: list[_FileReplacement], done: Compacted
 ) -> list[_FileReplacement]:
-    """Return the swaps whose old files are all in the head; the others are given up."""
+    """Return the file replacements whose old files are all still in the table, and abandon the others."""
     files = [file for swap in swaps for file in swap.old]
     live = {file.file_path for file in files_still_in_table(existing_table(catalog, name), files)}
     whole = [swap for swap in swaps if all(old.file_path in live for old in swap.old)]

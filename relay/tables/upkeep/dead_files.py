@@ -37,8 +37,8 @@ class DeadFiles:
     """Tracks a table's dead files, which only expired snapshots refer to, and removes them after a grace period.
 
     Args:
-        journal: a file that carries them over a restart. Those that are forgotten are left to
-            :mod:`relay.tables.upkeep.orphans`, which must wait for days.
+        journal: a file that preserves the list of dead files across a restart. Dead files that are forgotten are
+            removed by :mod:`relay.tables.upkeep.orphans`, but only after days.
     """
 
     def __init__(self, journal: Path | None = None) -> None:

@@ -68,7 +68,7 @@ class TableDeleter(TableRewriter):
     def records(self) -> dict[str, Deletion]:
         """Return the deletions by id.
 
-        The coverage table is the first to record one, and the last to record it as done.
+        They are read from the coverage table, which is the first to record a deletion and the last to mark it as done.
         """
         return deletions(self._table(COVERAGE_TABLE).properties)
 

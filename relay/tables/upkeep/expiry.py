@@ -25,7 +25,7 @@ def expirable_snapshots(table: Table, *, older_than: datetime, count_max: int) -
 
     Args:
         table: at its head.
-        older_than: snapshots before this time go.
+        older_than: snapshots from before this time are expired.
         count_max: how many of the newest snapshots are kept at most.
     """
     newest_first = sorted(table.metadata.snapshots, key=lambda s: s.sequence_number or 0, reverse=True)
@@ -51,7 +51,7 @@ def expire_snapshots(
 
     Args:
         older_than, count_max: see :func:`expirable_snapshots`.
-        at_least: fewer are not worth a commit.
+        at_least: nothing is expired unless this many snapshots are due, because fewer are not worth a commit.
         on_expired: is given the table after the commit, and the snapshots that it has lost.
 
     Raises:

@@ -35,7 +35,7 @@ def compute_uncertain_ranges(
 ) -> dict[str, FileUncertainRanges]:
     """Rebuild the books around some files, and return by file name the ranges in which they are unknown.
 
-    A file that cannot be read is left out, and so are all once ``stopping`` is set.
+    The result omits files that cannot be read. It is empty if ``stopping`` is set.
     """
     found: dict[str, FileUncertainRanges] = {}
     held = defaultdict[str, list[tuple[str, Range]]](list)

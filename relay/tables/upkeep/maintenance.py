@@ -63,10 +63,10 @@ class MaintenancePlan:
     """The maintenance work that a table needs.
 
     Attributes:
-        files, small_files: data files of the head that may be compacted, and those that would be.
-        files_after: how many the latter would become.
-        snapshots, snapshots_old: of the table, and those that would expire.
-        manifests: of the head.
+        files, small_files: how many current data files are eligible for compaction, and how many would be merged.
+        files_after: how many files the merged ones would become.
+        snapshots, snapshots_old: how many snapshots the table has, and how many would expire.
+        manifests: the number of manifests in the current snapshot.
         orphans, orphan_bytes: files that would be removed.
     """
 

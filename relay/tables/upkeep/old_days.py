@@ -1,6 +1,7 @@
 """Gradually rewrites finished days and months, until each file is fully compressed and has checksums.
 
-That concerns the files of older releases, imports and other engines, and partitions with too few files for compaction.
+This is needed for files from older releases, imports and other engines, and for partitions with too few files to be
+compacted.
 """
 
 from __future__ import annotations

@@ -57,8 +57,9 @@ def find_orphans(
     """Return the files of a table that no snapshot names and that were written before a time.
 
     Args:
-        older_than: longer ago than the longest commit takes.
-        settled: the caller keeps this from run to run, so that unchanged days are not looked at again.
+        older_than: the cut-off time. It must lie further back than the longest commit takes.
+        settled: the time windows in which earlier runs found no work, which are skipped while unchanged. The caller
+            keeps it between runs.
 
     Raises:
         RetryableError: the table is unavailable, or is damaged so that it may name more files than can be read.

@@ -50,8 +50,8 @@ class TableRewriter:
     """Opens the catalog, and creates or upgrades the tables.
 
     Args:
-        room_bytes: for a disk that is running out. About so much is rewritten at a time, and the replaced files are
-            freed before the next part, together with the table's earlier snapshots.
+        room_bytes: if disk space is low, about how many bytes to rewrite at a time. After each part, the replaced files
+            and the table's earlier snapshots are deleted to free space.
     """
 
     def __init__(self, settings: TableSettings, *, room_bytes: int | None = None) -> None:
@@ -97,7 +97,8 @@ class TableRewriter:
                 except FileNotFoundError:
                     if self._room_bytes is None:
                         raise
-                    # A job has replaced the file since the plan, and it was freed with an earlier part.
+                    # A job has replaced the file since it was listed, and reclaiming disk space after an earlier part
+                    # has deleted it.
                     return False
                 if old and not self._commit(name, old=old, new=new, is_due=is_due):
                     return False

@@ -229,7 +229,10 @@ def _loss_markers(table: Table, files: Sequence[DataFile]) -> list[DataFile]:
 
 
 def _loss_may_end_run(loss: Mapping[str, Any], run: Mapping[str, Any]) -> bool:
-    """Return whether a loss is in a file's run, or in a later file of the same run, whose numbers are near."""
+    """Return whether a reported loss of book updates may belong to a file's run of rows.
+
+    Its row number must lie in the run or shortly after it, because the run may continue in a later file.
+    """
     return bool(loss["ticker"] == run["ticker"] and run["first"] <= loss["first"] <= run["last"] + _QUIET_ROWS_MAX)
 
 

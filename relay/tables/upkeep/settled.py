@@ -22,7 +22,8 @@ class SettledWindows:
     ``basis`` is any other input that decides a step's work. It must have a stable ``repr``.
 
     Args:
-        journal: a file that carries them over a restart. If it is lost, each window is looked at once more.
+        journal: a file that preserves the remembered windows across a restart. If it is lost, each window is checked
+            once more.
     """
 
     def __init__(self, journal: Path | None = None) -> None:

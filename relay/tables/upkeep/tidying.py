@@ -131,7 +131,7 @@ def _merge_span_files(catalog: Catalog, table: Table, tasks: Sequence[FileScanTa
 
 
 def _runs_near(catalog: Catalog, spans: pa.Table) -> pa.Table:
-    """Return the stored runs around the ends of the spans that follow a row."""
+    """Return the stored runs of consecutive numbers near the end times of the spans that have a ``last_number``."""
     parts = []
     for kind in KINDS.values():
         if kind.storage.number:

@@ -29,7 +29,7 @@ _SKEW_NS = 50_000_000
 """The channels timestamp a change differently, so a book's price need only lie among the quotes this close to it."""
 _LASTING_NS = 500_000_000
 UPDATES_MIN = 3
-"""A difference counts only if it lasts for ``_LASTING_NS`` and for this many updates."""
+"""The fewest book updates over which a difference must persist to count. It must also last half a second."""
 
 
 class BestLevelsCheck:
@@ -47,7 +47,7 @@ class BestLevelsCheck:
 
     def add(self, times: Times, book: pa.Table, quotes_at: Callable[[Times], pa.Table]) -> None:
         """Compare the book's best levels at ascending times with the quotes. What is not known is null."""
-        # One lookup reads the quotes once.
+        # Look up all three sets of times in one call, so that the quotes are read only once.
         asked, places = np.unique(np.concatenate([times - _SKEW_NS, times, times + _SKEW_NS]), return_inverse=True)
         around = list(map(quotes_at(asked).take, np.split(places, 3)))
         quotes = around[1]
@@ -71,7 +71,7 @@ class BestLevelsCheck:
             name = f"{side}_amount"
             ours = floats(book, name)
             theirs = floats(quotes, name)
-            # Amounts change too often to be compared while they move.
+            # Amounts change very often, so compare them only while they stay constant in both book and quotes.
             is_still = _equals_previous_mask(ours) & _equals_previous_mask(theirs)
             runs = _long_mismatch_runs(times, is_same_price & (ours != theirs), is_still)
             self._record_differences(name, self._without_late_quotes(runs, times, book), times, book, quotes)
@@ -92,7 +92,7 @@ class BestLevelsCheck:
             self._record_differences(amount, _long_mismatch_runs(times, is_wrong, is_wrong), times, book, quotes)
 
     def result(self, span: Range) -> CheckResult:
-        """Return the result for the book. That for the quotes has the values the other way round."""
+        """Return the book's result. The quotes' result is the same, with stored and witnessed values swapped."""
         # Each update is counted for both sides.
         minutes = (one for one, count in self._updates.items() if count >= 2 * UPDATES_MIN)
         checked = intersect(span, union(Range(one * MINUTE_NS, (one + 1) * MINUTE_NS) for one in minutes))
@@ -129,7 +129,10 @@ def _equals_previous_mask(values: np.ndarray) -> np.ndarray:
 
 
 def _long_mismatch_runs_with_skew(times: Times, is_wrong: np.ndarray, is_off: np.ndarray) -> Iterator[tuple[int, int]]:
-    """As :func:`_long_mismatch_runs`, but a row that matches only within ``_SKEW_NS`` does not end a run."""
+    """Yield the first and last row of each long run of mismatches between book and quotes.
+
+    A row that matches only a slightly earlier or later quote (within ``_SKEW_NS``) does not end a run.
+    """
     kept = np.flatnonzero(is_wrong | ~is_off)
     for first, last in _long_mismatch_runs(times[kept], is_wrong[kept], is_wrong[kept]):
         yield int(kept[first]), int(kept[last])

@@ -12,7 +12,10 @@ from relay.protocol.deadlines import STALE_NS
 __all__ = ["LATE_NS_MAX", "has_matching_late_quote"]
 
 LATE_NS_MAX = 2 * STALE_NS
-"""A feed drops quotes that it knows to be later than half of this."""
+"""The longest delay with which a quote still counts as late instead of wrong.
+
+It is twice the known delay above which a feed drops quotes.
+"""
 
 
 def has_matching_late_quote(

@@ -103,7 +103,10 @@ def as_convention(day: VerifiedDay) -> VerifiedDay:
 
 
 def unreported(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[Convention]:
-    """Return the conventions of one day's decided verdicts that have not been :func:`noted`."""
+    """Return the probable candle conventions in one day's verdicts that are not marked as notified yet.
+
+    ``days`` must have passed through :func:`decided`. :func:`noted` sets the mark.
+    """
     found = []
     for exchange in sorted({one.exchange for one in days if one.has_probable_convention}):
         own = _moved_volumes_at_exchange(exchange, days)

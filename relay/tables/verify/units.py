@@ -64,7 +64,8 @@ def check_units_against_candles(ours: Mapping[int, Bar], candles: pa.Table, prov
 def check_units_against_24h_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, span: Range) -> CheckResult:
     """Value a day's candles with the contract size of the stored trades, and expect the exchange's 24 h volume.
 
-    This finds a size that the candles do not show, and a unit in which both they and the trades are wrong.
+    This detects a wrong contract size that a comparison with the candles misses, and a wrong unit that the candles and
+    the trades share.
     """
     traded = [(at, bar) for at, bar in ours.items() if bar["volume"] and bar["quote_volume"] and bar["close"]]
     candles = {at: bar for at, bar in index_bars_by_start(day.candles).items() if at < day.end_ns and bar["close"]}

@@ -31,7 +31,7 @@ class VerifiedDay:
         rows: how many are stored; None if a file cannot be read, or if they have changed since a stored verdict.
         digest: of the exchange's values in these rows; None for books, and if a file cannot be read.
         testimonies: the same as ``results``.
-        holes: the missing time between the first and the last stored time. It is no difference.
+        holes: the missing time between the first and the last stored time. Holes do not count as differences.
         verified_at_ns: when a stored verdict was made; otherwise 0.
     """
 
@@ -51,7 +51,11 @@ class VerifiedDay:
 
     @property
     def verdict(self) -> Literal["agrees", "differs", "unchecked"]:
-        """Rows agree if no witness differs, and witnesses of values have checked most of the stored time."""
+        """The overall result, which is ``differs`` if any check has found a difference.
+
+        It is ``agrees`` if independent sources have confirmed the values in more than half of the stored time, and the
+        day has no probable candle convention. Otherwise it is ``unchecked``.
+        """
         if self.difference_count:
             return "differs"
         return "agrees" if self.witnessed_share > 1 / 2 and not self.has_probable_convention else "unchecked"

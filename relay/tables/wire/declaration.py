@@ -29,7 +29,7 @@ class TickerScope(Enum):
 
     ONE = auto()
     SEVERAL = auto()
-    """The user's list must allow each of the argument ``tickers``."""
+    """The read names several ``tickers``, and the user's ticker list must allow all of them."""
     ONE_OR_ALL = auto()
     """Like ``ONE`` if the request names a ticker, and otherwise like ``ALL``."""
     ALL = auto()

@@ -52,7 +52,7 @@ class TickerBars(msgspec.Struct):
     is_down: bool = False
     finder: HoleFinder = msgspec.field(default_factory=HoleFinder)
     overtaken: int = 0
-    """Heartbeats in a row that have reported trades after the beginning of an interruption."""
+    """The number of consecutive heartbeats that have reported trades past the start of an open-ended gap."""
     rivals: OverlappingTrades = msgspec.field(default_factory=OverlappingTrades)
 
     def update_periods(self, periods: Iterable[int]) -> None:

@@ -84,7 +84,7 @@ class HistoryCommitter:
     def start_offsets(self) -> dict[str, Mapping[int, int]]:
         """Return the offsets at which to resume each topic.
 
-        Tables earlier in the commit order are at least that far.
+        Tables that are committed earlier in a micro-batch have reached at least these offsets too.
         """
         history = self._history
         symbols = self._symbols

@@ -30,7 +30,8 @@ class RestoredJob(NamedTuple, Generic[State]):
 
     Attributes:
         offsets: where to continue, by topic without prefix.
-        broken: partitions of the tick topic that do not continue at the snapshot, and where they do continue.
+        broken: the tick topic's partitions that cannot resume at the snapshot's offset, each with the offset at which
+            it resumes instead.
     """
 
     shards: list[State]
@@ -43,7 +44,7 @@ class JobSnapshots:
     """Saves and restores one job.
 
     Args:
-        identity: of the tick topic; a snapshot of another log is ignored.
+        identity: the tick topic's cluster id and topic id. A snapshot of another log is ignored.
         output: the topic that the job publishes to, without prefix.
     """
 
@@ -86,7 +87,8 @@ class JobSnapshots:
         """Write a snapshot.
 
         Args:
-            pending: called after the output's end is read, so that the bars it lists are published after that offset.
+            pending: returns the bars that still wait for the sink. It is called after the output topic's end offset is
+                read, so that those bars are published after that offset.
 
         Raises:
             RetryableError: the log or the disk is unavailable.

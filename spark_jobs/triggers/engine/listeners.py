@@ -14,7 +14,8 @@ class SourceListener(Protocol):
 
     Attributes:
         start_ns: the trigger ignores events before this time.
-        fresh: new signals that are still evaluated for this trigger alone, and whether each held at the last tick.
+        fresh: maps the index of each newly added condition to whether it held at the last tick. The source still
+            evaluates these conditions separately for this trigger.
         is_watching: whether the trigger currently needs events that meet none of its conditions.
     """
 

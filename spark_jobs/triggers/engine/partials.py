@@ -5,8 +5,8 @@
     place k         waits for stage k; all in it see the same events, so they leave it together, the oldest first
     place n         (n stages) waits for the negations at the end
 
-A partial match never overtakes an older one. So each place is sorted by start time, and its windows end in that order
-too.
+A partial match never overtakes an older one. So the partial matches that wait for one stage are sorted by start time,
+and their time windows end in that order too.
 """
 
 from __future__ import annotations

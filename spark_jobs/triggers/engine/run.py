@@ -33,7 +33,8 @@ class SavedTriggerRun(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         start_ns: the trigger ignores events before this time.
-        fresh: signals that their source evaluates for this trigger alone, and whether they held at the last tick.
+        fresh: maps the index of each newly added condition to whether it held at the last tick. The source still
+            evaluates these conditions separately for this trigger.
         derived: the states of the N-of-M and repeat conditions, in the pattern's order.
         queue: a heap of the events, with their signal masks, that wait for the slowest of several sources.
         frontier_ns: all events before this time are evaluated. Used only by multi-source triggers.
@@ -197,7 +198,8 @@ class TriggerRun:
         if not self.is_over:
             self._advance_time(state.frontier_ns, out)
         if self.pattern.is_strict and any(source.frontier_ns < state.frontier_ns for source in self._sources.values()):
-            # Record a skip: any event can break a strict sequence, and a lagging source's non-matching ones go unseen.
+            # Record that events were skipped: a lagging source's non-matching events were not seen, and any of them
+            # could have broken a strict sequence.
             state.skipped_ns = state.frontier_ns - 1
 
     def _process_first_miss(self, after: MatchItem | int, before: MatchItem | int, out: list[MatcherOutput]) -> None:

@@ -189,7 +189,8 @@ class TickEventSource:
         unseen = self.state.buffer.unseen
         for due_ns, duration_ns, hits in self._silences.ended(state.last_ns, checked_ns, until_ns, unseen):
             if due_ns >= state.buffer.watermark_ns:
-                self._counts["unsure"] += len(hits)  # ahead of the watermark, so the silence is not proven
+                # The silence is not proven, because the watermark has not passed its end.
+                self._counts["unsure"] += len(hits)
             else:
                 self.listeners.deliver_hits(MatchItem(due_ns, EventKind.SILENCE, state.ticker, duration_ns), hits, out)
 
@@ -285,7 +286,8 @@ class TickEventSource:
     def _is_value_reliable(self, series: RatioSeries, time_ns: int, start_ns: int = 0) -> bool:
         """Return whether a series' value can be trusted.
 
-        Missing trades cannot undo a move from an extreme, but they change a mean and a window's first price.
+        A price move measured from the window's high or low has happened even if trades are missing. A value that
+        depends on the window's mean or first price needs all of its trades.
         """
         from_ns = max(time_ns - series.reach_ns + 1, start_ns)
         return series.grows_with_reach or not self.state.buffer.may_have_missing_events(from_ns, time_ns + 1)

@@ -208,7 +208,8 @@ class MatcherRules(NamedTuple):
         buffered_max: hits that all triggers buffer; above it, the largest buffers stop waiting.
         event_times_max: the most event times kept for one source; beyond that, triggers stop waiting for the oldest.
         partials_max: the most partial matches of one trigger; beyond that, the oldest is dropped.
-        all_partials_max: partial matches of all triggers; above it, those with most lose their older half.
+        all_partials_max: the most partial matches of all triggers together; beyond that, the triggers with the most
+            lose their older half.
         window_ticks_max: the most ticks in one ticker's look-back window; beyond that, the oldest are dropped early.
         spans_max: the most ranges of trade numbers that are kept to detect duplicates.
         ended_max: the most ids of ended triggers that are remembered.

@@ -136,7 +136,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
     def push(self, time_ns: int, price: int, amount: int, reach: Lookback, entries_max: int) -> int:
         """Add a tick and drop those outside the look-back time.
 
-        Return how many more were dropped for ``entries_max``.
+        Return how many further entries were dropped to stay within ``entries_max``.
         """
         over = 0
         if self.lows is not None and self.highs is not None:

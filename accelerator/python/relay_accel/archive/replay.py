@@ -112,8 +112,8 @@ class Replay:
                 self._on_record(position, time_ns, key, payload)
             if self._left:
                 self._skip_to(min(found[1].next_offset, self._end))
-            # A following replay must time out, since records of other streams can keep it busy forever. A finite replay
-            # must not, because an empty result means that it has ended.
+            # Apply the timeout only with `follow`, where records of other streams could keep this loop busy forever. A
+            # finite replay must not time out, because its caller would take an empty result for the end.
             if self._end == FOREVER and monotonic() >= deadline:
                 break
         return bool(self._ready)

@@ -77,10 +77,13 @@ class Backend(Protocol):
         """Return the offset of the first record at or after a time."""
 
     def poll_group(self, group: str, member: str, topics: Sequence[str]) -> dict[str, list[int]]:
-        """Join a group or stay in it, and return the member's partitions. It gives up those that are not listed."""
+        """Join a group or stay in it, and return the member's partitions.
+
+        The member gives up any partition that is not in the result.
+        """
 
     def leave_group(self, group: str, member: str) -> None:
-        """Give up the member's partitions."""
+        """Remove a member from its consumer group, which releases its partitions."""
 
     def commit(self, group: str, offsets: Mapping[TopicPartition, int | None], *, member: str = "") -> None:
         """Store the offsets from which a consumer group resumes; None deletes an offset."""

@@ -38,8 +38,8 @@ class Subscriber:
         start: where to begin in a partition without a committed offset.
         auto_commit: ``after`` commits messages at the next poll and on close (at least once). ``before`` commits them
             before they are returned (at most once).
-        commit_every: with ``after``, wait until this many messages are uncommitted,
-        commit_interval: or until this many seconds have passed.
+        commit_every: with ``after``, commit once this many messages are uncommitted.
+        commit_interval: with ``after``, commit after this many seconds even if ``commit_every`` is not reached.
     """
 
     def __init__(

@@ -20,8 +20,8 @@ class SocketOptions:
 
     Attributes:
         send_hwm: messages queued for one peer.
-        recv_hwm: complete messages at which new ones are refused. As many incomplete ones are kept; beyond that a
-            ``SafeDealer`` refuses new messages, and the other kinds drop the oldest.
+        recv_hwm: the most complete messages in the receive queue; further ones are refused. The same limit applies to
+            partly received messages: at it, a ``SafeDealer`` refuses new ones, and other sockets drop the oldest.
         max_tick_send: data frames sent in one tick, shared evenly among the peers.
         safe_resend_limit: times that an unacknowledged frame is sent again.
         message_bytes_max: longest message, all parts together.

@@ -50,8 +50,8 @@ class Subscription(UdpEndpoint):
         message_length_max: longer messages are reported as lost.
         group_tag: for a publication with tagged flow control.
         congestion_control: shrink the window after loss and grow it gradually (AIMD).
-        naks_max: unanswered requests after which a gap is reported as lost, once the publisher is a window past it or
-            ``image_timeout`` is over. With 0, nothing is requested.
+        naks_max: how many retransmission requests (NAKs) may go unanswered. The gap is then reported as lost, once the
+            publisher is a window past it or ``image_timeout`` is over. With 0, no NAK is sent.
         source: accept only this IP address.
         session_id: accept only this session.
         control: the address of a dynamic publication to join.

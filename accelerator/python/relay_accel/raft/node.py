@@ -46,7 +46,8 @@ class Node(Generic[T]):
         secret: at least 16 bytes, the same on all members; optional on loopback. Traffic is not encrypted.
         bind: where to listen, if not at ``address``.
         election_timeout: the shortest, in seconds; the longest is twice that.
-        snapshot_every: entries between snapshots. A state above 1 MiB also waits for a log of half its size.
+        snapshot_every: log entries between snapshots. If the state exceeds 1 MiB, the next snapshot also waits until
+            the log has grown to half the state's size.
         background: apply on a thread of the node's own. Otherwise one thread uses the node and calls :meth:`tick`
             whenever :meth:`fileno` is readable.
         stall_timeout: if :meth:`tick` does not run for this many seconds, the node leaves the leadership to others
@@ -278,7 +279,8 @@ class Node(Generic[T]):
         self._raise_if_failed()
 
     def _apply_committed_entries(self) -> None:
-        with self._changed:  # The lock ensures that every polled entry already has its future.
+        # Poll under the lock, so that no entry is applied before its proposer has registered a future for the result.
+        with self._changed:
             steps = self._handle.poll()
         for term, index, is_snapshot, data in steps:
             result = None

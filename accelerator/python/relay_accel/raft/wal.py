@@ -62,7 +62,8 @@ class WriteAheadLog:
         """Read every intact record of a closed log, also those after damage. The folder is not changed.
 
         Args:
-            into: an empty folder for a new log of these records. Indexes have no gaps, so they count from 1 there.
+            into: an empty folder in which to write the intact records as a new log. They are renumbered from 1, because
+                a log's indexes cannot have gaps.
         """
         if not any(any(Path(folder).glob(name)) for name in ("wal_*", "synced")):
             raise invalid(f"expected a log's files in {folder}, found none; check the path")

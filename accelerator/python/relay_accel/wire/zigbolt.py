@@ -31,7 +31,9 @@ class FragmentFlag(IntFlag):
 
 @dataclass(frozen=True, slots=True)
 class NetworkPacket(WireValue):
-    """Header of 25 bytes and what it carries; ``sequence`` of a heartbeat is the receiver's contiguous position.
+    """A packet: a 25-byte header and a payload.
+
+    In a heartbeat, ``sequence`` is the position up to which the receiver has every packet.
 
     A NAK carries a :class:`NakBody`, data with ``is_fragment`` a :class:`Fragment`, a heartbeat nothing.
     """
@@ -58,7 +60,7 @@ class NakBody(WireValue):
 
 @dataclass(frozen=True, slots=True)
 class Fragment(WireValue):
-    """A part of a message; lengths and offset in bytes. Its flags follow from them.
+    """A part of a message. The lengths and the offset are in bytes, and determine the begin and end flags.
 
     Fragments of one message share ``reassembly_key(stream_id, message_id)`` within a session.
     """

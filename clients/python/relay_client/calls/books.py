@@ -191,8 +191,8 @@ class BookCalls:
                 order as in :meth:`Book.cost`. It takes every known level, whatever ``depth`` is.
             fetch, on_progress: first fetch what is missing, as :meth:`fetch_records` does. With ``at``, that is the
                 time from each day's first sample to its last.
-            beyond_range: also give the received levels beyond ``complete_from`` and ``complete_to``, between which
-                others may be missing. ``is_valid``, ``mid`` and costs still use only known levels.
+            beyond_range: also return received levels outside the price range ``complete_from`` to ``complete_to``.
+                Outside that range some levels may be missing, so ``is_valid``, ``mid`` and costs do not use it.
             clock: with ``receipt``, all times are the host's, and a sample has what had arrived by then. Rows that
                 were not received live count as missing.
         """

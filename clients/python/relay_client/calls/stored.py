@@ -101,8 +101,9 @@ class StoredCalls:
             timeout: seconds for the whole call. By default the read has no limit, and an unreachable relay is
                 reported after ``request_timeout_seconds``.
             fetch, on_progress: first ask the exchange for what is missing, as :meth:`fetch_ticks` does.
-            with_quote: add to the frame the quote strictly before each trade, or else the book's best levels; null
-                where neither is proved: ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount``, ``quote_clock``.
+            with_quote: add the columns ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount`` and
+                ``quote_clock``. They come from the quote strictly before each trade, or else from the book's best
+                levels, and are null where neither quotes nor book are proved complete.
             markouts: spans such as ``["1s", "1m"]``; add the mid price so long after each trade, as ``mid_1s``.
             mid_of: another ticker, whose mid price is used for the markouts. The quote is still from the trade's
                 market.
@@ -249,8 +250,9 @@ class StoredCalls:
             timeout: seconds for each read.
             fetch: first ask the exchanges for the ticks and books that are missing.
             clock: ``receipt`` plays all topics in the order in which the ingestor received them.
-            latency: with that clock, how long after their exchange time rows without a time of receipt arrive, such
-                as ``50ms``. Without it, fetched rows, bars and such imported rows are refused.
+            latency: with ``clock="receipt"``, the delay after the exchange time, such as ``50ms``, to assume for rows
+                without a time of receipt (fetched rows, bars and some imports). If it is omitted, such rows are
+                refused.
             books, depth: ``TICKER|book`` yields each :class:`Book` as :meth:`books` does, instead of its updates.
             after_end: as in :meth:`history` and :meth:`funding`.
         """

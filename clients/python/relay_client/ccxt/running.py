@@ -11,7 +11,10 @@ __all__ = ["RunningCandles"]
 
 
 class RunningCandles:
-    """The current candle of each period. It is available only if a trade before its start and all since were seen."""
+    """Builds the current candle of each period from live trades.
+
+    A candle is available only if the trades have been received without a gap since before its start.
+    """
 
     def __init__(self) -> None:
         self._candles: dict[int, list[Any] | None] = {}

@@ -233,7 +233,10 @@ class RelaySource:
             return [row for row in feed.sorted_trades() if row[0] >= known_ns // MILLISECOND_NS][-limit:]
 
     def _trades_before(self, ticker: str, end_ns: int, limit: int) -> tuple[list[Any], int]:
-        """Return the trades before ``end_ns`` and the start of their range: at least ``limit``, but at most a day."""
+        """Read backwards from ``end_ns`` until ``limit`` trades are found or a day has been read.
+
+        Return the trades and the start of the range that was read.
+        """
         rows: list[Any] = []
         start_ns = end_ns
         step_ns = MINUTE_NS

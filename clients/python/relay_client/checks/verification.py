@@ -36,7 +36,9 @@ _DAY_CANDLES_NS = DAY_NS + 2 * HOUR_NS
 def verify(
     context: ClientContext, patterns: Sequence[str], span: Range, *, fetch: bool, timeout_s: float | None
 ) -> Flow[Verification]:
-    """Verify each day of a range in which a ticker has rows. One with rows only at other times is unchecked.
+    """Verify each day of a range in which a ticker has rows.
+
+    A ticker or pattern whose rows all lie outside the range gets the verdict ``unchecked``.
 
     Raises:
         PeerError: UNKNOWN_SYMBOL; a pattern matches nothing that is stored.
@@ -90,7 +92,7 @@ class _WitnessFetcher:
         self.warnings: list[str] = []
 
     def fetch(self, trades: StoredSeries, span: Range) -> Flow[None]:
-        """Store the candles of the traded time, and note the 24 h volume if that time is recent."""
+        """Fetch the candles for the part of ``span`` that has stored trades, and the 24 h volume if it is recent."""
         for both in intersect(span, [trades.span]):
             try:
                 yield from self._fetch_candles(trades.ticker, both, 60)

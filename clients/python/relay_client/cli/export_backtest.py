@@ -102,7 +102,7 @@ class BacktestExport:
         )
 
     def _read(self, kind: str, events: Events) -> Sequence[Range]:
-        """Add a kind to the events, and return its missing time."""
+        """Read the stored rows of a data kind into ``events``, and return the time ranges that are missing."""
         span = self._span
         within: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "unit": "ns", "timeout": self._timeout}
         if kind == "funding":

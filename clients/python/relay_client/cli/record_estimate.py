@@ -53,7 +53,7 @@ def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequenc
         yield "how long the disk will last is unknown here; `relay status` on the relay's machine measures it"
         return
     running = _recorded_series(before)
-    # The measured growth includes what is running already.
+    # If the disk's growth has been measured, add only the new series: the measurement includes the running ones.
     added = wanted if disk.growth_bytes_per_day is None else wanted - running
     is_whole = added <= found.keys() and (disk.growth_bytes_per_day is not None or running <= wanted)
     daily_bytes = max(disk.growth_bytes_per_day or 0, 0) + _bytes_per_day(found, added)

@@ -185,7 +185,7 @@ def checked_kind(kind: object) -> Kind:
 
 
 def checked_stored_kind(kind: object) -> Kind:
-    """Like :func:`checked_kind`, but also accept the kinds in ``LATE_KINDS``, which exist only as stored rows."""
+    """Like :func:`checked_kind`, but also accept the kinds that only store late rows, such as late quotes."""
     return LATE_KINDS.get(str(canonical_kind_name(kind))) or checked_kind(kind)
 
 

@@ -179,8 +179,8 @@ class LiveFeeds:
         while index < len(records):
             # While the transport changes, Python has to see every record to drop those that come twice.
             is_steady = self._socket_keys is None and self._sbe is None if is_broadcast else not self._has_broadcast
-            # Use lanes for the socket during a switch too: after a stall, its backlog must be read before the
-            # broadcast.
+            # Keep using lanes for the socket's messages while the transport changes. After a stall the socket has a
+            # backlog, and the broadcast cannot be read until that is processed.
             socket_keys = self._socket_keys if self._sbe is None and is_on_socket() else None
             if (is_steady or socket_keys is not None) and self._lanes is not None and not isinstance(records, list):
                 start = index
@@ -334,7 +334,7 @@ class LiveFeeds:
     def _without_duplicates(self, records: Iterable[bytes]) -> list[bytes]:
         """Drop the broadcast records that the socket has already delivered.
 
-        Both have the same order, so no duplicate follows the first new message.
+        The socket and the broadcast carry messages in the same order, so the check ends at the first new message.
         """
         kept = []
         socket_keys = self._socket_keys

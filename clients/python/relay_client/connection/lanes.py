@@ -38,7 +38,10 @@ class ClientLanes:
         self._owners: WeakValueDictionary[int, FeedGroup] = WeakValueDictionary()
 
     def route(self, topic: bytes, groups: Sequence[object]) -> None:
-        """Set a topic's subscriptions. Only a sole one gets a lane, since two may expect different messages."""
+        """Set the subscriptions that receive a topic.
+
+        A lane is used only if there is exactly one subscription, since two may expect different next messages.
+        """
         (self._native.subscribe if groups else self._native.unsubscribe)(topic)
         for group in groups:
             if topic.endswith((b"|tick", b"|quote")) and isinstance(group, FeedGroup):

@@ -57,8 +57,8 @@ class RepairRequests:
     def ask(self, requests: Iterable[tuple[RepairRequester, RepairRequest]], *, room: int, now_ns: int) -> None:
         """Send requests while their answers fit into half of the room in the subscription's buffer.
 
-        The log answers faster than a reader takes ticks, so a large repair would push live ticks out of the buffer.
-        A buffer that stays full still gets an answer now and then, and its policy decides.
+        The log answers faster than a reader takes ticks, so a large repair would push live ticks out of the buffer. If
+        the buffer stays full, a request is still sent occasionally, and the buffer's overflow policy applies.
         """
         is_overdue = not self._in_flight and now_ns - self._asked_ns >= _FULL_BUFFER_PAUSE_NS
         if self._in_flight >= _IN_FLIGHT_MAX or not (is_overdue or self._expected_messages < room // 2):

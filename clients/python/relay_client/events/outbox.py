@@ -39,7 +39,10 @@ class Outbox:
         return self._count
 
     def check_user(self, user: str) -> None:
-        """Refuse to mix users: event ids are unique only within an inbox, and a denied event blocks later ones."""
+        """Raise if the outbox holds unsent events for another user.
+
+        Users cannot share an outbox: event ids are unique only per user, and a denied event blocks later ones.
+        """
         with self._translate_sqlite_errors():
             newest = self._db.execute("SELECT body FROM outbox ORDER BY position DESC LIMIT 1").fetchone()
         if newest and (found := UserEvent.FromString(newest[0]).user_id) != user:

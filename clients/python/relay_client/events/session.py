@@ -135,7 +135,8 @@ class EventSession:
         for event_id in query.acknowledge:
             self._pending_acks.pop(event_id, None)
         if not query.HasField("acknowledged_after"):
-            # From here on, an event is shown even if another session acknowledges it first.
+            # Remember the inbox's position at the first reply, so that this session still gets the events that another
+            # session acknowledges later.
             query.acknowledged_after = page.head
         if entries and not self._has_ended:
             self._entries += entries
@@ -159,7 +160,8 @@ class EventSession:
                 raise link.error
             return
         has_room = len(self._entries) < BATCH_MAX and not self._has_ended
-        # A reader that falls behind stops listening, so that producers store NORMAL events instead.
+        # Turn off direct delivery while the reader is behind, so that producers store events of NORMAL priority in the
+        # inbox instead.
         listen = self._follows and not self._has_ended and len(self._entries) < _DIRECT_EVENTS_MAX // 4
         is_due = self._pending_acks or listen != query.listen or now_s - self._asked_s >= _RENEW_S
         if not self._is_asking and (is_due or (self._has_more and has_room)):

@@ -95,13 +95,13 @@ class Playback:
                 self._merge = None
 
     def run(self) -> Iterator[Item] | None:
-        """Return the rest of the window as a plain iterator, unless it holds events."""
+        """Return an iterator over the remaining loaded items; None if they are events, which need :meth:`take`."""
         if self._window.parts and self._window.parts[0].page.is_events:
             return None
         return self._window_items()
 
     def take(self, *, with_events: bool) -> Item | FeedEvent | None:
-        """Return the window's next item, or None. Events that are not wanted are kept for :meth:`events`."""
+        """Return the next loaded item, or None. Without ``with_events``, events are set aside for :meth:`events`."""
         item: Item | FeedEvent
         for item in self._window_items():
             if with_events or not isinstance(item, FeedEvent):

@@ -47,7 +47,10 @@ def parse_stored_topics(topics: TopicsLike) -> list[MarketTopic]:
 
 
 def parse_stored_topic(text: str) -> MarketTopic:
-    """Parse one topic of stored data. Unlike :func:`parse_stored_topics`, also accept the kinds in ``LATE_KINDS``."""
+    """Parse one topic of stored data.
+
+    Unlike :func:`parse_stored_topics`, also accept the kinds that only store late rows, such as late quotes.
+    """
     ticker, _, word = text.partition("|")
     if (kind := kind_name(word)) in LATE_KINDS:
         return MarketTopic(parse_stored_topics(ticker)[0].ticker, kind)

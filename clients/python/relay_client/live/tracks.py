@@ -68,7 +68,8 @@ class MergedSlices:
         bits = len(times).bit_length()
         if (int(times.max()) - first_ns) >> (63 - bits):
             return cls(parts, np.argsort(times, kind="stable"))
-        # With the position in the low bits, the sort needs neither stability nor indices, and is several times faster.
+        # Pack each row's index into the low bits of its time. A plain sort of these keys gives the same order as a
+        # stable argsort, and is several times faster.
         keys = (times - first_ns) << bits | np.arange(len(times))
         keys.sort()
         return cls(parts, keys & (1 << bits) - 1)
@@ -145,7 +146,8 @@ class TrackMerger:
     """Holds a page of each topic, and reads the next ones in the background.
 
     Args:
-        readers: for each topic, a function from the end of a page (at first -1) to the next, and whether it does I/O.
+        readers: for each topic, a page reader and whether it does I/O. The reader is given the previous page's end time
+            (-1 at first), and returns the next page.
     """
 
     def __init__(self, readers: Iterable[tuple[Callable[[int], Page], bool]]) -> None:

@@ -14,7 +14,10 @@ __all__ = ["VerdictNotices"]
 _OVERDUE_HOURS = 12
 """The delay after which verification is reported as overdue: several times what the largest day takes."""
 _FORGET_S = 12 * HOUR_SECONDS
-"""How long a reported key is remembered after it disappears. A retried run clears its results and rewrites them."""
+"""How long a sent notice is remembered after its cause has disappeared from the verification's results.
+
+A retried run clears its results and writes them again, which must not repeat the notices.
+"""
 _DATE_LENGTH = len("2026-01-31")
 _UNVERIFIED = "unverified "
 

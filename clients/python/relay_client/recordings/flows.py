@@ -199,7 +199,7 @@ def _check_listed(context: ClientContext, entry: recording_pb2.Recording, timeou
         return
     _, dot, exchange = name.rpartition(".")
     if dot and "*" not in exchange:
-        # The longest literal part narrows the search, because a reply holds at most 10,000 markets.
+        # Search by the pattern's longest part without a wildcard, because a reply holds at most 10,000 markets.
         part = max(name.removesuffix(f".{exchange}").split("*"), key=len)
         markets = yield from find_symbols(
             context,

@@ -92,7 +92,8 @@ def _referenced_columns(tree: _Node) -> frozenset[str] | None:
     last_names: set[str] = set()
     tables: set[str] = set()
     for node, _ in _walk_nodes(tree, {}):
-        # Each of these reads columns without naming them.
+        # Assume all columns for `*`, positional references, NATURAL joins, PIVOT and SHOW, which read columns without
+        # naming them.
         is_open = node.get("class") in ("STAR", "POSITIONAL_REFERENCE") or node.get("ref_type") == "NATURAL"
         if is_open or node.get("type") in ("PIVOT", "SHOW_REF"):
             return None

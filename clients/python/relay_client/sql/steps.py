@@ -97,7 +97,8 @@ class StepRunner:
     def _may_multiply(self, words: Sequence[str]) -> bool:
         """Return whether a step may multiply decimals.
 
-        An ``ATTACH`` with further statements may, since the attached definitions are not known yet.
+        Assume that it does if it has an ``ATTACH`` among several statements, since the attached database's views and
+        macros are not known yet.
         """
         hides_some = "attach" in words and words.count(";") > 1
         return hides_some or has_risky_multiplication(self._with_definitions(words))
@@ -117,8 +118,8 @@ class StepRunner:
         try:
             for statement in step.statements:
                 words = self._with_definitions(statement.words)
-                # In a transaction, reduce the scale only for multiplications: others may rename a column or make it a
-                # key.
+                # In a transaction, reduce the decimal scale only for statements that multiply. Other statements may
+                # rename a column or make it a key while its type is changed.
                 is_narrow = narrow is _ScaleReduction.COPIES_TOO and (
                     not step.is_transaction or has_risky_multiplication(words)
                 )

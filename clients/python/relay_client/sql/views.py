@@ -47,7 +47,7 @@ class Views:
 
     Attributes:
         released_names: the names that the script has taken for its own tables.
-        was_narrow: whether any step so far has seen narrow decimals.
+        was_narrow: whether the views have had a reduced decimal scale in any step so far.
         uninterrupted: a lock that prevents interrupts while column types change, which would leave an attached table
             half changed.
     """

@@ -33,7 +33,7 @@ class Derivable(NamedTuple):
     """The ranges whose bars can be built from shorter bars or trades, and the shortest period read for them.
 
     Attributes:
-        settled: those of the ranges that need no provisional bar.
+        settled: the ranges whose bars can be built without using a provisional bar.
         sources: the ranges by the period of the bars that they are made from, or by 0 for trades.
     """
 

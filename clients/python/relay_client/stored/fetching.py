@@ -58,7 +58,7 @@ class TickFetch:
         ranges: the ranges that were missing.
         trades: how many the exchange has in them, counted in whole seconds. Those in files that only an
             archive has are not counted before they are fetched.
-        cost: the same in words, with the archive files and API requests that it takes.
+        cost: a description of the fetch for the user: how many trades, archive files and API requests it takes.
         warning: why some trades could not be fetched; otherwise empty.
     """
 
@@ -100,10 +100,11 @@ def estimate_fetch_cost(
     except PeerError as error:
         if error.code != ErrorCode.UNKNOWN_SYMBOL:
             raise
-        # An archive may keep a market that is no longer listed, which only an ingestor can find out.
+        # Request the unknown ticker anyway: an archive may still have a delisted market, and only an ingestor can check
+        # that.
         unknown = error
         missing = [span]
-    # A book's file is read from its start, so all its holes are filled in one pass.
+    # Merge all missing ranges of a book into one request, because each request reads the archive file from its start.
     ranges = merge_closest(missing, count_max=1 if kind is BOOK else context.settings.requests_max)
     if not ranges:
         return RecordFetch(ticker, kind.name, (), 0, "nothing is missing")
@@ -256,8 +257,8 @@ def _run_requests(run: RequestRun, requests: Sequence[SubmitHistoricalRequest]) 
 def _needs_warning(end: HistoryReadyNotification, kind: Kind) -> bool:
     """Return whether a fetch has left missing time that deserves a warning.
 
-    The last minutes do not, since a quiet market cannot be proved complete yet. For books they do, since those stay
-    missing until an archive file appears.
+    Missing time in the last ten minutes needs no warning, since a quiet market cannot be proved complete yet. Books are
+    the exception, because their time stays missing until an archive file appears.
     """
     is_tail = kind is not BOOK and len(end.missing) == 1 and end.missing[0].start > end.completed_at - 600 * 10**9
     return bool(end.error_code and end.missing) and not (is_tail and end.error_code == ErrorCode.NO_DATA)

@@ -59,7 +59,10 @@ _NEARBY_NS = DAY_NS
 """How far around a range candles are searched for trades, because a short range holds no whole candle."""
 _FLAT_NS_MIN = DAY_NS
 _REPEATS_MIN = 10
-"""So many flat candles or equal rates suggest an end, if no exchange lists the market as active."""
+"""The fewest flat candles or equal funding rates in a row from which a market is suspected to have ended.
+
+This applies only if no exchange lists the market as active.
+"""
 
 
 @dataclass(frozen=True, slots=True)

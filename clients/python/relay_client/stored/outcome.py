@@ -125,7 +125,7 @@ class Progress:
         covered_ns, wanted_ns: the time stored so far, and the time requested.
         elapsed_seconds: whole seconds since the call began.
         rows: how many bars or trades are being fetched; for bars, an upper bound.
-        cost: the same in words, for trades with the files and requests that it takes.
+        cost: a description of the fetch's size for the user. For trades it includes archive files and API requests.
     """
 
     requests_done: int

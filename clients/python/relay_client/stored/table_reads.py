@@ -34,8 +34,8 @@ class StoredCoverage:
 
     Attributes:
         covered: settled ranges.
-        reusable: with the provisional ranges that are recent enough to answer the query.
-        delivered: with all provisional ranges.
+        reusable: ``covered``, plus the provisional ranges that are recent enough to answer the query.
+        delivered: ``covered``, plus all provisional ranges.
         bars_covered, bars_reusable: for a query with a limit, the bars before the first gap in those ranges.
     """
 

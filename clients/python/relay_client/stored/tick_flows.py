@@ -50,7 +50,7 @@ _ReportBuilder = Callable[[Evidence, list[Run], list[Run], int], Completeness]
 """Builds a ``Completeness`` from a book's evidence, the runs in and next to the range, and the unnumbered row count."""
 _LIMIT_MAX = 2**40
 _CACHED_ROWS = 65_536
-"""Numbers and times of this many rows stay in the processor's cache while they are compared."""
+"""The rows processed in one step: few enough that their numbers and times fit in the CPU cache."""
 
 
 def read_ticks(

@@ -60,5 +60,6 @@ def _infer_unit_from_trades(tables: Tables, ticker: str) -> AmountUnit | None:
     of_size_one = AmountUnit(is_inverse=is_inverse).quote_amount(trades[0]["amount"], trades[0]["price"])
     unit = AmountUnit(_SIZE_DIGITS.divide(trades[0]["quote_amount"], of_size_one or 1), is_inverse)
     is_exact = all(unit.quote_amount(one["amount"], one["price"]) == one["quote_amount"] for one in trades)
-    # Reject the base asset as a result: a file may give trades in it, while the books count contracts.
+    # If the amounts appear to be in the base asset, treat the unit as unknown: a file may give trades in the base asset
+    # although the market's books count contracts.
     return unit if is_exact and not unit.is_base else None

@@ -64,8 +64,9 @@ class Completeness:
         missing_ranges: the rest of the range. Trades may have happened there that the table lacks.
         lost_ranges: ``missing_ranges`` without the time before the first recording, and without the last seconds of a
             range that ends now, which are still on their way to the table.
-        evidence: "ids" if the exchange's consecutive trade ids prove the time. "connection" if an unbroken connection
-            does, or the exchange's recent trades after a reconnect. Then only time is reported as missing, no count.
+        evidence: how completeness is proved. "ids": by the exchange's consecutive trade ids. "connection": by an
+            unbroken connection, or by the exchange's recent trades after a reconnect. With "connection", missing time
+            is reported, but not the number of missing trades.
         incomplete_ranges: the parts of ``missing_ranges`` in which a book has all its rows, but no known best level.
     """
 

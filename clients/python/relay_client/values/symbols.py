@@ -38,8 +38,8 @@ class Symbol:
         expires_at_ns: the expiry of a dated contract.
         segment: the part of the exchange that lists it, such as ``usdm``; empty for spot.
         unserved: kinds that the exchange does not serve for it (``ohlc`` for bars), each with the reason.
-        listed_at_ns, delisted_at_ns: when its present life began, and an end other than its expiry, which may lie
-            ahead. None where the exchange does not state them.
+        listed_at_ns, delisted_at_ns: when the market was last listed, and when it was or will be delisted other than by
+            expiry. None where the exchange does not state them.
     """
 
     ticker: str
@@ -130,7 +130,10 @@ class SymbolList(list[Symbol], Tabular):
     error: RelayError | None = None
     """Set while contracts were asked for and their host has not answered, so that some may be missing."""
     known_from_ns: Mapping[str, int] = MappingProxyType({})
-    """With ``at``: by exchange, from when its markets are known. ``notices`` names those known only after ``at``."""
+    """For ``symbols(at=...)``: the time of each exchange's oldest stored market list.
+
+    ``notices`` names the exchanges whose oldest list is later than ``at``.
+    """
 
     def to_arrow(self) -> pa.Table:
         """Return one row for each market."""

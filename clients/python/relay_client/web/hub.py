@@ -80,7 +80,8 @@ class SubscriptionHub:
     def subscribed(self, topics: Sequence[str], deliver: Subscriber) -> Iterator[None]:
         """Deliver the updates of distinct topics while the block runs."""
         if any(topic.endswith("|book") for topic in topics):
-            # A shared feed cannot start each client with a snapshot.
+            # Refuse book updates: each client would need its own initial snapshot, which a shared subscription cannot
+            # give.
             raise ApiError(400, "INVALID_TOPIC", "expected TICKER|depth:LEVELS:MS instead of TICKER|book", "topic")
         if len(self._feeds.keys() | topics) > self._topics_max:
             raise ApiError(429, "OVERLOADED", f"expected at most {self._topics_max} topics; raise topics_max", "topic")

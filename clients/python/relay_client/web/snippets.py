@@ -137,7 +137,8 @@ def _derived_bars_sql(ticker: str, period: int, part: int, ranges: Sequence[Rang
     hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
     if part:
         column = "start"
-        # Bars without trades repeat an earlier close, so they give prices only to a bucket that has no others.
+        # Take prices from the source bars that have trades, because the others only repeat an earlier close. If none
+        # has trades, use them all.
         prices = ["arg_min(open, start)", "max(high)", "min(low)", "arg_max(close, start)"]
         values = [f"coalesce({one} FILTER (trades > 0 OR volume IS DISTINCT FROM 0), {one})" for one in prices]
         values += ["CASE WHEN count(volume) = count(*) THEN sum(volume) END", "bool_or(incomplete)"]

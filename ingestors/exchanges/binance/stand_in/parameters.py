@@ -93,7 +93,10 @@ def _zone_seconds(call: RestRequest) -> int:
 
 
 def parse_time_bounds(call: RestRequest) -> RequestedRange:
-    """Parse ``startTime`` and ``endTime``, in ms or us by magnitude. Return no bounds under ``ignores_start``."""
+    """Parse ``startTime`` and ``endTime``, whose magnitude tells milliseconds from microseconds.
+
+    Return no bounds while simulating an exchange that ignores the requested range (``call.ignores_start``).
+    """
     start = _parse_time_parameter(call, "startTime")
     end = _parse_time_parameter(call, "endTime")
     bounds = RequestedRange(None if start is None else start[0], None if end is None else end[1])

@@ -39,7 +39,7 @@ async def _fetch_rows(
 # "Get Funding Rate History": [{"symbol": "BTCUSDT", "fundingTime": 1700006400000, "fundingRate": "0.0001"}]
 async def _fetch_funding(rest: RestSide, listing: Listing, within: Range) -> Sequence[Settlement]:
     query: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS}
-    # The weight represents the endpoint's limit of 100 requests a minute.
+    # The weight is chosen so that the shared budget keeps this endpoint within its own limit of 100 requests a minute.
     rows = [
         as_object(row, "a settlement")
         for row in await _fetch_rows(rest, "/fapi/v1/fundingRate", query, within, weight=24)

@@ -33,11 +33,14 @@ __all__ = ["NEIGHBORS_NS", "FileReader", "FileSource", "SwitchedOff", "days_of",
 
 _LOG = structlog.get_logger(__name__)
 NEIGHBORS_NS = 600 * SECOND_NS, 600 * SECOND_NS
-"""The ``reach_ns`` for files of numbered trades: proving a range complete needs the nearest trade outside it."""
+"""How far before and after its own time range a file of trades with consecutive ids is needed.
+
+Proving a range complete takes the nearest trade on each side of it, which may be in a neighboring file.
+"""
 _OVERDUE_MAX_NS = 7 * DAY_NS
 """A file that is this long overdue is no longer expected."""
 _ABSENT_MAX = 45
-"""This many absent files before the oldest existing one show that the market was not listed yet."""
+"""When reading from newest to oldest, stop after this many absent files in a row: the market was not listed yet."""
 _PROBES_MAX = 48
 """The most files probed for an unlisted ticker, so that a typo does not cost a request for every day of a range."""
 

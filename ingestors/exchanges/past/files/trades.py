@@ -101,7 +101,8 @@ class NumberedTradeFiles:
                 if not self._walks:
                     break
         except OtherMarketError:
-            # The file of a family of futures lacks those that were not traded that day.
+            # This is no error for a dated future: several expiries share one file, which omits any that had no trades
+            # that day.
             if self._task.listing.expires_ns is None:
                 raise
         return Counter()

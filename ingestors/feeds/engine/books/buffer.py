@@ -32,7 +32,7 @@ class DeltaBuffer:
         return sorted(later, key=lambda change: change.sequence or 0)
 
     def drop_older(self, since_ns: int) -> None:
-        """Drop what was received before a time. The last delta is kept, to show that a snapshot is stale."""
+        """Drop the deltas received before a time, except the newest, which is needed to detect a stale snapshot."""
         while len(self._deltas) > 1 and self._deltas[0].received_ns < since_ns:
             self._drop_oldest()
 

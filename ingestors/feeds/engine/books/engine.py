@@ -102,7 +102,10 @@ class BookEngine:
         return self.journal.run_state
 
     def advance(self, state: RunState, received_ns: int) -> None:
-        """Record a lane's deltas. Only the last may have crossed the book or left :attr:`refresh_prices`."""
+        """Update the journal after a lane has applied deltas, and check the best levels.
+
+        One check is enough: only the last delta can have crossed the book or moved it beyond :attr:`refresh_prices`.
+        """
         self.journal.follow(state, received_ns)
         if self.journal.levels is not None:
             self._check_best_levels(self.journal.levels, was_crossed=False)
@@ -235,13 +238,13 @@ class BookEngine:
         ):
             return None
         if fetched is not None:
-            # The stream has sent nothing newer for a while, so the snapshot is current, unless it may be older than the
-            # subscription. Another one is fetched then.
+            # If no delta has followed the fetched snapshot for a while, apply the snapshot as current. If it may
+            # predate the subscription, discard it instead, so that another is fetched.
             if not is_valid and now_ns - fetched.received_ns >= _FIRST_DELTA_WAIT_NS:
                 self._fetched = None
                 if not self._schedule.is_fetch_interrupted:
-                    # Set the connection, or missing updates before the first delta would look like a second connection
-                    # that is ahead.
+                    # Attribute the snapshot to the current connection. Otherwise a gap before the first delta would be
+                    # mistaken for a replacement connection that is ahead.
                     fetched.connection = 0 if self._freshness is None else self._freshness.connection
                     self._apply_snapshot(fetched)
             return None

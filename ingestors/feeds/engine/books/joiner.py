@@ -27,11 +27,17 @@ __all__ = ["BookJoiner", "book_state_id"]
 
 _FULL_BOOK_KINDS = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
 _UNREPORTED_ROWS_MAX = 1_000_000
-"""The row numbers to skip after a dead predecessor's last logged position: more than fit in one lease."""
+"""How many row numbers to skip when taking over from an attempt that has died.
+
+It may have stored rows after its last reported position, but cannot have stored this many within one lease.
+"""
 
 
 def book_state_id(sequence: int | None, levels: PriceLevels | None) -> bytes:
-    """Return a book state's identity: its sequence, plus the best levels in case connections number differently."""
+    """Return a key for checking that two books are in the same state.
+
+    It has the best levels as well as the sequence number, in case each connection has its own numbering.
+    """
     if sequence is None or levels is None:
         return b""
     return " ".join(map(str, (sequence, *levels.best()))).encode()
@@ -164,7 +170,10 @@ class _BufferedBook:
         return [row.SerializeToString() for row in rows], offset
 
     def _full_book_at(self, before: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
-        """Return the book after ``before`` as snapshot rows that precede ``following``; empty if the run is broken."""
+        """Rebuild the book from the rows ``before``, and return it as snapshot rows to store ahead of ``following``.
+
+        Return an empty list if the rows contain no full book, or if a row since then is missing or marks it invalid.
+        """
         first = max((index for index, row in enumerate(before) if _begins_full_book(row)), default=None)
         if first is None:
             return []
@@ -174,7 +183,10 @@ class _BufferedBook:
         return self._snapshot(run, following, time_ns)
 
     def _backdate_book_to_cut(self, cut: FeedCut, held: Sequence[BookUpdate]) -> list[BookUpdate]:
-        """Return the first held book as of an earlier cut, if the predecessor had that very state then."""
+        """Return the first buffered book as snapshot rows dated back to the time of the cut.
+
+        Return an empty list unless that book equals the predecessor's book at the cut.
+        """
         first = held[0]
         if not _begins_full_book(first) or not first.HasField("sequence") or first.timestamp - cut.time > CHECKPOINT_NS:
             return []

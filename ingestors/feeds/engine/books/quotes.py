@@ -30,7 +30,8 @@ class BookQuotes:
         levels = journal.levels
         self._shown = None
         if levels is not None and self.is_known:
-            # The quote of an undated snapshot is repeated with the exchange's time, because only that one is stored.
+            # Include `is_dated` in the comparison, so that a quote from a snapshot without an exchange time is emitted
+            # again once the book has one. Only the quote with the exchange's time is stored.
             self._shown = levels.best(), levels.decimals, journal.is_dated
         if levels is None or self._shown is None or self._shown == before:
             return None

@@ -1,7 +1,8 @@
 """Delays a busy replacement connection's reads to just behind the old connection (decision 0088).
 
-Both deliver each message, and a successor's messages cannot enter the lanes. Once the old connection has delivered
-them too, the lanes know them as repeats, and Python need not parse them.
+Both connections deliver each message, but the accelerator's lanes do not accept messages from the replacement. If the
+old connection delivers a message first, the lanes recognize the replacement's copy as a duplicate, and Python need not
+parse it.
 """
 
 from __future__ import annotations

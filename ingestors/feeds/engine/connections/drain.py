@@ -130,7 +130,8 @@ class Drain:
 
     def _set_target_sequence(self, event: Messages) -> None:
         if self.late_ns is not None and self.late_ns - self.joined_ns[event.ticker] > REPLACED_NS:
-            # A late connection need only reach its successor's start, which this message is far beyond.
+            # Do not use this message as the target. A late connection only has to catch up to where its successor
+            # started, and this message is far beyond that point.
             return
         for message in event.messages:
             if sequence := getattr(message, "sequence", 0):

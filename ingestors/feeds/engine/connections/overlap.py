@@ -32,7 +32,8 @@ class ConnectionOverlaps:
         if self._check_still_draining(old, now_ns):
             old.drain.joined_ns[ticker] = now_ns
         elif self._rules.tracks_freshness and old.freshness is not None and old.freshness.check(now_ns):
-            # The feed now judges delays by the successor, so a late state of the old connection would look current.
+            # Stop accepting this ticker from the stale old connection. The feed now measures delays on the successor,
+            # so a late state from the old connection would look current.
             old.confirmed.discard(ticker)
         elif old.has_states or not self._rules.tracks_freshness:
             # Books need no wait: their sequence numbers or snapshots show what is missing.
@@ -66,7 +67,8 @@ class ConnectionOverlaps:
             if old.freshness.stale_reason:
                 given_up = list(old.drain.joined_ns)
             else:
-                # If a timestamped state of that age were still in transit, the old connection would be stale by now.
+                # Treat overdue tickers without a target sequence as caught up. If a timestamped state had been in
+                # transit for the whole wait, the old connection would be stale by now.
                 caught_up = [ticker for ticker in given_up if ticker not in old.drain.target_sequences]
                 given_up = [ticker for ticker in given_up if ticker in old.drain.target_sequences]
                 commands += [event for ticker in caught_up for event in old.drain.release(ticker)]

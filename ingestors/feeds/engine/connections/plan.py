@@ -156,7 +156,10 @@ class ConnectionPlan:
         return not self._rules.tracks_freshness or bool(self._connections[connection.replaces].drain.joined_ns)
 
     def is_duplicating_predecessor(self, number: int) -> bool:
-        """Return whether a connection repeats the one that it replaces, and its feeds have no use for repeats."""
+        """Return whether a replacement connection delivers duplicates that its feeds do not need.
+
+        Feeds of books and of locally numbered trades do need them.
+        """
         connection = self._connections.get(number)
         if connection is None or connection.replaces is None:
             return False
@@ -265,7 +268,10 @@ class ConnectionPlan:
         return connection.freshness.is_read_promptly
 
     def on_alive(self, number: int, received_ns: int, now_ns: int) -> int:
-        """Note a frame. Return the earliest exchange time that is not late in it; 0 if delays are not measured."""
+        """Record a frame's arrival, and return the exchange time before which its messages count as late.
+
+        Return 0 if delays are not measured.
+        """
         connection = self._connections.get(number)
         if connection is None:
             return INT64_MAX
@@ -359,7 +365,7 @@ class ConnectionPlan:
             if connection.number not in self._connections:
                 continue
             if connection.freshness is not None:
-                # Idle feeds read ``freshness.stale_reason`` without updating it.
+                # Update ``freshness.stale_reason`` here, because idle feeds only read it.
                 connection.freshness.check(now_ns)
             if connection.drain.joined_ns:
                 commands += self._overlaps.release_due(connection, now_ns, is_behind=is_behind)
@@ -554,7 +560,8 @@ class ConnectionPlan:
             connection.window.rejections = 0
         watch = self._watches[ticker]
         if not connection.successors.isdisjoint(watch.serving):
-            # A successor has the ticker already. Messages here may end before its subscription began, leaving a gap.
+            # Ignore the confirmation, because a successor already serves the ticker. This connection's messages may end
+            # before the successor's begin, which would leave a gap.
             return []
         connection.confirmed.add(ticker)
         is_new = connection.number not in watch.serving

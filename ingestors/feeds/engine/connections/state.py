@@ -249,7 +249,7 @@ class ConnectionState:
 
     def has_room(self, tickers_max: int) -> bool:
         """Return whether a market may be added."""
-        # A successor may have to wait until the old connection has ended.
+        # Add no market to an unopened replacement, which may have to wait until the old connection has closed.
         is_held_up = self.replaces is not None and self.phase is ConnectionPhase.WAITING
         is_leaving = bool(self.successors) or self.retire_ns is not None
         return not is_held_up and not is_leaving and len(self.listings) < tickers_max

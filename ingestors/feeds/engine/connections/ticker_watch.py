@@ -148,8 +148,8 @@ class TickerWatch:
             return
         self.behind_ns = now_ns
         if self.stalls > 1:
-            # A new connection is the last remedy. The feed fetches these trades by REST, and a socket may never repeat
-            # them, so only newer ones are evidence from here on.
+            # Stop waiting for the missed trades, because reconnecting is the last remedy. The feed fetches them by REST
+            # and a socket may never repeat them, so only newer trades can indicate another stall.
             self.newest = self.evidence
             self.behind_ns = None
 

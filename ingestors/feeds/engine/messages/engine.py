@@ -186,8 +186,8 @@ class MessageEngine:
             else:
                 ready += self._join_and_number(ordered, wall_ns, are_timely=are_timely)
         if silent_state is not None and self.present is silent_state:
-            # A repeat of the state, as on a new connection, confirms the silence. No book update would follow to
-            # confirm it.
+            # The exchange has repeated the state from before the silence, as it does on a new connection. Accept that
+            # as proof that nothing was missed, because no book update would follow to prove it.
             self.numbering.settle(is_proved=True)
         return self._join_and_number_events(frame, wall_ns) if frame else ready, ""
 
@@ -276,7 +276,7 @@ class MessageEngine:
         self._quiet.on_interrupted()
 
     def flush_late_state(self) -> None:
-        """Store the newest late state too, because this attempt will begin no run with it."""
+        """Store the newest suppressed state as late, because this attempt will no longer publish it."""
         if self.staleness.suppressed is not None and not self.staleness.suppressed.number:
             self._replace_suppressed_state(None)
 
@@ -307,7 +307,10 @@ class MessageEngine:
         self._may_be_proved = may_be_proved
 
     def _end_unproved_silence(self) -> None:
-        """End the run or wait for a witness. Count no interruption, since a standby knows no more about the silence."""
+        """Handle a silence that no witness has confirmed: wait for a witness, or else end the run.
+
+        This does not count as an interruption, because a standby could not confirm the silence either.
+        """
         numbering = self.numbering
         self._is_unproved = False
         numbering.settle(is_proved=False)
@@ -317,7 +320,10 @@ class MessageEngine:
             numbering.is_unbroken = False
 
     def _replace_suppressed_state(self, state: Any) -> None:
-        """Replace the suppressed state. Store the old one as late only now, since the newest begins the next run."""
+        """Replace the state that is withheld while the feed is stale, and store the previous one as late.
+
+        The newest state is not stored as late, because it will be the first of the next run.
+        """
         replaced = self.staleness.suppressed
         if replaced is not None and not replaced.number:
             self.numbering.number_late_state(replaced)

@@ -80,7 +80,8 @@ class MessageJoiner:
         position = self._order.position
         if not self._order.has_positions:
             return [one for one in held if position(one) >= position(last)]
-        # A position that is derived from a timestamp lacks the count of earlier quotes with the same timestamp.
+        # If the predecessor's quote has no position, one is derived from its timestamp. Allow a tolerance then, because
+        # real positions also count the earlier quotes with the same timestamp.
         tolerance = 0 if last.position else MICROSECOND_NS - 1
         last = self._with_position(last)
         for index in reversed(range(len(held))):
@@ -102,7 +103,7 @@ class MessageJoiner:
                 return False
             self.is_waiting = False
             if not is_unbroken:
-                # A subscription's first state begins a run, also where it is still the predecessor's last.
+                # Start a new run with the subscription's first state, even if it equals the predecessor's last state.
                 self._join_point = None
         if self._join_point is not None and self._join_point.is_behind(
             self._order.position(message), _identity(message)

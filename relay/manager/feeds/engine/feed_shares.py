@@ -89,7 +89,8 @@ class _SlotUsageTally:
     def take(self, feed: str, marks: Collection[str], payer: str | None, *, has_slot: bool) -> str:
         """Count a feed against its previous user, or another with room. If none has room, return the reason."""
         exchange = split_feed(feed)[0].rpartition(".")[2]
-        # A feed that the operator wants anyway costs no user anything.
+        # Try the users without a limited share first, so that a feed which the operator also wants counts against no
+        # other user's share.
         ordered = sorted(marks, key=lambda mark: (self._has_share(mark), mark != payer, mark))
         refusals = [self._refusal_reason(mark, exchange, has_slot=has_slot) for mark in ordered]
         if all(refusals):

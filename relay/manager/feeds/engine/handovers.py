@@ -45,7 +45,7 @@ class _Shadow:
     slot: Assignment
     holds_from: int | None = None
     is_working: bool = False
-    """The shadow is ready, or has a book without an exchange time yet. A standby needs no more than that."""
+    """Whether the shadow is ready, or has a book that only lacks an exchange time. Either is enough for a standby."""
     is_relied_on: bool = False
     mark: work_pb2.FeedCut | None = None
     is_broken: bool = False
@@ -274,8 +274,8 @@ class Handovers:
             request_id=job_id,
             attempt=handover.attempt,
             successor=shadow.attempt,
-            # A standby passes no start time. A quiet book would reach it only after many seconds, and would report no
-            # logged position until then.
+            # Send the shadow's start time only for a handover, not for a standby. The old attempt reports no logged
+            # position until it has reached that time, which takes a quiet book many seconds.
             holds_from=shadow.holds_from if handover.is_leaving else 0,
         )
         return self._send_control_to_attempt(control)

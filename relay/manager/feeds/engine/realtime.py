@@ -82,7 +82,10 @@ class RealtimeTable:
         self._admitting: tuple[frozenset[str], int] | None = None
         self._reports: dict[str, work_pb2.WorkHeartbeat] = {}
         self._holders: dict[str, tuple[str, int]] = {}
-        """By job, its last ingestor and that ingestor's first attempt number. Only those attempts may be adopted."""
+        """By job, the ingestor that ran it last and the number of its first attempt there.
+
+        Only that ingestor's attempts from that number on may regain an expired lease.
+        """
         self._snapshot_waiters: dict[str, set[str]] = {}
         """By exchange, the jobs whose book waits for its turn at a snapshot."""
         self._watchdog = FeedWatchdog()
@@ -388,7 +391,7 @@ class RealtimeTable:
         job = self._jobs[message.job_id]
         if self._broker.complete(job.job_id, message.attempt, now_ns=now_ns) is None:
             return []
-        # A successor that has lost its connection together with its predecessor is no failure of the feed.
+        # Do not count it as a failure of the feed if a successor has lost its connection together with its predecessor.
         is_unstarted = job.job_id in self.cuts and self._last_heartbeat(job) is not None
         if job.state is _State.STOPPING or message.error_code == ErrorCode.CANCELLED or is_unstarted:
             return self._ended(job, now_ns=now_ns)

@@ -266,7 +266,10 @@ class RepairCollector:
         return low <= wanted.last and high >= wanted.first and self._fits_page(low)
 
     def _take_batch(self, value: bytes) -> bool:
-        """Keep the wanted rows as a batch under the first sequence, if they are consecutive and all new."""
+        """Collect a tick batch's requested rows as one record, keyed by their first sequence number.
+
+        Return False if the rows are not consecutive, or some were collected already.
+        """
         low, high = (row.topic_sequence for row in first_and_last_rows(value))
         numbers = range(max(low, self._wanted.first), min(high, self._wanted.last) + 1)
         if (high - low + 1) * ROW.size != len(value) - HEADER.size or not self._found.keys().isdisjoint(numbers):

@@ -110,7 +110,8 @@ class JobTable:
                 continue
             deadline_ns = job.deadline_ns + step_ns
             if job.state is JobState.CHECKING and job.not_before_ns > now_ns:
-                # Bars settle by the exchange's clock, which has not moved.
+                # Do not shift the deadline of a job that waits for bars to become final. That depends on the exchange's
+                # clock, which has not been set.
                 deadline_ns = job.not_before_ns + self._rules.deadline_ns
             commands.append(self.save(replace(job, deadline_ns=deadline_ns)))
         return commands
@@ -358,7 +359,10 @@ class JobTable:
         return [ended, *(self.schedule_refetch(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]
 
     def _start_older_deadlines(self, ended: Job, *, now_ns: int) -> list[Command]:
-        """Start the deadlines of jobs delivered before one that has ended: the history job should have stored them."""
+        """Start the timeout of each job that finished writing to the log earlier than ``ended`` did.
+
+        The history job has stored the later job's rows, so it should have stored theirs too.
+        """
         if not ended.delivered_ns or ended.closing:
             return []
         older = [

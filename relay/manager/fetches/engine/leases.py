@@ -73,7 +73,8 @@ class FetchLeases(LeaseOwner):
             return commands
         lease = self._broker.lease_for_attempt(job.job_id, job.attempt) if job is not None else None
         if lease is not None and lease.route == route:
-            # CANCEL names the job only: it would stop the newer attempt on the same ingestor too.
+            # Do not cancel the outdated attempt. CANCEL names only the job, so it would also stop the newer attempt on
+            # the same ingestor.
             return []
         return [SendWork(route, _cancel_message(message.job_id))]
 

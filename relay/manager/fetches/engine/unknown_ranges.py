@@ -43,8 +43,8 @@ class UnknownRanges:
         known = self._series.pop((job.ticker, job.period_seconds), [])
         settled = Range(0, last.fetched_at_ns - last.settling_seconds * SECOND_NS)
         if job.limit and last.total_rows:
-            # The attempt may have stopped at its limit, and then says nothing of the time after its rows. Later
-            # coverage may be that of earlier fetches, so only the first stretch counts.
+            # An attempt that stopped at its row limit says nothing about the time after its rows. So consider only the
+            # time up to the end of the first covered range; later ranges may come from earlier fetches.
             settled = Range(0, min(settled.end_ns, min((span.end_ns for span in evidence.covered), default=0)))
         found = []
         if last.error_code in _CODES:

@@ -182,7 +182,7 @@ class SeriesHoles:
         left = subtract(outcome.asked, outcome.covered)
         tries = 1 + self._unfilled.tries(left, with_failures=not outcome.expected_ns)
         unfilled = [self._classify_unfilled_range(span, outcome, tries, now_ns) for span in left]
-        # If the series has no source, every range gives the same result for all time, and one of them is enough.
+        # Remove duplicates: if the series has no source, each missing range gives the same entry, which spans all time.
         unfilled = list({one.span: one for one in unfilled}.values())
         self._unfilled.replace(_ALL_TIME if self._has_no_source else outcome.asked, unfilled)
         self._pause_after_failure(next((one for one in unfilled if one.is_failure), None), now_ns)
@@ -207,7 +207,7 @@ class SeriesHoles:
             is_first = asked_ns == self.required.within.start_ns
             return tail.end_ns if is_first or tail.end_ns - asked_ns >= self._tail_ns else asked_ns
         asked_ns = max(asked_ns, min(tail.end_ns, self.required.added_ns))
-        # What a feed has received is on its way to the tables, and a fetch could double it.
+        # Do not fetch rows that the feed has received but the tables do not show yet, or they could be stored twice.
         if received_ns > asked_ns or tail.end_ns - asked_ns < _TAIL_NS:
             return asked_ns
         return tail.end_ns - MINUTE_NS
@@ -222,7 +222,10 @@ class SeriesHoles:
         return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * SECOND_NS)
 
     def _classify_unfilled_range(self, span: Range, outcome: FetchEnd, tries: int, now_ns: int) -> UnfilledRange:
-        """Classify a range that a fetch left missing, by the table in the module docstring."""
+        """Decide whether a range that a fetch left missing is waiting or lost, and when to retry it.
+
+        The module docstring has a table of the rules.
+        """
         code = outcome.code
         age_ns = now_ns - span.end_ns
         wait_ns = backoff_ns(MINUTE_NS, tries - 1, max_ns=_WAIT_MAX_NS)

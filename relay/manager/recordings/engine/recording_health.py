@@ -65,7 +65,7 @@ class HealthProblem(NamedTuple):
         return self.cause is ProblemCause.ENDED or self.reason.startswith(ErrorCode.UNKNOWN_SYMBOL)
 
     def is_stall(self, now_ns: int) -> bool:
-        """Return whether the problem has been overdue for ``STALL_NS``."""
+        """Return whether the problem has outlasted any planned wait by enough to be reported as a stall."""
         return self.cause is not ProblemCause.ENDED and now_ns - self.overdue_ns >= STALL_NS
 
     def is_failure(self, now_ns: int) -> bool:

@@ -18,13 +18,17 @@ from relay.protocol.v1.user_event_pb2 import CUSTOM, UserEvent
 __all__ = ["StallAlarms"]
 
 _RECOVERY_NS = 180 * SECOND_NS
-"""How long a recording must work before it counts as recovered. A restarted manager finds a stall again sooner."""
+"""How long a recording must work before it counts as recovered.
+
+This exceeds the time that a restarted manager needs to detect a continuing stall.
+"""
 _TOGETHER_NS = 60 * SECOND_NS
 """Recordings that stall or recover within this time share one notice."""
 _SPREAD_NS = HOUR_NS
-"""A fault shows in quiet feeds one by one.
+"""The minimum interval between notices that a known fault affects further feeds.
 
-Further feeds are reported at most this often, unless they double the count.
+It is needed because quiet feeds reveal a fault one by one. A notice is sent sooner if the number of affected feeds
+doubles.
 """
 
 _Subject = ProblemScope | str
@@ -74,7 +78,7 @@ class _KnownProblems:
     def _forget_ended(self, present: _Problems, now_ns: int, *, has_stall: bool) -> None:
         """Forget the problems that have ended while another stall continues.
 
-        Otherwise the recovery notice does that.
+        If no stall remains, the problems are instead forgotten when the recovery notice is sent.
         """
         for subject, reported in self._notified.items():
             if subject in present:

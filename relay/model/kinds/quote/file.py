@@ -30,7 +30,10 @@ _SAFE_NUMBER_MAX = pa.scalar(Decimal(9 * 10**9), STORED_NUMBER)
 
 
 def _to_table_columns(values: Columns) -> Columns:
-    """Make a side with the amount 0 empty. A side with only one of its values stays, and is refused later."""
+    """Set a side's price and amount to null if its amount is 0.
+
+    A side that has only a price or only an amount is otherwise left unchanged, and is refused later.
+    """
     rows = dict(values)
     for side in ("bid", "ask"):
         is_empty = pc.equal(values[f"{side}_amount"], _ZERO).fill_null(False)

@@ -38,7 +38,7 @@ MATCHING = Matching(
         MatchKey(_consecutive_ids, is_id=True, is_unique=True),
         MatchKey(_exchange_trade_id_keys, is_id=True),
         by_time_and(*_VALUES),
-        # A corrected copy of a file gives its trades the same numbers again.
+        # Also match by time and number, because a corrected copy of a file gives its trades the same numbers.
         by_time_and("trade_number"),
     ),
     _VALUES,

@@ -19,7 +19,7 @@ _ROWS_MIN = 10
 """The fewest equal rows that indicate a time shift. Fewer may be equal by chance."""
 _SAMPLE_ROWS = 2_000
 _CHANCE_SHARE = 0.75
-"""Only if more than this share of rows agrees without a shift can a matching shift be dismissed as chance.
+"""The share of rows that must already agree unshifted before a match under a time shift can count as chance.
 
 Otherwise a part of the file may be shifted, as by daylight saving time.
 """

@@ -117,7 +117,10 @@ def _without_imported(rows: pa.Table, kind: Kind, table: TableVersion) -> pa.Tab
 def _lacking_books(
     rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: RunNumberAllocator
 ) -> tuple[pa.Table, list[Range]]:
-    """Return the rows for the holes in the claimed time, and the time that stays missing although it was claimed."""
+    """Return the fetched book rows that fill stored holes, and the parts of those holes that stay missing.
+
+    Only holes within ``claimed``, the time that the fetch reports as complete, are considered.
+    """
     if not len(rows):
         return rows, list(claimed)
     # Each record ends with the snapshot with which the next one begins, so that row is here twice.
@@ -135,7 +138,7 @@ def _lacking_books(
 def _lacking_trades(
     rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: RunNumberAllocator
 ) -> pa.Table:
-    """Return the trades of the claimed time that are not stored, as one run for each range.
+    """Return the fetched trades that are not stored yet, as one run for each range in ``claimed``.
 
     Raises:
         IncompatibleRowsError: a stored trade in that time matches no fetched trade, so it might be stored twice.

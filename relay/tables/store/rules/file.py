@@ -138,7 +138,7 @@ def _check_times(new: pa.Table, stored: pa.Table, matches: Matches) -> None:
 def _with_free_numbers(new: pa.Table, used: Any, is_taken: Any, starts_ns: Sequence[int]) -> pa.Table:
     """Change generated numbers that stored trades already use, as when two files share one timestamp's trades.
 
-    A file that begins at that timestamp has its later trades. Any other file has its earlier trades.
+    If the file begins at the shared timestamp, its trades there come after the stored ones. Otherwise they come before.
 
     Raises:
         SettingsError: another installation assigned the numbers. They are evidence, so they cannot be changed.
@@ -195,7 +195,7 @@ def _match_by_time(batch: FileBatch, kind: Kind, *, replace: bool) -> MatchedRow
 
 
 def _replaced_stored_mask(kind: Kind, new: pa.Table, stored: pa.Table, matches: Matches) -> Any:
-    """Return which unmatched stored rows are replaced: each that is the only one between two unmatched new rows.
+    """Return a mask of the unmatched stored rows to replace: those that lie alone between two unmatched new rows.
 
     Any other stored row is kept. The file just lacks it, and its time would still count as complete if it were deleted.
     """

@@ -32,7 +32,7 @@ def without_timely_copies(
 
     Args:
         timely: the rows of the same micro-batch.
-        highest, contested: of the late rows' table; see :class:`~relay.tables.store.table_version.TableVersion`.
+        highest, contested: these attributes of the late rows' :class:`~relay.tables.store.table_version.TableVersion`.
     """
     if "sequence" not in late.column_names or late["sequence"].null_count == len(late):
         return DeduplicatedRows(late, {})

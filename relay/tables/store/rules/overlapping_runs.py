@@ -33,7 +33,7 @@ class DeduplicatedRows(NamedTuple):
     """The rows to store.
 
     Attributes:
-        contested: by ticker, the time up to which the table has rows of other runs than its highest.
+        contested: by ticker, the time up to which stored rows of other runs may duplicate rows of its newest run.
     """
 
     rows: pa.Table
@@ -53,7 +53,7 @@ def without_overlaps(
     Args:
         read: returns the stored rows of some tickers.
         highest: the highest stored number of the tickers for which it is known.
-        contested: from earlier results.
+        contested: by ticker, the time up to which other runs overlap its newest run, as earlier calls have returned it.
     """
     if kind is BOOK or kind.no_feed or not len(rows):
         return DeduplicatedRows(rows, {})
@@ -79,7 +79,11 @@ def without_overlaps(
 def interrupted_tickers(
     rows: pa.Table, number: str, highest: Mapping[str, int], contested: Mapping[str, int]
 ) -> list[str]:
-    """Return the tickers with local numbers whose rows do not simply follow all stored ones."""
+    """Return the tickers with locally assigned numbers whose new rows may duplicate stored ones.
+
+    A ticker is left out if its rows continue its highest stored number without a gap, and are later than its other
+    runs.
+    """
     if not is_local(rows[number].to_numpy()).any():
         return []
     found = []
@@ -167,7 +171,7 @@ class _TickerRuns:
         # A run's first number is its start time in microseconds. Later numbers fall behind the clock.
         is_first = is_later and ours[0] == run.start and self._numbers[run.start] >= self._received[run.start] // 1_000
         if self._kind.has_state and is_first and our_contents[0] == their_contents[-1]:
-            # Any subscription may begin with the state at which the last one has ended.
+            # Keep the run's first row: a new subscription may begin with the previous subscription's last state.
             has_duplicates[0] = False
         return has_duplicates
 

@@ -57,7 +57,7 @@ class Attachment(StateCalls, LiveCalls):
         self._tally = tally
         self._watches = Watches(self._query_relay)
         self._pages: dict[str, dict[str, int]] = {}
-        """For each symbol, the times by trade id of the last non-empty page of trades, if the relay served it."""
+        """For each symbol, the last non-empty page of trades as ``{trade id: time}``, if the relay served that page."""
 
     def check(self) -> None:
         """Raise ccxt's error unless the relay can serve this object."""

@@ -18,7 +18,8 @@ def is_before_all(event: object) -> bool:
 def event_text(event: FeedEvent) -> str:
     """Return a line of text, or an empty one if the next event supersedes this one.
 
-    The time before the first recording is reported as OPEN, then as UNFILLABLE at once: one plain line is enough.
+    The gap before a ticker's first recording arrives twice, as OPEN and then at once as UNFILLABLE. Only the second
+    event is printed.
     """
     if not isinstance(event, Gap) or not is_before_all(event):
         return _format_event_fields(event)

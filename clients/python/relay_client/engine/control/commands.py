@@ -92,7 +92,7 @@ class OpenBroadcast:
         relay_epoch: of the relay that reported them.
         is_sbe: whether to request SBE, which both the client and the relay must support.
         transport: ``shm``, or ``udp`` with the group as ``name`` (empty for unicast) and its source as ``host_id``.
-        topics: patterns of the only topics that it carries; none for all.
+        topics: patterns of the topics that the broadcast carries; empty if it carries all topics.
     """
 
     name: str

@@ -27,7 +27,10 @@ _PROBE_MAX_NS = 1_000_000_000
 
 
 class Connection:
-    """The connection's state. Subscriptions are confirmed (in force) when a later probe is echoed: the barrier.
+    """The state of the connection to the gateway.
+
+    After subscribing, the client sends a probe. The gateway's echo of that probe confirms that the subscriptions are in
+    force. This round trip is called the barrier.
 
     ::
 

@@ -321,7 +321,7 @@ def _fail_commands(key: int, error: RelayError) -> list[Command]:
 
 
 def _accepted_response(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.SubmitResponse:
-    """Reconstruct a lost reply, as a repeated submission would get it."""
+    """Build a DUPLICATE reply for an accepted submission whose real reply was lost, as resubmitting would return."""
     topic = response_topic(message.client_id) if message.client_id else request_topic(message.request_id)
     return request_pb2.SubmitResponse(
         request_id=message.request_id, status=request_pb2.SubmitResponse.DUPLICATE, notification_topic=topic

@@ -44,10 +44,12 @@ class _TransportPhase(Enum):
          │                @topics
          └── the relay is cut off, or its broadcast is of no use (from any phase)
 
-    While both are subscribed, messages arrive twice. The barrier's echo marks the same point in both, so switching
-    there keeps the order. Until the echo, JOINING reads only the socket, and LEAVING only the broadcast.
+    During a switch, messages arrive both on the TCP socket and in the broadcast. The gateway's echo of a probe marks
+    the same point in both streams, so switching at the echo keeps the order. Until then, JOINING reads only the socket,
+    and LEAVING only the broadcast.
 
-    UDP passes through OPENING before JOINING, until its stream arrives. What is in flight when it leaves is replayed.
+    With UDP, the client waits in OPENING until the stream arrives, and then enters JOINING. Messages that are in flight
+    when the client leaves UDP are repaired from the log.
     """
 
     TCP = "tcp"
@@ -58,7 +60,7 @@ class _TransportPhase(Enum):
 
 
 class Route:
-    """The live topics of one client, and under which names the socket subscribes them.
+    """Tracks one client's live topics, their transport, and the names under which the socket subscribes to them.
 
     Args:
         choice: ``auto``: shared memory, else multicast, else TCP. ``shm`` and ``udp`` fail if they are unavailable.

@@ -48,7 +48,8 @@ class BarJoin:
             bar = self._held.pop(0)
             ready.append(bar)
             self._first_ns = self._first_ns or start_ns_of(bar)
-            # The final bar of the first bucket is made from the tables, and may come after later ones.
+            # A running bar of the first live period does not complete the join: that period's final bar is built from
+            # the tables, and may arrive after the bars of later periods.
             self.is_joined |= not bar.incomplete and (bar.is_final or start_ns_of(bar) > self._first_ns)
         if self._held and not self._waiting_ns:
             self._due_ns = 0
@@ -75,7 +76,10 @@ class BarJoin:
         return Range(self.cursor_ns, end_ns)
 
     def settled(self, asked: Range, missing: Sequence[Range], now_ns: int) -> Range:
-        """Return the part of an answer to deliver. What is missing at its very end is asked for again."""
+        """Return the part of the requested range whose bars can be delivered now.
+
+        Missing time at the end of the range is cut off and requested again, unless live bars have waited too long.
+        """
         may_wait = not self._held or now_ns < self._waiting_ns + _LAG_NS
         tail = next((part for part in intersect(asked, missing) if part.end_ns == asked.end_ns and may_wait), None)
         return Range(asked.start_ns, align_down_ns(tail.start_ns, self._period_seconds)) if tail else asked

@@ -1,7 +1,7 @@
 """Completes the bar that was already running when its feed or period began. No I/O.
 
-The bars job has seen only the later trades of that bar. The exchange supplies the whole bar as it was at one of those
-trades, and what the job adds afterwards is added to that.
+The bars job has seen only the later trades of that bar. So the client asks the exchange for the complete bar up to one
+of those trades, and adds the changes that the job publishes afterwards.
 """
 
 from __future__ import annotations
@@ -120,7 +120,8 @@ class FirstBarCompleter:
             trades=None if whole.trades is None else whole.trades + added,
             first_trade_id=whole.first_trade_id,
             incomplete=whole.incomplete,
-            # Only a bar that begins with candles has no first id, and the exchange may still correct those.
+            # Without a first trade id, the bar's beginning was built from the exchange's candles. The exchange may
+            # still correct them, so the bar is provisional.
             is_provisional=whole.first_trade_id is None,
             **sums,  # type: ignore[arg-type]
         )

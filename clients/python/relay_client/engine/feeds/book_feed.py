@@ -49,8 +49,9 @@ class _PublisherCatchUp(NamedTuple):
     def ends_at(self, book_ns: int) -> bool:
         """Return whether the new publisher's book of this exchange time ends the wait and is delivered.
 
-        An update that is far behind also ends it, since the delivered book must then have been misdated. That does not
-        hold for the first book, which may be of any age in a quiet market.
+        The wait ends when the new publisher catches up with the last delivered book. It also ends if an update is far
+        behind that book, whose time must then have been wrong. The publisher's first book is exempt from this second
+        rule, because it may be of any age in a quiet market.
         """
         return book_ns >= self.time_ns or self.first_ns < book_ns < self.time_ns - _PUBLISHER_CHANGE_NS
 

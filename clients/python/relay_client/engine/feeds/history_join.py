@@ -31,16 +31,17 @@ class JoinPhase(Enum):
 class HistoryJoin:
     """The progress of one ticker's history; live ticks are held meanwhile.
 
-    History grows while live ticks arrive, so its last page may overlap them; trades after a held one are held too.
-    Trades that the ingestor backfills after a gap arrive live with old ids, and are not used as the join point.
+    History grows while live ticks arrive, so its last page may overlap the held ticks. A historical trade that is newer
+    than a held tick is held too. Trades that the ingestor backfills after a gap arrive live with old ids, so they are
+    ignored when deciding where history ends.
 
     Args:
         start_ns: exchange time of the first tick.
 
     Attributes:
         held: ticks, as they came, with their numbers; :meth:`sorted_held_ticks` puts them in order.
-        newest: highest id of history before those that are held; None before.
-        heartbeat: last id that a heartbeat named.
+        newest: the highest trade id from history that precedes the held ticks; None until one is read.
+        heartbeat: the feed's last trade id according to its heartbeats.
         must_reread_page: whether the rest of the current page is skipped, and the page read again.
         text: why history is not complete; empty while it is.
     """
@@ -74,11 +75,17 @@ class HistoryJoin:
             self._begun_ns = now_ns
 
     def on_published(self, time_ns: int) -> None:
-        """Note the time of a published tick. If it is after the start, an empty history means that the log lags."""
+        """Record whether a tick has been published since the requested start.
+
+        If so, an empty history means that the log is lagging, not that the market was quiet.
+        """
         self._expects_ticks = self._expects_ticks or time_ns >= max(self._start_ns, 1)
 
     def hold(self, tick: Tick, number: int | None) -> list[tuple[Tick, int | None]]:
-        """Hold a tick; return those that exceed the limit, which history will deliver instead."""
+        """Buffer a tick until history has caught up.
+
+        If the buffer overflows, drop and return all its ticks; they will be read as history instead.
+        """
         self.held.append((tick, number))
         self.on_published(tick.time_ns)
         self._is_mixed = self._is_mixed or tick.origin is not Origin.LIVE
@@ -168,7 +175,11 @@ class HistoryJoin:
             self._close(now_ns)
 
     def bounds(self, now_ns: int) -> tuple[int, int] | None:
-        """While CLOSING: return the ids between history and live; (1, 0) for none, None while not known yet."""
+        """Return the first and last trade id between the end of history and the first live tick.
+
+        Return the empty range (1, 0) if there is nothing to wait for, and None if that is not known yet. Used in the
+        phase CLOSING.
+        """
         last = self._lowest - 1 if self._lowest is not None else self.heartbeat
         if self.newest is None or (last is None and self._held_text_ids):
             return (1, 0)

@@ -22,7 +22,10 @@ _PROBE_LIMIT = 50
 It is small, since on a busy topic it holds only messages that arrive live anyway.
 """
 _HEARTBEATS_KEPT = 30
-"""How many heartbeat times are kept. The oldest predates any disconnect just noticed, with a margin for clock skew."""
+"""How many heartbeat times are kept as starting points for searching the log for lost messages.
+
+The oldest must predate a disconnect that has only just been noticed, even with some clock skew.
+"""
 _REQUEST_SPAN_MAX = 5_000
 _OPEN_END = 2**62
 
@@ -141,15 +144,16 @@ class LossTracker:
     ) -> None:
         """Start repairing missing sequence numbers of an epoch; with ``is_quiet``, without reporting it.
 
-        ``between`` has the trade ids around the loss, where known. ``in_sync_ns`` is a time at which the first
-        of them was still the publisher's latest trade.
+        ``between`` has the trade ids before and after the loss, where known. ``in_sync_ns`` is a time at which the
+        trade before the loss was still the publisher's latest.
         """
         before, after = between
         ids = (before + 1, after - 1) if before is not None and after is not None and after - before > 1 else None
         due_ns = now_ns + self._rules.settle_ns
         open_after = before if after is None else None
         gap = _Gap(epoch, *span, now_ns, due_ns, ids, is_quiet=is_quiet, open_after=open_after)
-        # More stamps than ids mean backfill, which may have been published at any time.
+        # Limit the search of the log by time only if as many messages as trade ids are missing. Additional messages are
+        # backfill, which may have been published at any time.
         if ids is not None and _total_span_length([ids]) == _total_span_length([span]):
             gap.published_after_ns = in_sync_ns
         self._add(gap)

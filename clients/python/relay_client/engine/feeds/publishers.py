@@ -33,8 +33,8 @@ class FeedPublishers:
             self._second_epoch = heartbeat.epoch
             self._heard_ns = now_ns
         elif heartbeat.epoch != self._epoch and heartbeat.state == Heartbeat.CONNECTING:
-            # A fresh start may overlap the previous publisher. A takeover is not meant here: it begins in the state UP
-            # and continues the same numbers.
+            # A new publisher in the state CONNECTING has started from scratch, so the previous one may still be
+            # publishing. This excludes takeovers, which begin in the state UP and continue the message numbers.
             self._second_epoch = self._epoch
             self._heard_ns = now_ns
         if is_accepted:

@@ -63,12 +63,13 @@ class FeedRules:
         backoff_ns, backoff_max_ns: wait after a repair request that returned nothing, doubled each time.
         repair_ns: how long a repair is retried without progress, while its requests are answered.
         repair_max: a bigger loss is reported at once, not repaired.
-        tail_ns: how long a heartbeat may name a newer trade than the newest received.
+        tail_ns: how long to wait for a trade that a heartbeat has reported, before requesting it from the log.
         silence_ns: time without a heartbeat until a feed is NO_BEATS.
         order_wait_ns, order_max: what ``order="strict"`` holds back, at most.
         hold_max: live ticks held while history is read; more are dropped and read as history.
         join_wait_ns: how long to wait for a first heartbeat or tick after the end of history.
-        log_delay_ns: how long an empty history waits for a tick or heartbeat that shows the log to be behind.
+        log_delay_ns: how long an empty history is read again in case the log is lagging. If a tick or heartbeat shows
+            that trades exist, ``repair_ns`` applies instead.
         spans_max: how many ranges of trade ids are remembered to detect duplicates.
         is_repairing: if false, losses are only reported.
     """

@@ -78,7 +78,10 @@ class TradeIds:
         self.declared.remove(number)
 
     def last_known(self, until: int) -> int | None:
-        """Return the highest number up to this one that was seen, or that a heartbeat named before any was."""
+        """Return the highest known trade number that is at most ``until``, or None.
+
+        Before any trade has arrived, the number reported by a heartbeat counts as known.
+        """
         if self.newest is not None and self.newest <= until:
             return self.newest
         seen = self._seen.present(0, until)

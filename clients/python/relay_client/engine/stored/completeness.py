@@ -124,7 +124,10 @@ def unstored_ranges(report: Completeness) -> Sequence[Range]:
 
 
 def _add_open_ended_gap(open_gaps: list[KnownGap], message: KnownGap) -> list[KnownGap]:
-    """Return the open gaps after adding one without an end, which replaces all that reach its first id."""
+    """Add a gap without an end to the open gaps, and return the new list.
+
+    The new gap covers all trade ids from its first one on, so it replaces every gap that overlaps them.
+    """
     behind = [gap.from_ns for gap in open_gaps if gap.ids.first >= message.ids.first]
     started = replace(message, from_ns=min([message.from_ns or max(behind, default=0), *behind]))
     return [*(gap for gap in open_gaps if not message.ids.replaces(gap.ids)), started]

@@ -25,7 +25,8 @@ _LOG = logging.getLogger(__name__)
 class DatedRows:
     """Replaces receipt times by estimated exchange times in the rows of one topic and range.
 
-    The rows at both ends of the range show whether its bounds must be converted to receipt time.
+    The range is given in exchange time. If the rows at its ends are stored by time of receipt, its bounds are converted
+    to that clock for reading.
 
     Attributes:
         stored_span: the replay's range on the clock of the stored rows.
@@ -69,7 +70,9 @@ class DatedRows:
         return intersect(self._span, (Range(start_ns, max(start_ns + 1, end_ns)) for start_ns, end_ns in pairs))
 
     def add(self, rows: pa.Table, end_ns: int) -> tuple[pa.Table, Times, int]:
-        """Return a page's rows with their exchange times, when each is played, and the earliest time that can follow.
+        """Convert the next page of rows to exchange time.
+
+        Return the rows, the time at which each is played, and the earliest play time that a later page can have.
 
         Args:
             end_ns: the stored time that these rows reach; ``INT64_MAX`` for the last ones.
@@ -104,7 +107,10 @@ class DatedRows:
 
 
 def _first_rows(pages: RecordPages, ticker: str, from_ns: int, to_ns: int) -> pa.Table:
-    """Return the times of the first rows that can lie between two exchange times."""
+    """Read the time columns of the first non-empty page between two exchange times.
+
+    The range is widened by the largest clock offset, because rows may be stored by their time of receipt.
+    """
     names: Sequence[str] = ("time", "time_ns", "received_ns")
     near = Range(max(0, from_ns - OFFSET_MAX_NS), to_ns + OFFSET_MAX_NS)
     columns = pa.schema(map(pages.kind.storage.columns.field, names))

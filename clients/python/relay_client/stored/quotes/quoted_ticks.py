@@ -99,7 +99,8 @@ def _with_quotes(
     markets = yield from _quote_sources(context, ticks.ticker, ticks.span, join, timeout_s)
     rows = yield from call(partial(_join_quotes, ticks.to_arrow(), join=join, markets=markets))
     warnings = [ticks.warning] if ticks.warning else []
-    # With ``with_quote``, test the prices, since a markout alone also sets ``quote_clock``.
+    # Count the trades without a quote. With `with_quote`, look for null prices, because `quote_clock` is also set if
+    # only a markout was found.
     known = rows["bid_price"].fill_null(rows["ask_price"]) if join.with_quote else rows["quote_clock"]
     if without := known.null_count:
         warnings.append(

@@ -1,7 +1,7 @@
 """Puts the stored rows of a feed into the order in which they arrived. No I/O.
 
-The tables are sorted by exchange time. A first pass finds the most by which a row's time of receipt precedes its
-exchange time. A row is then buffered only until the pages read have passed it by that margin.
+The tables are sorted by exchange time. A first pass finds the largest value of exchange time minus time of receipt.
+With that bound, each row is buffered only until no unread row can have arrived before it.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ class ArrivalClock:
         times = rows["time_ns"].to_numpy()
         received = rows["received_ns"].to_numpy()
         if self.is_book:
-            # A row that repeats a quiet book has the time of receipt of its last update, however old that is.
+            # Cap each row's time at its time of receipt for the check below. A row that repeats an unchanged book keeps
+            # the time of receipt of the last update, which may be much older.
             updated = np.where(received > 0, np.minimum(times, received), times)
             rows = rows.drop_columns("time_ns").append_column("time_ns", pa.array(updated))
         is_received = has_receipt(rows)
@@ -89,7 +90,8 @@ class Arrivals:
     """The result of scanning a range's arrival times, which is needed to replay it in order of receipt.
 
     Attributes:
-        lead_ns: no row arrived more than this before its exchange time. It is negative if both clocks are right.
+        lead_ns: an upper bound on any row's exchange time minus its arrival time. It is negative if the exchange's and
+            the host's clocks are both right.
         hole_starts, hole_times: where each hole begins, and when it is played: after every row before it.
     """
 
@@ -110,7 +112,9 @@ class ArrivalBuffer:
         self._reached_ns = 0
 
     def add(self, rows: pa.Table, end_ns: int) -> tuple[pa.Table, Times, int]:
-        """Return the rows that are due, their arrivals, and the earliest arrival that can follow.
+        """Buffer a page of rows, and release those that no later page can precede.
+
+        Return the released rows, their arrival times, and the earliest arrival time that a later row can have.
 
         Args:
             end_ns: the exchange time that these rows reach; ``INT64_MAX`` for the last ones.

@@ -74,9 +74,9 @@ class StoredTrack:
         unit: of the amounts of quotes and books, as messages name it.
         arrivals: to play the rows as they were received; None to play them by the exchange's time.
         book_depth: to play books of so many levels (0 for all) instead of their updates.
-        dated: to give an exchange time to the rows that have none.
+        dated: estimates the exchange time of rows that have only a time of receipt; None to leave them unchanged.
         unsettled: the time after the market's end whose funding is not played.
-        clock: to give quotes the columns of their exchange time.
+        clock: converts times of receipt, to fill the exchange time columns of quotes.
     """
 
     pages: RecordPages
