@@ -301,7 +301,7 @@ def _adjusted_batches(file: MarketFile, ticker: Ticker) -> Iterator[pa.Table]:
 
 
 def _check_complete(file: MarketFile) -> None:
-    """Refuse ``--complete`` for a file with skipped rows, if no ids or row numbers would reveal that they are missing."""
+    """Refuse ``--complete`` for a file with skipped rows, if no ids or row numbers would reveal their absence."""
     plan = file.plan
     bad = file.bad_rows
     if "id" in file.columns or (plan.form is not None and not plan.form.kind.no_feed):
