@@ -8,10 +8,12 @@ A block is a skippable zstd frame with its head, and an ordinary frame with its 
 A *stream* is the connections of one exchange, segment and kind in one process. Its blocks of messages have consecutive
 numbers, so a missing number shows that messages are lost.
 
-The text of such a block is a series of sections. Each starts with a note that has ``connection`` and ``bytes``, the
-length of the lines that follow; its time is that at which the connection opened.
-REST answers are in the section of connection 0. A block with ``has_markets`` has the
-note ``source``, and a note ``market`` for each listing. One comes before a stream's first messages in each file.
+The text of a block of messages has a section for each connection; REST answers count as connection 0. A section starts
+with a note, which is a line of JSON that the recorder adds. The note is dated when the connection opened, and has the
+keys ``connection`` and ``bytes``, the length of the lines that follow.
+
+In each file, a block with ``has_markets`` precedes a stream's first messages. It has the note ``source``, and a note
+``market`` for each listing.
 """
 
 from __future__ import annotations

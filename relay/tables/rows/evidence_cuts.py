@@ -29,7 +29,8 @@ def cut_coverage(cut_of: CutOf, coverage: pa.Table) -> pa.Table:
 def cut_spans(cut_of: CutOf, spans: pa.Table) -> pa.Table:
     """Remove time ranges from spans, and return the spans that remain.
 
-    A span that names a trade id is not shortened, because it has no effect once that trade is removed.
+    A span with ``first_number`` or ``last_number`` proves its time only while that trade is stored, so it is not
+    shortened.
     """
     rows = []
     for row in spans.to_pylist():

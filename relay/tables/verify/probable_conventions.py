@@ -114,7 +114,8 @@ def unreported(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> lis
             continue
         earlier = _moved_volumes_at_exchange(exchange, peers)
         reported = max(one.reported_share for one in (*own, *earlier))
-        # The share of a few quiet markets varies too much to show growth.
+        # With few markets, the share of volume in neighboring candles is too noisy to show that it has grown since
+        # the last notice, so the peers' days are included.
         measured = own if len(own) >= _MARKETS_MIN else [*own, *earlier]
         tickers = {one.ticker for one in (*days, *peers) if one.exchange == exchange and moved_volume(one)}
         found.append(Convention(exchange, len(tickers), median(one.share for one in measured), reported))

@@ -175,7 +175,10 @@ class AsRanges(ResultCodec["list[Range]"]):
 
 
 class AsCheckedRanges(ResultCodec["list[Range]"]):
-    """Sends only the longest checked ranges, in the header. The client rebuilds the book in all other time."""
+    """Encodes the ranges in which a stored book is known to be valid.
+
+    Only the longest fit into the header. Outside those, the client rebuilds the book to find its holes.
+    """
 
     def encode(self, value: list[Range], header: ReadPart, /) -> pa.Table:
         longest = sorted(value, key=lambda one: one.start_ns - one.end_ns)[:_CHECKED_MAX]

@@ -30,7 +30,10 @@ class _UnknownRangeBackoff:
 
 
 class UnknownRanges:
-    """The back-off by ticker and period. It is not stored: a restart costs one more request."""
+    """Delays repeated fetches of ranges for which the exchange has returned no bars, by ticker and period.
+
+    The delays are not stored, so a restart costs one more request.
+    """
 
     def __init__(self) -> None:
         self._series: dict[tuple[str, int], list[_UnknownRangeBackoff]] = {}

@@ -41,9 +41,9 @@ _JOB_ROWS_MAX = 5_000
 That is a few pages, so a client's request soon gets the slot.
 """
 _RECENT_NS = HOUR_NS
-"""How far back each comparison reads.
+"""How far back the periodic search for holes reads the tables.
 
-Whole required ranges are reread at this interval, to notice imports and deletions.
+Each recording's whole time is also reread at this interval, to notice imports and deletions.
 """
 _TAILS_MIN = 1_500
 _TURNS_MAX = 5
