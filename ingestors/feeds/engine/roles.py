@@ -28,7 +28,7 @@ from relay.model.periods import SECOND_NS
 from relay.protocol.deadlines import RELEASE_NS
 from relay.protocol.v1.work_pb2 import FeedCut
 
-__all__ = ["Active", "AttemptRole", "Ended", "HandingOverRole", "OvertakenRole", "Shadow", "Successor"]
+__all__ = ["Active", "AttemptRole", "Ended", "Leaving", "OvertakenRole", "Shadow", "Successor"]
 
 _DISMISSAL_NS = 30 * SECOND_NS
 """An interrupted shadow ends by itself after this, because a manager of 0.4.0 does not stop it."""
@@ -147,7 +147,7 @@ class Active(AttemptRole):
     def on_release(self, successor: Successor | None, now_ns: int) -> AttemptRole:
         if successor is None:
             return Active(self._feed, self._log, self.standby)
-        return HandingOverRole(self._feed, self._log, self.standby, successor, until_ns=now_ns + RELEASE_NS)
+        return Leaving(self._feed, self._log, self.standby, successor, until_ns=now_ns + RELEASE_NS)
 
     def on_standby(self, standby: Successor | None) -> AttemptRole:
         if standby is None:
@@ -184,7 +184,7 @@ class Active(AttemptRole):
         return Ended(self._feed, self._log, cut=cut, standby=standby)
 
 
-class HandingOverRole(Active):
+class Leaving(Active):
     """The role of an attempt that publishes until it has passed its successor's start, or until ``until_ns``."""
 
     def __init__(

@@ -105,7 +105,9 @@ def losing_files(world, monkeypatch, tmp_path):
     [path] = {*BulkWriter(world.tables).view("ticks", "").snapshot().plain_files([(MARKET.ticker, ALWAYS)])}
     link.symlink_to(path)
     monkeypatch.setattr("relay.tables.read.series_snapshot.SeriesSnapshot.plain_files", lambda *_: [str(link)])
-    monkeypatch.setattr(Views, "give_up", lambda _, name: link.unlink(missing_ok=True) if name == "later" else None)
+    monkeypatch.setattr(
+        Views, "release_name", lambda _, name: link.unlink(missing_ok=True) if name == "later" else None
+    )
     with world.client(reader_endpoint="off") as client:
         yield client
 
