@@ -24,10 +24,11 @@ def unpack_source(folder: Path, commit: str) -> bool:
     return True
 
 
-def install_release(folder: Path, commit: str = RELEASE) -> dict[str, str] | None:
+def install_release(folder: Path, commit: str = RELEASE, *, with_accelerator: bool = False) -> dict[str, str] | None:
     """Install its Python packages; return the environment that selects them, or None if the clone lacks the commit.
 
-    It shares this checkout's dependencies and accelerator.
+    It shares this checkout's dependencies. Without ``with_accelerator`` it shares the accelerator too, which is only
+    right for a release that uses no lanes for quotes and books.
     """
     source, site, tools = folder / "source", folder / "site", Path(sys.executable).parent
     if not unpack_source(source, commit):
@@ -41,7 +42,18 @@ def install_release(folder: Path, commit: str = RELEASE) -> dict[str, str] | Non
         f"--target={site}",
     ]
     path = {"PATH": f"{tools}{os.pathsep}{os.environ['PATH']}"}
-    subprocess.run(
-        [tools / "uv", "pip", "install", *options, source, source / "clients/python"], env=os.environ | path, check=True
-    )
+    packages = [source, source / "clients/python"]
+    if with_accelerator:
+        packages.append(_accelerator_wheel(source, commit))
+    subprocess.run([tools / "uv", "pip", "install", *options, *packages], env=os.environ | path, check=True)
     return {"PYTHONPATH": str(site), "PYTHONSAFEPATH": "1"}
+
+
+def _accelerator_wheel(source: Path, commit: str) -> Path:
+    """Return a release's accelerator. It is built once, because that takes minutes."""
+    kept = ROOT / ".cache" / "accelerators" / commit
+    if not any(kept.glob("*.whl")):
+        maturin = str(Path(sys.executable).with_name("maturin"))
+        command = [maturin, "build", "--quiet", "--release", "--locked", "--compatibility=linux", f"--out={kept}"]
+        subprocess.run(command, cwd=source / "accelerator", check=True)
+    return next(kept.glob("*.whl"))

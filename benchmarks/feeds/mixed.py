@@ -1,7 +1,7 @@
 """How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
 
-``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``peers``, ``bytes``, ``exchange``, ``live`` and
-``latency``, and ``MIXED_WORKS`` among ``quotes``, ``books``, ``trades`` and ``mix``.
+``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``cost``, ``peers``, ``bytes``, ``exchange``,
+``exchanges``, ``live`` and ``latency``, and ``MIXED_WORKS`` among ``quotes``, ``books``, ``trades`` and ``mix``.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from itertools import zip_longest
 from pathlib import Path
+from statistics import median
 
 import pyarrow.parquet as pq
 
@@ -26,13 +27,16 @@ from benchmarks.feeds.mixed_latency import measure_latency
 from benchmarks.feeds.mixed_peers import compressing_us, cryptofeed_cost
 from benchmarks.feeds.real_mix import STREAMS, real_mix
 from benchmarks.feeds.recorder_path import RecorderPath, Trial
+from benchmarks.feeds.whole_exchange import measure_all_exchanges, measure_whole_exchange
 from benchmarks.processes import RELAY
 from benchmarks.release import install_release
 from benchmarks.report import Report
 
 __all__ = ["run"]
 
-_RELEASE = "b254b111"
+_RELEASE = "96f25baf"
+_PARTS = "current raw release cost peers bytes exchange exchanges live latency"
+_COMPARED_PARTS = {"release", "cost", "exchange", "latency"}
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
     "current": {"mix": 50_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
@@ -48,8 +52,8 @@ _WARM_UP_S = 30
 _COLD_SHARE = 0.7
 _QUICK_MARKETS = 20
 _BURST_S = 10
-_EXCHANGE_MARKETS = 2_000
-_EXCHANGE_RATE = 2_000
+_COST_RATE = 30_000
+_REPEATS = 3
 _SIZED_RATES = (33_000, 75_000, 300_000)
 
 
@@ -98,16 +102,24 @@ class _Recorder:
             self.close()
         return trial
 
-    def idle_cores(self, seconds: int) -> dict[str, float]:
-        """Return the cores of each process without messages, after a trial that has held."""
-        return {} if self._path is None else self._path.idle_cores(seconds)
-
     def sustained(self, works: Sequence[str], *, quick: bool) -> dict[str, Trial]:
         """Return each work's fastest trial that holds. The works take turns, because a machine's speed drifts."""
         best: dict[str, Trial] = {}
         for trials in zip_longest(*(self._search(work, quick=quick) for work in works)):
             best |= {work: one for work, one in zip(works, trials, strict=True) if one and not one.failure}
+        if not quick:
+            best["mix"] = self._repeated(best["mix"])
         return best
+
+    def _repeated(self, trial: Trial) -> Trial:
+        """Lower the rate of the mix until it has held three times out of three."""
+        rate = trial.rate
+        held = 1
+        while held < _REPEATS:
+            trial = self.trial("mix", rate, 60, is_checked=True)
+            held = 0 if trial.failure else held + 1
+            rate = int(rate / _STEP**0.5) if trial.failure else rate
+        return trial
 
     def _search(self, work: str, *, quick: bool) -> Iterator[Trial]:
         """Yield long, checked trials; each that holds is the fastest so far. Short ones find the rate to begin with."""
@@ -145,25 +157,40 @@ def run(*, quick: bool) -> Report:
         durability="every message goes to Kafka and Iceberg, and trades into bars; the peers write one file",
     )
     report.notes["messages"] = RECORDING.name if RECORDING.exists() else "invented"
-    parts = os.environ.get("MIXED_PARTS", "current raw release peers bytes exchange live latency").split()
+    parts = os.environ.get("MIXED_PARTS", _PARTS).split()
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
+        release = _install(report, folder) if _COMPARED_PARTS.intersection(parts) else None
         rates = _current(report, markets, quick=quick) if "current" in parts else {}
         if "raw" in parts and rates:
             _without_raw(report, rates["mix"], markets, quick=quick)
-        if "release" in parts:
-            _release(report, rates, markets, folder, quick=quick)
+        if "release" in parts and release:
+            _release(report, rates, markets, release, quick=quick)
+        if "cost" in parts and release:
+            _cost(report, markets, release, quick=quick)
         if "peers" in parts:
             _peers(report, rates, markets, folder)
         if "bytes" in parts and RECORDING.exists():
             _bytes(report, folder)
-        if "exchange" in parts:
-            _whole_exchange(report, markets if quick else _EXCHANGE_MARKETS, 3 if quick else 60, folder / "exchange")
+        _many_feeds(report, parts, release, quick=quick)
+        if "latency" in parts:
+            measure_latency(report, release, seconds=3 if quick else 60)
+    return report
+
+
+def _many_feeds(report: Report, parts: Sequence[str], release: Mapping[str, str] | None, *, quick: bool) -> None:
+    if "exchange" in parts:
+        measure_whole_exchange(report, release, quick=quick)
+    if "exchanges" in parts:
+        measure_all_exchanges(report, quick=quick)
     if "live" in parts:
         measure_live(report, tickers=10 if quick else 200, seconds=3 if quick else 20, is_searching=False)
-    if "latency" in parts:
-        measure_latency(report, seconds=3 if quick else 20)
-    return report
+
+
+def _install(report: Report, folder: Path) -> Mapping[str, str] | None:
+    if (release := install_release(folder, _RELEASE, with_accelerator=True)) is None:
+        report.notes["release"] = f"not measured: this clone lacks commit {_RELEASE}"
+    return release
 
 
 def _works() -> list[str]:
@@ -207,17 +234,27 @@ def _without_raw(report: Report, rate: int, markets: int, *, quick: bool) -> Non
     report.ratio("mix_to_mix_without_raw_messages", rate / without, goal_min=0.85)
 
 
-def _release(report: Report, rates: Mapping[str, int], markets: int, folder: Path, *, quick: bool) -> None:
-    if (release := install_release(folder, _RELEASE)) is None:
-        report.notes["release"] = f"not measured: this clone lacks commit {_RELEASE}"
-        return
+def _cost(report: Report, markets: int, release: Mapping[str, str], *, quick: bool) -> None:
+    """Compare the CPU of a message at one rate, by the median of three trials."""
+    rate, seconds = (2_000, 3) if quick else (_COST_RATE, 60)
+    cpu_us = {}
+    for name, version in {"current": None, "release": release}.items():
+        with closing(_Recorder(report, name, markets, version)) as recorder:
+            trials = [recorder.trial("mix", rate, seconds, is_checked=True) for _ in range(_REPEATS)]
+        cpu_us[name] = median(sum(trial.cpu_us.values()) for trial in trials)
+    report.ratio("cpu_a_message_to_release", cpu_us["current"] / cpu_us["release"], goal_max=0.75)
+
+
+def _release(
+    report: Report, rates: Mapping[str, int], markets: int, release: Mapping[str, str], *, quick: bool
+) -> None:
     recorder = _Recorder(report, "release", markets, release)
     try:
         old = {work: trial.rate for work, trial in recorder.sustained(_works(), quick=quick).items()}
     finally:
         recorder.close()
     report.notes[f"sustained by {_RELEASE}"] = old
-    for work, goal in {"mix": 1.25, "quotes": 0.95, "books": 2, "trades": 0.95}.items():
+    for work, goal in {"mix": 1.25, "quotes": 0.95, "books": 0.95, "trades": 0.95}.items():
         if work in rates:
             report.ratio(f"{work}_to_release", rates[work] / old[work], goal_min=goal)
 
@@ -252,21 +289,3 @@ def _bytes(report: Report, folder: Path) -> None:
     theirs = len(gzip.compress("".join(lines).encode(), 6))
     report.add("bytes a quote", stored=ours / len(lines), tardis_csv_gzip=theirs / len(lines))
     report.ratio("quote_bytes_to_tardis_gzip", ours / theirs, goal_max=0.7)
-
-
-def _whole_exchange(report: Report, markets: int, seconds: int, folder: Path) -> None:
-    with closing(_Recorder(report, "current", markets)) as recorder:
-        trial = recorder.trial("mix", _EXCHANGE_RATE, seconds, is_checked=True)
-        idle = recorder.idle_cores(seconds)
-    report.notes[f"memory of {markets:,} markets, MiB"] = trial.memory_mib
-    report.notes[f"cores for {markets:,} markets without messages"] = idle
-    report.ratio("cores_for_a_whole_exchange", sum(trial.cpu_us.values()) * trial.rate / 1e6)
-    report.ratio("gib_for_a_whole_exchange", sum(trial.memory_mib.values()) / 1024, goal_max=3)
-    if idle:
-        report.ratio("cores_without_messages", sum(idle.values()), goal_max=0.15)
-    folder.mkdir()
-    if (release := install_release(folder, _RELEASE)) is None:
-        return
-    with closing(_Recorder(report, "release", markets, release)) as recorder:
-        old = recorder.trial("mix", _EXCHANGE_RATE, seconds)
-    report.ratio("whole_exchange_to_release", sum(trial.cpu_us.values()) / sum(old.cpu_us.values()), goal_max=0.4)

@@ -2,7 +2,8 @@
 
 Its sockets use TLS and writes of a few messages, as a real feed does. ``/api/v3/tls`` names their port and certificate.
 
-``python -m benchmarks.feeds.mixed_exchange PORT MARKETS FOLDER``. ``GET /rate/N`` sets the messages a second, and
+``python -m benchmarks.feeds.mixed_exchange PORT MARKETS FOLDER [SPREAD_RATE]``.
+``GET /rate/N`` sets the messages a second, and
 ``/api/v3/kinds/tick,quote`` which kinds play while the rate is 0. ``/api/v3/truth`` says what has been sent, and
 ``/api/v3/cut/PORT,PORT`` makes the connections from these ports half-open. A message carries the time at which it was
 due, and none is dropped, so a consumer that holds the sender up is charged for it.
@@ -116,6 +117,8 @@ class _Frames:
     def between(self, first: int, end: int) -> list[memoryview]:
         """Return the frames among a range of the track's messages, in the pieces in which they are written."""
         last = self._ranks[end]
+        if self._ranks[first] == last:
+            return []
         edges = [*self._offsets[self._ranks[first] : last : _WRITE_MAX], self._offsets[last]]
         return [self._view[start:stop] for start, stop in pairwise(edges)]
 
@@ -161,11 +164,11 @@ class _Mixed(Server):
     # Old orders in the recorded book are finer than the market's step, and such a delta is stored as a whole book.
     step_size = "0.000001"
 
-    def __init__(self, tickers: int, folder: Path) -> None:
+    def __init__(self, tickers: int, folder: Path, spread_rate: int = 0) -> None:
         super().__init__(tickers)
         self._certificate = certificate(folder)
         self._changing = threading.Lock()
-        mix = real_mix(tickers)
+        mix = real_mix(tickers, spread_rate)
         self._book = mix.book
         self._tracks = {kind: _Track([one for one in mix.messages if one.kind == kind]) for kind in STREAMS}
         self._cycle_s = mix.messages[-1].at_s + _PAUSE_S
@@ -311,4 +314,4 @@ class _Mixed(Server):
 
 
 if __name__ == "__main__":
-    asyncio.run(serve(int(sys.argv[1]), _Mixed(int(sys.argv[2]), Path(sys.argv[3]))))
+    asyncio.run(serve(int(sys.argv[1]), _Mixed(int(sys.argv[2]), Path(sys.argv[3]), *map(int, sys.argv[4:]))))

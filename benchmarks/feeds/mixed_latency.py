@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 
 from benchmarks.feeds.recorder_path import RecorderPath
 from benchmarks.report import Latency, Report
@@ -14,11 +15,23 @@ _MARKETS = 20
 _RATE = 1_000
 
 
-def measure_latency(report: Report, *, seconds: int) -> None:
+def measure_latency(report: Report, release: Mapping[str, str] | None, *, seconds: int) -> None:
+    """Measure this checkout's platform, and a release's if one is given. The client is always this checkout's."""
+    ours = _latencies(report, None, seconds)
+    report.ratio("quote_p50_to_trade_p50", ours[Quote].p_us(50) / ours[Tick].p_us(50), goal_max=1.2)
+    if release is None:
+        return
+    for kind, theirs in _latencies(report, release, seconds).items():
+        for percentile in (50, 99):
+            ratio = ours[kind].p_us(percentile) / theirs.p_us(percentile)
+            report.ratio(f"{kind.__name__.lower()}_p{percentile}_to_release", ratio, goal_max=1.1)
+
+
+def _latencies(report: Report, release: Mapping[str, str] | None, seconds: int) -> dict[type, Latency]:
     """Play the real mix to one subscription. Binance's spot quotes have no time, so both kinds count from receipt."""
-    latencies = {Tick: Latency(), Quote: Latency()}
+    latencies: dict[type, Latency] = {Tick: Latency(), Quote: Latency()}
     with RecorderPath(_MARKETS) as path:
-        path.start()
+        path.start(release)
         path.trial(_RATE, seconds, may_lag=True)
         request_port, subscribe_port = map(int, path.address.split(","))
         settings = ClientSettings(request_port=request_port, subscribe_port=subscribe_port)
@@ -32,6 +45,7 @@ def measure_latency(report: Report, *, seconds: int) -> None:
                     break
                 if isinstance(item, Tick | Quote) and item.received_ns > start_ns:
                     latencies[type(item)].record_ns(now_ns - item.received_ns)
-    report.add("a trade, from receipt to the client", **latencies[Tick].row())
-    report.add("a quote, from receipt to the client", **latencies[Quote].row())
-    report.ratio("quote_p50_to_trade_p50", latencies[Quote].p_us(50) / latencies[Tick].p_us(50), goal_max=1.2)
+    name = "release" if release else "current"
+    report.add(f"{name}, a trade, from receipt to the client", **latencies[Tick].row())
+    report.add(f"{name}, a quote, from receipt to the client", **latencies[Quote].row())
+    return latencies

@@ -3,6 +3,9 @@
 Each tenth of a second of the recording goes to one market, drawn by Zipf's law. A market's deltas are played forwards
 and then undone, so that its book is the same at the start of each cycle. Without the recording, messages are invented.
 
+At a few thousand messages a second, that would leave 3 % of a whole exchange's feeds active in a second. Real captures
+have 21 % and more. So the mix can also be *spread*: each message of a second then goes to a different feed.
+
 The platform compares a silent market's last quote with its book and with REST. So that they agree, each book has fixed
 best levels between its recorded sides, and the last quote of each burst shows those.
 """
@@ -14,6 +17,7 @@ import json
 import os
 import random
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, NamedTuple
@@ -30,6 +34,8 @@ BEST = {"b": "100000.00000000", "B": "1.00000000", "a": "100000.01000000", "A": 
 _BURST_S = 0.1
 _DELTAS_MAX = 200
 """Played before they are undone."""
+_Event = tuple[float, str, dict[str, Any]]
+_Placed = tuple[str, int, float, dict[str, Any]]
 
 
 class Message(NamedTuple):
@@ -55,19 +61,14 @@ class Mix:
     book: Levels
 
 
-def real_mix(markets: int) -> Mix:
-    """Return the cycle for so many markets."""
+def real_mix(markets: int, spread_rate: int = 0) -> Mix:
+    """Return the cycle for so many markets. With ``spread_rate``, it is spread for so many messages a second."""
     events = _recorded() if RECORDING.exists() else _invented()
-    bursts = int(events[-1][0] / _BURST_S) + 1
-    owners = random.Random(1).choices(range(markets), [1 / rank for rank in range(1, markets + 1)], k=bursts)
-    placed = [(kind, owners[int(at_s / _BURST_S)], at_s, fields) for at_s, kind, fields in events]
+    placed = list(_spread(events, markets, spread_rate)) if spread_rate else _in_bursts(events, markets)
     recorded_book, recorded_deltas = book_cycle(_DELTAS_MAX)
     bids, asks = _with_raised_asks(recorded_book)
     book = [[[BEST["b"], BEST["B"]], *bids], [[BEST["a"], BEST["A"]], *asks]]
     deltas = list(map(_with_raised_asks, recorded_deltas))
-    last_quotes = {int(at_s / _BURST_S): fields for at_s, kind, fields in events if kind == "quote"}
-    for fields in last_quotes.values():
-        fields.update(BEST)
     counts = Counter(market for kind, market, _, _ in placed if kind == "book")
     loops = {market: iter(_closed_loops(deltas, count)) for market, count in counts.items()}
     messages = []
@@ -90,6 +91,26 @@ def text_of(message: Message, number: int, time: int) -> bytes:
     return json.dumps(whole, separators=(",", ":")).encode()
 
 
+def _in_bursts(events: list[_Event], markets: int) -> list[_Placed]:
+    bursts = int(events[-1][0] / _BURST_S) + 1
+    owners = random.Random(1).choices(range(markets), [1 / rank for rank in range(1, markets + 1)], k=bursts)
+    last_quotes = {int(at_s / _BURST_S): fields for at_s, kind, fields in events if kind == "quote"}
+    for fields in last_quotes.values():
+        fields.update(BEST)
+    return [(kind, owners[int(at_s / _BURST_S)], at_s, fields) for at_s, kind, fields in events]
+
+
+def _spread(events: list[_Event], markets: int, rate: int) -> Iterator[_Placed]:
+    """Give each second's messages of a kind to different markets, which are drawn by Zipf's law for all kinds."""
+    draw = random.Random(1)
+    for first in range(0, len(events), rate):
+        active = sorted(range(markets), key=lambda market: draw.expovariate(1 / (market + 1)))
+        taken = Counter[str]()
+        for index, (_, kind, fields) in enumerate(events[first : first + rate], first):
+            yield kind, active[taken[kind] % markets], index / rate, BEST if kind == "quote" else fields
+            taken[kind] += 1
+
+
 def _with_raised_asks(levels: Levels) -> Levels:
     bids, asks = levels
     return [bids, [[str(Decimal(price) + Decimal(BEST["a"])), amount] for price, amount, *_ in asks]]
@@ -103,7 +124,7 @@ def _closed_loops(deltas: list[Levels], count: int) -> list[Levels]:
     return loops + [[[], []]] * (count - len(loops))
 
 
-def _recorded() -> list[tuple[float, str, dict[str, Any]]]:
+def _recorded() -> list[_Event]:
     kinds = {stream: kind for kind, stream in STREAMS.items()}
     kept = {"tick": ("p", "q", "m", "M"), "quote": ("b", "B", "a", "A"), "book": ()}
     events = []
@@ -118,7 +139,7 @@ def _recorded() -> list[tuple[float, str, dict[str, Any]]]:
     return [(at_s - events[0][0], kind, fields) for at_s, kind, fields in events]
 
 
-def _invented() -> list[tuple[float, str, dict[str, Any]]]:
+def _invented() -> list[_Event]:
     draw = random.Random(1)
     events = []
     for at in range(20_000):

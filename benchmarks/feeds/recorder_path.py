@@ -78,12 +78,15 @@ class Trial(NamedTuple):
 class RecorderPath(TickPath):
     """Records every kind of every market. No client is connected.
 
+    Args:
+        spread_rate: see :func:`~benchmarks.feeds.real_mix.real_mix`.
+
     Attributes:
         socket_port: of the exchange's sockets, which use TLS.
     """
 
-    def __init__(self, markets: int) -> None:
-        super().__init__(markets, "benchmarks.feeds.mixed_exchange")
+    def __init__(self, markets: int, spread_rate: int = 0) -> None:
+        super().__init__(markets, "benchmarks.feeds.mixed_exchange", str(spread_rate))
         self._kinds: Sequence[str] = tuple(STREAMS)
         tls = self.ask("tls")
         self.socket_port: int = tls["port"]
@@ -100,7 +103,19 @@ class RecorderPath(TickPath):
         keeps_raw: bool = True,
         more: Mapping[str, str] | None = None,
     ) -> None:
-        """Return once every feed is subscribed and every book has its snapshot. A release is given enough slots."""
+        """Start the platform, and :meth:`record`."""
+        self.start_empty(release, ingestors=ingestors, keeps_raw=keeps_raw, more=more)
+        self.record()
+
+    def start_empty(
+        self,
+        release: Mapping[str, str] | None = None,
+        *,
+        ingestors: int = 1,
+        keeps_raw: bool = True,
+        more: Mapping[str, str] | None = None,
+    ) -> None:
+        """Start the platform without a recording. A release is given enough slots."""
         markets = len(self.exchange.symbols)
         settings = {
             # For the defaults of a real recording. Both URLs are the stand-in's, so no exchange is asked.
@@ -114,10 +129,15 @@ class RecorderPath(TickPath):
         if not release and not keeps_raw:
             settings["RELAY_INGESTOR_RAW_DAYS"] = "0"
         self.start_platform(release, more=settings, slots=len(STREAMS) * markets if release else None)
+        await_class_archive(self.data_folder)
+
+    def record(self) -> None:
+        """Add the recording. Return once every feed is subscribed and every book has its snapshot."""
+        markets = len(self.exchange.symbols)
         request_port, subscribe_port = self.address.split(",")
         command = [*RELAY, "record", "add", "*.BINANCE", *(f"--kind={kind}" for kind in STREAMS)]
         command += [f"--request-port={request_port}", f"--subscribe-port={subscribe_port}"]
-        subprocess.run(command, env=os.environ | dict(release or {}), check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(command, env=os.environ | self._release, check=True, stdout=subprocess.DEVNULL)
 
         def is_subscribed() -> bool:
             time.sleep(0.5)
@@ -125,7 +145,6 @@ class RecorderPath(TickPath):
             return bool(truth["streams"] >= len(STREAMS) * markets and truth["snapshots"] >= markets)
 
         wait_for(is_subscribed, what="the subscriptions and snapshots", within_s=900)
-        await_class_archive(self.data_folder)
 
     def deepen_books(self) -> None:
         """Wait for the deeper snapshots. A book gets its own once the first messages have dated it."""
@@ -136,12 +155,6 @@ class RecorderPath(TickPath):
             return bool(self.ask("truth")["snapshots"] == before)
 
         wait_for(is_deepened, what="the deeper snapshots", within_s=900)
-
-    def idle_cores(self, seconds: int) -> dict[str, float]:
-        """Return the cores that each process uses while the exchange sends no messages."""
-        before = self.cpu_seconds()
-        time.sleep(seconds)
-        return {part: round((used - before[part]) / seconds, 3) for part, used in self.cpu_seconds().items()}
 
     def play(self, kinds: Sequence[str]) -> None:
         """Choose the kinds that the exchange sends."""

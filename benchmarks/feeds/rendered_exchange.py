@@ -51,10 +51,10 @@ class RenderedExchange:
 
 
 @contextlib.contextmanager
-def rendered_exchange(tickers: int, folder: Path, module: str = __name__) -> Iterator[RenderedExchange]:
+def rendered_exchange(tickers: int, folder: Path, module: str = __name__, *options: str) -> Iterator[RenderedExchange]:
     """Run it for the length of a block."""
     port = int(endpoint().rpartition(":")[2])
-    command = [sys.executable, "-m", module, str(port), str(tickers), str(folder)]
+    command = [sys.executable, "-m", module, str(port), str(tickers), str(folder), *options]
     with running(command, log=folder / "exchange.log") as process:
         wait_for(process.net_connections, what="the exchange")
         yield RenderedExchange(port, [f"C{n:04}/USDT" for n in range(tickers)], process)

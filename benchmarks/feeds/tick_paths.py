@@ -30,10 +30,10 @@ class TickPath(ExitStack):
         address: where a consumer connects.
     """
 
-    def __init__(self, tickers: int, exchange: str = "benchmarks.feeds.rendered_exchange") -> None:
+    def __init__(self, tickers: int, exchange: str = "benchmarks.feeds.rendered_exchange", *options: str) -> None:
         super().__init__()
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        self.exchange = self.enter_context(rendered_exchange(tickers, self._folder, exchange))
+        self.exchange = self.enter_context(rendered_exchange(tickers, self._folder, exchange, *options))
         self.processes: dict[str, psutil.Process] = {}
         self.data_folder = self._folder / "data"
         self.ports: dict[str, str] = {}

@@ -1,0 +1,135 @@
+"""What thousands of recorded markets cost: at the start, in the steady state, and without messages.
+
+The mix is spread, so 2,000 messages a second keep a third of the feeds of 2,000 markets active. Nothing asks the
+platform for its status during a period, because that would be measured too.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from benchmarks.feeds.cpu_causes import sampled_causes
+from benchmarks.feeds.recorder_path import RecorderPath
+from benchmarks.processes import ROOT, cpu_seconds
+from benchmarks.report import Report
+
+__all__ = ["ExchangeRun", "Workload", "measure_all_exchanges", "measure_whole_exchange"]
+
+_STACKS = ROOT / ".cache" / "stacks"
+_SHOWN_CORES_MIN = 0.001
+
+
+class Workload(NamedTuple):
+    """The size of a run.
+
+    Attributes:
+        start_s: from ``record add`` until the steady state.
+        steady_s: of each later period. It is also the compaction's interval, so that each period has one.
+    """
+
+    markets: int
+    rate: int
+    start_s: int = 900
+    steady_s: int = 600
+
+
+_QUICK = Workload(20, 20, start_s=10, steady_s=10)
+
+
+class ExchangeRun:
+    """One platform that records all markets, and the periods measured on it. Each returns the cores by process."""
+
+    def __init__(self, report: Report, name: str, path: RecorderPath, workload: Workload) -> None:
+        self._report = report
+        self._name = f"{name}, {workload.markets:,} markets"
+        self._path = path
+        self._workload = workload
+        self.difference = ""
+        """How the tables differ from what was sent; empty if they do not."""
+
+    def start(self, release: Mapping[str, str] | None = None) -> dict[str, float]:
+        """Start the platform, and measure from ``record add`` on. Messages begin once all feeds are subscribed."""
+        path = self._path
+        workload = self._workload
+        path.start_empty(release, more={"RELAY_JOB_MAINTENANCE_COMPACTION_SECONDS": str(workload.steady_s)})
+        self._sent = path.ask("truth")["sent"]
+
+        def begin() -> None:
+            path.record()
+            self._began_ns = time.time_ns()
+            path.exchange.set_rate(workload.rate)
+
+        return self._measure("the start", workload.start_s, begin)
+
+    def steady(self) -> dict[str, float]:
+        """Measure with messages. Then stop them, and compare the tables with all that was sent since the start."""
+        cores = self._measure(f"{self._workload.rate:,} a second", self._workload.steady_s)
+        self._report.notes[f"{self._name}: memory, MiB"] = self._path.memory_mib()
+        self._path.exchange.set_rate(0)
+        time.sleep(1)
+        self.difference = self._path.difference(self._sent, self._began_ns)
+        self._report.notes[f"{self._name}: tables"] = self.difference or "equal to what was sent"
+        return cores
+
+    def idle(self) -> dict[str, float]:
+        """Measure without messages."""
+        return self._measure("no messages", self._workload.steady_s)
+
+    def _measure(self, period: str, seconds: int, begin: Callable[[], None] = lambda: None) -> dict[str, float]:
+        path = self._path
+        case = f"{self._name}, {period}"
+        with sampled_causes(path.processes, _STACKS / case, seconds) as causes:
+            before = path.cpu_seconds()
+            exchange_s = cpu_seconds(path.exchange.process)
+            began = time.monotonic()
+            begin()
+            time.sleep(max(0, began + seconds - time.monotonic()))
+            took_s = time.monotonic() - began
+            cores = _cores({part: used - before[part] for part, used in path.cpu_seconds().items()}, took_s)
+            exchange_cores = (cpu_seconds(path.exchange.process) - exchange_s) / took_s
+        self._report.add(
+            case,
+            seconds=round(took_s),
+            cores=round(sum(cores.values()), 3),
+            by_process=cores,
+            by_cause={part: _cores(used, took_s) for part, used in causes.items()},
+            exchange_cores=round(exchange_cores, 3),
+        )
+        sys.stderr.write(f"{self._report.rows[-1]}\n")
+        return cores
+
+
+def measure_whole_exchange(report: Report, release: Mapping[str, str] | None, *, quick: bool) -> None:
+    """Record 2,000 markets with this checkout, and with a release if one is given."""
+    workload = _QUICK if quick else Workload(2_000, 2_000)
+    ours = _three_periods(report, workload, None)
+    if release is None:
+        return
+    theirs = _three_periods(report, workload, release)
+    for period, goal in {"start": 0.6, "steady": 0.5, "idle": 0.45}.items():
+        report.ratio(f"{period}_cpu_to_release", ours[period] / theirs[period], goal_max=goal)
+
+
+def measure_all_exchanges(report: Report, *, quick: bool) -> None:
+    """Record 10,000 markets, about as many as all supported exchanges have."""
+    workload = _QUICK if quick else Workload(10_000, 5_000)
+    with RecorderPath(workload.markets, workload.rate) as path:
+        run = ExchangeRun(report, "current", path, workload)
+        run.start()
+        cores = run.steady()
+    report.ratio("all_exchanges_are_recorded_whole", float(not run.difference), goal_min=1)
+    report.ratio("manager_cores_for_all_exchanges", cores.get("manager", 0), goal_max=0.2)
+
+
+def _three_periods(report: Report, workload: Workload, release: Mapping[str, str] | None) -> dict[str, float]:
+    with RecorderPath(workload.markets, workload.rate) as path:
+        run = ExchangeRun(report, "release" if release else "current", path, workload)
+        periods = {"start": run.start(release), "steady": run.steady(), "idle": run.idle()}
+    return {period: sum(cores.values()) for period, cores in periods.items()}
+
+
+def _cores(seconds: Mapping[str, float], took_s: float) -> dict[str, float]:
+    return {name: round(used / took_s, 3) for name, used in seconds.items() if used / took_s >= _SHOWN_CORES_MIN}
