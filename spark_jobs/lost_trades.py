@@ -88,8 +88,10 @@ class HoleFinder(msgspec.Struct, omit_defaults=True):
         """Return the ids up to the feed's position ``last`` that have not arrived and are in no declared gap."""
         if self.floor is None:
             self.floor = self.checked = last
-        absent = _missing_id_ranges(self.checked + 1, last, seen, [*self.declared, *self.given_up])
-        found = _enclosing_gap(absent, min(self.checked_ns, time_ns), time_ns)
+        found = []
+        if last > self.checked:
+            absent = _missing_id_ranges(self.checked + 1, last, seen, [*self.declared, *self.given_up])
+            found = _enclosing_gap(absent, min(self.checked_ns, time_ns), time_ns)
         if last >= self.checked:
             self.checked = last
             self.checked_ns = max(self.checked_ns, time_ns)
@@ -110,7 +112,9 @@ def _missing_id_ranges(
     first: int, last: int, seen: IntervalSet, excused: list[tuple[int, int]]
 ) -> list[tuple[int, int]]:
     absent = seen.absent(first, last) if first <= last else []
-    others = IntervalSet(excused if absent else ())
+    if not absent:
+        return []
+    others = IntervalSet(excused)
     return [part for span in absent for part in others.absent(*span)]
 
 

@@ -29,7 +29,16 @@ from spark_jobs.bars.engine.values import BarRules, PendingBucket, RecomputeRequ
 from spark_jobs.bars.messages import BarKey, FinalBar, key_of
 from spark_jobs.bars.period_leases import WantedPeriods
 from spark_jobs.bars.publisher import BarPublisher
-from spark_jobs.bars.step import BarGauges, BarParameters, BarResult, BarShard, bars_step, redistribute_shards
+from spark_jobs.bars.step import (
+    THROTTLE_NS,
+    UNTHROTTLED_TICKERS_MAX,
+    BarGauges,
+    BarParameters,
+    BarResult,
+    BarShard,
+    bars_step,
+    redistribute_shards,
+)
 from spark_jobs.runtime.records import NO_RECORDS, record_tables
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.state.job_snapshots import JobSnapshots
@@ -59,6 +68,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
             driver_ticks_max=ticks_max,
             control_topic=context.topic(CONTROL_TOPIC),
             save_seconds=settings.bars_state_seconds,
+            keeps_state_on_executors=context.is_cluster,
         )
         super().__init__(context, spec, bars_step)
         self._open_lake = open_lake
@@ -68,6 +78,17 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self._period_leases = WantedPeriods(settings.bars_periods)
         self._gauges: list[BarGauges] = []
         self._refetch = RefetchRequests(context, spec.name)
+        self._stepped_ns = 0
+
+    @property
+    def linger_ms(self) -> int:
+        """Many tickers are processed only as often as their running bars are published, unless one has a subscriber."""
+        # Where the driver's limit is low, longer micro-batches would go to executors, which costs more than it saves.
+        has_low_limit = self.context.is_cluster or self.context.settings.driver_ticks_max is not None
+        is_small = sum(one.tickers for one in self._gauges) <= UNTHROTTLED_TICKERS_MAX
+        if has_low_limit or is_small or self._period_leases.has_subscribers:
+            return 0
+        return THROTTLE_NS // 1_000_000
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         context = self.context
@@ -99,7 +120,8 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[BarParameters]:
         self._renew_leases(control)
-        parameters = self._parameters()
+        parameters = self._parameters()._replace(previous_ns=self._stepped_ns)
+        self._stepped_ns = parameters.now_ns
         if executor_cores not in (0, len(self.states)):
             self.states = list(
                 redistribute_shards(list(map(encode_shard_state, self.states)), executor_cores, parameters)

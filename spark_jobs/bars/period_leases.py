@@ -50,6 +50,11 @@ class WantedPeriods:
         """How many periods are requested beyond the limit."""
         return sum(lease.refused for lease in self._leases.values())
 
+    @property
+    def has_subscribers(self) -> bool:
+        """Whether any period is leased."""
+        return any(lease.periods for lease in self._leases.values())
+
     def renew(self, ticker: str, periods: Iterable[int], *, lease_ms: int) -> None:
         """Replace a ticker's lease."""
         before = self._leases[ticker].periods if ticker in self._leases else frozenset()

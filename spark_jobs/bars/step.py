@@ -28,21 +28,35 @@ from spark_jobs.bars.engine.values import (
 from spark_jobs.bars.messages import FinalBar, message_of_bar
 from spark_jobs.bars.period_leases import TickerPeriods
 from spark_jobs.bars.runs import summed_events
+from spark_jobs.runtime.stream_job import ShardState, encode_shard_state
 
-__all__ = ["BarGauges", "BarParameters", "BarResult", "BarShard", "bars_step", "redistribute_shards"]
+__all__ = [
+    "THROTTLE_NS",
+    "UNTHROTTLED_TICKERS_MAX",
+    "BarGauges",
+    "BarParameters",
+    "BarResult",
+    "BarShard",
+    "bars_step",
+    "redistribute_shards",
+]
 
 _DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
-_UNTHROTTLED_TICKERS_MAX = 200
-_THROTTLE_NS = 5 * SECOND_NS
+UNTHROTTLED_TICKERS_MAX = 200
+THROTTLE_NS = 5 * SECOND_NS
 """In a shard with many tickers, the interval between running bars of tickers that nobody subscribes to by name."""
 
 
 class BarParameters(NamedTuple):
-    """The driver's parameters for one micro-batch. ``now_ns`` is used to close the bars of stopped feeds."""
+    """The driver's parameters for one micro-batch. ``now_ns`` is used to close the bars of stopped feeds.
+
+    ``previous_ns`` is that time of the micro-batch before, which a shard that was just decoded does not know.
+    """
 
     rules: BarRules
     periods: TickerPeriods
     now_ns: int
+    previous_ns: int = 0
 
 
 class BarGauges(NamedTuple):
@@ -96,8 +110,8 @@ class BarShard:
         self._periods = parameters.periods
         self.builder = BarBuilder(parameters.rules, self._periods_of)
         self.partitions: dict[str, int] = {}
-        self._interval: int | None = None
-        self._gauges = BarGauges()
+        self._interval = parameters.previous_ns // THROTTLE_NS
+        self._gauges: BarGauges | None = None
         self._may_have_holes: set[str] = set()
         if data:
             bars, listed, count = _DECODER.decode(data)
@@ -137,13 +151,13 @@ class BarShard:
             elif (message := _try_encode_bar(one, result)) is not None:
                 bucket = self._pending_bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
                 result.final.append((FinalBar(message, offset, partition), bucket))
-        interval = parameters.now_ns // _THROTTLE_NS
-        is_throttled = len(builder.tickers) > _UNTHROTTLED_TICKERS_MAX and interval == self._interval
+        interval = parameters.now_ns // THROTTLE_NS
+        is_throttled = len(builder.tickers) > UNTHROTTLED_TICKERS_MAX and interval == self._interval
         self._interval = interval
         running = builder.running(parameters.periods.leased if is_throttled else None)
         result.running = [message for bar in running if (message := _try_encode_bar(bar, result)) is not None]
         # The driver acts only on the holes and the deadline. The other gauges scan every ticker, so they may be stale.
-        if is_throttled:
+        if is_throttled and self._gauges is not None:
             result.gauges = self._gauges._replace(due_ns=builder.due_ns(), holes=self._holes(self._may_have_holes))
         else:
             result.gauges = self._gauges = self.gauges()
@@ -201,9 +215,9 @@ class BarShard:
         return self._periods.of(ticker)
 
 
-def bars_step(state: BarShard | bytes, parameters: BarParameters, records: pa.Table) -> tuple[BarShard, BarResult]:
+def bars_step(state: ShardState | bytes, parameters: BarParameters, records: pa.Table) -> tuple[BarShard, BarResult]:
     """Run one shard over its records of a micro-batch."""
-    shard = BarShard(state, parameters) if isinstance(state, bytes) else state
+    shard = state if isinstance(state, BarShard) else BarShard(encode_shard_state(state), parameters)
     return shard, shard.step(parameters, records)
 
 

@@ -1,4 +1,4 @@
-"""Runs a job's step on Spark's executors: states and parameters go out, states and results come back."""
+"""Runs a job's step on Spark's executors: parameters go out and results come back, as do small states."""
 
 from __future__ import annotations
 
@@ -9,12 +9,15 @@ import sys
 import tempfile
 import zipimport
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import cache, partial
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from py4j.protocol import Py4JError
+from pyspark import StorageLevel
+from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 
 from relay.errors import RetryableError
@@ -23,10 +26,10 @@ from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, count_ticks, 
 from spark_jobs.runtime.session import projection_codegen_mode
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encode_shard_state
 
-__all__ = ["LocalExecutor", "ShardOutput", "SparkBatch", "run_shard"]
+__all__ = ["ExecutorState", "LocalExecutor", "ShardOutput", "SparkBatch", "run_shard"]
 
 _COLUMNS = ("topic", "partition", "offset", "key", "value", "unix_millis(timestamp) AS time_ms")
-_OUTPUT = "shard long, output binary"
+_OUTPUT = "shard long, output binary, state binary"
 _Task = Callable[[int, pa.Table], pa.Table]
 _FREE_BYTES_MIN = 1 << 30
 """The free disk space needed to pass micro-batches as files.
@@ -35,10 +38,60 @@ With less, they could take space that the event log needs.
 """
 
 
+class _StateBlocks:
+    """The output of one micro-batch's tasks, kept in the block stores of two executors.
+
+    It never changes, so a retried task of the next micro-batch starts from the same state. It has no lineage, which
+    would grow with every micro-batch: if both copies are lost, the job fails and restores its snapshot.
+    """
+
+    def __init__(self, outputs: DataFrame) -> None:
+        self.frame = outputs.localCheckpoint(eager=False, storageLevel=StorageLevel.MEMORY_AND_DISK_2)
+        self._fetched: dict[int, bytes] = {}
+
+    def fetch(self, shard: int) -> bytes:
+        """Return a shard's state. The first call fetches those of all shards, in one Spark job."""
+        if not self._fetched:
+            try:
+                rows = self.frame.select("shard", "state").toArrow()
+            except (Py4JError, PySparkException) as error:
+                raise RetryableError(
+                    "the executors have lost the job's state; it restarts from its snapshot"
+                ) from error
+            self._fetched = dict(zip(rows["shard"].to_pylist(), rows["state"].to_pylist(), strict=True))
+            self.release()
+        return self._fetched[shard]
+
+    def release(self) -> None:
+        """Free the blocks. ``DataFrame.unpersist`` ignores a checkpoint, and Spark's cleaner waits for a full GC."""
+        with suppress(Py4JError, PySparkException):
+            self.frame._jdf.logicalPlan().rdd().unpersist(False)
+
+    @property
+    def is_fetched(self) -> bool:
+        """Whether the states have moved to the driver."""
+        return bool(self._fetched)
+
+
+class ExecutorState(NamedTuple):
+    """A shard's state that the executors hold."""
+
+    blocks: _StateBlocks
+    shard: int
+
+    def encode(self) -> bytes:
+        """Bring the state into the driver.
+
+        Raises:
+            RetryableError: the executors have lost it.
+        """
+        return self.blocks.fetch(self.shard)
+
+
 class ShardOutput(NamedTuple):
     """What a task returns for one shard."""
 
-    state: bytes
+    state: bytes | ExecutorState
     result: Any
     ranges: list[OffsetRange]
     records: int
@@ -75,38 +128,43 @@ class SparkBatch:
         session = self.frame.sparkSession
         step = job.step
         shards = len(parameters)
-        inputs = session.sparkContext.broadcast(list(zip(map(encode_shard_state, job.states), parameters, strict=True)))
+        held = _blocks_of(job.states)
+        states = [None if held else encode_shard_state(state) for state in job.states]
+        inputs = session.sparkContext.broadcast(list(zip(states, parameters, strict=True)))
 
-        def task(shard: int, records: pa.Table) -> pa.Table:
+        def task(shard: int, rows: pa.Table) -> pa.Table:
             _tune_worker()
             state, shard_parameters = inputs.value[shard]
-            output = run_shard(step, state, shard_parameters, records)
-            return pa.table({"shard": [shard], "output": [pickle.dumps(output)]})
+            if state is None:
+                [state] = rows["value"].filter(rows["offset"].is_null()).to_pylist()
+            output = run_shard(step, state, shard_parameters, _without_placeholders(rows))
+            pickled = pickle.dumps(output._replace(state=b""))
+            return pa.table({"shard": [shard], "output": [pickled], "state": [output.state]})
 
         try:
             with projection_codegen_mode(session, are_compiled=shards > 1):
-                routed = job.route(self.frame)
-                outputs = (
-                    self._run_single_shard(routed, task) if shards == 1 else self._run_per_shard(routed, shards, task)
-                ).toArrow()
+                rows = _with_placeholders(job.route(self.frame), shards, held)
+                outputs = self._run_single_shard(rows, task) if shards == 1 else self._run_per_shard(rows, shards, task)
+                return _collect_outputs(outputs, leaves_states=job.spec.keeps_state_on_executors)
         finally:
             inputs.destroy()
-        return [pickle.loads(one.as_buffer()) for one in outputs.sort_by("shard")["output"]]  # noqa: S301 - our tasks
+            if held:
+                held.release()
 
     def _run_single_shard(self, routed: DataFrame, task: _Task) -> DataFrame:
         """Run a job's only shard without a shuffle, which would compress, write and sort every record."""
 
         def run(batches):  # type: ignore[no-untyped-def]
-            yield from task(0, _without_placeholders(pa.Table.from_batches(batches))).to_batches()
+            yield from task(0, pa.Table.from_batches(batches)).to_batches()
 
-        return _with_placeholders(routed, 1).drop("shard").coalesce(1).mapInArrow(run, _OUTPUT)
+        return routed.drop("shard").coalesce(1).mapInArrow(run, _OUTPUT)
 
     def _run_per_shard(self, routed: DataFrame, shards: int, task: _Task) -> DataFrame:
         def run(rows):  # type: ignore[no-untyped-def]  # Spark would choose a calling convention by the hints
-            return task(rows["shard"][0].as_py(), _without_placeholders(rows))
+            return task(rows["shard"][0].as_py(), rows)
 
         return (
-            _with_placeholders(routed, shards)
+            routed
             # Hash partitioning would put several of the few shards into one task and leave others idle.
             .repartitionById(min(shards, self.cores), "shard")
             .groupBy("shard")
@@ -176,12 +234,34 @@ def _run_on_file(step: StepFunction[Any, Any], shard: tuple[bytes, object, str])
         return run_shard(step, state, parameters, pa.ipc.open_file(file).read_all())
 
 
-def _with_placeholders(routed: DataFrame, shards: int) -> DataFrame:
-    """Add an empty row for each shard.
+def _blocks_of(states: Sequence[object]) -> _StateBlocks | None:
+    """Return the blocks that hold the states; None if the driver has them. It always fetches all shards together."""
+    first = states[0]
+    return first.blocks if isinstance(first, ExecutorState) and not first.blocks.is_fetched else None
+
+
+def _collect_outputs(outputs: DataFrame, *, leaves_states: bool) -> list[ShardOutput]:
+    """Run the tasks, and return their outputs in shard order."""
+    if leaves_states:
+        blocks = _StateBlocks(outputs)
+        rows = blocks.frame.drop("state").toArrow().sort_by("shard")
+        states = [ExecutorState(blocks, shard) for shard in range(len(rows))]
+    else:
+        rows = outputs.toArrow().sort_by("shard")
+        states = rows["state"].to_pylist()
+    found = [pickle.loads(one.as_buffer()) for one in rows["output"]]  # noqa: S301 - our tasks
+    return [output._replace(state=state) for output, state in zip(found, states, strict=True)]
+
+
+def _with_placeholders(routed: DataFrame, shards: int, held: _StateBlocks | None) -> DataFrame:
+    """Add a row without an offset for each shard. Its value is the shard's state, if the executors hold that.
 
     Spark calls no function for a group without rows, but every shard has to return its state.
     """
-    placeholders = routed.sparkSession.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
+    if held:
+        placeholders = held.frame.selectExpr("int(shard) AS shard", "state AS value")
+    else:
+        placeholders = routed.sparkSession.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
     return routed.unionByName(placeholders, allowMissingColumns=True)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-__all__ = ["BatchSizer"]
+__all__ = ["BatchSizer", "linger_seconds"]
 
 _TARGET_S = 30
 """The intended duration of a micro-batch: half of the minute after which rows count as overdue."""
@@ -30,3 +30,9 @@ class BatchSizer:
             return
         fitting = int(records * _TARGET_S / max(seconds, 0.001))
         self.records_max = max(_RECORDS_MIN, min(fitting, records * _GROWTH_MAX))
+
+
+def linger_seconds(wanted_ms: int, *, records: int, seconds: float, records_max: int) -> float:
+    """Return how long records may collect, so that at their last rate they fill at most 3/4 of a micro-batch."""
+    filling_s = seconds * records_max * 0.75 / max(records, 1)
+    return min(wanted_ms / 1000, filling_s)

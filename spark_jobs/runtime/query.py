@@ -19,6 +19,7 @@ from relay.errors import RelayError, RetryableError
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.checkpoints import new_checkpoint
 from spark_jobs.runtime.executors import LocalExecutor, SparkBatch
+from spark_jobs.runtime.pace import linger_seconds
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.runner import OpenBatch, StreamRunner
 from spark_jobs.runtime.session import projection_codegen_mode
@@ -77,6 +78,8 @@ class JobQuery:
         self._batch_ids = count()
         self._planned = self._runner.records
         self._due_s = 0.0
+        self._started_s = 0.0
+        self._lingers_until_s = 0.0
         with ExitStack() as opened:
             opened.callback(self._runner.close)
             if restored is None:
@@ -131,7 +134,18 @@ class JobQuery:
         interval_s = self._spec.trigger_ms / 1000
         self._due_s = time.monotonic() + (interval_s - time.time() % interval_s if interval_s else 0)
         self._is_behind.clear()
-        return self._runner.process(next(self._batch_ids), open_batch)
+        started_s = time.monotonic()
+        before = self._runner.records
+        is_processed = self._runner.process(next(self._batch_ids), open_batch)
+        if records := self._runner.records - before:
+            self._lingers_until_s = started_s + linger_seconds(
+                self._runner.job.linger_ms,
+                records=records,
+                seconds=started_s - self._started_s,
+                records_max=self._spec.batch_records_max,
+            )
+            self._started_s = started_s
+        return is_processed
 
     def _run_batches_in_driver(self) -> None:
         """Run small micro-batches until Spark is needed: its planning costs more than they do (decision 0002)."""
@@ -139,6 +153,7 @@ class JobQuery:
         limit = self._spec.batch_records_max
         self._planned = min(self._planned + limit, runner.records)
         while not runner.has_backlog and not self._closing.wait(max(0.0, self._due_s - time.monotonic())):
+            self._linger()
             if not self._spec.driver_records_max:
                 return
             # Do not wait for records if Spark is needed: waiting opens a consumer, which would fetch what the executors
@@ -146,11 +161,21 @@ class JobQuery:
             if not runner.needs_spark and not self._await_records():
                 return
             before = runner.records
-            if (before - self._planned) * _AHEAD_SHARE >= limit or not self._run_batch(None):
+            ahead_max = limit if runner.job.linger_ms else limit / _AHEAD_SHARE
+            if before - self._planned >= ahead_max or not self._run_batch(None):
                 return
             if runner.records == before:
                 # The wake-up may have been a consumer error, which persists until the next read. Do not spin on it.
                 self._closing.wait(_WAIT_S / 10)
+
+    def _linger(self) -> None:
+        """Wait for the job's ``linger_ms``, or for a record of its control topic."""
+        with self._waiting:
+            while not self._closing.is_set():
+                left_s = self._lingers_until_s - time.monotonic()
+                if left_s <= 0 or self._runner.has_control_records():
+                    return
+                self._closing.wait(min(left_s, _WAIT_S))
 
     def _await_records(self) -> bool:
         with self._waiting:

@@ -137,6 +137,10 @@ class StreamRunner:
             timeout_s
         )
 
+    def has_control_records(self) -> bool:
+        """Like :meth:`has_prefetched`, for the control topic alone and without waiting."""
+        return self._spec.control_topic is not None and self._readers[self._spec.control_topic].has_prefetched()
+
     def is_behind(self) -> bool:
         """Ask the log whether it has unprocessed records."""
         ends = self.job.context.log.end_offsets

@@ -91,6 +91,7 @@ class StreamSpec:
         followed_ticks_max: on one machine, the most ticks that the driver reads from the log itself, even if executors
             then process them.
         is_paced: micro-batches are also limited by their measured time.
+        keeps_state_on_executors: between distributed micro-batches, the shards' states stay in Spark's block store.
     """
 
     name: str
@@ -104,6 +105,7 @@ class StreamSpec:
     driver_ticks_max: int = 0
     followed_ticks_max: int = 0
     is_paced: bool = False
+    keeps_state_on_executors: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +138,14 @@ class StreamJob(ABC, Generic[Parameters, Result]):
     def is_idle(self) -> bool:
         """Whether it needs no records until new parameters come."""
         return False
+
+    @property
+    def linger_ms(self) -> int:
+        """How long records may collect for the next micro-batch because nobody waits for them; 0 for ``trigger_ms``.
+
+        A record of the control topic ends the wait.
+        """
+        return 0
 
     @abstractmethod
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:

@@ -140,6 +140,9 @@ class BarSeries(msgspec.Struct):
             is_down: the feed has stopped, so open gaps hold no bar back.
             offsets: the log offsets of the ticker's newest trade and newest gap message.
         """
+        if not (self.touched or self.stored or (self.open and min(self.open) + self.period_ns <= limit_ns)):
+            self._drop_closed_before(limit_ns - keep_ns)
+            return []
         made: list[TradeBuiltBar | RecomputeRequest] = []
         for start in sorted(self.open):
             end = start + self.period_ns

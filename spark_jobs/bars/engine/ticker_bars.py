@@ -131,7 +131,7 @@ class TickerBars(msgspec.Struct):
     def _check_ids(self, heartbeat: BarHeartbeat, last: int) -> None:
         """Detect trades and gap messages that the log has lost, and update the holes and open gaps."""
         gaps = self.gaps
-        if heartbeat.attempt == self.attempt:
+        if heartbeat.attempt == self.attempt and (gaps.open or gaps.holes):
             before = list(gaps.open)
             limit_ns = heartbeat.reached_ns - FILL_WAIT_NS
             gaps.open = [gap for gap in before if gap.last is None or gap.to_ns >= limit_ns]
@@ -140,6 +140,9 @@ class TickerBars(msgspec.Struct):
             gaps.holes = [hole for hole in gaps.holes if hole not in overdue]
             gaps.overdue = [*gaps.overdue, *overdue][-_HOLES_MAX:]
         self._update_holes(self.finder.on_progress(last, heartbeat.reached_ns, self.numbers))
+        if not (gaps.open or heartbeat.is_down):
+            self.overtaken = 0
+            return
         # Close an interruption only after many heartbeats report later trades, since polling delivers trades too.
         is_overtaken = heartbeat.is_connected and any(gap.last is None and gap.first <= last for gap in gaps.open)
         self.overtaken = self.overtaken + 1 if is_overtaken else 0
@@ -163,6 +166,8 @@ class TickerBars(msgspec.Struct):
 
     def _update_holes(self, found: list[IdGap]) -> None:
         gaps = self.gaps
+        if not (found or gaps.holes or gaps.overdue):
+            return
         for hole in found:
             if not any(one.first <= hole.first and hole.last <= one.last for one in (*gaps.holes, *gaps.overdue)):
                 gaps.holes.append(hole)
