@@ -36,7 +36,8 @@ _CAUSES = {
     "timers of connections": r"connections\.py",
 }
 """The first pattern that a stack matches names its cause. They also match the files of the compared release."""
-_THREAD = re.compile(r"thread \((\d+)\)")
+_STACK = re.compile(r"thread \((\d+)\).* (\d+)")
+"""A thread, its frames and a count. A stack that changed while it was read can be garbled, and is skipped."""
 
 
 @contextmanager
@@ -86,9 +87,9 @@ def _by_cause(threads: Mapping[int, float], stacks: Path) -> dict[str, float]:
     # There is no file where the system does not let one process read another's memory.
     with suppress(FileNotFoundError):
         for line in stacks.read_text(errors="replace").splitlines():
-            if thread := _THREAD.match(line):
+            if stack := _STACK.fullmatch(line):
                 cause = next((cause for cause, pattern in _CAUSES.items() if re.search(pattern, line)), "other Python")
-                samples.setdefault(int(thread[1]), Counter())[cause] += int(line.rpartition(" ")[2])
+                samples.setdefault(int(stack[1]), Counter())[cause] += int(stack[2])
     found: dict[str, float] = {}
     for number, seconds in threads.items():
         own = samples.get(number, Counter(["threads without samples"]))
