@@ -24,6 +24,11 @@ class Timetable:
         self._seconds[name] = second
         self._names.setdefault(second, {})[name] = None
 
+    def discard(self, name: str) -> None:
+        """Remove a name, if it is there."""
+        if (second := self._seconds.pop(name, None)) is not None:
+            del self._names[second][name]
+
     def take(self, until: int) -> list[str]:
         """Remove and return the names that are due up to a second, the longest waiting first."""
         due = [name for second in sorted(self._names) if second <= until for name in self._names.pop(second)]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Mapping
 
 from ingestors.engine.values import Listing
@@ -22,6 +23,7 @@ class AliasedConnections:
         self._open_more = open_more
         self._assignments: dict[str, tuple[str, int]] = {}
         """By ticker, its native symbol and the index of its group."""
+        self._taken: set[tuple[str, int]] = set()
 
     def lane_of(self, listing: Listing) -> Lane | None:
         return self._assign_group(listing).lane_of(listing)
@@ -38,7 +40,7 @@ class AliasedConnections:
 
     def remove(self, ticker: str) -> None:
         self._connections_for_ticker(ticker).remove(ticker)
-        self._assignments.pop(ticker, None)
+        self._taken.discard(self._assignments.pop(ticker, ("", 0)))
 
     def resubscribe(self, ticker: str) -> None:
         self._connections_for_ticker(ticker).resubscribe(ticker)
@@ -68,11 +70,11 @@ class AliasedConnections:
     def _assign_group(self, listing: Listing) -> LiveConnections:
         ticker = str(listing.ticker)
         if ticker not in self._assignments:
-            taken = {index for native, index in self._assignments.values() if native == listing.native_symbol}
-            free = min(set(range(len(taken) + 1)) - taken)
+            free = next(index for index in itertools.count() if (listing.native_symbol, index) not in self._taken)
             if free == len(self._groups):
                 self._groups.append(self._open_more())
             self._assignments[ticker] = listing.native_symbol, free
+            self._taken.add(self._assignments[ticker])
         return self._connections_for_ticker(ticker)
 
     def _connections_for_ticker(self, ticker: str) -> LiveConnections:

@@ -22,7 +22,7 @@ from ingestors.feeds.kinds.feed import Feed
 from ingestors.feeds.kinds.trades import TradeFeed
 from ingestors.feeds.kinds.witnessed import WitnessedFeed
 from ingestors.feeds.live_market import LiveMarket
-from ingestors.feeds.witnesses import WatchedChannel
+from ingestors.feeds.witnesses.channel import WatchedChannel
 from ingestors.slots.engine.job_state import JobResult
 from ingestors.slots.engine.log_watermark import LoggedPosition
 from relay.errors import RelayError
@@ -211,7 +211,7 @@ class Attempt:
         """Set whether a subscriber or a trigger uses the feed."""
         if is_in_use != self.feed.has_live_readers:
             self.feed.has_live_readers = is_in_use
-            self.feed.on_activated()
+            self.feed.on_subscribers_changed()
 
     def check_standby(self) -> None:
         """End the attempt if it may have missed a message that its standby has."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import structlog
 
@@ -13,14 +13,16 @@ from ingestors.feeds.dependencies import FeedDependencies
 from relay.model.kinds.registry import KINDS, TICK
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.scaled import INT64_MAX
-from relay.protocol.deadlines import IN_USE_HEARTBEAT_NS
+from relay.protocol.deadlines import IDLE_HEARTBEAT_NS, IN_USE_HEARTBEAT_NS
 from relay.protocol.topics import split_feed
 
 __all__ = ["Heartbeats", "bar_wait_ns"]
 
 _LOG = structlog.get_logger(__name__)
 _AT_ONCE = 32
-_FULL_RATE_FEEDS_MAX = 200
+_IDLE_HEARTBEATS_A_SECOND = 200
+_INTERVALS_S = (1, 2, 5, IDLE_HEARTBEAT_NS // SECOND_NS)
+"""The intervals of idle heartbeats. Each divides a minute, so that a heartbeat coincides with the end of its bar."""
 _PHASES_S = {name: index for index, name in enumerate(sorted(KINDS, key=lambda name: name != TICK.name))}
 """The offset in seconds of each data kind's idle heartbeats.
 
@@ -56,29 +58,19 @@ class _Entry(NamedTuple):
     idle_heartbeat_ns: Callable[[], int]
     phase_s: int
 
-    def idle_heartbeat_after(self, second: int) -> int:
+    def idle_heartbeat_after(self, second: int, interval_s: int) -> int:
         """Return the next second in which the feed sends a heartbeat even if it is idle."""
-        interval_s = self.idle_heartbeat_ns() // SECOND_NS
+        interval_s = min(interval_s, self.idle_heartbeat_ns() // SECOND_NS)
         return second + interval_s - (second - self.phase_s) % interval_s
 
 
 class Heartbeats:
-    """Sends a heartbeat a second for each feed. With many feeds, those that nobody waits for are sent less often.
+    """Sends a heartbeat a second for each feed that a reader waits for. The other feeds share a budget."""
 
-    Args:
-        order: returns a feed's sort key among the heartbeats of one second.
-    """
-
-    def __init__(self, shared: FeedDependencies, order: Callable[[str], Any] = str) -> None:
-        self._order = order
+    def __init__(self, shared: FeedDependencies) -> None:
         self._shared = shared
         self._entries: dict[str, _Entry] = {}
         self._timetable = Timetable()
-
-    @property
-    def are_many(self) -> bool:
-        """Whether there are so many feeds that idle ones send heartbeats less often."""
-        return len(self._entries) > _FULL_RATE_FEEDS_MAX
 
     def add(
         self,
@@ -112,25 +104,33 @@ class Heartbeats:
 
     async def send_due(self, since_s: int, now_s: int) -> None:
         """Send the heartbeats due since the wall-clock second ``since_s``, yielding to the loop between batches."""
-        may_skip = self.are_many and now_s > since_s
-        names = self._timetable.take(now_s if may_skip else INT64_MAX)
-        if not may_skip:
-            names = list(self._entries)
-        due = []
-        for name in filter(self._entries.__contains__, names):
-            entry = self._entries[name]
-            if not may_skip or entry.idle_heartbeat_after(since_s) <= now_s or not entry.heartbeat_needed_ns():
-                due.append(name)
+        interval_s = self._idle_interval_s()
+        has_stepped_back = now_s <= since_s
+        needed = []
+        idle = []
+        for name in self._timetable.take(INT64_MAX if has_stepped_back else now_s):
+            if (entry := self._entries.get(name)) is None:
+                continue
+            if not entry.heartbeat_needed_ns():
+                needed.append(name)
+            elif has_stepped_back or entry.idle_heartbeat_after(since_s, interval_s) <= now_s:
+                idle.append(name)
             else:
-                self._schedule(name, now_s)
-        due.sort(key=self._order)
+                self._schedule(name, now_s, interval_s)
+        due = needed + idle
         for start in range(0, len(due), _AT_ONCE):
             with self._shared.sink.batched():
                 for name in due[start : start + _AT_ONCE]:
                     self.send(name)
-                    self._schedule(name, now_s)
+                    self._schedule(name, now_s, interval_s)
             await asyncio.sleep(0)
 
-    def _schedule(self, name: str, now_s: int) -> None:
+    def _idle_interval_s(self) -> int:
+        """Return the shortest interval that keeps the budget. The time since a heartbeat is missing after a crash."""
+        count = len(self._entries)
+        return next((one for one in _INTERVALS_S if count <= one * _IDLE_HEARTBEATS_A_SECOND), _INTERVALS_S[-1])
+
+    def _schedule(self, name: str, now_s: int, interval_s: int) -> None:
         if (entry := self._entries.get(name)) is not None:
-            self._timetable.put(name, min(entry.idle_heartbeat_after(now_s), entry.heartbeat_needed_ns() // SECOND_NS))
+            idle_s = entry.idle_heartbeat_after(now_s, interval_s)
+            self._timetable.put(name, min(idle_s, entry.heartbeat_needed_ns() // SECOND_NS))

@@ -30,12 +30,14 @@ class LaneTerms(NamedTuple):
         connection: the only connection whose messages the lane accepts; 0 for any.
         lease_end_ns: when the attempt's lease ends, by the monotonic clock.
         is_suppressed: the feed is stale, so its messages are not published.
+        is_steady: only the sink waits for its records, so they are flushed without updating the feed's engine.
     """
 
     is_read: bool
     connection: int
     lease_end_ns: int
     is_suppressed: bool
+    is_steady: bool
 
 
 class SocketRead(NamedTuple):

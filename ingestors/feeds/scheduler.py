@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -27,6 +26,7 @@ class FeedScheduler:
         self._active: _Feeds = {}
         self._unflushed: _Feeds = {}
         self._changed: _Feeds = {}
+        self._heard: _Feeds = {}
         self._idle: dict[_IdleKey, _Feeds] = {}
         self._idle_keys: dict[Feed, _IdleKey] = {}
         self._lanes: dict[IngestLanes, dict[str, Feed]] = {}
@@ -34,6 +34,7 @@ class FeedScheduler:
     def add(self, ticker: str, feed: Feed) -> None:
         """Register a feed."""
         feed.on_activated = partial(self._active.__setitem__, feed, None)
+        feed.on_heard = partial(self._heard.__setitem__, feed, None)
         feed.on_activated()
         if feed.gate.lane is not None:
             self._lanes.setdefault(feed.gate.lane.native, {})[ticker] = feed
@@ -41,6 +42,8 @@ class FeedScheduler:
     def remove(self, ticker: str, feed: Feed) -> None:
         """Unregister a feed."""
         feed.on_activated = lambda: None
+        feed.on_heard = lambda: None
+        self._heard.pop(feed, None)
         self._active.pop(feed, None)
         self._unflushed.pop(feed, None)
         self._changed.pop(feed, None)
@@ -60,24 +63,35 @@ class FeedScheduler:
                 self._set_idle(feed)
         return list(self._active)
 
-    def flush(self, *, are_many: bool) -> int:
+    def flush(self) -> int:
         """Flush the feeds whose log records are urgent; return how many had any."""
         self._collect_changed()
         flushed = 0
-        for feed in _in_log_order(feed for feed in self._unflushed if not feed.may_defer_flush(are_many=are_many)):
+        for feed in [feed for feed in self._unflushed if not feed.may_defer_flush]:
             flushed += feed.flush()
             del self._unflushed[feed]
         return flushed
 
-    def flush_deferred(self, *, are_many: bool) -> None:
+    def flush_deferred(self) -> None:
         """Flush the feeds that :meth:`flush` skips. Call this once a second."""
         self._collect_changed()
-        for feed in _in_log_order(feed for feed in self._unflushed if feed.may_defer_flush(are_many=are_many)):
+        for feed in [feed for feed in self._unflushed if feed.may_defer_flush]:
             feed.flush()
             del self._unflushed[feed]
+        for native, feeds in self._lanes.items():
+            for ticker, records in native.flush_steady():
+                if (steady := feeds.get(ticker)) is not None:
+                    steady.flush_steady(records)
+                    self._heard[steady] = None
+
+    def take_heard(self) -> list[str]:
+        """Return the names of the feeds whose lanes have had messages. Call :meth:`flush_deferred` first."""
+        names = [feed.output.feed_name for feed in self._heard]
+        self._heard.clear()
+        return names
 
     def take_changed(self) -> list[str]:
-        """Return the names of the feeds that were activated, or may have had a message, since the last call."""
+        """Return the names of the feeds that were activated, or had a message outside a steady lane."""
         self._collect_changed()
         names = [feed.output.feed_name for feed in self._changed | self._active]
         self._changed = {}
@@ -100,7 +114,3 @@ class FeedScheduler:
             del self._idle[idle_key][feed]
             if not self._idle[idle_key]:
                 del self._idle[idle_key]
-
-
-def _in_log_order(feeds: Iterable[Feed]) -> list[Feed]:
-    return sorted(feeds, key=lambda feed: feed.output.log_partition_sort_key())

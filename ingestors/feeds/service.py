@@ -27,7 +27,7 @@ from ingestors.feeds.kinds.trades import TradeFeed
 from ingestors.feeds.live_market import LiveMarket
 from ingestors.feeds.scheduler import FeedScheduler
 from ingestors.feeds.spill import LogEntry
-from ingestors.feeds.witnesses import MuteChannelMonitor
+from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
 from ingestors.slots.engine.job_state import JobKey, JobResult
 from relay.errors import RelayError
 from relay.eventlog import EventLog
@@ -91,12 +91,11 @@ class LiveService:
         self._tasks: dict[str, asyncio.Task[Any]] = {}
         self._failures: dict[str, tuple[str, int]] = {}
         self._scheduler = FeedScheduler()
-        self._heartbeats = Heartbeats(shared, lambda name: self._attempts[name].feed.output.log_partition_sort_key())
+        self._heartbeats = Heartbeats(shared)
         self._witnesses = MuteChannelMonitor(self._feed_of, clock, shared.counters)
         self._subscribed: dict[str, set[bytes]] = {}
         self._ages_ms: dict[str, int] = {}
         self._flush_due_ns = 0
-        self._held_until_ns = 0
         self._pump: asyncio.Task[None] | None = None
 
     @property
@@ -330,13 +329,21 @@ class LiveService:
             now_s = self._clock.wall_ns() // _HEARTBEAT_NS
             self._activate_changed()
             await self._heartbeats.send_due(since_s, now_s)
-            self._activate_changed()
             try:
+                self._flush_deferred()
                 await self._witnesses.check_due()
             except Exception:  # noqa: BLE001 - ending this task would stop every heartbeat for good
                 self._shared.counters.add("live.turns.failed")
                 _LOG.exception("live_turn_failed")
             self._shared.counters.set("live.data_age_ms.max", max(self._ages_ms.values(), default=0))
+
+    def _flush_deferred(self) -> None:
+        """Flush right after the heartbeats, so that both share requests to the log, and right before the witnesses."""
+        self._scheduler.flush_deferred()
+        self._shared.forwarder.turn()
+        self._activate_changed()
+        for name in self._scheduler.take_heard():
+            self._witnesses.activate(name)
 
     def _activate_changed(self) -> None:
         for name in self._scheduler.take_changed():
@@ -369,15 +376,10 @@ class LiveService:
         self._shared.forwarder.turn()
 
     def _flush(self, now_ns: int) -> None:
-        are_many = self._heartbeats.are_many
         if now_ns >= self._flush_due_ns or not self._shared.is_batched:
-            flushed = self._scheduler.flush(are_many=are_many)
+            flushed = self._scheduler.flush()
             self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
             self._flush_due_ns += self._time_to_next_period_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
-        if now_ns >= self._held_until_ns:
-            # Flush together with the heartbeats, so that they share requests to the log.
-            self._held_until_ns = now_ns + self._time_to_next_period_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) - _EARLY_NS
-            self._scheduler.flush_deferred(are_many=are_many)
 
     def _on_subscribers_changed(self, topics: set[bytes]) -> None:
         """Notify the feeds whose topics may start with one of these prefixes that their subscribers have changed."""

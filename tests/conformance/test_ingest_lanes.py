@@ -193,6 +193,41 @@ def test_every_combination_publishes_and_logs_the_same(name, seed):
         assert (native_share(found) > 0.1) == is_native
 
 
+@pytest.mark.parametrize("seed", seeds(1, new=19))
+@pytest.mark.parametrize("name", FEEDS)
+def test_a_steady_lane_publishes_and_logs_what_the_engine_would(name, seed):
+    expected, found = (asyncio.run(play(name, seed, is_native=one, is_in_use=False)) for one in (False, True))
+    assert found.published == expected.published
+    assert found.logged == expected.logged
+    assert found.feed.logged.trade_id == expected.feed.logged.trade_id
+    assert found.feed.output.emitted == expected.feed.output.emitted
+
+
+@pytest.mark.parametrize("name", ["binance quotes", "okx quotes", "binance book", "okx book"])
+def test_a_steady_lane_is_logged_and_witnessed_without_its_engine(name):
+    async def scenario(exchange, ingestor):
+        feed = ingestor.feed
+        ingestor.flush()
+        ingestor.agenda.take_changed()
+        ingestor.agenda.take_heard()
+        emitted = feed.output.emitted
+        before = feed.heard()
+        logged = len(ingestor.logged)
+        for _ in range(3):
+            ingestor.now_ns += MS
+            ingestor.receive(exchange.message())
+            ingestor.flush()
+            assert (ingestor.agenda.take_changed(), ingestor.agenda.take_heard()) == ([], [feed.output.feed_name])
+        assert (len(ingestor.logged), feed.output.emitted) == (logged + 3, emitted)
+        seen = feed.heard(), feed.best
+        assert seen[0] != before
+        ingestor.heartbeat()
+        assert ((feed.heard(), feed.best), feed.output.emitted) == (seen, emitted + 3)
+        assert (ingestor.agenda.take_changed(), ingestor.agenda.take_heard()) == ([], [])
+
+    after_calm(name, scenario, is_in_use=False)
+
+
 def test_a_late_quote_is_withheld_after_a_connection_was_replaced():
     test_every_combination_publishes_and_logs_the_same("okx quotes", 32)
 

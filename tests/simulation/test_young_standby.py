@@ -41,7 +41,7 @@ def _missing_after_kill(tickers, age_s, seed, *, has_marks=True):
 
 @pytest.fixture(autouse=True)
 def _feeds_rest_as_if_there_were_hundreds(monkeypatch):
-    monkeypatch.setattr("ingestors.feeds.heartbeats._FULL_RATE_FEEDS_MAX", 0)
+    monkeypatch.setattr("ingestors.feeds.heartbeats._IDLE_HEARTBEATS_A_SECOND", 0)
 
 
 @pytest.mark.parametrize("age_s", [0, 5, 61])

@@ -8,7 +8,7 @@ from relay_accel._native import Batch
 __all__ = ["IngestLanes", "ReceiveLanes", "columns", "record_fields", "run_fields", "split_frames"]
 
 _Pair: TypeAlias = tuple[int, int]
-_Terms: TypeAlias = tuple[bool, int, int, bool]
+_Terms: TypeAlias = tuple[bool, int, int, bool, bool]
 _Framed: TypeAlias = tuple[bytes, int]
 _RunState: TypeAlias = tuple[int, int, int, int, int, int, int, int, _Pair]
 _Field: TypeAlias = tuple[int | None, int, str, int]
@@ -58,7 +58,19 @@ class IngestLanes:
         """Return the messages but for quotes and trades that are older than the newest of their open lane."""
 
     def undrained(self) -> list[str]:
-        """Return the tickers whose lanes have accepted something since they were last drained, sorted."""
+        """Return the tickers whose lanes have accepted something that :meth:`flush_steady` leaves out, sorted."""
+
+    def flush_steady(self) -> list[tuple[str, list[_Framed]]]:
+        """Take the new rows of all steady lanes, by ticker. A lane of trades is only named, and has to be drained."""
+
+    def quote_count(self, symbol: str) -> int:
+        """Return how many quotes a lane has accepted since it was last drained."""
+
+    def quote_levels(self, symbol: str) -> tuple[tuple[int, int, int, int], _Pair] | None:
+        """Return the last of those quotes: the bid's price and amount, the ask's, and their decimals."""
+
+    def book_received_ns(self, symbol: str) -> int | None:
+        """Return when a lane's last delta arrived, if there was one since it was last drained."""
 
     def take(
         self,
@@ -77,13 +89,15 @@ class IngestLanes:
     def trade_ids(self, symbol: str) -> list[str]:
         """Return the exchange's ids of the locally numbered trades that :meth:`drain` will return."""
 
-    def drain(self, symbol: str, is_batched: bool) -> list[tuple[bytes, _Pair, _Pair, int]]:
-        """Return new log records: value, id and time of the first and of the last trade, and the highest time."""
+    def drain(self, symbol: str, is_batched: bool) -> list[tuple[bytes, _Pair, _Pair, int, int]]:
+        """Return new log records: value, id and time of the first and last trade, highest time, time of receipt."""
 
-    def drain_quotes(self, symbol: str) -> tuple[list[_Framed], int, bytes, int, int, _Pair | None, list[bytes]] | None:
-        """Return new rows, the count of stamps, the last quote and its stamp's time, the highest time, the leads.
+    def drain_quotes(
+        self, symbol: str
+    ) -> tuple[list[_Framed], _Pair, bytes, int, int, _Pair | None, list[bytes]] | None:
+        """Return new rows, the counts of quotes and of stamps, the last quote and its stamp's time.
 
-        The late quotes before the last one follow.
+        The highest time, the leads, and the late quotes before the last one follow.
         """
 
     def drain_book(self, symbol: str) -> tuple[list[_Framed], _RunState, int] | None:

@@ -19,7 +19,7 @@ pub use fields::{FieldColumn, FieldColumns, FieldKind};
 pub use frames::{Frame, next_frame};
 pub use ingest::{
     BookLane, BookRun, BookStart, BySymbol, ContractSize, Framed, IngestLanes, Leads, LogRecord, Outlet, QuoteLane,
-    QuoteRun, QuoteStart, Read, RingRecords, SharedLevels, TradeLane, TradeStart,
+    QuoteLevels, QuoteRun, QuoteStart, Read, RingRecords, SharedLevels, TradeLane, TradeStart,
 };
 pub use receive::{Expected, ReceiveLanes, Verdict};
 

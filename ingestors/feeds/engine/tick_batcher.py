@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from ingestors.feeds.engine.values import LiveTrade, TradeMark
-from relay.protocol.tick_batch import BACKFILL, BATCH_PREFIX, HEADER, ROW, ROWS_MAX, TAKER_BUY, TickRow
+from relay.protocol.tick_batch import BACKFILL, BATCH_PREFIX, HEADER, ROW, ROWS_MAX, TAKER_BUY
 
 __all__ = ["TickBatcher", "TradeRecord"]
 
@@ -17,13 +17,8 @@ class TradeRecord(NamedTuple):
     first: TradeMark
     last: TradeMark
     newest_ns: int
-
-    @property
-    def received_ns(self) -> int:
-        """When its last trade was received; 0 unless it is a tick batch."""
-        if not self.value.startswith(BATCH_PREFIX):
-            return 0
-        return TickRow._make(ROW.unpack_from(self.value, -ROW.size)).received_ns
+    received_ns: int = 0
+    """When the last trade was received. Only a lane sets it."""
 
 
 class TickBatcher:

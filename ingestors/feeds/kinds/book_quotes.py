@@ -56,7 +56,7 @@ class BookQuoteFeed(MessageFeed):
         self._driver.stop()
         super().stop()
 
-    def _message_counter(self) -> int | None:
+    def heard(self) -> int | None:
         """Any update of the book shows that the channel works."""
         return None if self._engine.heard is None else self._journal.received_ns
 

@@ -98,23 +98,24 @@ class BookFeed(WitnessedFeed):
         self.idle_while = None if is_due else self.freshness.stale_reason
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        self.gate.collect()
         with self.gate.closed():
             if self._driver.is_due:
                 self._wake()
             self._update_staleness(self._shared.monotonic_ns())
             if wall_ns:
                 self._driver.engine.record_unchanged_time(wall_ns)
+            self._follow_cut()
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
     def heartbeat(self) -> None:
         journal = self._journal
         output = self.output
         sink = self._shared.sink
-        with self.gate.closed():
-            self._follow_cut()
-            output.batch.flush()
-            if (not self._shared.forwarder.is_spill_half_full and output.count_dropped()) or output.take_recovery():
-                # Store a full book after dropped rows, or no later row could be read.
+        self.flush()
+        if (not self._shared.forwarder.is_spill_half_full and output.count_dropped()) or output.take_recovery():
+            # Store a full book after dropped rows, or no later row could be read.
+            with self.gate.closed():
                 journal.checkpoint()
         self._shared.counters.add("live.book.messages", output.emitted - self._counted)
         self._counted = output.emitted
@@ -130,6 +131,7 @@ class BookFeed(WitnessedFeed):
     def stop(self) -> None:
         with self.gate.closed():
             self._driver.stop()
+            self._follow_cut()
         self._is_stopped = True
         self._topics.send_depths(self._shared.monotonic_ns())
         self.heartbeat()
@@ -147,7 +149,9 @@ class BookFeed(WitnessedFeed):
         self.gate.collect()
         return self.output.batch.flush()
 
-    def may_defer_flush(self, *, are_many: bool) -> bool:  # noqa: ARG002 - only the sink reads them
+    @property
+    def may_defer_flush(self) -> bool:
+        """Only the sink reads the records of a book."""
         return True
 
     @property
@@ -172,6 +176,11 @@ class BookFeed(WitnessedFeed):
     @property
     def chain(self) -> int | None:
         return self._driver.engine.breaks if self.phase is FeedPhase.UP else None
+
+    def heard(self) -> int | None:
+        if (lane := self.gate.opened) is not None and (received_ns := lane.native.book_received_ns(lane.symbol)):
+            return received_ns
+        return None if self._journal.levels is None else self._journal.received_ns
 
     def on_mute(self) -> None:
         with self.gate.closed():
@@ -234,13 +243,15 @@ class BookFeed(WitnessedFeed):
     def _drain(self, lane: Lane) -> bool:
         if (run := lane.native.drain_book(lane.symbol)) is None:
             return False
-        records, state, received_ns = run
-        taken = 0
+        records, numbers, received_ns = run
         for messages, count in records:
             self.output.batch.add_framed(messages, count)
-            taken += count
+        if records:
+            self.on_heard()
+        state = RunState._make(numbers)
+        taken = state.number - self._journal.last_row[0]
         self._driver.on_taken(taken)
-        self._driver.engine.advance(RunState._make(state), received_ns)
+        self._driver.engine.advance(state, received_ns)
         if self._driver.engine.has_deadline:
             self._wake()
         if not self._journal.stale_reason:
@@ -248,9 +259,6 @@ class BookFeed(WitnessedFeed):
             self._shared.counters.add("live.book.native", taken)
             self.output.emitted += taken
         return True
-
-    def _message_counter(self) -> int | None:
-        return None if self._journal.levels is None else self._journal.received_ns
 
     def _update_staleness(self, now_ns: int) -> None:
         engine = self._driver.engine

@@ -12,7 +12,7 @@ the rows to store pass the joiner, because its subscribers restart from a full b
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import structlog
@@ -53,6 +53,7 @@ class Feed(ABC):
         freshness: tracks whether the feed's connection is stale. Only kinds with a state use it.
         idle_while: :meth:`on_timer` is skipped while ``freshness.stale_reason`` equals this; None to always call it.
         on_activated: tells the scheduler that a timer, a heartbeat or a flush of this feed may be due.
+        on_heard: tells the scheduler that the lane has had new messages, which only the witnesses need to know.
         passed_ns: returns the wall time up to which the feed's connection has delivered everything.
         has_live_readers: whether bars, triggers or repairs may wait for its log records, and not only the sink.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
@@ -81,6 +82,7 @@ class Feed(ABC):
         self.freshness = _ALWAYS_FRESH
         self.idle_while: str | None = None
         self.on_activated: Callable[[], None] = lambda: None
+        self.on_heard: Callable[[], None] = lambda: None
         self.passed_ns: Callable[[], int] = int
         self.has_live_readers = True
         self.fault = ""
@@ -134,7 +136,7 @@ class Feed(ABC):
         """Handle the first subscriber of a depth or snapshot topic, or the loss of the last one."""
 
     def on_subscribers_changed(self) -> None:
-        """Reopen the lane after the topic's subscribers have changed, because it checks for them only when it opens."""
+        """Reopen the lane after the feed's readers have changed, because it checks for them only when it opens."""
         with self.gate.closed():
             self.on_activated()
 
@@ -142,9 +144,19 @@ class Feed(ABC):
     def flush(self) -> bool:
         """Append the published messages that wait for the log; return whether there were any."""
 
-    def may_defer_flush(self, *, are_many: bool) -> bool:
-        """Return whether one :meth:`flush` a second is enough. ``are_many`` says that the process has many feeds."""
-        return are_many and not self.has_live_readers
+    def flush_steady(self, records: Sequence[tuple[bytes, int]]) -> None:
+        """Append the records of a steady lane, with their counts of messages. The engine is not updated."""
+        batch = self.output.batch
+        for messages, count in records:
+            batch.add_framed(messages, count)
+        batch.flush()
+        if batch.dropped:
+            self.on_activated()
+
+    @property
+    def may_defer_flush(self) -> bool:
+        """Whether one flush a second is enough."""
+        return not self.has_live_readers
 
     def on_acknowledged(self, entry: LogEntry) -> None:  # noqa: B027
         """Note that the event log has acknowledged a record of this feed."""
@@ -280,7 +292,8 @@ class Feed(ABC):
 
     def _lane_terms(self, *, is_suppressed: bool = False) -> LaneTerms:
         is_read = self._shared.sink.is_read(self.output.topic)
-        return LaneTerms(is_read, self.freshness.connection, self._lease_end_ns(), is_suppressed)
+        is_steady = self.may_defer_flush and not is_suppressed
+        return LaneTerms(is_read, self.freshness.connection, self._lease_end_ns(), is_suppressed, is_steady)
 
     def _amount_unit(self) -> str:
         """Return the unit as messages name it; empty for a spot market."""

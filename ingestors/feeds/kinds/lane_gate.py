@@ -18,6 +18,9 @@ class LaneGate:
         open_lane: opens the lane at the engine's position, if possible; returns whether it is open.
         drain: updates the engine with the lane's messages since the last call; returns whether there were any.
         on_drained: called if the lane had handled messages when it was closed.
+
+    Attributes:
+        opened: the lane while it is open.
     """
 
     def __init__(
@@ -32,7 +35,7 @@ class LaneGate:
         self._open_lane = open_lane
         self._drain = drain
         self._on_drained = on_drained
-        self._open: Lane | None = None
+        self.opened: Lane | None = None
         self._depth = 0
 
     def closed(self) -> Self:
@@ -41,17 +44,17 @@ class LaneGate:
 
     def collect(self) -> bool:
         """Update the engine without closing the lane. Return whether the lane had handled any messages."""
-        return self._open is not None and self._drain(self._open)
+        return self.opened is not None and self._drain(self.opened)
 
     def __enter__(self) -> None:
-        if (lane := self._open) is not None:
+        if (lane := self.opened) is not None:
             if self._drain(lane):
                 self._on_drained()
             lane.native.close(lane.symbol)
-            self._open = None
+            self.opened = None
         self._depth += 1
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         self._depth -= 1
         if self.lane is not None and not self._depth and error_type is None and self._open_lane(self.lane):
-            self._open = self.lane
+            self.opened = self.lane

@@ -98,6 +98,7 @@ class MessageFeed(WitnessedFeed):
         self.idle_while = None if self._may_be_overtaken(now_ns) else self.freshness.stale_reason
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        self.gate.collect()
         self._update_staleness(self._shared.monotonic_ns())
         self._engine.on_alive(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
@@ -153,11 +154,19 @@ class MessageFeed(WitnessedFeed):
 
     @property
     def best(self) -> BestLevels | None:
+        if (lane := self.gate.opened) is not None and (levels := lane.native.quote_levels(lane.symbol)):
+            return BestLevels.of(*levels)
         return None if (state := self._engine.present) is None else best_of(state)
 
     @property
     def is_waiting(self) -> bool:
         return self._engine.present is None
+
+    def heard(self) -> int | None:
+        count = self._engine.heard
+        if count is None or (lane := self.gate.opened) is None:
+            return count
+        return count + lane.native.quote_count(lane.symbol)
 
     def newest_sequence(self) -> int | None:
         if self.gate.collect():
@@ -261,12 +270,14 @@ class MessageFeed(WitnessedFeed):
         if (run := lane.native.drain_quotes(lane.symbol)) is None:
             return False
         output = self.output
-        records, published, body, published_ns, newest_ns, leads, late = run
+        records, (taken, published), body, published_ns, newest_ns, leads, late = run
         for messages, count in records:
             output.batch.add_framed(messages, count)
+        if records or not published:
+            self.on_heard()
         last = Quote.FromString(body)
         last.amount_unit = ""
-        self._engine.advance(last, newest_ns, leads, map(Quote.FromString, late))
+        self._engine.advance(taken, last, newest_ns, leads, map(Quote.FromString, late))
         self._store_late_states()
         output.newest_ns = self._engine.numbering.newest_ns
         if published:
@@ -277,9 +288,6 @@ class MessageFeed(WitnessedFeed):
             self._shared.counters.add("live.quote.native", published)
             output.emitted += published
         return True
-
-    def _message_counter(self) -> int | None:
-        return self._engine.heard
 
     def _update_staleness(self, now_ns: int) -> None:
         """Update the feed's staleness, and send a heartbeat at once if its phase has changed."""

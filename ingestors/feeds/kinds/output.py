@@ -6,8 +6,7 @@ from ingestors.feeds.dependencies import FeedDependencies
 from ingestors.feeds.engine.records import FeedRecordEncoder
 from ingestors.feeds.kinds.log_batch import LogBatch
 from ingestors.feeds.spill import LogEntry
-from relay.eventlog import partition_of
-from relay.model.kinds.registry import GAP, KINDS, TICK
+from relay.model.kinds.registry import GAP, KINDS
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.registry import MessageType
 from relay.protocol.topics import feed_name, heartbeat_topic, market_topic
@@ -46,14 +45,6 @@ class Output:
     def next_stamp(self) -> int:
         """The sequence number of the next message on :attr:`topic`."""
         return self._shared.stamper.sequence(self.topic) + 1
-
-    def log_partition_sort_key(self) -> tuple[bool, str, int]:
-        """Return a sort key by which the records of a log partition follow each other, and so share a request.
-
-        Trades come first, because bars and triggers wait for them.
-        """
-        partitions = self._shared.forwarder.partitions.get(self._log_topic, 1)
-        return self._records.kind != TICK.name, self._log_topic, partition_of(self._key, partitions)
 
     def publish(self, topic: bytes, body: bytes) -> bytes:
         """Publish a message, and return it with its stamp."""

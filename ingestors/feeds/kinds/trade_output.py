@@ -107,7 +107,7 @@ class TradeOutput(Output):
 
     def _log_trades(self, record: TradeRecord) -> None:
         """Append trades, or remember them as missing in the log."""
-        value, first, last, _ = record
+        value, first, last = record[:3]
         if not self._shared.forwarder.append(LogEntry(self._log_topic, self._key, value, first[0], last[0])):
             self._shared.counters.add("live.ticks.dropped", last[0] - first[0] + 1)
             low, high = self.dropped or (first, last)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
@@ -149,6 +149,10 @@ class TradeFeed(Feed):
     def flush(self) -> bool:
         return self.gate.collect() or self.output.flush()
 
+    def flush_steady(self, records: Sequence[tuple[bytes, int]]) -> None:  # noqa: ARG002 - its lane hands over none
+        """Drain the lane, because the watermark needs the ids of each record."""
+        self.gate.collect()
+
     def on_acknowledged(self, entry: LogEntry) -> None:
         self.output.watermark.settle(entry.first, entry.last)
 
@@ -223,9 +227,8 @@ class TradeFeed(Feed):
         for record in records:
             self._engine.advance(record.last[0], record.newest_ns, received_ns)
         self.output.log_published(records)
-        if not received_ns:
-            # Send heartbeats at the full rate: either a live reader waits for the next one, or the engine has no time
-            # of receipt and needs a heartbeat to measure the clock offset.
+        self.on_heard()
+        if self.has_live_readers:
             self.output.boost_heartbeat_rate()
         lane.newest[self._records.ticker] = records[-1].last[0]
         return True

@@ -23,15 +23,9 @@ class WitnessedFeed(Feed):
         """Whether a subscription to quotes has sent nothing yet."""
         return False
 
-    def heard(self, before: int | None) -> int | None:
-        """Return a number that changes with each message of the channel; None if no message can be expected.
-
-        Args:
-            before: the last result. The lane is only asked if the engine has nothing newer.
-        """
-        if self._message_counter() == before and self.gate.collect():
-            self.on_activated()
-        return self._message_counter()
+    @abstractmethod
+    def heard(self) -> int | None:
+        """Return a number that changes with each message of the channel; None if no message can be expected."""
 
     def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:
         """Note that the channel worked until ``wall_ns``. The local clock is at most ``lead_ns`` ahead."""
@@ -51,7 +45,3 @@ class WitnessedFeed(Feed):
 
     def on_mute(self) -> None:
         """Note that a witness has seen a change which the channel did not send. A ``Stalled`` event follows."""
-
-    @abstractmethod
-    def _message_counter(self) -> int | None:
-        """Return the result of :meth:`heard` without asking the lane."""

@@ -50,7 +50,7 @@ class _Confirming:
 class _Connections(LiveConnections):
     """Its sockets are the test's."""
 
-    async def _turn(self):
+    async def _run_timer(self):
         pass
 
     async def _open(self, command):
@@ -72,7 +72,7 @@ class _Connections(LiveConnections):
 class Ingestor(NullSink, NullForwarder):
     """It is its feed's fast path and log, too."""
 
-    def __init__(self, ticker, kind, *, is_native, is_batched=True, own=None, unit=None, exchange=None):
+    def __init__(self, ticker, kind, *, is_native, is_batched=True, is_in_use=True, own=None, unit=None, exchange=None):
         super().__init__()
         self.published = []
         self.records = []
@@ -109,6 +109,7 @@ class Ingestor(NullSink, NullForwarder):
         market = LiveMarket(self.connections, self._ordering(side.ordering, exchange), None)
         request = work_pb2.DataRequest(ticker=ticker, attempt=1, realtime={"kind": kind})
         self.feed = FeedBuilder(shared, "test", rules).build(listing, market, request, lambda: self.lease_end_ns)
+        self.feed.has_live_readers = is_in_use
         self.agenda = FeedScheduler()
         self.agenda.add(ticker, self.feed)
         self.connections.add(listing, self.feed.on_event, sequence=self.feed.newest_sequence)
@@ -179,8 +180,11 @@ class Ingestor(NullSink, NullForwarder):
     def flush(self):
         """Flush by the agenda, and check that it has overlooked nothing."""
         self.agenda.due()
-        self.agenda.flush(are_many=False)
-        self.agenda.flush_deferred(are_many=False)
+        self.agenda.flush()
+        self.agenda.flush_deferred()
+        if not self.feed.has_live_readers:
+            # The check would drain a steady lane.
+            return
         logged = len(self.records)
         self.feed.flush()
         assert len(self.records) == logged

@@ -2,25 +2,25 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use relay_accel_ticks::{
-    self as ticks, BookLane, BookStart, BySymbol, ContractSize, Dialect, Framed, Leads, Outlet, QuoteLane, QuoteStart,
-    Read, RingRecords, TradeLane, TradeStart,
+    self as ticks, BookLane, BookStart, BySymbol, ContractSize, Dialect, Framed, Leads, Outlet, QuoteLane, QuoteLevels,
+    QuoteStart, Read, RingRecords, TradeLane, TradeStart,
 };
 
 use crate::batch::Batch;
 use crate::books::PriceLevels;
 
-type LogRecord = (Vec<u8>, (i64, i64), (i64, i64), i64);
+type LogRecord = (Vec<u8>, (i64, i64), (i64, i64), i64, i64);
 type Pair = (i64, i64);
-/// `Terms` of `ingestors/feeds/lanes.py`.
-type Terms = (bool, u64, i64, bool);
+/// `LaneTerms` of `ingestors/feeds/lanes.py`.
+type Terms = (bool, u64, i64, bool, bool);
 /// `QuoteStart` of `ingestors/feeds/engine/messages/`.
 type QuoteNumbers = (i64, Option<i64>, Option<i64>, i64, Option<Pair>);
-type QuoteRun = (Vec<Framed>, u64, Vec<u8>, i64, i64, Option<Pair>, Vec<Vec<u8>>);
+type QuoteRun = (Vec<Framed>, (u64, u64), Vec<u8>, i64, i64, Option<Pair>, Vec<Vec<u8>>);
 /// `RunState` of `relay/model/books/journal.py`.
 type BookNumbers = (usize, i64, i64, i64, i64, i64, i64, i64, Pair);
 
 /// Trades with consecutive ids need no lease and no proof, and may come on any connection.
-const ALWAYS: Terms = (true, 0, i64::MAX, false);
+const ALWAYS: Terms = (true, 0, i64::MAX, false, false);
 
 #[pyclass(module = "relay_accel._ticks")]
 pub(super) struct IngestLanes {
@@ -134,6 +134,25 @@ impl IngestLanes {
         self.lanes.undrained()
     }
 
+    fn flush_steady(&mut self) -> Vec<(&str, Vec<Framed>)> {
+        self.lanes.flush_steady()
+    }
+
+    fn quote_count(&self, symbol: &str) -> u64 {
+        let ticks::IngestLanes::Quotes(_, lanes) = &self.lanes else { return 0 };
+        lanes.get(symbol.as_bytes()).map_or(0, QuoteLane::taken)
+    }
+
+    fn quote_levels(&self, symbol: &str) -> Option<QuoteLevels> {
+        let ticks::IngestLanes::Quotes(_, lanes) = &self.lanes else { return None };
+        lanes.get(symbol.as_bytes())?.levels()
+    }
+
+    fn book_received_ns(&self, symbol: &str) -> Option<i64> {
+        let ticks::IngestLanes::Books(_, lanes) = &self.lanes else { return None };
+        lanes.get(symbol.as_bytes())?.received_ns()
+    }
+
     fn trade_ids(&self, symbol: &str) -> Vec<String> {
         let ticks::IngestLanes::Trades(_, lanes) = &self.lanes else { return Vec::new() };
         let ids = lanes.get(symbol.as_bytes()).map_or(&[][..], TradeLane::ids);
@@ -143,13 +162,13 @@ impl IngestLanes {
     fn drain(&mut self, symbol: &str, is_batched: bool) -> Vec<LogRecord> {
         let ticks::IngestLanes::Trades(_, lanes) = &mut self.lanes else { return Vec::new() };
         let records = lanes.get_mut(symbol.as_bytes()).map(|lane| lane.drain(is_batched)).unwrap_or_default();
-        records.into_iter().map(|one| (one.value, one.first, one.last, one.newest_ns)).collect()
+        records.into_iter().map(|one| (one.value, one.first, one.last, one.newest_ns, one.received_ns)).collect()
     }
 
     fn drain_quotes(&mut self, symbol: &str) -> Option<QuoteRun> {
         let ticks::IngestLanes::Quotes(_, lanes) = &mut self.lanes else { return None };
         let run = lanes.get_mut(symbol.as_bytes())?.drain()?;
-        Some((run.records, run.published, run.last, run.published_ns, run.newest_ns, run.leads.map(pair_of), run.late))
+        Some((run.records, run.counts, run.last, run.published_ns, run.newest_ns, run.leads.map(pair_of), run.late))
     }
 
     fn drain_book(&mut self, symbol: &str) -> Option<(Vec<Framed>, BookNumbers, i64)> {
@@ -164,8 +183,8 @@ impl IngestLanes {
 
 impl IngestLanes {
     fn outlet(&self, ticker: String, sequence: u64, terms: Terms) -> Outlet {
-        let (is_read, connection, lease_end_ns, is_withheld) = terms;
-        Outlet { ticker, epoch: self.epoch, sequence, is_read, connection, lease_end_ns, is_withheld }
+        let (is_read, connection, lease_end_ns, is_withheld, is_steady) = terms;
+        Outlet { ticker, epoch: self.epoch, sequence, is_read, connection, lease_end_ns, is_withheld, is_steady }
     }
 }
 

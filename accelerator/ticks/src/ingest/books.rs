@@ -47,7 +47,7 @@ pub struct BookStart {
 
 /// What a lane has accepted since it was last drained.
 pub struct BookRun {
-    /// For the log.
+    /// For the log, without those that were flushed.
     pub records: Vec<Framed>,
     /// Where the book stands now.
     pub next: BookStart,
@@ -64,7 +64,8 @@ pub struct BookLane {
     /// The field `ticker`.
     head: Vec<u8>,
     batch: LogBatch,
-    received_ns: i64,
+    /// When the last delta arrived, if there was one since the lane was drained.
+    received_ns: Option<i64>,
     is_halted: bool,
 }
 
@@ -74,13 +75,18 @@ impl BookLane {
         let decimals = levels.lock().unwrap_or_else(PoisonError::into_inner).decimals;
         let mut head = Vec::new();
         put_text(1, outlet.ticker.as_bytes(), &mut head);
-        Self { outlet, levels, decimals, next, head, batch: LogBatch::default(), received_ns: 0, is_halted: false }
+        Self { outlet, levels, decimals, next, head, batch: LogBatch::default(), received_ns: None, is_halted: false }
     }
 
     /// Returns what it has accepted since the last call, if anything.
     pub fn drain(&mut self) -> Option<BookRun> {
-        let records = self.batch.drain();
-        (!records.is_empty()).then_some(BookRun { records, next: self.next, received_ns: self.received_ns })
+        let received_ns = self.received_ns.take()?;
+        Some(BookRun { records: self.batch.drain(), next: self.next, received_ns })
+    }
+
+    /// When the last delta arrived, if there was one since the lane was drained.
+    pub fn received_ns(&self) -> Option<i64> {
+        self.received_ns
     }
 
     pub(super) fn decimals(&self) -> (u32, u32) {
@@ -88,7 +94,11 @@ impl BookLane {
     }
 
     pub(super) fn undrained(&self) -> Option<&str> {
-        (!self.batch.is_empty()).then_some(&self.outlet.ticker)
+        (self.received_ns.is_some() && !self.is_steady()).then_some(&self.outlet.ticker)
+    }
+
+    pub(super) fn flush_steady(&mut self) -> Option<(&str, Vec<Framed>)> {
+        (!self.batch.is_empty() && self.is_steady()).then(|| (self.outlet.ticker.as_str(), self.batch.drain()))
     }
 
     pub(super) fn take(&mut self, delta: Update<'_, Vec<Level>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
@@ -111,7 +121,7 @@ impl BookLane {
         next.number += 1;
         next.row_ns = next.row_ns.max(time_ns);
         next.time_ns = next.row_ns;
-        self.received_ns = read.received_ns;
+        self.received_ns = Some(read.received_ns);
         let head = [next.row_ns, read.received_ns, next.sequence, next.number].map(|value| Some(value as u64));
         let body = levels.take_delta(&self.head, head).expect("the delta was counted as one part");
         if !self.outlet.is_withheld {
@@ -123,6 +133,10 @@ impl BookLane {
         let ask = levels.side(1).last().map_or(i64::MAX, |level| level.0);
         self.is_halted = next.room_bytes < 0 || bid >= ask || bid < next.safe.0 || ask > next.safe.1;
         Some(time_ns)
+    }
+
+    fn is_steady(&self) -> bool {
+        self.outlet.is_steady && !self.is_halted
     }
 
     fn is_timely(&self, time_ns: i64, read: &Read) -> bool {

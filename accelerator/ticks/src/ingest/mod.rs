@@ -13,7 +13,7 @@ pub use books::{BookLane, BookRun, BookStart, SharedLevels};
 pub use leads::Leads;
 pub use log_batch::Framed;
 pub use outlet::{Outlet, Read, RingRecords};
-pub use quotes::{QuoteLane, QuoteRun, QuoteStart};
+pub use quotes::{QuoteLane, QuoteLevels, QuoteRun, QuoteStart};
 pub use trades::{ContractSize, LogRecord, TradeLane, TradeStart};
 
 use super::exchanges::{Dialect, LevelDialect, TradeDialect};
@@ -50,7 +50,7 @@ impl IngestLanes {
         }
     }
 
-    /// Returns the tickers whose lanes have accepted something since they were last drained, sorted.
+    /// Returns the tickers whose lanes have accepted something that [`Self::flush_steady`] leaves out, sorted.
     pub fn undrained(&self) -> Vec<&str> {
         let mut tickers: Vec<_> = match self {
             Self::Trades(_, lanes) => lanes.values().filter_map(TradeLane::undrained).collect(),
@@ -59,6 +59,21 @@ impl IngestLanes {
         };
         tickers.sort_unstable();
         tickers
+    }
+
+    /// Takes the new records of all steady lanes, sorted by ticker. The lanes keep their state until they are drained.
+    ///
+    /// A lane of trades is only named: its feed must know the ids of each record, to follow the acknowledgements.
+    pub fn flush_steady(&mut self) -> Vec<(&str, Vec<Framed>)> {
+        let mut flushed: Vec<_> = match self {
+            Self::Trades(_, lanes) => {
+                lanes.values().filter_map(TradeLane::steady).map(|one| (one, Vec::new())).collect()
+            }
+            Self::Quotes(_, lanes) => lanes.values_mut().filter_map(QuoteLane::flush_steady).collect(),
+            Self::Books(_, lanes) => lanes.values_mut().filter_map(BookLane::flush_steady).collect(),
+        };
+        flushed.sort_unstable_by_key(|one| one.0);
+        flushed
     }
 
     /// Whether all of a message is older than the newest of its lane.

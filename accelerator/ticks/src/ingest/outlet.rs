@@ -49,6 +49,8 @@ pub struct Outlet {
     pub lease_end_ns: i64,
     /// The feed's state is in doubt, so nothing is stamped or published.
     pub is_withheld: bool,
+    /// Only the sink waits for its records, so they are flushed together with those of all other steady lanes.
+    pub is_steady: bool,
 }
 
 impl Outlet {

@@ -12,6 +12,9 @@ const TOPIC: (&[u8], u8) = (b"|quote", QUOTE_TYPE);
 /// A lane with so many late quotes declines, which makes Python drain it.
 const LATE_MAX: usize = 10_000;
 
+/// The bid's price and amount and the ask's, and the decimals of prices and of amounts.
+pub type QuoteLevels = ((i64, i64, i64, i64), (u8, u8));
+
 /// Which quote may come next.
 pub struct QuoteStart {
     /// The fewest decimals of prices and of amounts.
@@ -32,10 +35,10 @@ pub struct QuoteStart {
 
 /// What a lane has accepted since it was last drained.
 pub struct QuoteRun {
-    /// For the log.
+    /// For the log, without those that were flushed.
     pub records: Vec<Framed>,
-    /// How many were stamped.
-    pub published: u64,
+    /// How many it has accepted, and how many of them were stamped.
+    pub counts: (u64, u64),
     /// The last one, without a stamp.
     pub last: Vec<u8>,
     /// When it was stamped.
@@ -56,13 +59,13 @@ pub struct QuoteLane {
     late: Vec<Vec<u8>>,
     last: Vec<u8>,
     published_ns: i64,
-    drained_sequence: u64,
+    taken: u64,
+    levels: QuoteLevels,
 }
 
 impl QuoteLane {
     /// Opens it.
     pub fn new(outlet: Outlet, next: QuoteStart) -> Self {
-        let drained_sequence = outlet.sequence;
         Self {
             outlet,
             next,
@@ -70,7 +73,8 @@ impl QuoteLane {
             late: Vec::new(),
             last: Vec::new(),
             published_ns: 0,
-            drained_sequence,
+            taken: 0,
+            levels: QuoteLevels::default(),
         }
     }
 
@@ -79,11 +83,11 @@ impl QuoteLane {
         if self.last.is_empty() {
             return None;
         }
-        let published = self.outlet.sequence - self.drained_sequence;
-        self.drained_sequence = self.outlet.sequence;
+        let taken = std::mem::take(&mut self.taken);
+        let published = if self.outlet.is_withheld { 0 } else { taken };
         Some(QuoteRun {
             records: self.batch.drain(),
-            published,
+            counts: (taken, published),
             last: std::mem::take(&mut self.last),
             published_ns: self.published_ns,
             newest_ns: self.next.newest_ns,
@@ -92,8 +96,22 @@ impl QuoteLane {
         })
     }
 
+    /// How many quotes it has accepted since it was last drained.
+    pub fn taken(&self) -> u64 {
+        self.taken
+    }
+
+    /// The last of those quotes.
+    pub fn levels(&self) -> Option<QuoteLevels> {
+        (self.taken > 0).then_some(self.levels)
+    }
+
     pub(super) fn undrained(&self) -> Option<&str> {
-        (!self.last.is_empty()).then_some(&self.outlet.ticker)
+        (self.taken > 0 && !self.outlet.is_steady).then_some(&self.outlet.ticker)
+    }
+
+    pub(super) fn flush_steady(&mut self) -> Option<(&str, Vec<Framed>)> {
+        (!self.batch.is_empty() && self.outlet.is_steady).then(|| (self.outlet.ticker.as_str(), self.batch.drain()))
     }
 
     pub(super) fn take(&mut self, quote: &Update<'_, Best<'_>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
@@ -137,6 +155,8 @@ impl QuoteLane {
         if !is_numbered && !self.last.is_empty() {
             self.late.push(self.last.clone());
         }
+        self.taken += 1;
+        self.levels = ((bid_price, bid_amount, ask_price, ask_amount), (price_decimals, amount_decimals));
         self.last.clear();
         put_text(1, self.outlet.ticker.as_bytes(), &mut self.last);
         put_numbers(fields, &mut self.last);

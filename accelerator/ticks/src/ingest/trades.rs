@@ -44,6 +44,8 @@ pub struct LogRecord {
     pub last: (i64, i64),
     /// The highest trade time.
     pub newest_ns: i64,
+    /// When the last trade arrived.
+    pub received_ns: i64,
 }
 
 /// An open lane.
@@ -105,6 +107,7 @@ impl TradeLane {
                 first: (first.number, first.time_ns),
                 last: (last.number, last.time_ns),
                 newest_ns: ticks.iter().map(|tick| tick.time_ns).fold(0, i64::max),
+                received_ns: last.received_ns,
             }
         };
         let records = self.pending.chunks(step).enumerate().map(record).collect();
@@ -117,7 +120,11 @@ impl TradeLane {
     }
 
     pub(super) fn undrained(&self) -> Option<&str> {
-        (!self.pending.is_empty()).then_some(&self.outlet.ticker)
+        (!self.pending.is_empty() && !self.outlet.is_steady).then_some(&self.outlet.ticker)
+    }
+
+    pub(super) fn steady(&self) -> Option<&str> {
+        (!self.pending.is_empty() && self.outlet.is_steady).then_some(&self.outlet.ticker)
     }
 
     /// Trades with local numbers never count: their feed finds its place on a new connection by the repeats.

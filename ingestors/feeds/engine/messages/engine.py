@@ -132,7 +132,9 @@ class MessageEngine:
         number = (numbering.last_number or 0) if numbering.is_unbroken else 0
         return LaneAcceptConditions(number, *after, numbering.newest_ns, timestamps.leads)
 
-    def advance(self, last: Any, newest_ns: int, leads: tuple[int, int] | None, late: Iterable[Any] = ()) -> None:
+    def advance(
+        self, count: int, last: Any, newest_ns: int, leads: tuple[int, int] | None, late: Iterable[Any] = ()
+    ) -> None:
         """Record the messages that a lane has handled under the conditions of :attr:`expected`.
 
         Args:
@@ -142,7 +144,7 @@ class MessageEngine:
         for state in late:
             self._replace_suppressed_state(state)
         self.order.follow(last, leads)
-        self._message_counter += 1
+        self._message_counter += count
         self._is_at_first_state = False
         self.present = last
         if last.number:

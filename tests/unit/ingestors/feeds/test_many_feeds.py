@@ -11,7 +11,8 @@ from ingestors.exchanges.snapshot_turns import BookDemand, SnapshotTurns
 from ingestors.feeds import feed_log
 from ingestors.feeds.engine.values import Connected, Disconnected, LostCause
 from ingestors.feeds.heartbeats import Heartbeats
-from ingestors.feeds.witnesses import MuteChannelMonitor, WatchedChannel
+from ingestors.feeds.witnesses.channel import WatchedChannel
+from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
 from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 from relay.protocol.v1.market_pb2 import Heartbeat
@@ -20,6 +21,7 @@ from tests.support.feeds.lane_frames import SYMBOL, levels
 from tests.support.feeds.lane_ingestor import START_NS, Ingestor
 
 SECOND_NS = 10**9
+MANY = 1_001
 
 
 def beats(feeds, seconds, *, is_trades, awaited=()):
@@ -41,24 +43,25 @@ def beats(feeds, seconds, *, is_trades, awaited=()):
 
 
 @pytest.mark.parametrize("is_trades", [False, True])
-def test_a_few_feeds_never_rest(is_trades):
-    assert set(map(len, beats(200, range(1, 21), is_trades=is_trades).values())) == {20}
+@pytest.mark.parametrize(("feeds", "count"), [(1, 20), (200, 20), (400, 10), (1_000, 4)])
+def test_idle_feeds_share_two_hundred_heartbeats_a_second(is_trades, feeds, count):
+    assert set(map(len, beats(feeds, range(1, 21), is_trades=is_trades).values())) == {count}
 
 
 def test_resting_trades_end_their_minutes_on_time_and_awaited_ones_do_not_rest():
-    found = beats(300, range(51, 62), is_trades=True, awaited={7})
+    found = beats(MANY, range(51, 62), is_trades=True, awaited={7})
     assert found.pop(7) == list(range(51, 62))
     assert set(map(tuple, found.values())) == {(55, 60)}
 
 
 def test_the_resting_feeds_of_another_kind_have_a_second_of_their_own():
-    [(earlier, later)] = set(map(tuple, beats(300, range(20), is_trades=False).values()))
+    [(earlier, later)] = set(map(tuple, beats(MANY, range(20), is_trades=False).values()))
     assert later - earlier == 10
     assert earlier % 5
 
 
 def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
-    assert set(map(tuple, beats(300, [58, 62, 63, 33, 34], is_trades=True).values())) == {(62, 33)}
+    assert set(map(tuple, beats(MANY, [58, 62, 63, 33, 34], is_trades=True).values())) == {(62, 33)}
 
 
 async def logged_heartbeats(feeds, happen, kind="tick", *, is_native=False):
@@ -103,7 +106,7 @@ async def test_busy_trades_that_nobody_awaits_rest_too_and_prove_the_same_quiet_
             send_trade(ingestor, second)
 
     busy = await logged_heartbeats(0, trade)
-    resting = await logged_heartbeats(300, trade, is_native=True)
+    resting = await logged_heartbeats(MANY, trade, is_native=True)
     sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in resting]
     assert [second for second in sent_s if second >= 10] == list(range(10, 111, 10))
     assert (resting[-1].last_trade_id, resting[-1].quiet_until) == ("42", busy[-1].quiet_until)
@@ -134,7 +137,7 @@ async def test_the_bar_of_a_resting_feed_ends_when_it_would_without_rest(period_
 
     end_ns = ((START_NS // SECOND_NS + traded_s) // period_s + 1) * period_s * SECOND_NS
     busy = await logged_heartbeats(0, trade)
-    resting = await logged_heartbeats(300, trade)
+    resting = await logged_heartbeats(MANY, trade)
     ends = [next(one.sent_at for one in found if one.exchange_time_reached >= end_ns) for found in (busy, resting)]
     assert ends[0] == ends[1]
     assert resting[-1].last_trade_id == "7"
@@ -148,7 +151,7 @@ async def test_trades_that_nobody_awaits_rest_for_ten_seconds_until_somebody_doe
             ingestor.feed.has_live_readers = second > 0
             ingestor.feed.on_activated()
 
-    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change)]
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(MANY, change)]
     assert [second for second in sent_s if 10 <= second <= 80] == [10, 20, 30, 40, 50, 60, 65, 70, 75, 80]
 
 
@@ -158,7 +161,7 @@ async def test_quotes_do_not_rest_while_a_trigger_awaits_them():
         send_book(ingestor, second + 1)
         ingestor.feed.has_live_readers = second >= 60
 
-    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change, "quote")]
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(MANY, change, "quote")]
     assert len([second for second in sent_s if 20 < second <= 60]) == 4
     assert [second for second in sent_s if second > 60] == list(range(61, 111))
 
@@ -171,7 +174,7 @@ async def test_the_log_shows_a_short_outage_of_a_resting_feed_without_a_trade():
         if second == 23:
             ingestor.feed.on_event(Connected(ingestor.ticker))
 
-    found = await logged_heartbeats(300, outage)
+    found = await logged_heartbeats(MANY, outage)
     assert [(one.sent_at - START_NS) // SECOND_NS for one in found if one.state != Heartbeat.UP] == [22, 23]
 
 
@@ -214,7 +217,7 @@ async def test_a_resting_feed_is_not_visited_until_its_turn_or_until_it_is_stirr
         asked.add(name)
         return 0 if name in awaited else INT64_MAX
 
-    for name in map(str, range(300)):
+    for name in map(str, range(MANY)):
         heartbeats.add(name, partial(sent.append, name), partial(heartbeat_needed_ns, name), lambda: 5 * SECOND_NS)
     await heartbeats.send_due(50, 51)
     asked.clear()
@@ -252,44 +255,42 @@ def send_book(ingestor, sequence, **options):
 
 
 @pytest.mark.parametrize(
-    ("kind", "is_in_use", "are_many", "is_held"),
+    ("kind", "is_in_use", "is_held"),
     [
-        ("book", True, False, True),
-        ("quote", True, True, False),
-        ("quote", False, False, False),
-        ("quote", False, True, True),
-        ("tick", True, True, False),
-        ("tick", False, False, False),
-        ("tick", False, True, True),
+        ("book", True, True),
+        ("quote", True, False),
+        ("quote", False, True),
+        ("tick", True, False),
+        ("tick", False, True),
     ],
 )
 @in_loop
-async def test_records_that_only_the_sink_reads_wait_for_the_second(kind, is_in_use, are_many, is_held, monkeypatch):
+async def test_records_that_only_the_sink_reads_wait_for_the_second(kind, is_in_use, is_held, monkeypatch):
     ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=False)
     ingestor.feed.has_live_readers = is_in_use
     flushes = []
     monkeypatch.setattr(ingestor.feed, "flush", lambda: flushes.append(kind) or True)
     ingestor.agenda.due()
-    assert ingestor.agenda.flush(are_many=are_many) == len(flushes) == (not is_held)
+    assert ingestor.agenda.flush() == len(flushes) == (not is_held)
     for _ in range(2):
-        ingestor.agenda.flush_deferred(are_many=are_many)
+        ingestor.agenda.flush_deferred()
         assert flushes == [kind]
 
 
 @in_loop
-async def test_a_silent_channel_is_looked_at_every_ten_seconds_and_when_it_is_stirred(monkeypatch):
+async def test_a_silent_channel_is_looked_at_twice_a_minute_and_when_it_is_stirred(monkeypatch):
     ingestor = await running_book()
     looked_s = []
-    monkeypatch.setattr(ingestor.feed, "heard", lambda _: looked_s.append(ingestor.now_ns // SECOND_NS) or 1)
+    monkeypatch.setattr(ingestor.feed, "heard", lambda: looked_s.append(ingestor.now_ns // SECOND_NS) or 1)
     witnesses = MuteChannelMonitor(lambda _: None, ingestor, Counters())
     unused = dict.fromkeys(("prices", "deliver", "resubscribe", "passed_ns", "clock_lead_ns", "note"))
     witnesses.add(WatchedChannel(ingestor, "book", ingestor.feed, "BYBIT", begins_empty=False, **unused))
-    for second in range(60):
+    for second in range(100):
         ingestor.now_ns = second * SECOND_NS
         if second == 37:
             witnesses.activate(ingestor.feed.output.feed_name)
         await witnesses.check_due()
-    assert [second for second in looked_s if second >= 37] == [37, 47, 57]
+    assert [second for second in looked_s if second >= 37] == [37, 67, 97]
 
 
 def test_the_warnings_of_many_feeds_are_counted(monkeypatch):

@@ -11,7 +11,8 @@ from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.feeds.engine.roles import Active
 from ingestors.feeds.engine.witness import BestLevels
-from ingestors.feeds.witnesses import MuteChannelMonitor, WatchedChannel
+from ingestors.feeds.witnesses.channel import WatchedChannel
+from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
 from relay.observability import Counters
 from relay.protocol.recordings import planned_wait_seconds, snapshot_wait_notice
 from relay.protocol.v1.book_pb2 import Quote
@@ -109,7 +110,7 @@ async def test_where_each_market_needs_a_request_150_silent_ones_stay_proved_bes
 
     best = BestLevels.of((1, 1, 2, 1), (0, 0))
     feed = SimpleNamespace(
-        heard=lambda _: 1,
+        heard=lambda: 1,
         best=best,
         is_stale=False,
         is_waiting=False,
