@@ -28,6 +28,7 @@ __all__ = ["ExchangeName", "IngestorSettings", "SettlingSeconds", "SlotCount"]
 
 SettlingSeconds = Annotated[int, Field(ge=0, le=86_400)]
 SlotCount = Annotated[int, Field(ge=0, le=10_000)]
+FeedCount = Annotated[int, Field(ge=0, le=1_000_000)]
 
 
 class _CcxtTables(BaseModel):
@@ -77,9 +78,9 @@ class IngestorSettings(_Base):
     trade_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)
     """How long a trade may be missing from the REST trade pages, by exchange. Default: 60."""
 
-    realtime_slots: dict[ExchangeName, SlotCount] = Field(default_factory=dict)
+    realtime_slots: dict[ExchangeName, FeedCount] = Field(default_factory=dict)
     """Concurrent feeds, by exchange. Each kind of a ticker is one feed; they share connections."""
-    other_realtime_slots: SlotCount = 10_000
+    other_realtime_slots: FeedCount = 100_000
     """Concurrent feeds for an exchange that ``realtime_slots`` does not name."""
     relay_endpoints: tuple[str, ...] = ("tcp://127.0.0.1:5556",)
     """Fast-path endpoints of the gateways; each gets every tick."""
@@ -97,8 +98,8 @@ class IngestorSettings(_Base):
     """Share of its disk that the folder of raw messages may take; beyond it the oldest are deleted."""
     raw_path: Path | None = None
     """Folder for raw messages, which ingestors may share. Default: ``raw`` beside ``spill_path``."""
-    tick_records: Literal["single", "batched"] = "single"
-    """Ticks in the log: one record each, or up to 100 (format 3; upgrade the log's readers first)."""
+    tick_records: Literal["single", "batched", "bundled"] = "single"
+    """A log record has one tick, up to 100 (batched), or several markets (bundled); upgrade the log's readers first."""
     native_ticks: bool = True
     """Let the accelerator, if installed, parse and publish the trades, quotes and book updates that arrive in order."""
     gap_wait_ms: int = Field(default=50, ge=0, le=60_000)

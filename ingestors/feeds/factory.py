@@ -87,14 +87,19 @@ def open_live_service(
             ),
             stamper=Stamper(epoch),
             forwarder=LogForwarder(
-                log, spill, acknowledged=on_acknowledged, counters=counters, monotonic_ns=clock.monotonic_ns
+                log,
+                spill,
+                acknowledged=on_acknowledged,
+                counters=counters,
+                monotonic_ns=clock.monotonic_ns,
+                is_bundled=settings.tick_records == "bundled",
             ),
             topic_prefix=settings.topic_prefix,
             wall_ns=clock.wall_ns,
             monotonic_ns=clock.monotonic_ns,
             counters=counters,
             lagging_after_ns=settings.lagging_after_ms * 1_000_000,
-            is_batched=settings.tick_records == "batched",
+            is_batched=settings.tick_records != "single",
         )
         opening = partial(
             open_live, settings=settings, clock=clock, counters=counters, jitter=jitter, shared=shared, raw=raw

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import time
-from collections import deque
-from collections.abc import Callable, Iterator
-from itertools import islice, repeat
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, count, islice, repeat
 
 from ingestors.feeds.spill import LogEntry, Spill
 from relay.errors import RelayError, RetryableError
-from relay.eventlog import EventLog
+from relay.eventlog import EventLog, partition_of
+from relay.eventlog.bundles import BUNDLE_BYTES_MAX, BUNDLE_HEAD_BYTES, MEMBER_HEAD_BYTES, MEMBERS_MAX, encode_bundle
 from relay.model.kinds.registry import TICK
 from relay.observability import Counters
 
 __all__ = ["LogForwarder"]
 
 _TURN_MAX = 2_000
+_COLLECTED_BYTES_MAX = 4 << 20
+_ENTRY_BYTES = 100
+"""About what an entry takes in the spill besides its value."""
 _RECORDS_MIN = 20
 _ANSWERS_MIN = 1_000
 """The fewest acknowledgements to handle per iteration. They cost far less than records."""
@@ -30,9 +34,12 @@ _SILENCE_NS = 5_000_000_000
 class LogForwarder:
     """Appends records to the event log in order for each key, without ever blocking on it.
 
+    :meth:`append` collects entries, and :meth:`turn` sends them by partition, so that a partition needs one request.
+
     Args:
         spill: where records wait on disk.
-        acknowledged: called in :meth:`turn` with each entry that the log has.
+        acknowledged: called in :meth:`turn` with each entry that settles trade ids, once the log has it.
+        is_bundled: whether the entries of a partition share log records.
     """
 
     def __init__(
@@ -43,7 +50,9 @@ class LogForwarder:
         acknowledged: Callable[[LogEntry], None],
         counters: Counters,
         monotonic_ns: Callable[[], int] = time.monotonic_ns,
+        is_bundled: bool = False,
     ) -> None:
+        self._is_bundled = is_bundled
         self._monotonic_ns = monotonic_ns
         self._waiting_since_ns = monotonic_ns()
         self._adopted_ns = monotonic_ns()
@@ -52,8 +61,15 @@ class LogForwarder:
         self._spill = spill
         self._counters = counters
         self._acknowledged = acknowledged
-        self._done: deque[tuple[int, LogEntry, BaseException | None]] = deque()
-        self._unacknowledged: set[int] = set()
+        self._done: deque[tuple[int, Sequence[LogEntry], BaseException | None]] = deque()
+        self._collected: list[LogEntry] = []
+        self._collected_bytes = 0
+        self._collected_bytes_max = min(_COLLECTED_BYTES_MAX, spill.bytes_max // 10)
+        """Collected entries must fit into the spill, in case the log does not take them."""
+        self._record_numbers = count()
+        self._unacknowledged: dict[int, int] = {}
+        """For each log record on its way, oldest first, a value of :attr:`appended` that precedes all its entries."""
+        self._unacknowledged_entries = 0
         self._refused: deque[LogEntry] = deque()
         self._refusals: dict[tuple[str, bytes], str] = {}
         self._with_holes: set[tuple[str, bytes]] = set()
@@ -66,9 +82,9 @@ class LogForwarder:
 
         An iteration forwards at least this many, so that it keeps up with a busy feed.
         """
-        self._oldest = 0
-        self.appended = 0
-        """How many records were handed to the log."""
+        self._sent = 0
+        self._resent = 0
+        """The value of :attr:`appended` after the last entry that came from the spill or was refused before."""
         self.is_prepared = False
         """Set once the log's topics are looked up, after which an append never blocks."""
         self.prepare_error = ""
@@ -81,13 +97,23 @@ class LogForwarder:
         return self.is_prepared and not self._spill and not self._refused and not self._is_silent
 
     @property
+    def appended(self) -> int:
+        """How many entries were accepted for the log. One that is sent again counts again."""
+        return self._sent + len(self._collected)
+
+    @property
     def outstanding(self) -> int:
-        """How many records wait for their acknowledgement."""
-        return len(self._unacknowledged)
+        """How many entries wait to be sent or for their acknowledgement."""
+        return self._unacknowledged_entries + len(self._collected)
 
     def has_logged(self, appended: int) -> bool:
-        """Return whether the log has the records up to an earlier value of :attr:`appended`."""
-        return self.is_direct and self._oldest >= appended
+        """Return whether the log has the entries up to an earlier value of :attr:`appended`."""
+        return self.is_direct and self._answered >= max(appended, self._resent)
+
+    @property
+    def _answered(self) -> int:
+        """A value of :attr:`appended` up to which no entry waits for the log's answer."""
+        return next(iter(self._unacknowledged.values()), self._sent)
 
     @property
     def is_spill_half_full(self) -> bool:
@@ -108,15 +134,21 @@ class LogForwarder:
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Append an entry; return False if neither the log nor the spill can take it."""
         self._arrived += 1
-        if self.is_direct and self._append(entry):
+        # Only sending ends the direct state, so it still holds while entries are collected.
+        if self._collected or self.is_direct:
+            self._collected.append(entry)
+            self._collected_bytes += len(entry.value) + _ENTRY_BYTES
+            if self._collected_bytes >= self._collected_bytes_max:
+                self._send_collected()
             return True
         kept = self._spill.append(entry, is_kept=is_kept)
         self._counters.add("live.spill.kept" if kept else "live.spill.dropped")
         return kept
 
     def turn(self) -> None:
-        """Dispatch acknowledgements, and forward queued records to the log."""
+        """Send the collected entries, dispatch acknowledgements, and forward queued entries to the log."""
         may_forward = self._check_log_responsive()
+        self._send_collected()
         self._process_append_results()
         self._adopt_orphaned_spills()
         self._forward_refused()
@@ -129,7 +161,8 @@ class LogForwarder:
         self._counters.set("live.spill.damaged", self._spill.damaged)
 
     def close(self) -> None:
-        """Close the spill; what waits there stays for the next start."""
+        """Send the collected entries and close the spill; what waits there stays for the next start."""
+        self._send_collected()
         self._spill.close()
 
     def _adopt_orphaned_spills(self) -> None:
@@ -158,36 +191,68 @@ class LogForwarder:
             yield
 
     def _process_append_results(self) -> None:
+        if self._done:
+            self._waiting_since_ns = self._monotonic_ns()
         for _ in islice(self._iterate_within_budget(_ANSWERS_MIN), len(self._done)):
-            index, entry, error = self._done.popleft()
-            self._unacknowledged.discard(index)
+            number, entries, error = self._done.popleft()
+            del self._unacknowledged[number]
+            self._unacknowledged_entries -= len(entries)
             if error is None:
-                if self._refusals:
-                    self._refusals.pop((entry.topic, entry.key), None)
+                self._on_logged(entries)
+            elif not self._count_refusal_or_drop(entries, error):
+                # Retry the refused entries before any newer one.
+                self._refused += entries
+
+    def _on_logged(self, entries: Sequence[LogEntry]) -> None:
+        for entry in entries:
+            if self._refusals:
+                self._refusals.pop((entry.topic, entry.key), None)
+            if entry.first <= entry.last:
                 self._acknowledged(entry)
-            elif not self._count_refusal_or_drop(entry, error):
-                # Retry the refused record before any newer one.
-                self._refused.append(entry)
-        while self._oldest < self.appended and self._oldest not in self._unacknowledged:
-            self._oldest += 1
+
+    def _send_collected(self) -> None:
+        if not self._collected:
+            return
+        entries = self._collected
+        self._collected = []
+        self._collected_bytes = 0
+        for entry in self._send(entries):
+            self._spill.append_accepted(entry)
+            self._counters.add("live.spill.kept")
 
     def _forward_refused(self) -> None:
         for _ in islice(self._iterate_within_budget(), len(self._refused)):
-            if not self._append(self._refused[0]):
+            if not self._resend_alone(self._refused[0]):
                 return
             self._refused.popleft()
             self._spent_at.clear()
 
     def _forward_spilled(self) -> None:
-        for _ in self._iterate_within_budget():
+        taken = []
+        for index, _ in enumerate(self._iterate_within_budget()):
             waiting = self._spill.peek()
-            if waiting is None or not self._append(waiting):
-                return
+            if waiting is None:
+                break
+            # The first entry goes alone, so that nothing leaves the spill while the log takes nothing.
+            if self._is_bundled and index:
+                taken.append(waiting)
+            elif not self._resend_alone(waiting):
+                break
             self._spill.take()
+        if taken:
+            self._refused += self._send(taken)
+            self._resent = self._sent
+
+    def _resend_alone(self, entry: LogEntry) -> bool:
+        if not self._send_record([entry]):
+            return False
+        self._sent += 1
+        self._resent = self._sent
+        return True
 
     def _remove_logged_segment(self) -> None:
         self._spent_at.extend([self.appended] * (self._spill.spent - len(self._spent_at)))
-        if self._spent_at and self._spent_at[0] <= self._oldest and not self._refused:
+        if self._spent_at and self._spent_at[0] <= self._answered and not self._refused:
             self._spent_at.popleft()
             if self._has_refused_spill:
                 self._spill.retain_consumed_segment()
@@ -196,31 +261,92 @@ class LogForwarder:
         if not self._spill and not self._spent_at:
             self._has_refused_spill = False
 
-    def _append(self, entry: LogEntry) -> bool:
+    def _send(self, entries: Sequence[LogEntry]) -> list[LogEntry]:
+        """Hand entries to the log until it takes no more; return the others, in order for each key."""
+        records = self._group_into_records(entries)
+        unsent = []
+        for members in records:
+            if not self._send_record(members):
+                unsent = [*members, *chain.from_iterable(records)]
+                break
+        self._sent += len(entries)
+        return unsent
+
+    def _group_into_records(self, entries: Sequence[LogEntry]) -> Iterator[Sequence[LogEntry]]:
+        by_partition: defaultdict[tuple[str, int], list[LogEntry]] = defaultdict(list)
+        for entry in entries:
+            by_partition[entry.topic, partition_of(entry.key, self.partitions.get(entry.topic, 1))].append(entry)
+        for (topic, _), of_partition in by_partition.items():
+            # A spill may hold entries of a topic with another prefix, whose partitions are unknown.
+            if self._is_bundled and topic in self.partitions:
+                for distinct in _split_repeated_keys(of_partition):
+                    yield from _split_by_size(distinct)
+            else:
+                yield from ([entry] for entry in of_partition)
+
+    def _send_record(self, members: Sequence[LogEntry]) -> bool:
+        """Append one log record; return False if it must be tried again. Its first key selects the partition."""
         note = self._done.append
-        index = self.appended
+        number = next(self._record_numbers)
+        first = members[0]
+        value = first.value
+        if len(members) > 1:
+            value = encode_bundle([one.key for one in members], [one.value for one in members])
         try:
             self._log.append_then(
-                entry.topic, key=entry.key, value=entry.value, done=lambda error: note((index, entry, error))
+                first.topic, key=first.key, value=value, done=lambda error: note((number, members, error))
             )
         except RetryableError:
             self._counters.add("live.log.waits")
             return False
         except RelayError as error:
-            return self._count_refusal_or_drop(entry, error)
-        self._unacknowledged.add(index)
-        self.appended += 1
+            return self._count_refusal_or_drop(members, error)
+        self._unacknowledged[number] = self._sent
+        self._unacknowledged_entries += len(members)
         return True
 
-    def _count_refusal_or_drop(self, refused: LogEntry, error: BaseException) -> bool:
+    def _count_refusal_or_drop(self, refused: Sequence[LogEntry], error: BaseException) -> bool:
         """Count a refusal; return whether the record is dropped.
 
         Transient errors are retried. After a permanent error only trades are, so that other records cannot block them.
         """
-        self._counters.add("live.log.refused")
-        self._refusals[refused.topic, refused.key] = str(error)[:_REFUSAL_CHARACTERS_MAX]
-        if isinstance(error, RetryableError) or refused.topic.endswith(TICK.log_topic):
+        self._counters.add("live.log.refused", len(refused))
+        keys = [(entry.topic, entry.key) for entry in refused]
+        self._refusals.update(dict.fromkeys(keys, str(error)[:_REFUSAL_CHARACTERS_MAX]))
+        if isinstance(error, RetryableError) or refused[0].topic.endswith(TICK.log_topic):
             return False
         self._has_refused_spill = True
-        self._with_holes.add((refused.topic, refused.key))
+        self._with_holes.update(keys)
         return True
+
+
+def _split_repeated_keys(entries: Sequence[LogEntry]) -> list[list[LogEntry]]:
+    """Return the first entry of each key, then the second of each, and so on."""
+    groups: list[list[LogEntry]] = []
+    seen: dict[bytes, int] = {}
+    for entry in entries:
+        index = seen.get(entry.key, 0)
+        seen[entry.key] = index + 1
+        if index == len(groups):
+            groups.append([])
+        groups[index].append(entry)
+    return groups
+
+
+def _split_by_size(entries: Sequence[LogEntry]) -> Iterator[list[LogEntry]]:
+    """Yield the members of each log record. The keys differ, so a large entry may go ahead alone."""
+    members: list[LogEntry] = []
+    bundle_bytes = BUNDLE_HEAD_BYTES
+    for entry in entries:
+        member_bytes = MEMBER_HEAD_BYTES + len(entry.key) + len(entry.value)
+        if 2 * member_bytes > BUNDLE_BYTES_MAX:
+            yield [entry]
+            continue
+        if bundle_bytes + member_bytes > BUNDLE_BYTES_MAX or len(members) == MEMBERS_MAX:
+            yield members
+            members = []
+            bundle_bytes = BUNDLE_HEAD_BYTES
+        members.append(entry)
+        bundle_bytes += member_bytes
+    if members:
+        yield members

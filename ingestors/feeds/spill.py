@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import math
 import os
 import struct
 import zlib
@@ -88,7 +89,7 @@ class Spill:
         self, folder: Path, *, bytes_max: int, segment_bytes: int = 2 * 2**20, memory_bytes_max: int = 128 * 2**20
     ) -> None:
         self._folder = folder
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
         self._segment_bytes = segment_bytes
         self._memory_bytes_max = min(memory_bytes_max, bytes_max)
         self._lock = _lock_folder(folder)
@@ -138,7 +139,7 @@ class Spill:
     @property
     def is_half_full(self) -> bool:
         """Whether more than half of a bound is used."""
-        return 2 * self.waiting_bytes > self._bytes_max or 2 * self._memory_bytes > self._memory_bytes_max
+        return 2 * self.waiting_bytes > self.bytes_max or 2 * self._memory_bytes > self._memory_bytes_max
 
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Keep an entry; return False when the bound is reached.
@@ -146,9 +147,15 @@ class Spill:
         Args:
             is_kept: the entry may exceed the bound by a tenth. It is for gap records.
         """
+        return self._append(entry, slack=1.1 if is_kept else 1)
+
+    def append_accepted(self, entry: LogEntry) -> None:
+        """Keep an entry whatever the bound, because its feed was already told that it will be logged."""
+        self._append(entry, slack=math.inf)
+
+    def _append(self, entry: LogEntry, *, slack: float) -> bool:
         frame = _encode_frame(entry)
-        slack = 1.1 if is_kept else 1
-        if self.waiting_bytes + len(frame) > slack * self._bytes_max:
+        if self.waiting_bytes + len(frame) > slack * self.bytes_max:
             return False
         if self._has_room():
             for _ in range(_MOVES_AN_APPEND):

@@ -23,6 +23,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from relay.disk.room import CachedSpaceCheck, SpaceNeed
 from relay.errors import RetryableError, SettingsError, StorageError
+from relay.eventlog.bundles import value_of_key
 from relay.eventlog.client_log import RepeatFilter
 from relay.eventlog.damage import is_damage, skip_damaged_offset
 from relay.eventlog.kafka_follower import CONSUMER_CONFIG, KafkaFollower
@@ -385,10 +386,9 @@ class KafkaEventLog:
                     place.offset = skip_damaged_offset(consumer, message, place.offset)
                     deadline = time.monotonic() + _READ_TIMEOUT_S
                     break
-                # Most records of a partition have other keys, so build no objects for those.
-                is_wanted = key is None or message.key() == key
-                if is_wanted and len(records) < limit and (message.offset() or 0) < end:
-                    records.append(_message_to_record(message))
+                record = _message_to_record(message, key)
+                if record is not None and len(records) < limit and record.position.offset < end:
+                    records.append(record)
                 deadline = time.monotonic() + _READ_TIMEOUT_S
             if time.monotonic() > deadline:
                 raise RetryableError(f"reading {place.topic}: no answer within {_READ_TIMEOUT_S:.0f} s")
@@ -420,9 +420,16 @@ def _position(consumer: Consumer, place: TopicPartition) -> int:
     return max(int(position), int(place.offset))
 
 
-def _message_to_record(message: Message) -> LogRecord:
+def _message_to_record(message: Message, wanted: bytes | None) -> LogRecord | None:
+    key = message.key() or b""
+    value: bytes | None = message.value() or b""
+    if wanted is not None:
+        value = value_of_key(wanted, key, value or b"")
+        key = wanted
+    if value is None:
+        return None
     position = LogPosition(message.topic() or "", message.partition() or 0, message.offset() or 0)
-    return LogRecord(position, message.timestamp()[1] * 1_000_000, message.key() or b"", message.value() or b"")
+    return LogRecord(position, message.timestamp()[1] * 1_000_000, key, value)
 
 
 def _refused_record_error(topic: str, error: KafkaError) -> StorageError:

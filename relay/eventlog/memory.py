@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 
 from relay.errors import RetryableError, SettingsError, StorageError
+from relay.eventlog.bundles import unbundle_records
 from relay.eventlog.port import (
     RECORD_BYTES_MAX,
     LogColumns,
@@ -106,11 +107,12 @@ class MemoryEventLog:
                     raise SettingsError("expected a key or a partition to read from, got neither")
                 partition = partition_of(key, len(partitions))
             records = list(partitions[partition])
+        if key is not None:
+            records = [record for record in unbundle_records(records) if record.key == key]
         return [
             record
             for record in records
-            if (key is None or record.key == key)
-            and (from_offset is None or record.position.offset >= from_offset)
+            if (from_offset is None or record.position.offset >= from_offset)
             and (from_time_ns is None or record.timestamp_ns >= from_time_ns)
         ][:limit]
 

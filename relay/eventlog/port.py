@@ -194,7 +194,8 @@ class EventLog(Protocol):
         """Read at most ``limit`` records of the key's partition (or of ``partition``), ascending.
 
         Starts at ``from_offset``, or at the first record at or after ``from_time_ns``, or at the oldest one;
-        stops at the end of the log. With a key, records of other keys are left out.
+        stops at the end of the log. With a key, records of other keys are left out, and a bundle is replaced by that
+        key's member.
 
         Raises:
             RetryableError: the log is unavailable.

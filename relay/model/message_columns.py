@@ -32,8 +32,8 @@ _LIMITS = {
     FieldDescriptor.TYPE_INT64: INT64_MAX,
     FieldDescriptor.TYPE_UINT64: INT64_MAX,
 }
-_EPOCH = "stamp.publisher_epoch"
-"""The one field that uses all 64 bits, so its int64 column wraps around."""
+_EPOCHS = ("stamp.publisher_epoch", "epoch")
+"""The fields that use all 64 bits, so their int64 columns wrap around."""
 
 
 class MessageColumns(Protocol):
@@ -163,7 +163,7 @@ def _accelerator_fields(descriptor: Any, ticker_kind: str) -> dict[str, _Field]:
         owner = name.rpartition(".")[0]
         parent = list(fields).index(owner) if owner else None
         kind = ticker_kind if name == "ticker" else _field_kind(field)
-        limit = 2**64 - 1 if name == _EPOCH else _LIMITS.get(field.type, 0)
+        limit = 2**64 - 1 if name in _EPOCHS else _LIMITS.get(field.type, 0)
         fields[name] = _Field(parent, field.number, kind, limit)
     return fields
 

@@ -22,7 +22,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
-from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, count_ticks, newest_ms, offset_ranges
+from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, count_ticks, newest_ms, offset_ranges, unbundle_table
 from spark_jobs.runtime.session import projection_codegen_mode
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encode_shard_state
 
@@ -89,12 +89,12 @@ class ExecutorState(NamedTuple):
 
 
 class ShardOutput(NamedTuple):
-    """What a task returns for one shard."""
+    """What a task returns for one shard. ``members`` counts its records once the bundles are unpacked."""
 
     state: bytes | ExecutorState
     result: Any
     ranges: list[OffsetRange]
-    records: int
+    members: int
     ticks: int
     newest_ms: int
 
@@ -128,6 +128,7 @@ class SparkBatch:
         session = self.frame.sparkSession
         step = job.step
         shards = len(parameters)
+        is_routed_by_ticker = job.is_routed_by_ticker
         held = _blocks_of(job.states)
         states = [None if held else encode_shard_state(state) for state in job.states]
         inputs = session.sparkContext.broadcast(list(zip(states, parameters, strict=True)))
@@ -137,19 +138,32 @@ class SparkBatch:
             state, shard_parameters = inputs.value[shard]
             if state is None:
                 [state] = rows["value"].filter(rows["offset"].is_null()).to_pylist()
-            output = run_shard(step, state, shard_parameters, _without_placeholders(rows))
+            records = _without_placeholders(rows)
+            members = records if is_routed_by_ticker else unbundle_table(records)
+            output = run_shard(step, state, shard_parameters, members)
             pickled = pickle.dumps(output._replace(state=b""))
             return pa.table({"shard": [shard], "output": [pickled], "state": [output.state]})
 
         try:
             with projection_codegen_mode(session, are_compiled=shards > 1):
-                rows = _with_placeholders(job.route(self.frame), shards, held)
+                routed = job.route(self._unbundled() if is_routed_by_ticker else self.frame)
+                rows = _with_placeholders(routed, shards, held)
                 outputs = self._run_single_shard(rows, task) if shards == 1 else self._run_per_shard(rows, shards, task)
                 return _collect_outputs(outputs, leaves_states=job.spec.keeps_state_on_executors)
         finally:
             inputs.destroy()
             if held:
                 held.release()
+
+    def _unbundled(self) -> DataFrame:
+        """Unpack the bundles before the shuffle, because their members belong to different shards."""
+
+        def run(batches):  # type: ignore[no-untyped-def]
+            _tune_worker()
+            for batch in batches:
+                yield from unbundle_table(pa.Table.from_batches([batch])).to_batches()
+
+        return self.frame.mapInArrow(run, self.frame.schema)
 
     def _run_single_shard(self, routed: DataFrame, task: _Task) -> DataFrame:
         """Run a job's only shard without a shuffle, which would compress, write and sort every record."""

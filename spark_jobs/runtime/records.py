@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.eventlog import LogRecord
+from relay.eventlog.bundles import BUNDLE_PREFIX, bundle_layout
 from relay.eventlog.port import LogColumns
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.record_batch import RECORD_BATCH_PREFIX
@@ -32,6 +33,7 @@ __all__ = [
     "record_table",
     "record_tables",
     "sort_in_log_order",
+    "unbundle_table",
 ]
 
 RECORD_COLUMNS = ("topic", "partition", "offset", "key", "value")
@@ -46,7 +48,7 @@ RECORD_SCHEMA = pa.schema(
 NO_RECORDS = RECORD_SCHEMA.empty_table()
 OffsetRange = tuple[str, int, int, int]
 """Topic, partition, first offset, and the offset after the last."""
-_TABLE_RECORDS = 20_000
+_TABLE_RECORDS = 5_000
 _CHUNK_RECORDS = 250
 _BYTES_MAX = 64 * 1024
 _DETAIL_CHARACTERS_MAX = 2000
@@ -117,6 +119,63 @@ def record_tables(found: Iterator[LogRecord]) -> Iterator[pa.Table]:
                 "time_ms": pa.array([one.timestamp_ns // 1_000_000 for one in part], pa.int64()),
             }
         )
+
+
+def unbundle_table(records: pa.Table) -> pa.Table:
+    """Replace each bundle by its members, which have its position and time. A damaged bundle stays as it is."""
+    if not _has_bundles(records):
+        return records
+    parts = (records.slice(start, _CHUNK_RECORDS) for start in range(0, len(records), _CHUNK_RECORDS))
+    return pa.concat_tables(_unbundle_part(part) if _has_bundles(part) else part for part in parts)
+
+
+def _has_bundles(records: pa.Table) -> bool:
+    return len(records) > 0 and bool(pc.any(pc.starts_with(records["value"], BUNDLE_PREFIX)).as_py())
+
+
+def _unbundle_part(records: pa.Table) -> pa.Table:
+    keys = _BinaryColumn()
+    values = _BinaryColumn()
+    counts = []
+    for key, value in zip(records["key"].to_pylist(), records["value"].to_pylist(), strict=True):
+        layout = bundle_layout(value or b"")
+        if layout is None:
+            keys.append(key)
+            values.append(value)
+            counts.append(1)
+        else:
+            keys.extend(value[layout.keys_at : layout.values_at], layout.key_lengths)
+            values.extend(value[layout.values_at :], layout.value_lengths)
+            counts.append(len(layout.key_lengths))
+    places = records.drop_columns(["key", "value"]).take(np.repeat(np.arange(len(counts)), counts))
+    columns = dict(zip(places.column_names, places.columns, strict=True))
+    return pa.table(columns | {"key": keys.array(), "value": values.array()}, schema=records.schema)
+
+
+class _BinaryColumn:
+    """Builds an array from concatenated items and their lengths, without a Python object for each item."""
+
+    def __init__(self) -> None:
+        self._parts: list[bytes] = []
+        self._lengths: list[int] = []
+        self._nulls: list[int] = []
+
+    def append(self, item: bytes | None) -> None:
+        if item is None:
+            self._nulls.append(len(self._lengths))
+            item = b""
+        self.extend(item, (len(item),))
+
+    def extend(self, items: bytes, lengths: Sequence[int]) -> None:
+        self._parts.append(items)
+        self._lengths += lengths
+
+    def array(self) -> pa.Array:
+        is_valid = np.ones(len(self._lengths), np.bool_)
+        is_valid[self._nulls] = False
+        offsets = np.cumsum([0, *self._lengths], dtype=np.int32)
+        buffers = (np.packbits(is_valid, bitorder="little"), offsets, b"".join(self._parts))
+        return pa.Array.from_buffers(pa.binary(), len(is_valid), list(map(pa.py_buffer, buffers)))
 
 
 def newest_ms(records: pa.Table) -> int:

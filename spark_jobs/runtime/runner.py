@@ -26,12 +26,14 @@ import structlog
 
 from relay.errors import RetryableError
 from relay.eventlog.access import read_range
+from relay.eventlog.bundles import MEMBERS_MAX
 from relay.eventlog.cursor import LogCursor
+from relay.model.kinds.registry import LOG_TOPICS
 from spark_jobs.runtime.executors import LocalExecutor, ShardOutput, SparkBatch
 from spark_jobs.runtime.pace import BatchSizer
 from spark_jobs.runtime.placement import BatchInDriver, BatchInLog, ExecutionPlace, PlacementRules
 from spark_jobs.runtime.progress import QueryProgress
-from spark_jobs.runtime.records import NO_RECORDS, count_ticks, newest_ms, offset_ranges, record_tables
+from spark_jobs.runtime.records import NO_RECORDS, count_ticks, newest_ms, offset_ranges, record_tables, unbundle_table
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
 from spark_jobs.runtime.topic_reader import BROKER_RESTART_S, TopicReader
 
@@ -41,6 +43,8 @@ _LOG = structlog.get_logger(__name__)
 _PATIENT_MS = 2_000
 _PASS_RECORDS_MIN = 100
 _PASS_RECORDS_MAX = 5_000
+_MEMBERS_A_RECORD = 10
+"""A micro-batch holds about this many members of bundles for each record of its limit, at most."""
 
 OpenBatch = Callable[[Mapping[str, Mapping[int, int]]], SparkBatch]
 """Returns Spark's micro-batch from the given offsets on. Not called for small ones, which need nothing of the JVM."""
@@ -77,6 +81,9 @@ class StreamRunner:
         self._is_limited = False
         self._stepped_ms = 0
         self._place = ExecutionPlace.DRIVER
+        self._stepped_members = 0
+        self._stepped_ticks = 0
+        self._members_a_record: deque[float] = deque(maxlen=2)
         self._ticks_a_record: deque[float] = deque(maxlen=2)
         """The ticks per record of the last two micro-batches. Only every other one has the heartbeats of idle feeds."""
 
@@ -149,8 +156,8 @@ class StreamRunner:
     def process(self, batch_id: int, open_batch: OpenBatch | None, *, each_max: int = 0) -> bool:
         """Process one micro-batch. Without ``open_batch``, return False and do nothing if it needs Spark.
 
-        A job with ``is_paced`` may commit the micro-batch in several parts. Without ``open_batch`` it processes only
-        the first.
+        The micro-batch is processed in parts if its bundles have too many members, or if a job with ``is_paced`` would
+        take too long. Without ``open_batch`` only the first part is processed.
 
         Args:
             each_max: if set, the driver itself reads up to this many records of each partition, however large the
@@ -159,7 +166,7 @@ class StreamRunner:
         Raises:
             RetryableError: the job has to be restored.
         """
-        is_paced = self._spec.is_paced and not each_max
+        is_paced = not each_max
         while self._process_part(batch_id, open_batch, each_max=each_max, is_paced=is_paced):
             if open_batch is None or not self._is_limited:
                 return True
@@ -169,13 +176,23 @@ class StreamRunner:
 
     def _limit_batch_size(self, each_max: int, *, is_paced: bool) -> None:
         pending = sum(reader.pending for reader in self._inputs)
-        records_max = self._pace.records_max
-        self._is_limited = is_paced and records_max < min(pending, self._spec.batch_records_max)
+        records_max = self._part_records_max(pending) if is_paced else pending
+        self._is_limited = records_max < min(pending, self._spec.batch_records_max)
         for reader in self._inputs:
             if each_max:
                 reader.limit(each_max)
             elif self._is_limited:
                 reader.limit_pending_fraction(records_max / pending)
+
+    def _part_records_max(self, pending: int) -> int:
+        spec = self._spec
+        records_max = self._pace.records_max if spec.is_paced else pending
+        members_max = spec.batch_records_max * _MEMBERS_A_RECORD
+        may_have_too_many = min(pending, records_max) * MEMBERS_MAX > members_max
+        if not may_have_too_many or self.job.is_idle or not spec.topics[0].endswith(LOG_TOPICS):
+            return records_max
+        averages = self._members_a_record or [reader.sample_members_per_record() for reader in self._inputs]
+        return min(records_max, max(1, int(members_max / max(1, *averages))))
 
     def _process_part(self, batch_id: int, open_batch: OpenBatch | None, *, each_max: int, is_paced: bool) -> bool:
         started = time.monotonic()
@@ -200,6 +217,7 @@ class StreamRunner:
             if (stepped := self._step(batch_id, open_batch, is_in_driver=each_max > 0)) is None:
                 return False
             results, end = stepped
+            self._measure_records(end)
             if time.monotonic() - started > BROKER_RESTART_S:
                 self.verify()
             self.job.publish(results, end)
@@ -295,7 +313,7 @@ class StreamRunner:
     ) -> tuple[Sequence[Any], BatchEnd]:
         parameters = self.job.parameters(self._read_control(), 0)
         ticks = count_ticks(records)
-        self._place = rules.place(BatchInDriver(len(records), ticks))
+        self._place = rules.place(BatchInDriver(sum(reader.pending for reader in self._inputs), ticks))
         if self._place is ExecutionPlace.LOCAL_TASK and self.local_executor is not None:
             results = self._apply_shard_outputs(self.local_executor.run(self.job, parameters, records))
         else:
@@ -313,7 +331,7 @@ class StreamRunner:
         pending = sum(reader.pending for reader in self._inputs)
         self._place = rules.place(BatchInLog(pending, batch.size_bytes))
         if self._place is ExecutionPlace.DRIVER:
-            records = batch.collect()
+            records = unbundle_table(batch.collect())
             results = self._run_in_driver(job.parameters(control, 0), records, count_ticks(records))
             ranges = offset_ranges(records)
             frame = None
@@ -333,7 +351,7 @@ class StreamRunner:
 
     def _apply_shard_outputs(self, outputs: Sequence[ShardOutput]) -> Sequence[Any]:
         """Take the states that executors have returned, and return their results."""
-        self._count_ticks(sum(one.records for one in outputs), sum(one.ticks for one in outputs))
+        self._count_ticks(sum(one.members for one in outputs), sum(one.ticks for one in outputs))
         self._stepped_ms = max(one.newest_ms for one in outputs)
         self.job.states = [one.state for one in outputs]
         return [one.result for one in outputs]
@@ -350,13 +368,22 @@ class StreamRunner:
         self._stepped_ms = max(reader.end.before_ms for reader in self._inputs)
         return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
 
-    def _count_ticks(self, records: int, ticks: int) -> None:
+    def _count_ticks(self, members: int, ticks: int) -> None:
         self._counters.add(f"{self._spec.name}.ticks.{self._place.metric_suffix}", ticks)
-        if records:
-            self._ticks_a_record.append(ticks / records)
+        self._stepped_members = members
+        self._stepped_ticks = ticks
+
+    def _measure_records(self, end: BatchEnd) -> None:
+        """Note the size of this micro-batch's log records. Tasks cannot count them, because shards share bundles."""
+        before = sum(sum(reader.cursor.offsets.values()) for reader in self._inputs)
+        after = sum(sum(end.cursors[reader.topic].offsets.values()) for reader in self._inputs)
+        if records := min(after - before, self._stepped_members):
+            self._members_a_record.append(self._stepped_members / records)
+            self._ticks_a_record.append(self._stepped_ticks / records)
+        self._stepped_members = 0
 
     def _read_inputs(self) -> pa.Table:
-        return pa.concat_tables([reader.read() for reader in self._inputs])
+        return pa.concat_tables([unbundle_table(reader.read()) for reader in self._inputs])
 
     def _read_if_few(self, rules: PlacementRules) -> pa.Table | None:
         """Return the pending records, or None to leave the reading to Spark."""
@@ -388,7 +415,7 @@ class StreamRunner:
         """Read a grown topic in append order: a ticker's records continue in another partition (decision 0001)."""
         found = read_range(self.job.context.log, reader.topic, starts=reader.cursor.offsets, ends=reader.end.offsets)
         for records in record_tables(found):
-            results = self.job.step_in_driver(self.job.parameters(NO_RECORDS, 0), records)
+            results = self.job.step_in_driver(self.job.parameters(NO_RECORDS, 0), unbundle_table(records))
             self.job.publish(results, BatchEnd(0, self.cursors))
             self._counters.add(f"{self._spec.name}.records.caught_up", len(records))
         reader.cursor = reader.end

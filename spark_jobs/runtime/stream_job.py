@@ -19,6 +19,7 @@ from pyspark.sql import DataFrame
 
 from relay.eventlog import EventLog, LogIdentity, partition_of
 from relay.eventlog.cursor import LogCursor
+from relay.model.kinds.registry import LOG_TOPICS
 from relay.observability import Counters
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.records import filter_by_keys
@@ -146,6 +147,11 @@ class StreamJob(ABC, Generic[Parameters, Result]):
         A record of the control topic ends the wait.
         """
         return 0
+
+    @property
+    def is_routed_by_ticker(self) -> bool:
+        """Whether :meth:`route` reads the keys of live records, for which bundles must be unpacked first."""
+        return len(self.states) > 1 and self.spec.topics[0].endswith(LOG_TOPICS)
 
     @abstractmethod
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:

@@ -11,6 +11,7 @@ import pyarrow as pa
 from relay.errors import RetryableError
 from relay.eventlog import EventLog, LogFollower, LogIdentity
 from relay.eventlog.access import offsets_since
+from relay.eventlog.bundles import unbundle
 from relay.eventlog.cursor import LogCursor, end_cursor, surviving_offsets
 from relay.eventlog.port import LogRecord, partition_of
 from relay.observability import Counters
@@ -23,6 +24,7 @@ BROKER_RESTART_S = 1.0
 """The shortest time in which a broker can restart with different records."""
 _SAMPLE_RECORDS = 1_000
 """The records sampled to detect added partitions. About half or more of all keys move then, so a sample shows it."""
+_SAMPLE_BUNDLES = 100
 _EMPTIED_START_MIN = 10**15
 _EMPTIED_JUMP_MIN = 10**9
 """The smallest start offset and offset jump that together show that a partition was emptied.
@@ -105,9 +107,18 @@ class TopicReader:
         """Return whether samples of the pending records have a key that belongs to another partition by now."""
         partitions = self._identity.partitions
         return any(
-            one.key and partition_of(one.key, partitions) != one.position.partition
+            key and partition_of(key, partitions) != one.position.partition
             for one in self._sample_pending_records()
+            for key, _ in unbundle(one.key, one.value)
         )
+
+    def sample_members_per_record(self) -> float:
+        """Return the average members of the next records of the partition with the most pending ones."""
+        starts = self.cursor.offsets
+        partition = max(starts, key=lambda p: self.end.offsets[p] - starts[p])
+        end = min(self.end.offsets[partition], starts[partition] + _SAMPLE_BUNDLES)
+        records = self._sample_partition(partition, starts[partition], end)
+        return sum(len(unbundle(one.key, one.value)) for one in records) / len(records) if records else 1
 
     def refresh(self, *, is_following: bool = False) -> None:
         """Find the end of the topic, and :meth:`verify` the cursor if there is something to read.

@@ -9,16 +9,16 @@ import pyarrow as pa
 from google.protobuf.message import Message
 
 from relay.errors import PeerError
-from relay.model.evidence import WITNESSED, Span, SpanSource
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
 from relay.model.times import TIME_NS_MAX
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError
 from relay.protocol.v1 import market_pb2
-from relay.tables.rows.spans import latest_spans, span_row, spans_table
+from relay.tables.rows.spans import latest_spans, spans_table
 from relay.tables.schema import QUARANTINE_COLUMNS
 from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord, iter_raw_records, quarantine_row
+from spark_jobs.sink.heartbeats import heartbeat_span_row, take_heartbeats
 from spark_jobs.sink.record_batches import take_record_batches
 from spark_jobs.ticks.batch_columns import slice_records
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker, messages_of, trade_number
@@ -27,8 +27,8 @@ from spark_jobs.ticks.decode import TickRows, ticks_of_columns
 __all__ = ["SinkRows", "decode_records"]
 
 _CONVERTED_AT_ONCE = 2_000
-_InvalidRecords = dict[tuple[int, int], tuple[RawRecord, Exception]]
-"""Records with an invalid message, by log position."""
+_InvalidRecords = dict[tuple[int, int, bytes], tuple[RawRecord, Exception]]
+"""Records with an invalid message, by log position and key. The members of a bundle share a position."""
 
 
 class SinkRows(NamedTuple):
@@ -54,9 +54,13 @@ def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int)
     ]
     return SinkRows(
         tables,
-        latest_spans(spans_table(batch.spans.values())),
+        latest_spans(batch.spans()),
         pa.Table.from_pylist(quarantine, schema=QUARANTINE_COLUMNS),
     )
+
+
+def _place_of(record: RawRecord) -> tuple[int, int, bytes]:
+    return record.partition, record.offset, record.key or b""
 
 
 def _reject_reason(error: Exception) -> RejectReason:
@@ -120,7 +124,7 @@ class _SeriesRows:
             self._tables.append(self._storage.series_table([message for message, _ in rows], *positions))
         except (ValueError, PeerError) as error:
             if len(rows) == 1:
-                self._invalid.setdefault((positions[0][0], positions[1][0]), (rows[0][1], error))
+                self._invalid.setdefault(_place_of(rows[0][1]), (rows[0][1], error))
             else:
                 self._convert(rows[: len(rows) // 2])
                 self._convert(rows[len(rows) // 2 :])
@@ -141,7 +145,8 @@ class _BatchDecoder:
         }
         if self.ticks is not None:
             self.rows[TICK.message] = self.ticks
-        self.spans: dict[tuple[str, str, str, int], dict[str, Any]] = {}
+        self._span_rows: list[dict[str, Any]] = []
+        self._span_tables: list[pa.Table] = []
         self.late: list[RawRecord] = []
         """The record batches, carried inside heartbeats, of states that arrived late without an exchange time."""
 
@@ -150,7 +155,9 @@ class _BatchDecoder:
         for part in slice_records(records):
             for record in iter_raw_records(self.take_batches(part)):
                 if (error := self.add(record)) is not None:
-                    self.invalid[record.partition, record.offset] = record, error
+                    self.invalid[_place_of(record)] = record, error
+            self._span_tables.append(spans_table(self._span_rows))
+            self._span_rows = []
         return {kind.storage.table: self.table(kind) for kind in self._tables}
 
     def take_batches(self, records: pa.Table) -> pa.Table:
@@ -160,7 +167,13 @@ class _BatchDecoder:
         for kind, to_table in self._by_columns.items():
             tables, records = take_record_batches(records, kind, to_table)
             self._tables[kind] += tables
+        spans, records = take_heartbeats(records)
+        self._span_tables += spans
         return records
+
+    def spans(self) -> pa.Table:
+        """Return the spans of the heartbeats."""
+        return pa.concat_tables(self._span_tables)
 
     def table(self, kind: Kind) -> pa.Table:
         """Return a kind's rows."""
@@ -188,16 +201,4 @@ class _BatchDecoder:
         elif message.late_batch:
             self.late.append(record._replace(value=message.late_batch))
         elif message.quiet_until and (number := trade_number(message.last_trade_id)) >= 0:
-            row = _heartbeat_to_span_row(message, record, number)
-            self.spans[row["ticker"], row["kind"], row["origin"], number] = row
-
-
-def _heartbeat_to_span_row(heartbeat: market_pb2.Heartbeat, record: RawRecord, number: int) -> dict[str, Any]:
-    check_ticker(heartbeat.ticker, record.key or b"")
-    if max(heartbeat.quiet_until, heartbeat.last_trade_time) > min(TIME_NS_MAX, heartbeat.sent_at + AHEAD_NS_MAX):
-        raise ValueError(f"expected times before the heartbeat was sent at {heartbeat.sent_at} ns")
-    span = Span(heartbeat.last_trade_time, heartbeat.quiet_until, last=number)
-    origin = f"{heartbeat.epoch}/{heartbeat.attempt}/{heartbeat.gap_count}"
-    if heartbeat.is_witnessed:
-        origin += WITNESSED
-    return span_row(heartbeat.ticker, span, source=SpanSource.FEED, origin=origin, kind=heartbeat.feed or TICK.name)
+            self._span_rows.append(heartbeat_span_row(message, record, number))

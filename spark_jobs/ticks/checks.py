@@ -14,11 +14,13 @@ import numpy as np
 from google.protobuf.message import Message
 
 from relay.errors import PeerError
+from relay.eventlog.bundles import BUNDLE_PREFIX
 from relay.model.periods import SECOND_NS
 from relay.model.scaled import INT64_MAX, STORED_DECIMALS
 from relay.model.tickers import parse_ticker
 from relay.model.times import TIME_NS_MAX
-from relay.protocol.envelope import decode_record
+from relay.protocol.codes import RejectReason
+from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.record_batch import RECORD_BATCH_PREFIX, batch_messages
 from relay.protocol.tick_batch import BATCH_PREFIX, batch_epoch, batch_rows, tick_of_row
 from relay.protocol.v1 import market_pb2
@@ -133,6 +135,9 @@ def messages_of(record: RawRecord) -> Iterator[Message]:
     if value.startswith(RECORD_BATCH_PREFIX):
         yield from batch_messages(value)
         return
+    if value.startswith(BUNDLE_PREFIX):
+        # Intact bundles were unpacked when they were read.
+        raise EnvelopeError(RejectReason.UNDECODABLE, f"expected a bundle whose lengths add up to {len(value)} bytes")
     if not value.startswith(BATCH_PREFIX):
         yield decode_record(value)[1]
         return

@@ -114,6 +114,10 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         self._is_expiry_due = False
         return [TriggerParameters(self._lateness_ns, changes, expired_ns) for changes in self._routes.take_changes()]
 
+    @property
+    def is_routed_by_ticker(self) -> bool:
+        return True
+
     def route(self, records: DataFrame) -> DataFrame:
         """Copy each record to the shards that need it.
 

@@ -252,7 +252,7 @@ def _ticks(platform: Stack, figures: dict[str, Any]) -> None:
 
 def _check_tick_records(platform: Stack) -> None:
     environment = platform.read("exec", "-T", "ingestor", "sh", "-c", "cat /proc/[0-9]*/environ || true")
-    assert "RELAY_INGESTOR_TICK_RECORDS=batched" in environment, "a new project uses tick batches, and keeps them"
+    assert "RELAY_INGESTOR_TICK_RECORDS=bundled" in environment, "a new project uses bundles, and keeps them"
 
 
 def _check_ticks(trade_ids: list[str]) -> None:

@@ -20,6 +20,7 @@ from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.port import HELD_MS, RECORD_BYTES_MAX, EventLog, TopicSpec
+from tests.support.feeds.sharded_feeds import append_bundled
 from tests.support.processes import wait_until
 
 HOUR_MS = 3_600_000
@@ -315,3 +316,10 @@ def test_records_wait_in_order_while_the_log_lacks_their_topic(servers, monkeypa
             wait_until(lambda: len(answers) == 5, what="the answers")
             assert answers == [None] * 5
             assert [int(record.value) for record in jobs.read(spec.name, partition=0)] == list(range(5))
+
+
+def test_a_read_by_key_finds_its_members_in_bundles_at_ascending_offsets(log, topic):
+    append_bundled(log, topic, [(b"%d" % (n % 30), b"%d" % n) for n in range(90)])
+    assert sum(log.end_offsets(topic)) == 9
+    found = [(one.key, one.position.offset, one.value) for one in log.read(topic, key=b"29")]
+    assert found == [(b"29", 0, b"29"), (b"29", 1, b"59"), (b"29", 2, b"89")]

@@ -256,6 +256,7 @@ class _Link:
 class _Spill:
     """A process's view of the spill, which outlives it."""
 
+    bytes_max = 1 << 30
     damaged = 0
     spent = 0
 
@@ -284,6 +285,9 @@ class _Spill:
         if not self._process.is_dead:
             self._entries.append(entry)
         return True
+
+    def append_accepted(self, entry):
+        self.append(entry, is_kept=True)
 
     def peek(self):
         return self._entries[0] if self else None
@@ -333,6 +337,7 @@ class Ingestor:
             acknowledged=lambda entry: live.acknowledged(entry),  # noqa: PLW0108
             counters=self.counters,
             monotonic_ns=self.host.monotonic_ns,
+            is_bundled=True,
         )
         shared = FeedDependencies(
             sink=_Sink(world, self.process),

@@ -10,6 +10,7 @@ import pyarrow as pa
 
 from relay.errors import AccessError, RetryableError
 from relay.eventlog import PAST_TOPIC
+from relay.eventlog.bundles import unbundle
 from relay.model.evidence import (
     LOCAL_NUMBERS,
     WITNESSED,
@@ -80,10 +81,11 @@ class LogClient:
     def _write(self, topic, key, value, done):
         if topic in self._log.refused:
             if topic == KINDS["book"].log_topic:
-                self._log.refused_books += messages_of(RawRecord._make(_record_fields(key, value)))
+                for member in unbundle(key, value):
+                    self._log.refused_books += messages_of(RawRecord._make(_record_fields(*member)))
             done(AccessError("not authorized for this topic"))
             return
-        self._log.records.append((topic, key, value))
+        self._log.records.extend((topic, *member) for member in unbundle(key, value))
         done(None)
 
 
@@ -118,7 +120,7 @@ class Tables(MemoryTables):
     def markets(self, *, ticker="", exchange="", text="", limit=100):
         self._check()
         found = [one for one in self.listed.values() if exchange in ("", one.exchange_id)]
-        return found, 1
+        return found, hash(tuple(one.SerializeToString() for one in self.listed.values()))
 
     def having_rows(self, wanted):
         self._check()

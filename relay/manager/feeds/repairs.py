@@ -9,6 +9,7 @@ from functools import partial
 
 from relay.errors import PeerError, RelayError, RetryableError
 from relay.eventlog import HISTORY_TOPIC, TRIGGER_TOPIC, EventLog
+from relay.eventlog.bundles import BUNDLE_PREFIX, unbundle_records
 from relay.eventlog.port import partition_of
 from relay.manager.engine.commands import SendReply
 from relay.manager.engine.model import Route
@@ -44,7 +45,7 @@ _OPEN_END = 2**62
 """A request that ends at this sequence number only probes for losses, and its ``published_after`` is too early to start
 a scan at.
 """
-_BATCHES = BATCH_PREFIX, RECORD_BATCH_PREFIX
+_BATCHES = BATCH_PREFIX, RECORD_BATCH_PREFIX, BUNDLE_PREFIX
 _STEP_RECORDS = 20_000
 """The records of one read. Each read reconnects to the log, which takes as long as reading thousands of records."""
 _BATCH_STEP_RECORDS = 5_000
@@ -240,9 +241,9 @@ def _scan(
             topic, key=only, partition=partition, from_offset=from_offset, from_time_ns=from_time_ns, limit=step
         )
         if recent is not None and only is None:
-            recent.add(records)
+            recent.add(unbundle_records(records))
         by_key: defaultdict[bytes, list[tuple[int, bytes]]] = defaultdict(list)
-        for record in records:
+        for record in unbundle_records(records):
             if record.key in keys:
                 by_key[record.key].append((record.position.offset, record.value))
                 scanned[record.key] += 10 if record.value.startswith(_BATCHES) else 1

@@ -91,7 +91,7 @@ class DataFolder:
                 (self.path / name).mkdir(parents=True, exist_ok=True)
             self._lock = _acquire_folder_lock(self.path)
             if not any((self.path / name).exists() for name in ("lake/catalog.db", "kafka", _TICK_RECORDS_FILE)):
-                (self.path / _TICK_RECORDS_FILE).write_text("batched\n")
+                (self.path / _TICK_RECORDS_FILE).write_text("bundled\n")
                 if not (self.path / _MODEL_FILE).exists():
                     (self.path / _MODEL_FILE).write_text("2\n")
         except OSError as error:
@@ -129,7 +129,7 @@ class DataFolder:
 
 
 def default_tick_record_format(folder: Path) -> str:
-    """Return the folder's default for ``ingestor.tick_records``: only a new folder starts with batches."""
+    """Return the folder's default for ``ingestor.tick_records``: only a new folder starts with bundles."""
     marker = folder / _TICK_RECORDS_FILE
     return (marker.read_text().strip() if marker.exists() else "") or "single"
 

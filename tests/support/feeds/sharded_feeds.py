@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import tempfile
 import time
 import uuid
 from collections import defaultdict
@@ -12,6 +13,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from ingestors.feeds.forwarder import LogForwarder
+from ingestors.feeds.spill import LogEntry, Spill
 from relay.eventlog import CONTROL_TOPIC, HISTORY_TOPIC, TICK_TOPIC, TRIGGER_TOPIC
 from relay.eventlog.access import read_range
 from relay.eventlog.memory import MemoryEventLog
@@ -38,6 +41,19 @@ SECONDS = 24
 PERIODS = (1, 5)
 
 
+def append_bundled(log: Any, topic: str, records: Sequence[tuple[bytes, bytes]]) -> None:
+    """Append keys and values as one flush of an ingestor that bundles."""
+    with tempfile.TemporaryDirectory() as folder:
+        spill = Spill(Path(folder), bytes_max=1 << 30)
+        forwarder = LogForwarder(log, spill, acknowledged=lambda _: None, counters=Counters(), is_bundled=True)
+        forwarder.partitions[topic] = log.prepare(topic)
+        forwarder.is_prepared = True
+        for key, value in records:
+            forwarder.append(LogEntry(topic, key, value))
+        forwarder.close()
+    assert log.flush(30) == 0
+
+
 class FeedLog:
     """An in-memory log that is written second by second, and what its jobs need."""
 
@@ -49,20 +65,27 @@ class FeedLog:
         rarely = {"bars_state_seconds": 3600, "triggers_state_seconds": 3600}
         self.settings = JobSettings(checkpoint_folder=str(folder), topic_partitions=2, **lake | rarely | settings)
         self.log.ensure_topics(self.settings.topics())
+        self._seconds = count()
+        self._positions = count()
         self._feeds = {ticker: self._feed(ticker) for ticker in TICKERS}
 
     def context(self) -> JobContext:
         return JobContext(self.settings, self.log, SimpleNamespace(send=lambda *_: None), self.counters)
 
     def next_second(self) -> list[Any]:
-        """Append a second of every feed and one bad record; return the good ones as the engines take them."""
-        appended = []
+        """Append a second of every feed and one bad record; return the good ones as the engines take them.
+
+        Two seconds in three are bundled, so that every partition has both forms.
+        """
         self.log.append(TICK_TOPIC, key=self.rng.choice([b"", b"\xff", TICKERS[0].encode()]), value=b"\x02bad")
-        for ticker, feed in self._feeds.items():
-            for value in map(encode_record, next(feed)):
-                at = self.log.append(TICK_TOPIC, key=ticker.encode(), value=value).result()
-                appended.extend(record_events(RawRecord(TICK_TOPIC, at.partition, at.offset, ticker.encode(), value)))
-        return appended
+        records = [(ticker.encode(), encode_record(one)) for ticker, feed in self._feeds.items() for one in next(feed)]
+        if next(self._seconds) % 3:
+            append_bundled(self.log, TICK_TOPIC, records)
+        else:
+            for key, value in records:
+                self.log.append(TICK_TOPIC, key=key, value=value)
+        placed = [RawRecord(TICK_TOPIC, 0, next(self._positions), *record) for record in records]
+        return [event for record in placed for event in record_events(record)]
 
     def published(self, topic: str) -> Iterator[Any]:
         for record in read_range(self.log, topic, starts={}, ends=dict(enumerate(self.log.end_offsets(topic)))):

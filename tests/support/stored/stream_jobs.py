@@ -17,7 +17,7 @@ from relay.eventlog.cursor import LogCursor
 from spark_jobs.fetch.bars.batch import MicroBatch
 from spark_jobs.fetch.bars.step import HistoryParameters, history_step
 from spark_jobs.runtime.executors import ShardOutput, SparkBatch, run_shard
-from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables
+from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables, unbundle_table
 from spark_jobs.runtime.runner import StreamRunner
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob, encode_shard_state
 from spark_jobs.runtime.topic_reader import LogChangedError
@@ -94,7 +94,7 @@ class DrivenJob:
                 firsts = offsets if self._session is None else {}
                 tables += record_tables(read_range(log, topic, starts=firsts, ends=ends))
             if self._session is None:
-                return ShuffledBatch(pa.concat_tables(tables), cores)
+                return ShuffledBatch(unbundle_table(pa.concat_tables(tables)), cores)
             frame = self._session.createDataFrame(pa.concat_tables(tables).combine_chunks())
             batch = SparkBatch(frame.selectExpr("*", "timestamp_millis(time_ms) AS timestamp"), starts)
             batch.cores = cores

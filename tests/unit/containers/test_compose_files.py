@@ -368,9 +368,9 @@ def test_one_service_builds_each_image_and_none_pulls_it():
 
 @pytest.mark.parametrize(
     ("existing", "chosen", "expected"),
-    [("", "", "batched"), ("spill", "", "single"), ("live-spill", "", "single"), ("spill", "batched", "batched")],
+    [("", "", "bundled"), ("spill", "", "single"), ("live-spill", "", "single"), ("spill", "batched", "batched")],
 )
-def test_only_a_new_project_starts_with_tick_batches_and_each_keeps_its_format(tmp_path, existing, chosen, expected):
+def test_only_a_new_project_starts_with_bundles_and_each_keeps_its_format(tmp_path, existing, chosen, expected):
     (tmp_path / existing).mkdir(exist_ok=True)
     command = [ROOT / "docker/with-tick-records", tmp_path, "printenv", "RELAY_INGESTOR_TICK_RECORDS"]
     for _ in range(2):

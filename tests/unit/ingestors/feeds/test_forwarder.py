@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Sequence
 from concurrent.futures import Future
 from pathlib import Path
@@ -12,6 +13,7 @@ from ingestors.feeds.forwarder import LogForwarder
 from ingestors.feeds.spill import LogEntry, Spill
 from relay.errors import RetryableError, StorageError
 from relay.eventlog import LogPosition
+from relay.eventlog.bundles import BUNDLE_BYTES_MAX, unbundle
 from relay.eventlog.memory import MemoryEventLog
 from relay.eventlog.spill_folder import transfer_segments
 from relay.observability import Counters
@@ -45,7 +47,7 @@ class ScriptedLog(MemoryEventLog):
 
 
 class World:
-    def __init__(self, folder: Path, *, bytes_max: int = 1 << 20) -> None:
+    def __init__(self, folder: Path, *, bytes_max: int = 1 << 20, is_bundled: bool = False) -> None:
         self.log, self.counters = ScriptedLog(), Counters()
         self.acknowledged: list[int] = []
         self.seconds = 0
@@ -56,19 +58,30 @@ class World:
             acknowledged=lambda e: self.acknowledged.append(e.first),
             counters=self.counters,
             monotonic_ns=lambda: self.seconds * 10**9,
+            is_bundled=is_bundled,
         )
+        self.forwarder.partitions = {"market-tick": 2, "market-quote": 1}
         self.forwarder.is_prepared = True
 
     def put(self, numbers: Sequence[int]) -> list[bool]:
         return [self.forwarder.append(LogEntry("market-tick", b"k", b"%d" % n, n, n)) for n in numbers]
 
+    def put_keyed(self, numbers: Sequence[int], *, keys: int) -> None:
+        for n in numbers:
+            assert self.forwarder.append(LogEntry("market-tick", b"%d" % (n % keys), b"%d" % n, n, n))
+
     def logged(self) -> list[int]:
-        return [int(value) for value in self.log.values]
+        return [int(value) for record in self.log.values for _, value in unbundle(b"", record)]
 
 
 @pytest.fixture
 def world(tmp_path: Path) -> World:
     return World(tmp_path)
+
+
+@pytest.fixture
+def bundling(tmp_path: Path) -> World:
+    return World(tmp_path, is_bundled=True)
 
 
 def test_records_go_straight_and_acknowledgements_come_in_the_next_turn(world: World) -> None:
@@ -97,6 +110,7 @@ def test_the_spill_of_an_ingestor_that_has_ended_is_forwarded_by_one_that_runs(t
 
 def test_while_the_log_is_away_records_wait_and_then_come_in_order(world: World) -> None:
     world.put([0, 1])
+    world.forwarder.turn()
     world.log.is_away = True
     world.put([2, 3])
     world.forwarder.turn()
@@ -162,6 +176,7 @@ def test_refused_books_are_given_up_and_hold_up_no_trade(world: World) -> None:
     world.forwarder.append(LogEntry("books", b"k", encode_record_batch(0x31, [b""])))
     world.forwarder.turn()
     world.put([1])
+    world.forwarder.turn()
     assert world.logged() == [1]
 
 
@@ -186,6 +201,7 @@ def test_a_topic_that_refuses_records_is_reported_for_their_feed_and_holds_up_no
 def test_spilled_records_outlast_a_crash_until_the_log_has_them_all(world, tmp_path, answers, replayed):
     world.log.is_away = True
     world.put([1, 2])
+    world.forwarder.turn()
     world.log.is_away = False
     world.log.late = []
     world.forwarder.turn()
@@ -206,6 +222,7 @@ def _put_one_a_second(world, numbers):
         world.seconds = number
         world.forwarder.turn()
         world.put([number])
+        world.forwarder.turn()
 
 
 def test_a_crash_during_a_silence_of_the_log_loses_only_its_first_seconds(world, tmp_path):
@@ -241,6 +258,7 @@ def test_records_wait_in_memory_when_the_disk_is_full_and_the_log_silent(world, 
 def test_a_quote_is_retried_after_a_refusal_that_may_pass(world):
     world.log.late = []
     world.forwarder.append(LogEntry("market-quote", b"k", b"7"))
+    world.forwarder.turn()
     world.log.late.pop().set_exception(RetryableError("no such topic"))
     world.forwarder.turn()
     assert world.logged() == [7, 7]
@@ -249,6 +267,7 @@ def test_a_quote_is_retried_after_a_refusal_that_may_pass(world):
 def test_a_spilled_quote_that_the_log_refuses_stays_for_the_next_start(world, tmp_path):
     world.log.is_away = True
     world.forwarder.append(LogEntry("market-quote", b"k", b"7"))
+    world.forwarder.turn()
     world.log.is_away = False
     world.log.refusals = 1
     for _ in range(3):
@@ -277,3 +296,72 @@ def test_on_a_slow_machine_a_turn_forwards_little_more_than_has_arrived(world, m
     world.put(range(1_000, 1_100))
     world.forwarder.turn()
     assert world.logged() == list(range(120))
+
+
+def test_a_flush_of_many_feeds_makes_one_record_for_each_partition(bundling):
+    bundling.put_keyed(range(150), keys=150)
+    assert bundling.forwarder.outstanding == bundling.forwarder.appended == 150
+    assert not bundling.forwarder.has_logged(1)
+    bundling.forwarder.turn()
+    assert len(bundling.log.values) == 2
+    assert sorted(bundling.acknowledged) == list(range(150))
+    assert bundling.forwarder.has_logged(150)
+
+
+def test_bundles_are_bounded_and_entries_without_trade_ids_are_not_acknowledged(bundling):
+    large = b"x" * 100_000
+    for number, value in enumerate([*[b"x" * 900] * 40, large, *[b"x"] * 1_000]):
+        bundling.forwarder.append(LogEntry("market-quote", b"%d" % number, value))
+    bundling.forwarder.turn()
+    assert [value for value in bundling.log.values if len(value) > BUNDLE_BYTES_MAX] == [large]
+    assert sum(len(unbundle(b"", value)) for value in bundling.log.values) == 1_041
+    assert bundling.acknowledged == []
+
+
+def test_a_refused_bundle_is_reported_for_each_of_its_feeds(bundling):
+    bundling.log.refusals = 1
+    for refusal in ("refused", ""):
+        for key in (b"a", b"b"):
+            bundling.forwarder.append(LogEntry("market-quote", key, b"1"))
+        bundling.forwarder.turn()
+        assert bundling.forwarder.refusal_of("market-quote", b"b") == refusal
+    assert bundling.forwarder.take_recovery("market-quote", b"b")
+
+
+def test_accepted_entries_outlast_a_stop_without_the_log(tmp_path):
+    world = World(tmp_path, is_bundled=True)
+    world.put_keyed(range(50), keys=50)
+    world.log.is_away = True
+    world.forwarder.close()
+    successor = World(tmp_path, is_bundled=True)
+    successor.forwarder.turn()
+    assert sorted(successor.logged()) == list(range(50))
+    assert len(successor.log.values) == 3
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_with_a_failing_log_each_key_stays_in_order_and_nothing_counts_as_logged_too_early(bundling, seed, monkeypatch):
+    rng = random.Random(seed)
+    log = bundling.log
+    log.late = []
+    append = log.append
+
+    def unreliably(*arguments, **options):
+        log.is_away = rng.random() < 0.05
+        return append(*arguments, **options)
+
+    monkeypatch.setattr(log, "append", unreliably)
+    marks = {}
+    for first in range(0, 6_000, 20):
+        if first < 600:
+            bundling.put_keyed(range(first, first + 20), keys=9)
+            marks[first + 20] = bundling.forwarder.appended
+        while log.late and rng.random() < 0.9:
+            log.late.pop(rng.randrange(len(log.late))).set_result(None)
+        bundling.forwarder.turn()
+        logged = max((count for count, mark in marks.items() if bundling.forwarder.has_logged(mark)), default=0)
+        assert set(bundling.acknowledged) >= set(range(logged))
+    assert logged == 600
+    assert sorted(bundling.logged(), key=lambda n: n % 9) == sorted(range(600), key=lambda n: n % 9)
+    members = [unbundle(b"", value) for value in log.values]
+    assert all(len(dict(one)) == len(one) for one in members)

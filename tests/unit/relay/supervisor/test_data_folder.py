@@ -152,11 +152,17 @@ def test_a_place_where_nothing_can_be_made_is_told():
 
 
 @pytest.mark.parametrize(
-    ("found", "expected"), [("relay.toml", "batched"), ("lake/catalog.db", "single"), ("kafka/log", "single")]
+    ("found", "expected"), [("relay.toml", "bundled"), ("lake/catalog.db", "single"), ("kafka/log", "single")]
 )
-def test_only_a_folder_without_data_starts_with_tick_batches_and_restarts_keep_the_choice(tmp_path, found, expected):
+def test_only_a_folder_without_data_starts_with_bundles_and_restarts_keep_the_choice(tmp_path, found, expected):
     for name in (found, "lake/catalog.db"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
         DataFolder(tmp_path).release()
         assert default_tick_record_format(tmp_path) == expected
+
+
+def test_a_folder_with_tick_batches_keeps_them(tmp_path):
+    (tmp_path / "tick-records").write_text("batched\n")
+    DataFolder(tmp_path).release()
+    assert default_tick_record_format(tmp_path) == "batched"

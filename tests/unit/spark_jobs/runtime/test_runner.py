@@ -14,6 +14,7 @@ from relay.observability import Counters
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
+from tests.support.feeds.sharded_feeds import append_bundled
 from tests.support.stored.stream_jobs import DrivenJob, ShuffledBatch
 
 
@@ -179,3 +180,13 @@ def test_an_idle_job_skips_any_backlog_unread_and_gets_the_records_that_come_wit
     driven.turn()
     assert driven.job.seen == [45, 46]
     assert counted(driven, "records.followed", "records") == [2, 47]
+
+
+def test_a_backlog_of_bundles_is_processed_in_parts_that_are_limited_by_their_members(driven, monkeypatch):
+    append_bundled(driven.job.context.log, TICK_TOPIC, [(b"%d" % number, b"v") for number in range(2_000)])
+    parts = []
+    monkeypatch.setattr(driven.job, "publish", lambda results, _: parts.append(results[0]))
+    driven.turn()
+    assert sorted(offset for part in parts for offset in part) == sorted([*range(20)] * 100)
+    assert max(map(len, parts)) <= 300
+    assert counted(driven, "records") == [20]
