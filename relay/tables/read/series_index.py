@@ -94,7 +94,7 @@ def _fetch_batch_size(manifests: Sequence[ManifestFile]) -> int:
     return max(1, sum(total <= _FILES_AT_ONCE for total in accumulate(map(live_file_count, manifests))))
 
 
-@lru_cache(4_096)
+@lru_cache(65_536)
 def _ticker_bucket(ticker: str, buckets: int) -> int:
     return BucketTransform(buckets).transform(StringType())(ticker) or 0
 

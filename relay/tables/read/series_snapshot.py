@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import heapq
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from itertools import accumulate, islice
+from itertools import accumulate, compress, islice
 from typing import TypeVar
 
 import numpy as np
@@ -20,16 +21,19 @@ from pyiceberg.table import FileScanTask, Table
 from relay.model.evidence import REACH_NS, Run, count_rows_without_id, find_consecutive_runs, joined
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.storage import Storage
-from relay.model.ranges import Range, union
+from relay.model.periods import DAY_NS
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range
 from relay.tables.catalog import storage_errors
 from relay.tables.commits.scan_cache import manifests_of
 from relay.tables.iceberg.checked_reads import check_local_file
 from relay.tables.iceberg.files import is_local, plain_path
 from relay.tables.iceberg.parallel import REQUESTS_MAX, decode_in_parallel, map_in_parallel
 from relay.tables.iceberg.row_groups import ColumnSizes, RowGroup, row_groups
+from relay.tables.read.key_cache import KeyCache
 from relay.tables.read.rows_before import Times, indices_before, last_rows_before, leading_disjoint_groups, times_until
 from relay.tables.read.series_index import IndexedFile, files_in_time_order, indexed_files
-from relay.tables.read.summary_reads import SummaryQuery, summary_batches
+from relay.tables.read.summary_reads import SummaryQuery, summarized_row_times, summary_batches
 from relay.tables.read.uncertain_ranges import UncertainRanges, uncertain_ranges_near
 from relay.tables.rows.summaries import NO_RUN
 from relay.tables.schema import conform_to_schema
@@ -53,9 +57,13 @@ class SeriesSnapshot:
     """Reads one version of a data kind's table. It needs no catalog and is thread-safe.
 
     A read fails once maintenance has removed that version's files.
+
+    Args:
+        caches_keys: for a caller that looks up the numbers and times of many tickers, one after another.
     """
 
-    def __init__(self, table: Table | None, storage: Storage) -> None:
+    def __init__(self, table: Table | None, storage: Storage, *, caches_keys: bool = False) -> None:
+        self._keys = KeyCache(storage) if caches_keys else None
         self._table = table
         self._storage = storage
         self._error_context = f"reading market.{storage.table}"
@@ -246,18 +254,21 @@ class SeriesSnapshot:
             self._prefetch_footers(self._table, [*before[-1:], *inside[: _open_batch_size(inside)], *after[:1]])
 
     def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
-        """Return the (ticker, range) pairs that hold a row. A file is opened only if it may match an undecided pair."""
-        waiting = set(wanted)
-        if self._table is None:
+        """Return the (ticker, range) pairs that hold a row. Files are opened only where the summaries do not tell."""
+        if self._table is None or not wanted:
             return set()
+        asked = _TickerRanges(wanted)
         with storage_errors(self._error_context):
-            for span in union(within for _, within in wanted):
+            end_ns = int(asked.ranges.ends.max())
+            recent = Range(max(int(asked.ranges.starts.min()), end_ns - DAY_NS), end_ns)
+            asked.mark_rows(summarized_row_times(self._table, recent))
+            for span in asked.ranges[~asked.has_row].united():
                 for file in files_in_time_order(self._table, None, span, -1):
-                    if not waiting:
+                    if asked.has_row.all():
                         break
-                    if asked := [one for one in waiting if file.may_hold(*one)]:
-                        waiting -= self._ranges_with_rows(self._file_row_groups(self._table, file), asked)
-        return set(wanted) - waiting
+                    if any(file.may_hold(*wanted[index]) for index in asked.undecided(file)):
+                        self._mark_rows_of_groups(self._file_row_groups(self._table, file), asked)
+        return set(compress(wanted, asked.has_row.tolist()))
 
     def groups(
         self, ticker: str | None, within: Range, sign: int = 1, *, is_searching: bool = False
@@ -291,18 +302,24 @@ class SeriesSnapshot:
 
     def rows_of(self, group: RowGroup, ticker: str | None, within: Range, columns: pa.Schema) -> pa.Table:
         """Return a group's rows in a range, of a ticker or of all, in the order of the file."""
-        is_mixed = bool(ticker) and group.ticker is None
-        read = columns.append(self._storage.columns.field("ticker")) if is_mixed else columns
-        rows = self._read_whole_group(group, columns if "ticker" in columns.names else read)
-        if is_mixed:
-            rows = rows.filter(pc.equal(rows["ticker"], ticker)).select(columns.names)
-        if _is_inside(group, within):
+        if ticker and group.ticker is None:
+            rows = self._rows_in_mixed_group(group, ticker, columns)
+        else:
+            rows = self._read_whole_group(group, columns)
+        if not len(rows) or _is_inside(group, within):
             return rows
         times = rows["time_ns"].to_numpy()
         if group.is_ordered and ticker:
             start, end = times.searchsorted([within.start_ns, min(within.end_ns, 2**63 - 1)]).tolist()
             return rows.slice(start, end - start)
         return rows.filter((times >= within.start_ns) & (times < within.end_ns))
+
+    def _rows_in_mixed_group(self, group: RowGroup, ticker: str, columns: pa.Schema) -> pa.Table:
+        if self._keys is not None and self._keys.can_answer(group, columns):
+            return self._keys.keys(group, ticker, self._read_whole_group).select(columns.names)
+        read = columns if "ticker" in columns.names else columns.append(self._storage.columns.field("ticker"))
+        rows = self._read_whole_group(group, read)
+        return rows.filter(pc.equal(rows["ticker"], ticker)).select(columns.names)
 
     def _end_time_of_rows(self, group: RowGroup, ticker: str, within: Range, rows: int) -> int:
         """Return the time at which about the first ``rows`` rows of a row group within a range end."""
@@ -329,16 +346,18 @@ class SeriesSnapshot:
     def _row_groups_for_tickers(self, tickers: Sequence[str], within: Range) -> list[RowGroup]:
         if (table := self._table) is None:
             return []
-        files = indexed_files(table, None, within)
-        asked = {file: [name for name in tickers if file.may_hold(name, within)] for file in files}
-        files = [file for file in files if asked[file]]
+        files = [
+            file for file in indexed_files(table, None, within) if any(file.may_hold(name, within) for name in tickers)
+        ]
         found: list[RowGroup] = []
         while files:
             count = _open_batch_size(files)
             self._prefetch_footers(table, files[:count])
             for file in files[:count]:
-                groups = self._file_row_groups(table, file)
-                found += [one for one in groups if any(_may_hold(one, name, within) for name in asked[file])]
+                for group in self._file_row_groups(table, file):
+                    names = _tickers_in_bounds(group, tickers) if _may_hold(group, None, within) else ()
+                    if any(file.may_hold(name, within) for name in names):
+                        found.append(group)
             files = files[count:]
         return found
 
@@ -347,27 +366,20 @@ class SeriesSnapshot:
             map_in_parallel(partial(self._file_row_groups, table), files, location=table.location())
 
     def _map_groups(self, function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> list[T]:
-        return decode_in_parallel(function, groups, location=groups[0].path) if groups else []
+        # Cached keys need no decoding, and passing a group to another thread costs more than looking them up.
+        run = decode_in_parallel if self._keys is None else map_in_parallel
+        return run(function, groups, location=groups[0].path) if groups else []
 
-    def _ranges_with_rows(
-        self, groups: Sequence[RowGroup], asked: Sequence[tuple[str, Range]]
-    ) -> set[tuple[str, Range]]:
-        held: set[tuple[str, Range]] = set()
+    def _mark_rows_of_groups(self, groups: Sequence[RowGroup], asked: _TickerRanges) -> None:
         columns = pa.schema([self._storage.columns.field(name) for name in ("ticker", "time_ns")])
         for group in groups:
-            by_ticker = None
-            for ticker, within in asked:
-                if not _may_hold(group, ticker, within) or (ticker, within) in held:
-                    continue
-                if group.ticker == ticker and (within.start_ns <= group.first_ns or group.last_ns < within.end_ns):
-                    held.add((ticker, within))
-                    continue
-                if by_ticker is None:
-                    by_ticker = _times_by_ticker(self._read_whole_group(group, columns))
-                times = by_ticker.get(ticker)
-                if times is not None and ((times >= within.start_ns) & (times < within.end_ns)).any():
-                    held.add((ticker, within))
-        return held
+            for index in asked.undecided(group, group.ticker):
+                ticker, within = asked.pairs[index]
+                if group.ticker and (within.start_ns <= group.first_ns or group.last_ns < within.end_ns):
+                    asked.has_row[index] = True
+                elif _may_hold(group, ticker, within):
+                    asked.mark_rows(self._read_whole_group(group, columns))
+                    break
 
     def _read_whole_group(self, group: RowGroup, columns: pa.Schema) -> pa.Table:
         if (table := self._table) is None:
@@ -445,10 +457,42 @@ class SeriesSnapshot:
             if len(best) and _time_sort_key(group, sign) > sign * best["time_ns"][0].as_py():
                 break
             rows = self.rows_of(group, ticker, window, columns)
+            if not len(rows):
+                continue
             if group.is_ordered:
                 rows = rows[:_NEIGHBORS] if sign > 0 else rows[-_NEIGHBORS:]
             best = pa.concat_tables([best, rows]).sort_by(order).slice(0, _NEIGHBORS)
         return best
+
+
+class _TickerRanges:
+    """Pairs of a ticker and a range as columns, and which of them are known to hold a row."""
+
+    def __init__(self, pairs: Sequence[tuple[str, Range]]) -> None:
+        self.pairs = pairs
+        self.ranges = RangeArray.of([within for _, within in pairs])
+        self.has_row = np.zeros(len(pairs), bool)
+        self._tickers = pa.array([ticker for ticker, _ in pairs], pa.string())
+
+    def undecided(self, bounds: IndexedFile | RowGroup, ticker: str | None = None) -> list[int]:
+        """Return the indexes of the pairs without a known row that overlap a file or row group, of a ticker or any."""
+        is_open = ~self.has_row & (self.ranges.starts <= bounds.last_ns) & (self.ranges.ends > bounds.first_ns)
+        if ticker:
+            is_open &= np.asarray(pc.equal(self._tickers, ticker))
+        return list(np.flatnonzero(is_open).tolist())
+
+    def mark_rows(self, rows: pa.Table) -> None:
+        """Mark the pairs that hold one of these rows, which need ``ticker`` and ``time_ns``."""
+        tickers = rows["ticker"].combine_chunks().cast(pa.string()).dictionary_encode()
+        times, ranks = np.unique(rows["time_ns"].to_numpy(), return_inverse=True)
+        # One integer orders the rows by ticker and time, so a binary search finds each range.
+        keys = np.sort(tickers.indices.to_numpy().astype(np.int64) * len(times) + ranks)
+        indexes = np.flatnonzero(~self.has_row)
+        codes = pc.index_in(self._tickers.take(indexes), tickers.dictionary).fill_null(-1).to_numpy()
+        bases = codes.astype(np.int64) * len(times)
+        firsts = keys.searchsorted(bases + times.searchsorted(self.ranges.starts[indexes]))
+        ends = keys.searchsorted(bases + times.searchsorted(self.ranges.ends[indexes]))
+        self.has_row[indexes] = ends > firsts
 
 
 def _check_if_present(path: str) -> None:
@@ -472,16 +516,15 @@ def _may_hold(group: RowGroup, ticker: str | None, within: Range) -> bool:
     return has_ticker and group.last_ns >= within.start_ns and group.first_ns < within.end_ns
 
 
+def _tickers_in_bounds(group: RowGroup, tickers: Sequence[str]) -> Sequence[str]:
+    """Return those of some sorted tickers that lie between a group's first and last."""
+    if not group.tickers:
+        return tickers
+    return tickers[bisect_left(tickers, group.tickers[0]) : bisect_right(tickers, group.tickers[1])]
+
+
 def _is_inside(group: RowGroup, within: Range) -> bool:
     return within.start_ns <= group.first_ns and group.last_ns < within.end_ns
-
-
-def _times_by_ticker(rows: pa.Table) -> dict[str, Times]:
-    tickers = rows["ticker"].combine_chunks().dictionary_encode()
-    codes = tickers.indices.to_numpy()
-    times = rows["time_ns"].to_numpy()[np.argsort(codes, kind="stable")]
-    ends = np.cumsum(np.bincount(codes))
-    return dict(zip(tickers.dictionary.to_pylist(), np.split(times, ends)[:-1], strict=True))
 
 
 def _is_ascending(rows: pa.Table, key: Sequence[str]) -> bool:

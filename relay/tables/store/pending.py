@@ -38,7 +38,7 @@ class PendingWrite:
         outcomes: of a ``FileRunBatch``, whether each extent is ``NEW``, ``EQUAL`` or ``REPLACING``.
         highest, contested: by ticker, the new highest number, and the time up to which older runs overlap the newest.
             They update the next ``TableVersion``.
-        fetched_ns: when the rows were fetched; 0 if they are not from a fetch.
+        fetched_ns: by ticker, when the rows were fetched; empty if they are not from a fetch.
     """
 
     files: list[DataFile] = field(default_factory=list)
@@ -50,7 +50,7 @@ class PendingWrite:
     outcomes: list[tuple[Extent, str]] = field(default_factory=list)
     highest: dict[str, int] = field(default_factory=dict)
     contested: dict[str, int] = field(default_factory=dict)
-    fetched_ns: int = 0
+    fetched_ns: dict[str, int] = field(default_factory=dict)
 
     @classmethod
     def joined(cls, parts: Iterable[PendingWrite]) -> PendingWrite:
@@ -71,7 +71,7 @@ class PendingWrite:
         self.outcomes += other.outcomes
         self.highest |= other.highest
         self.contested |= other.contested
-        self.fetched_ns = self.fetched_ns or other.fetched_ns
+        self.fetched_ns |= other.fetched_ns
 
 
 class MatchedRows(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -30,6 +30,7 @@ class TableVersion:
         properties: the FileIO properties that are needed to access the warehouse.
         highest: the highest stored number of each ticker for which the writer knows it. Higher ones need no lookup.
         contested: by ticker, the time up to which stored rows of other runs may duplicate rows of its newest run.
+        shared_snapshot: see :meth:`with_cached_keys`.
     """
 
     name: str
@@ -37,6 +38,7 @@ class TableVersion:
     properties: dict[str, str]
     highest: Mapping[str, int] = field(default_factory=dict, kw_only=True)
     contested: Mapping[str, int] = field(default_factory=dict, kw_only=True)
+    shared_snapshot: SeriesSnapshot | None = field(default=None, kw_only=True)
 
     @property
     def number(self) -> str:
@@ -45,10 +47,17 @@ class TableVersion:
 
     def snapshot(self) -> SeriesSnapshot:
         """Return the reader of a data kind's table at this version."""
+        return self.shared_snapshot or self._open_snapshot(caches_keys=False)
+
+    def with_cached_keys(self) -> TableVersion:
+        """Return this version for matching many tickers' batches, which then share reads. It cannot be pickled."""
+        return replace(self, shared_snapshot=self._open_snapshot(caches_keys=True))
+
+    def _open_snapshot(self, *, caches_keys: bool) -> SeriesSnapshot:
         table = CheckedTable(
             (NAMESPACE, self.name), self.metadata, self.metadata.location, self._io(), NoopCatalog("view")
         )
-        return SeriesSnapshot(table, SERIES_TABLES[self.name])
+        return SeriesSnapshot(table, SERIES_TABLES[self.name], caches_keys=caches_keys)
 
     def write(self, rows: pa.Table, *, order: pa.ChunkedArray | None = None, may_share: bool = False) -> list[DataFile]:
         """Write data files, which no reader sees until they are committed."""

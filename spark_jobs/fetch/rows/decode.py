@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -56,6 +57,8 @@ def read_fetched(record: RawRecord) -> FetchedRecord:
     if expected := [text for text, is_wrong in faults.items() if is_wrong]:
         raise ValueError(f"expected {' and '.join(expected)}")
     check_trades(message)
+    if not row_count(message):
+        return FetchedRecord(record, message, _no_rows(kind.name))
     rows = trade_rows(record, message) if kind is TICK else _message_rows(kind, record, message)
     times = pc.min_max(rows["time_ns"]).as_py()
     if len(rows) and not TICK_TIME_NS_MIN <= times["min"] <= times["max"] <= latest_ns:
@@ -63,6 +66,11 @@ def read_fetched(record: RawRecord) -> FetchedRecord:
     at = rows.schema.get_field_index("fetched_from")
     source = pa.repeat(pa.scalar(message.source or None, pa.string()), len(rows))
     return FetchedRecord(record, message, rows.set_column(at, rows.schema.field(at), source))
+
+
+@cache
+def _no_rows(kind: str) -> pa.Table:
+    return series_kind(kind).storage.columns.empty_table()
 
 
 def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:

@@ -24,6 +24,7 @@ from relay.tables.schema import (
 from relay.tables.store.commit import commit_spans_around
 from relay.tables.store.pending import PendingWrite
 from relay.tables.writer import TableWriter
+from spark_jobs.fetch.rows.bulk_fills import BulkFillDetector
 from spark_jobs.fetch.rows.step import FetchedRowsParameters, FetchedRowsResult, fetched_rows_step
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
@@ -34,6 +35,7 @@ __all__ = ["PAST", "FetchedRowsJob"]
 PAST = "past"
 _BATCH_RECORDS_MAX = 64
 """The most records in a micro-batch, about two million trades. The sink of live ticks waits while one runs."""
+_BULK_LINGER_MS = 5_000
 
 
 class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
@@ -46,6 +48,11 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
         super().__init__(context, spec, fetched_rows_step)
         self._tables = tables
         self.batch_lock = TICK_WRITERS.batch_lock
+        self._fills = BulkFillDetector()
+
+    @property
+    def linger_ms(self) -> int:
+        return _BULK_LINGER_MS if self._fills.is_filling else 0
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics
@@ -79,6 +86,8 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
         for job_id, attempt in {(row["job_id"], row["attempt"]) for result in results for row in result.receipts}:
             ready = request_pb2.HistoryReadyNotification(job_id=job_id, attempt=attempt, namespace=NAMESPACE)
             self.context.notifier.send(outcome_topic(job_id).encode(), ready)
+        tickers = {row["ticker"] for result in results for row in result.receipts}
+        self._fills.observe(tickers, are_short=all(one.are_short for one in results), now_ns=self.context.clock())
 
     def _commit(self, name: str, written: Sequence[PendingWrite]) -> None:
         if not any(part.files for part in written):

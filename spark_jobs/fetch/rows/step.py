@@ -10,18 +10,22 @@ import pyarrow as pa
 
 from relay.errors import PeerError
 from relay.model.kinds.registry import BOOK
+from relay.model.periods import MINUTE_NS
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import EnvelopeError
 from relay.tables.store.batches import FetchBatch, UncommittedFetches
 from relay.tables.store.pending import IncompatibleRowsError, PendingWrite
 from relay.tables.store.table_version import TableVersion
-from relay.tables.store.write import Policy, store
+from relay.tables.store.write import Policy, SharedFiles, store
 from spark_jobs.fetch.rows.decode import FetchedRecord, progress_receipt_row, read_fetched
 from spark_jobs.runtime.records import iter_raw_records, quarantine_row, sort_in_log_order
 
 __all__ = ["FetchedRowsParameters", "FetchedRowsResult", "fetched_rows_step"]
 
 _DAMAGED = (ErrorCode.STORAGE, "the table of this kind is damaged; `relay status` says how to restore it")
+_SHORT_NS = 15 * MINUTE_NS
+_SHORT_ROWS = 900
+"""The most time and rows of a short fetch. A full page of an exchange has more rows, and belongs to a long one."""
 
 
 class FetchedRowsParameters(NamedTuple):
@@ -32,11 +36,12 @@ class FetchedRowsParameters(NamedTuple):
 
 
 class FetchedRowsResult(NamedTuple):
-    """One shard's part of the commits; ``written`` is by table."""
+    """One shard's part of the commits; ``written`` is by table. ``are_short`` is about all its fetches."""
 
     written: dict[str, list[PendingWrite]]
     receipts: list[dict[str, Any]]
     quarantine: list[dict[str, Any]]
+    are_short: bool = True
 
 
 def fetched_rows_step(
@@ -55,23 +60,42 @@ def fetched_rows_step(
             message = fetched.message
             attempts[message.kind, message.ticker, message.job_id, message.attempt].append(fetched)
     uncommitted = defaultdict[tuple[str, str], UncommittedFetches](UncommittedFetches)
-    # Attempts may be years apart. They are stored separately, because a lookup reads the whole time of its batch.
+    tables = parameters.tables
+    if len(attempts) > 1:
+        tables = {kind: tables[kind].with_cached_keys() for kind in tables.keys() & {key[0] for key in attempts}}
+    shared = {kind: SharedFiles(table) for kind, table in tables.items()}
+    # Attempts may be years apart. They are matched separately, because a lookup reads the whole time of its batch.
     for (kind, ticker, _, _), own in attempts.items():
-        table = parameters.tables.get(kind)
-        refusal = _DAMAGED if table is None else _store_attempt(own, table, uncommitted[kind, ticker], result)
+        refusal: tuple[str, str] | None = _DAMAGED
+        if kind in tables:
+            files = shared[kind] if _is_short(own) else None
+            refusal = _store_attempt(own, tables[kind], uncommitted[kind, ticker], files, result)
         result.receipts.append(progress_receipt_row(own, refusal=refusal))
-    return state, result
+    for kind, table in tables.items():
+        if table.name in result.written:
+            result.written[table.name].append(shared[kind].write())
+    return state, result._replace(are_short=all(map(_is_short, attempts.values())))
+
+
+def _is_short(records: Sequence[FetchedRecord]) -> bool:
+    claims: list[Any] = [claim for one in records for claim in (one.message.covered, *one.message.spans)]
+    longest_ns: int = max(claim.end - claim.start for claim in claims)
+    return longest_ns <= _SHORT_NS and sum(len(one.rows) for one in records) <= _SHORT_ROWS
 
 
 def _store_attempt(
-    records: Sequence[FetchedRecord], table: TableVersion, uncommitted: UncommittedFetches, result: FetchedRowsResult
+    records: Sequence[FetchedRecord],
+    table: TableVersion,
+    uncommitted: UncommittedFetches,
+    shared: SharedFiles | None,
+    result: FetchedRowsResult,
 ) -> tuple[str, str] | None:
     """Add an attempt's files and spans to the result, or return the error code and text of its refusal."""
     messages = [one.message for one in records]
     batch = FetchBatch(table, pa.concat_tables(one.rows for one in records), messages, uncommitted)
     is_unnumbered = messages[0].kind == BOOK.name or any(one.is_unnumbered for one in messages)
     try:
-        pending = store(batch, Policy.FILL if is_unnumbered else Policy.APPEND)
+        pending = store(batch, Policy.FILL if is_unnumbered else Policy.APPEND, shared=shared)
     except IncompatibleRowsError as error:
         return ErrorCode.REQUEST_CONFLICT, str(error)
     result.written.setdefault(table.name, []).append(pending)

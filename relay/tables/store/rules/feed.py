@@ -5,8 +5,10 @@ A number above its ticker's highest stored one is new without a lookup, so rows 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -59,17 +61,20 @@ def append_late_states(batch: LateStateBatch) -> MatchedRows:
     return _deduplicated(table, rows, PendingWrite(contested=contested))
 
 
-def rematch_stale_batch(batch: StaleBatch) -> MatchedRows:
+def rematch_stale_batch(batch: StaleBatch) -> Iterator[MatchedRows]:
     """Select the rows of stale files that the table still lacks. Maintenance removes the stale files as orphans."""
     rows = batch.table.read_files(batch.written.files)
-    if batch.written.fetched_ns:
-        return deduplicate_fetched(batch.table, rows, PendingWrite(fetched_ns=batch.written.fetched_ns))
-    return append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, late_before_ns=TIME_NS_MAX))
+    if not batch.written.fetched_ns:
+        yield append_feed(FeedBatch(_with_full_lookup(batch.table, rows), rows, late_before_ns=TIME_NS_MAX))
+    for ticker, fetched_ns in batch.written.fetched_ns.items():
+        own = rows.filter(pc.equal(rows["ticker"], ticker))
+        yield deduplicate_fetched(batch.table, own, PendingWrite(fetched_ns={ticker: fetched_ns}))
 
 
 def deduplicate_fetched(table: TableVersion, rows: pa.Table, pending: PendingWrite) -> MatchedRows:
-    """Select the fetched rows that were not deleted after their fetch, and whose numbers are not stored."""
-    rows = without_blocked_rows(table.name, rows, table.metadata.properties, fetched_ns=pending.fetched_ns)
+    """Select a ticker's fetched rows that were not deleted after their fetch, and whose numbers are not stored."""
+    [fetched_ns] = pending.fetched_ns.values()
+    rows = without_blocked_rows(table.name, rows, table.metadata.properties, fetched_ns=fetched_ns)
     return _deduplicated(_with_full_lookup(table, rows), rows, pending)
 
 
@@ -87,14 +92,28 @@ def _deduplicated(table: TableVersion, rows: pa.Table, pending: PendingWrite) ->
     new = _first_row_per_number(rows, key)
     with storage_errors(f"reading market.{table.name}"):
         stored = _stored_keys(table, rows).cast(new.select(key).schema)
+    pending.highest = _last_numbers(new, table.number)
     if len(stored):
-        new = new.join(stored, keys=list(key), join_type="left anti")
-        new = new.sort_by([(name, "ascending") for name in key])
-    # The join has made the columns nullable.
-    keys = pa.concat_tables([new.select(key), stored], promote_options="default")
-    highest = keys.group_by("ticker").aggregate([(table.number, "max")])
-    pending.highest = {row["ticker"]: row[f"{table.number}_max"] for row in highest.to_pylist()}
+        stored = stored.sort_by([(name, "ascending") for name in key])
+        for ticker, number in _last_numbers(stored, table.number).items():
+            pending.highest[ticker] = max(number, pending.highest[ticker])
+        new = _without_stored(new, stored, key, has_one_ticker=len(pending.highest) == 1)
     return MatchedRows(rows, pending, new["row"], may_share=True)
+
+
+def _last_numbers(keys: pa.Table, number: str) -> dict[str, int]:
+    """Return each ticker's highest number among sorted keys."""
+    tickers = keys["ticker"]
+    lasts = np.append(np.flatnonzero(pc.not_equal(tickers[1:], tickers[:-1]).to_numpy()), len(keys) - 1)
+    return dict(zip(tickers.take(lasts).to_numpy(), keys[number].to_numpy()[lasts].tolist(), strict=True))
+
+
+def _without_stored(new: pa.Table, stored: pa.Table, key: tuple[str, str], *, has_one_ticker: bool) -> pa.Table:
+    """Return the sorted keys that are not stored. A join has a fixed cost, which a small fetch need not pay."""
+    if has_one_ticker:
+        return new.filter(pc.invert(pc.is_in(new[key[1]], stored[key[1]].combine_chunks())))
+    lacking = new.join(stored, keys=list(key), join_type="left anti")
+    return lacking.sort_by([(name, "ascending") for name in key])
 
 
 def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
@@ -102,11 +121,12 @@ def _stored_keys(table: TableVersion, rows: pa.Table) -> pa.Table:
 
     Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan.
     """
-    tickers = pc.unique(rows["ticker"])
-    highest = pa.array([table.highest.get(ticker, INT64_MAX) for ticker in tickers.to_pylist()], pa.int64())
-    uncertain = rows.filter(pc.less_equal(rows[table.number], highest.take(pc.index_in(rows["ticker"], tickers))))
-    if len(uncertain) == 0:
-        return uncertain.select(["ticker", table.number])
+    tickers = rows["ticker"].chunk(0).dictionary_encode()
+    highest = [table.highest.get(ticker, INT64_MAX) for ticker in tickers.dictionary.to_numpy(zero_copy_only=False)]
+    is_uncertain = rows[table.number].to_numpy() <= np.array(highest, np.int64)[tickers.indices.to_numpy()]
+    if not is_uncertain.any():
+        return rows.select(["ticker", table.number]).slice(0, 0)
+    uncertain = rows.select(["ticker", "time_ns"]).filter(is_uncertain)
     names = pc.unique(uncertain["ticker"]).to_pylist()
     times = pc.min_max(uncertain["time_ns"]).as_py()
     # To learn a new ticker's highest id, the later rows are needed as well.

@@ -74,7 +74,9 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
 
 def _deduplicate_with_spans(batch: FetchBatch, rows: pa.Table, excluded: Sequence[Range]) -> MatchedRows:
     spans = list(fetched_spans(batch.records, excluded=excluded))
-    return deduplicate_fetched(batch.table, rows, PendingWrite(spans=spans, fetched_ns=batch.records[0].fetched_at))
+    first = batch.records[0]
+    pending = PendingWrite(spans=spans, fetched_ns={first.ticker: first.fetched_at})
+    return deduplicate_fetched(batch.table, rows, pending)
 
 
 def _check_no_running_deletion(batch: FetchBatch) -> None:
