@@ -171,7 +171,7 @@ class Worker:
             "free_slots": self._counters.get("slots.free"),
             "running_jobs": self._counters.get("jobs.running"),
             "live_tickers": self._counters.get("live.tickers"),
-            "tickers": {} if self._live is None else self._live.tickers(),
+            "tickers": {} if self._live is None else self._live.tickers,
             "feeds": {} if self._live is None else dict(self._live.feeds),
             "exchanges": {name: x.adapter.capabilities.fidelity.value for name, x in self._exchanges.items()},
         }

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from google.protobuf.message import Message
 
 from relay.manager.feeds.engine.demand import DemandTracker
@@ -97,6 +99,16 @@ class Publisher:
         """Return whether somebody is subscribed to a topic or to a prefix of it."""
         wanted = topic.encode()
         return any(wanted[:length] in self._subscriptions for length in range(len(wanted) + 1))
+
+    def with_heartbeat_subscriber(self, feeds: Sequence[str]) -> list[str]:
+        """Return the feeds whose heartbeats somebody is subscribed to."""
+        if not feeds:
+            return []
+        topics = [heartbeat_topic(feed).encode() for feed in feeds]
+        found: set[int] = set()
+        for length in set(map(len, self._subscriptions)):
+            found.update(index for index, topic in enumerate(topics) if topic[:length] in self._subscriptions)
+        return [feeds[index] for index in sorted(found)]
 
     def publish(self, topic: bytes, body: bytes, *, now_ns: int) -> None:
         """Publish a message, stamped where its topic and type carry stamps.

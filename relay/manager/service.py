@@ -49,7 +49,7 @@ from relay.manager.triggers.control_publisher import ControlPublisher
 from relay.manager.triggers.engine import TriggerRegistry
 from relay.manager.work import WorkEngine, is_valid_work_message
 from relay.manager.workers import WorkerPool
-from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
+from relay.model.periods import DAY_NS, HOUR_NS, MILLISECOND_NS, SECOND_NS
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode
@@ -64,6 +64,9 @@ _TURN_MAX_NS = SECOND_NS
 """Time beyond this between two loop iterations counts as a pause of the manager, by which leases are extended."""
 _CLOCK_STEP_NS = 3 * SECOND_NS
 _PRUNE_EVERY_NS = HOUR_NS
+_REVIEW_NS_PER_FEED = MILLISECOND_NS
+"""The interval between updates of the gauges and the users' shares grows with the feeds, because both visit them."""
+_REVIEW_NS_MAX = 10 * SECOND_NS
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +163,7 @@ class ManagerService:
     def _start_engines(self, *, now_ns: int) -> None:
         """Rebuild the engines from the job store, with a new broker epoch."""
         state = self._store.load()
+        self._next_review_ns = 0
         self._exchanges |= state.exchanges
         self._broker = Broker(self._settings.broker_limits())
         self._table = JobTable(self._broker, self._settings.job_rules())
@@ -383,19 +387,22 @@ class ManagerService:
     def _run_periodic(self, *, now_ns: int) -> None:
         if now_ns >= self._next_heartbeat_ns:
             self._next_heartbeat_ns = now_ns + self._settings.heartbeat_seconds * SECOND_NS
-            served = served_exchanges(self._broker.slots, now_ns=now_ns)
+            served = served_exchanges(self._broker.slots.without_feed(), now_ns=now_ns)
             self._execute(self._symbols.tick(served, now_ns=now_ns), now_ns=now_ns)
             self._publisher.heartbeat(now_ns=now_ns)
-            self._publisher.invalidate_demand()
             self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
             report_refused_periods(self._counters, self._publisher.periods_refused)
-            for ticker in self._realtime.unserved():
+            for ticker in self._publisher.with_heartbeat_subscriber(self._realtime.unserved()):
                 self._publisher.publish_feed_down(ticker, reason=self._realtime.failure_of(ticker), now_ns=now_ns)
             for feed, reason in self._shares.reasons.items():
                 if not self._realtime.is_running(feed):
                     self._publisher.publish_feed_down(feed, reason=reason, now_ns=now_ns)
             for ticker in self._imported.tickers & (self._publisher.demand | self._triggers.tickers):
                 self._publisher.publish_feed_down(ticker, reason=IMPORTED_REASON, now_ns=now_ns)
+        if now_ns >= self._next_review_ns:
+            self._next_review_ns = max(self._next_heartbeat_ns, now_ns + self._review_interval_ns())
+            # The users' shares follow the slots and the access table, which do not report their changes.
+            self._publisher.invalidate_demand()
             for name, count in self._gauges():
                 self._counters.set(name, count)
             self._failing_recordings = recording_failures(self._recorder, now_ns)
@@ -403,6 +410,9 @@ class ManagerService:
             self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
             self._prune_ended_jobs(now_ns=now_ns)
             self._execute(self._realtime.prune(now_ns), now_ns=now_ns)
+
+    def _review_interval_ns(self) -> int:
+        return min(len(self._realtime.active_feeds) * _REVIEW_NS_PER_FEED, _REVIEW_NS_MAX)
 
     def clear_gauges(self) -> None:
         """Zero the gauges, so that a deposed leader's last values neither raise alerts nor add to its successor's."""

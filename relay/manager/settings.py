@@ -92,8 +92,8 @@ class ManagerSettings(LogClientSettings):
     """Interval at which ingestors are expected to repeat a slot offer."""
     realtime_stop_seconds: Seconds = 60
     """How long a live feed continues after its last subscriber has left."""
-    realtime_jobs_max: int = Field(default=10_000, ge=1)
-    """Most live tickers."""
+    realtime_jobs_max: int = Field(default=1_000_000, ge=1)
+    """Most feeds, including those that were stopped within ``retention_days``. Each kind of a ticker is one feed."""
     archive_lag_seconds: Seconds = 60
     """A recorded feed whose rows take longer to reach the tables has a problem. Keep it well above the jobs'
     ``ticks_trigger_seconds``."""

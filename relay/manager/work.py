@@ -17,7 +17,7 @@ from relay.manager.feeds.engine.leases import FeedLeases, ShadowLeases
 from relay.manager.feeds.engine.realtime import RealtimeTable
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.engine.leases import FetchLeases
-from relay.model.periods import SECOND_NS
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["WorkEngine", "is_valid_work_message"]
@@ -57,6 +57,7 @@ class WorkEngine:
         self._shadows = ShadowLeases(broker, self._handovers)
         self._feeds = FeedLeases(broker, realtime, self._handovers, lease_ms=lease_ms)
         self._fetches = FetchLeases(broker, table, quotas or Quotas(), lease_ms=lease_ms)
+        self._lease_ns = lease_ms * MILLISECOND_NS
         self._epoch = epoch
         self._exchanges = exchanges
 
@@ -127,29 +128,42 @@ class WorkEngine:
 
     def _on_renewal(self, message: work_pb2.LeaseRenewal, route: Route, *, now_ns: int) -> list[Command]:
         """Renew in bulk the leases of the feeds that need no instruction. The others are asked for a full heartbeat."""
-        progress = {one.slot_id: one for one in message.progress}
+        ping = self._build_ping(now_ns)
+        if message.sequence:
+            leases = self._broker.leases
+            shared = leases.renew_shared(message, route, expires_ns=now_ns + self._lease_ns)
+            if shared is None:
+                return [SendWork(route, ping)]
+            for job_id in self._renew_named_feeds(message, route, ping, now_ns=now_ns).values():
+                leases.share(job_id, shared)
+            ping.declined_slots.extend(sorted(shared.declined))
+            shared.declined.clear()
+            job_ids = shared.job_ids
+        else:
+            job_ids = self._renew_named_feeds(message, route, ping, now_ns=now_ns)
+        return [*self._realtime.on_progress(message, job_ids, now_ns=now_ns), SendWork(route, ping)]
+
+    def _renew_named_feeds(
+        self, message: work_pb2.LeaseRenewal, route: Route, answer: work_pb2.BrokerPing, *, now_ns: int
+    ) -> dict[int, str]:
+        """Renew or decline each feed that a renewal names, and fill in the answer. Return the renewed jobs by slot."""
         sender = message.ingestor_id, message.ingestor_epoch
-        commands: list[Command] = []
-        renewed: dict[int, int] = {}
-        declined = []
-        unsubscribed = []
+        echo = answer.renewal
+        echo.sent_at = message.sent_at
+        echo.sequence = message.sequence
+        job_ids = {}
         for slot_id, offer_sequence in zip(message.slot_ids, message.offer_sequences, strict=True):
             lease = self._broker.lease_for_offer(*sender, slot_id, offer_sequence)
             if lease is None or not self._realtime.is_steady(lease) or self._handovers.concerns(lease.job_id):
-                declined.append(slot_id)
+                answer.declined_slots.append(slot_id)
                 continue
             self._broker.on_heartbeat(lease.job_id, lease.attempt, route, now_ns=now_ns)
-            renewed[slot_id] = offer_sequence
+            job_ids[slot_id] = lease.job_id
+            echo.slot_ids.append(slot_id)
+            echo.offer_sequences.append(offer_sequence)
             if self._realtime.has_no_subscriber(lease.job_id):
-                unsubscribed.append(slot_id)
-            if slot_id in progress:
-                commands += self._realtime.on_progress(lease.job_id, progress[slot_id])
-        echo = work_pb2.LeaseRenewal(sent_at=message.sent_at, slot_ids=list(renewed), offer_sequences=renewed.values())
-        ping = self._build_ping(now_ns)
-        ping.renewal.CopyFrom(echo)
-        ping.declined_slots.extend(declined)
-        ping.unawaited_slots.extend(unsubscribed)
-        return [*commands, SendWork(route, ping)]
+                answer.unawaited_slots.append(slot_id)
+        return job_ids
 
     def _on_rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
         name = self._handovers.lease_name(message.job_id, message.attempt)
@@ -195,6 +209,7 @@ class WorkEngine:
             names_leases=True,
             hands_over=True,
             renews_many=True,
+            shares_leases=True,
         )
 
 
@@ -208,7 +223,11 @@ def is_valid_work_message(message: Message) -> bool:
             and message.slot_type in _SLOT_TYPES
         )
     if isinstance(message, work_pb2.LeaseRenewal):
-        return len(message.slot_ids) == len(message.offer_sequences)
+        return (
+            len(message.ingestor_id) <= NAME_BYTES_MAX
+            and len(message.slot_ids) == len(message.offer_sequences)
+            and len(message.advanced_slots) == len(message.last_event_times)
+        )
     if (
         isinstance(message, work_pb2.WorkHeartbeat)
         and message.HasField("slot")

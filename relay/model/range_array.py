@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from operator import lt
 from typing import Any, overload
 
 import numpy as np
 import numpy.typing as npt
 
-from relay.model.ranges import Range
+from relay.model.ranges import Range, subtract
 from relay.model.scaled import INT64_MAX, INT64_MIN
 
 __all__ = ["RangeArray"]
 
 _ALL_TIME = Range(INT64_MIN, INT64_MAX)
+_FEW_MAX = 8
+"""Up to this many ranges, plain Python is faster than the calls of NumPy. Most series have one or two."""
 
 
 class RangeArray(Sequence[Range]):
@@ -54,7 +57,7 @@ class RangeArray(Sequence[Range]):
 
     def __eq__(self, other: object) -> bool:
         if isinstance(other, RangeArray):
-            return np.array_equal(self.starts, other.starts) and np.array_equal(self.ends, other.ends)
+            return self.starts.tobytes() == other.starts.tobytes() and self.ends.tobytes() == other.ends.tobytes()
         return isinstance(other, tuple) and tuple(self) == other
 
     def __hash__(self) -> int:
@@ -70,6 +73,11 @@ class RangeArray(Sequence[Range]):
 
     def united(self) -> RangeArray:
         """Return the ranges sorted and merged, like :func:`~relay.model.ranges.union`."""
+        if len(self.starts) <= _FEW_MAX:
+            starts = self.starts.tolist()
+            ends = self.ends.tolist()
+            if all(map(lt, starts, ends)) and all(map(lt, ends, starts[1:])):
+                return self
         is_filled = self.ends > self.starts
         filled = self if is_filled.all() else self[is_filled]
         if (filled.starts[1:] > filled.ends[:-1]).all():
@@ -86,11 +94,15 @@ class RangeArray(Sequence[Range]):
 
     def holes(self, whole: Range) -> RangeArray:
         """Return the parts of ``whole`` that these ranges do not cover."""
+        if len(self.starts) <= _FEW_MAX:
+            return self._from_ranges(subtract(whole, self))
         covered = self.inside(whole)
         return RangeArray(np.append(whole.start_ns, covered.ends), np.append(covered.starts, whole.end_ns)).united()
 
     def without(self, others: Sequence[Range]) -> RangeArray:
         """Return the parts of these ranges that ``others`` do not cover."""
+        if len(self.starts) == 1 and others:
+            return RangeArray.of(others).holes(self[0])
         return RangeArray.of(self.holes(_ALL_TIME), others).holes(_ALL_TIME) if others else self.united()
 
     def overlap(self, others: RangeArray) -> npt.NDArray[np.bool_]:

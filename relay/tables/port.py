@@ -19,6 +19,7 @@ from relay.tables.check_results import CheckResult
 from relay.tables.values import (
     CoverageRow,
     FeedRange,
+    FeedVersion,
     PrematureRange,
     SeriesRange,
     StoredSeries,
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
 __all__ = [
     "CoverageRow",
     "FeedRange",
+    "FeedVersion",
     "PrematureRange",
     "SeriesRange",
     "StoredSeries",
@@ -316,6 +318,10 @@ class TableReader(ReadSender):
     def cached_complete_parts(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
         """Return :meth:`proved_of` for a caller that keeps asking about ranges that grow."""
         return self.proved_of(wanted)
+
+    def feed_versions(self, kind: str, *, since_ns: int) -> Mapping[str, FeedVersion]:  # noqa: ARG002
+        """Return the version of each ticker's evidence from a midnight on, where the summaries can tell it."""
+        return {}
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:  # noqa: ARG002
         """Return the wanted ranges that contain a row, or did before a deletion. A remote reader returns none."""

@@ -324,6 +324,8 @@ class LocalTableReader(FeedReads, TableReader):
         with storage_errors("reading market.coverage"):
             table = open_table(self._catalog.current(), COVERAGE_TABLE)
         found = [one for one in deletions(table.properties if table else {}).values() if not one.deleted_source]
+        if not found:
+            return [[] for _ in wanted]
 
         def blocked_ranges(asked: SeriesRange | FeedRange) -> list[Range]:
             kind, period = (asked.kind, 0) if isinstance(asked, FeedRange) else (BARS, asked.period_seconds)

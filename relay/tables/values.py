@@ -11,7 +11,16 @@ from relay.model.ranges import Range
 if TYPE_CHECKING:
     from relay.model.range_array import RangeArray
 
-__all__ = ["CoverageRow", "FeedRange", "PrematureRange", "SeriesRange", "StoredSeries", "StoredSource", "holes_of"]
+__all__ = [
+    "CoverageRow",
+    "FeedRange",
+    "FeedVersion",
+    "PrematureRange",
+    "SeriesRange",
+    "StoredSeries",
+    "StoredSource",
+    "holes_of",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +140,18 @@ class SeriesRange(NamedTuple):
     ticker: str
     period_seconds: int
     within: Range
+
+
+class FeedVersion(NamedTuple):
+    """Tells cheaply whether a feed's evidence has changed, other than by growing at its end.
+
+    Attributes:
+        fingerprint: differs after a new run, span, gap, uncertain range or deletion. It holds only within a process.
+        end_ns: the end of the newest run or span.
+    """
+
+    fingerprint: int
+    end_ns: int
 
 
 class FeedRange(NamedTuple):

@@ -112,6 +112,8 @@ class SlotEngine:
         self._ingestor_epoch = ingestor_epoch
         self._slots = SlotTable(slots)
         self._jobs: dict[JobKey, RunningJob] = {}
+        self._attempts: dict[str, list[JobKey]] = {}
+        """The running attempts, by job id."""
         self._newest: dict[str, JobKey] = {}
         """The newest running attempt of each live job."""
         self._reports = ReportSchedule()
@@ -125,6 +127,7 @@ class SlotEngine:
         self._names_leases = False
         self._hands_over = False
         self._renews_many = False
+        self._shares_leases = False
         self._unanswered_since_ns: int | None = None
         """When the oldest unanswered heartbeat was sent."""
         self._ended_for_standby: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
@@ -214,7 +217,9 @@ class SlotEngine:
         if job.is_realtime and job.notice != text and _is_urgent(job, text):
             job.faults_reported = job.faults_reported + 1 if text else 0
             self._reports.mark_due_now(job)
-        job.has_changed |= (job.notice, job.log_error) != (text, log_error)
+        if job.notice != text or job.log_error != log_error:
+            job.has_changed = True
+            self._reports.mark_news(job)
         job.notice = text
         job.log_error = log_error
 
@@ -249,7 +254,9 @@ class SlotEngine:
         if job is not None:
             job.rows = rows
             job.covered = tuple(covered)
-            job.has_advanced |= (job.last_event_ns, job.logged) != (last_event_ns, logged)
+            if job.last_event_ns != last_event_ns or job.logged != logged:
+                job.has_advanced = True
+                self._reports.mark_news(job)
             job.last_event_ns = last_event_ns
             # Report the first logged trade id at once. Without it, a successor would not know where to resume, and
             # would not fetch the trades that were missed in between.
@@ -429,7 +436,7 @@ class SlotEngine:
             return None
         if job.notice and not self._may_be_behind(now_ns):
             return None
-        return key if job.lease_until_ns <= now_ns < self._write_deadline_ns(job) else None
+        return key if self._reports.lease_until_ns(job) <= now_ns < self._write_deadline_ns(job) else None
 
     def _start(self, key: JobKey, request: work_pb2.DataRequest, slot: WorkerSlot, now_ns: int) -> list[SlotCommand]:
         self._slots.take(slot, key)
@@ -453,6 +460,7 @@ class SlotEngine:
         asked = request.realtime
         job.logged = LoggedPosition(asked.resume_after_trade_id, asked.resume_after_time, asked.resume_until_time)
         self._jobs[key] = job
+        self._attempts.setdefault(key.job_id, []).append(key)
         self.counts.started += 1
         return [StartJob(key, request)]
 
@@ -481,6 +489,9 @@ class SlotEngine:
         self._names_leases = ping.names_leases
         self._hands_over = ping.hands_over
         self._renews_many = ping.renews_many
+        self._shares_leases = ping.shares_leases
+        if not ping.shares_leases:
+            self._reports.end_shared()
         self._unanswered_since_ns = None
         self._ended_for_standby.clear()
         if self._leaving is not None:
@@ -523,6 +534,7 @@ class SlotEngine:
                 commands += _set_in_use(job, is_in_use=slot_id not in unused)
         for job in filter(None, map(self._job_in_slot, ping.declined_slots)):
             self._reports.mark_due_now(job)
+        self._reports.on_shared_answer(renewal.sequence)
         return commands
 
     def _job_in_slot(self, slot_id: int) -> RunningJob | None:
@@ -560,7 +572,7 @@ class SlotEngine:
         return [*limits, *self._due_offer_commands(now_ns, every_ns=OFFER_INTERVAL_NS)]
 
     def _cancel(self, job_id: str, *, attempt_max: int = 0) -> list[SlotCommand]:
-        keys = [key for key in self._jobs if key.job_id == job_id and key.attempt <= (attempt_max or key.attempt)]
+        keys = [key for key in self._attempts.get(job_id, ()) if key.attempt <= (attempt_max or key.attempt)]
         return [CancelJob(key, ErrorCode.CANCELLED) for key in keys]
 
     def _finish_job(self, key: JobKey, message: Message, now_ns: int) -> list[SlotCommand]:
@@ -576,6 +588,9 @@ class SlotEngine:
 
     def _remove(self, key: JobKey) -> None:
         job = self._jobs.pop(key)
+        self._attempts[key.job_id].remove(key)
+        if not self._attempts[key.job_id]:
+            del self._attempts[key.job_id]
         self._slots.release(job.slot_id)
         self._reports.remove(job)
         self._expiring.pop(key, None)
@@ -599,18 +614,19 @@ class SlotEngine:
         return [CancelJob(key, ErrorCode.LEASE_LOST) for key in lost]
 
     def _due_reports(self, now_ns: int) -> list[SlotCommand]:
+        sender = work_pb2.LeaseRenewal(
+            ingestor_id=self._ingestor_id, ingestor_epoch=self._ingestor_epoch, sent_at=now_ns
+        )
+        renewals = self._reports.renew_shared(sender) if self._shares_leases else []
         steady: list[RunningJob] = []
         others: list[RunningJob] = []
         for job in self._reports.due(now_ns - WORK_HEARTBEAT_NS):
             (steady if self._renews_many and job.is_steady else others).append(job)
-        commands = self._heartbeat_commands(others, now_ns)
-        if steady:
-            sender = work_pb2.LeaseRenewal(
-                ingestor_id=self._ingestor_id, ingestor_epoch=self._ingestor_epoch, sent_at=now_ns
-            )
-            commands += map(SendToBroker, build_lease_renewals(steady, sender))
-            self._mark_awaiting_answer(steady, now_ns)
-        return commands
+        renewals += build_lease_renewals(steady, sender)
+        self._reports.sent(steady, now_ns)
+        if renewals:
+            self._mark_awaiting_answer(now_ns)
+        return [*map(SendToBroker, renewals), *self._heartbeat_commands(others, now_ns)]
 
     def _heartbeat_commands(self, jobs: Sequence[RunningJob], now_ns: int) -> list[SlotCommand]:
         commands: list[SlotCommand] = []
@@ -621,12 +637,13 @@ class SlotEngine:
                 heartbeat.slot.CopyFrom(self._offer(slot))
             self._unanswered[job.key] = job
             commands.append(SendToBroker(heartbeat))
-        self._mark_awaiting_answer(jobs, now_ns)
+        self._reports.sent(jobs, now_ns)
+        if jobs:
+            self._mark_awaiting_answer(now_ns)
         return commands
 
-    def _mark_awaiting_answer(self, jobs: Sequence[RunningJob], now_ns: int) -> None:
-        self._reports.sent(jobs, now_ns)
-        if jobs and self._unanswered_since_ns is None:
+    def _mark_awaiting_answer(self, now_ns: int) -> None:
+        if self._unanswered_since_ns is None:
             self._unanswered_since_ns = now_ns
 
     def _due_offer_commands(self, now_ns: int, *, every_ns: int) -> list[SlotCommand]:

@@ -17,11 +17,21 @@ LIVE_OFFERS_MAX = 8
 
 @dataclass(slots=True)
 class _SlotGroup:
-    """The slots of one exchange and type, by number."""
+    """The slots of one exchange and type, by number.
+
+    Attributes:
+        taken: how many were taken since one was last released, or an offer had to be repeated.
+    """
 
     wanted: int = 0
+    taken: int = 0
     free: dict[int, WorkerSlot] = field(default_factory=dict)
     busy: dict[int, WorkerSlot] = field(default_factory=dict)
+
+    @property
+    def live_offers(self) -> int:
+        """How many live slots are on offer: more while many feeds start, since each batch takes a round trip."""
+        return min(max(LIVE_OFFERS_MAX, self.taken // LIVE_OFFERS_MAX), OFFERS_MAX)
 
 
 class SlotTable:
@@ -66,6 +76,7 @@ class SlotTable:
         """Give a job to a free slot."""
         slot.job = job
         group = self._group_of(slot)
+        group.taken += 1
         group.busy[slot.slot_id] = group.free.pop(slot.slot_id)
         self._released.pop(slot.slot_id, None)
 
@@ -79,6 +90,7 @@ class SlotTable:
             return
         slot.renew()
         group = self._group_of(slot)
+        group.taken = 0
         group.busy.pop(slot_id, None)
         group.free[slot_id] = slot
         self._released[slot_id] = slot
@@ -110,7 +122,7 @@ class SlotTable:
         offered = dict(self._released)
         for (exchange, is_realtime), group in self._kinds.items():
             self._make_slots(exchange, is_realtime=is_realtime)
-            offered.update(islice(group.free.items(), LIVE_OFFERS_MAX if is_realtime else None))
+            offered.update(islice(group.free.items(), group.live_offers if is_realtime else None))
         due = [
             slot
             for slot in offered.values()
@@ -119,6 +131,8 @@ class SlotTable:
         ]
         due.sort(key=lambda slot: (slot.is_realtime, slot.offered_ns or 0))
         for slot in due[:OFFERS_MAX]:
+            if slot.offered_ns is not None:
+                self._group_of(slot).taken = 0
             slot.offered_ns = now_ns
             if slot.first_offered_ns is None:
                 slot.first_offered_ns = now_ns
@@ -150,7 +164,7 @@ class SlotTable:
     def _make_slots(self, exchange: str, *, is_realtime: bool) -> None:
         group = self._kinds[exchange, is_realtime]
         free = group.wanted - len(group.busy)
-        for _ in range((min(free, LIVE_OFFERS_MAX) if is_realtime else free) - len(group.free)):
+        for _ in range((min(free, group.live_offers) if is_realtime else free) - len(group.free)):
             slot = WorkerSlot(self._next_slot_id, exchange, is_realtime)
             self._slots[slot.slot_id] = slot
             group.free[slot.slot_id] = slot

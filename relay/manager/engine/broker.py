@@ -10,9 +10,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from relay.manager.engine.fair_queue import FairQueue
+from relay.manager.engine.lease_table import Lease, LeaseTable
 from relay.manager.engine.model import Assignment, Route
 from relay.manager.engine.placement import LiveFeed, Placement
 from relay.manager.engine.slots import Slot, SlotKey, SlotRegistry, SlotState
+from relay.model.periods import SECOND_NS
 from relay.protocol.deadlines import LEASE_NS
 from relay.protocol.v1 import work_pb2
 
@@ -47,21 +49,10 @@ class BrokerLimits:
     repeat_ns: int = 5_000_000_000
     offer_ttl_ns: int = 16_000_000_000
     spent_ttl_ns: int = 3_600_000_000_000
-    slots_max: int = 100_000
+    slots_max: int = 2_000_000
     resends_max: int = 2
     unresponsive_park_ns: int = 60_000_000_000
     park_max_ns: int = 3 * 86_400_000_000_000
-
-
-@dataclass(frozen=True, slots=True)
-class Lease:
-    """A running attempt: where it runs and until when it is trusted without a heartbeat."""
-
-    job_id: str
-    attempt: int
-    slot_key: SlotKey
-    route: Route
-    expires_ns: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,17 +76,17 @@ class Broker:
     def __init__(self, limits: BrokerLimits) -> None:
         self._limits = limits
         self._slots = SlotRegistry()
-        self._leases: dict[str, Lease] = {}
+        self._leases = LeaseTable()
         self._queues: dict[tuple[str, int], FairQueue] = {}
         self._queue_of: dict[str, tuple[str, int]] = {}
         self._feeds: dict[str, LiveFeed] = {}
         """The feed of each queued live job, by job id."""
+        self._has_room: dict[str, bool] = {}
         self._placement = Placement()
         self._epochs: dict[str, int] = {}
         self._superseded: dict[str, tuple[int, ...]] = {}
         self._revoked: dict[str, tuple[int, int]] = {}
-        self._first_end_ns = 0
-        """No lease expires before this time, so :meth:`expire` need not look at the leases until then."""
+        self._revoked_pruned_ns = 0
         self.offers_superseded = 0
         self.offers_over_bound = 0
 
@@ -103,6 +94,11 @@ class Broker:
     def slots(self) -> SlotRegistry:
         """All known slots."""
         return self._slots
+
+    @property
+    def leases(self) -> LeaseTable:
+        """The leases of the running attempts."""
+        return self._leases
 
     @property
     def running_count(self) -> int:
@@ -206,7 +202,7 @@ class Broker:
         lease = replace(
             self._leases[slot.job_id], route=fresh.route, expires_ns=fresh.last_seen_ns + self._limits.lease_ns
         )
-        self._store_lease(lease)
+        self._leases.put(lease)
         again = replace(slot, route=fresh.route, dispatched_ns=fresh.last_seen_ns, last_seen_ns=fresh.last_seen_ns)
         self._slots.put(replace(again, resends=slot.resends + 1))
         return OfferResult(resend=lease)
@@ -256,7 +252,7 @@ class Broker:
         lease = self._leases.get(job_id)
         if lease is None or lease.attempt != attempt:
             return False
-        self._store_lease(Lease(job_id, attempt, lease.slot_key, route, now_ns + self._limits.lease_ns))
+        self._leases.put(Lease(job_id, attempt, lease.slot_key, route, now_ns + self._limits.lease_ns))
         slot = self._slots.get(lease.slot_key)
         if slot is not None and slot.route != route:
             self._slots.put(replace(slot, route=route))
@@ -312,14 +308,13 @@ class Broker:
 
     def expire(self, now_ns: int) -> list[Lease]:
         """End and return the expired leases, and forget the offers that are no longer repeated."""
-        ended = []
-        if now_ns >= self._first_end_ns:
-            ended = [lease for lease in self._leases.values() if lease.expires_ns <= now_ns]
-            for lease in ended:
-                self._placement.absent.add(lease.slot_key[0])
-                self._end_lease_as_lapsed(lease, now_ns=now_ns)
-            self._first_end_ns = min((lease.expires_ns for lease in self._leases.values()), default=0)
-        self._revoked = {job_id: one for job_id, one in self._revoked.items() if one[1] > now_ns}
+        ended = self._leases.expired(now_ns)
+        for lease in ended:
+            self._placement.absent.add(lease.slot_key[0])
+            self._end_lease_as_lapsed(lease, now_ns=now_ns)
+        if abs(now_ns - self._revoked_pruned_ns) >= SECOND_NS:
+            self._revoked_pruned_ns = now_ns
+            self._revoked = {job_id: one for job_id, one in self._revoked.items() if one[1] > now_ns}
         self._slots.prune(now_ns=now_ns, free_ttl_ns=self._limits.offer_ttl_ns, spent_ttl_ns=self._limits.spent_ttl_ns)
         return ended
 
@@ -340,7 +335,21 @@ class Broker:
                 made.append(
                     (self._grant_lease(entry.job_id, entry.attempt, slot, feed, now_ns=now_ns), slot.assignment)
                 )
+            if slot_type == work_pb2.WorkerReady.REALTIME:
+                self._has_room[exchange] = bool(queue) and len(queue) <= self._free_live_count(exchange)
         return made
+
+    def has_room_for_feeds(self, exchange: str) -> bool:
+        """Return whether the ingestors that run feeds had a slot for each queued one at the last :meth:`assign`."""
+        return self._has_room.get(exchange, False)
+
+    def _free_live_count(self, exchange: str) -> int:
+        free = 0
+        for ingestor_id, count in self._slots.live_counts(exchange).items():
+            busy = self._placement.feed_count(ingestor_id, exchange)
+            if busy and ingestor_id not in self._placement.absent:
+                free += max(0, count - busy)
+        return free
 
     def lease_shadow(
         self, name: str, attempt: int, feed: LiveFeed, exchange: str, fits: Callable[[str], bool], *, now_ns: int
@@ -368,7 +377,8 @@ class Broker:
 
     def rename(self, name: str, job_id: str) -> Lease:
         """Move the lease held under ``name`` to a job that has no lease, and return it."""
-        lease = self._leases[job_id] = replace(self._leases.pop(name), job_id=job_id)
+        lease = replace(self._leases.pop(name), job_id=job_id)
+        self._leases.put(lease)
         self._placement.promote(name, job_id)
         if (slot := self._slots.get(lease.slot_key)) is not None:
             self._slots.put(replace(slot, job_id=job_id))
@@ -396,8 +406,7 @@ class Broker:
 
     def extend_leases(self, pause_ns: int) -> None:
         """Extend all leases by the time for which the manager was paused, since it could receive no heartbeats."""
-        for lease in self._leases.values():
-            self._leases[lease.job_id] = replace(lease, expires_ns=lease.expires_ns + pause_ns)
+        self._leases.extend(pause_ns)
 
     def _grant_lease(self, job_id: str, attempt: int, slot: Slot, feed: LiveFeed | None, *, now_ns: int) -> Lease:
         if feed is not None:
@@ -405,7 +414,7 @@ class Broker:
             self._placement.add(job_id, feed, offer)
             self._placement.on_taken(offer, slot_count=self._slots.reported_count(offer), now_ns=now_ns)
         lease = Lease(job_id, attempt, slot.key, slot.route, now_ns + self._limits.lease_ns)
-        self._store_lease(lease)
+        self._leases.put(lease)
         self._slots.put(
             replace(
                 slot,
@@ -422,10 +431,6 @@ class Broker:
     def _record_revoked_lease(self, lease: Lease, epoch: int) -> None:
         has_several = lease.job_id in self._revoked
         self._revoked[lease.job_id] = (0 if has_several else epoch, lease.expires_ns)
-
-    def _store_lease(self, lease: Lease) -> None:
-        self._leases[lease.job_id] = lease
-        self._first_end_ns = min(self._first_end_ns, lease.expires_ns)
 
     def _release_lease(self, job_id: str) -> Lease:
         self._placement.remove(job_id)

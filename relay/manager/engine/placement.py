@@ -96,6 +96,10 @@ class Placement:
         self._taken_ns[exchange] = recent
         return [name for name in recent if name not in self.absent]
 
+    def feed_count(self, ingestor_id: str, exchange: str) -> int:
+        """Return how many feeds and shadows of an exchange an ingestor has."""
+        return self._counts[ingestor_id, exchange]
+
     def choose(self, feed: LiveFeed, ingestor_ids: list[str]) -> str:
         """Return the best ingestor for a feed; of equal ones, the first."""
         shares = Counter[str]()

@@ -22,7 +22,7 @@ offer. A SPENT slot does not: its ingestor has finished the attempt, so a repeat
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
 
@@ -105,6 +105,7 @@ class SlotRegistry:
         # Free slots have their own index, so that the loop need not scan hundreds of busy ones.
         self._free: dict[tuple[str, int], dict[SlotKey, Slot]] = {}
         """The free slots by exchange and slot type, the longest free first."""
+        self._without_feed: dict[SlotKey, Slot] = {}
         self._counts: dict[tuple[str, str, int], int] = {}
         self._quiet_since_ns = 0
         self._parked: dict[tuple[str, str], int] = {}
@@ -118,6 +119,10 @@ class SlotRegistry:
     def get(self, key: SlotKey) -> Slot | None:
         """Return a slot by name."""
         return self._slots.get(key)
+
+    def without_feed(self) -> Iterable[Slot]:
+        """Return all slots except the busy live ones, of which there may be tens of thousands."""
+        return self._without_feed.values()
 
     def counts(self, slot_type: int) -> Counter[str]:
         """Return how many slots of a type each exchange has, in any state."""
@@ -137,12 +142,21 @@ class SlotRegistry:
         """Return how many slots of this exchange and type the ingestor has; 0 if it has not reported that."""
         return self._counts.get((offer.ingestor_id, offer.exchange, offer.slot_type), 0)
 
+    def live_counts(self, exchange: str) -> dict[str, int]:
+        """Return how many live slots of an exchange each ingestor has reported."""
+        kind = exchange, work_pb2.WorkerReady.REALTIME
+        return {key[0]: count for key, count in self._counts.items() if key[1:] == kind}
+
     def put(self, slot: Slot) -> None:
         """Add or replace a slot."""
         listed = self._free.get(slot.kind, {}).get(slot.key)
         if listed is None or slot.state is not SlotState.FREE or slot.since_ns != listed.since_ns:
             self._remove_from_free_list(slot.key)
         self._slots[slot.key] = slot
+        if slot.state is SlotState.BUSY and slot.assignment.slot_type == work_pb2.WorkerReady.REALTIME:
+            self._without_feed.pop(slot.key, None)
+        else:
+            self._without_feed[slot.key] = slot
         self._quiet_since_ns = min(self._quiet_since_ns, slot.active_ns)
         if slot.state is SlotState.FREE:
             self._free.setdefault(slot.kind, {})[slot.key] = slot
@@ -151,6 +165,7 @@ class SlotRegistry:
         """Forget a slot until it is offered again."""
         self._remove_from_free_list(key)
         self._slots.pop(key, None)
+        self._without_feed.pop(key, None)
 
     def _remove_from_free_list(self, key: SlotKey) -> None:
         if (slot := self._slots.get(key)) is not None and slot.state is SlotState.FREE:
@@ -202,12 +217,13 @@ class SlotRegistry:
         if now_ns - self._quiet_since_ns <= shortest_ns:
             return []
         ttl = {SlotState.FREE: free_ttl_ns, SlotState.SPENT: spent_ttl_ns, SlotState.LAPSED: spent_ttl_ns}
-        silent = [s for s in self if s.state in ttl and now_ns - s.active_ns > ttl[s.state]]
+        slots = self.without_feed()
+        silent = [s for s in slots if s.state in ttl and now_ns - s.active_ns > ttl[s.state]]
         for slot in silent:
             self.drop(slot.key)
         if silent:
             known = {(slot.assignment.ingestor_id, *slot.kind) for slot in self}
             self._counts = {key: count for key, count in self._counts.items() if key in known}
-        due_ns = min((s.active_ns + ttl[s.state] for s in self if s.state in ttl), default=now_ns + shortest_ns)
+        due_ns = min((s.active_ns + ttl[s.state] for s in slots if s.state in ttl), default=now_ns + shortest_ns)
         self._quiet_since_ns = due_ns - shortest_ns
         return silent

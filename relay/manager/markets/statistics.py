@@ -176,7 +176,7 @@ class StatisticsService:
         self._next_poll_ns = now_ns + _POLL_NS
         for exchange in [name for name, t in self._unread.items() if is_due(t, now_ns=now_ns, most_ns=_POLL_NS)]:
             self._request_log_read(exchange)
-        served = served_exchanges(self._broker.slots, now_ns=now_ns)
+        served = served_exchanges(self._broker.slots.without_feed(), now_ns=now_ns)
         for exchange in served - self._asked_log:
             self._request_log_read(exchange)
         for exchange in self._schedule.due(served - self._unread.keys(), now_ns=now_ns):
@@ -199,7 +199,7 @@ class StatisticsService:
         """Return why nothing can be fetched now, as code and text."""
         if self._read is None:
             return ErrorCode.UNAVAILABLE, _NO_LOG
-        if exchange not in served_exchanges(self._broker.slots, now_ns=now_ns):
+        if exchange not in served_exchanges(self._broker.slots.without_feed(), now_ns=now_ns):
             text = f"no ingestor serves {exchange} at present; start one, or ask again when it is back"
             return ErrorCode.UNAVAILABLE, text
         if len(self._waiting) >= _WAITING_MAX:

@@ -12,7 +12,7 @@ from relay.errors import PeerError, RelayError
 from relay.manager.engine.commands import Command, EndJob, SaveRecording, SendReply
 from relay.manager.engine.model import JobKind, Route
 from relay.manager.recordings.engine.lost_time import LostTimeNotifier
-from relay.manager.recordings.engine.reconciler import Reconciler
+from relay.manager.recordings.engine.reconciler import FeedVersions, Reconciler
 from relay.manager.recordings.engine.recording_events import id_restart_events
 from relay.manager.recordings.engine.recording_health import FeedStates, RecordingHealth
 from relay.manager.recordings.engine.recordings import ActiveMarkets, EndedMarkets, RecordingEntry, RecordingList
@@ -20,9 +20,10 @@ from relay.manager.recordings.engine.required_ranges import RecordedSeries, Requ
 from relay.manager.recordings.engine.sink_watch import SinkWatch
 from relay.manager.recordings.engine.stall_alarms import StallAlarms
 from relay.manager.workers import SerialQueue
-from relay.model.periods import HOUR_NS, SECOND_NS
+from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS, align_down_ns
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
+from relay.protocol.recordings import live_kinds
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
 from relay.protocol.v1.request_pb2 import SubmitResponse
@@ -35,6 +36,9 @@ _log = structlog.get_logger(__name__)
 _READ_EVERY_NS = 60 * SECOND_NS
 _READ_SOON_NS = 2 * SECOND_NS
 _CHECK_EVERY_NS = 5 * SECOND_NS
+_CHECK_EVERY_NS_MAX = 10 * SECOND_NS
+_CHECK_NS_PER_PROBLEM = SECOND_NS // 200
+"""The interval between health checks grows with the problems, because a check visits each."""
 _COMPARE_EVERY_NS = 20 * SECOND_NS
 _LISTINGS_EVERY_NS = HOUR_NS
 _LOGGED_AS = {
@@ -57,17 +61,27 @@ class RecorderReads:
         self.task_queue = task_queue
         self._open_tables = open_tables
         self._tables: TableReader | None = None
+        self._markets: tuple[ActiveMarkets, EndedMarkets] = {}, {}
+        self._markets_snapshot_id = 0
 
     def markets(self) -> tuple[ActiveMarkets, EndedMarkets]:
+        tables = self._table_reader()
+        if self._markets_snapshot_id and tables.markets(limit=1)[1] == self._markets_snapshot_id:
+            return self._markets
+        listed, self._markets_snapshot_id = tables.markets(limit=_MARKETS_MAX)
         # An alias would record the same trades a second time.
-        markets = [one for one in self._table_reader().markets(limit=_MARKETS_MAX)[0] if not one.alias_of]
+        markets = [one for one in listed if not one.alias_of]
         active = {
             market.market_id: {one.kind: one.reason for one in market.unserved}
             for market in markets
             if market.status == Market.ACTIVE
         }
         gone = (one for one in markets if one.status in (Market.HALTED, Market.DELISTED))
-        return active, {one.market_id: one.valid_from or one.updated_at for one in gone}
+        self._markets = active, {one.market_id: one.valid_from or one.updated_at for one in gone}
+        return self._markets
+
+    def versions(self, kinds: Iterable[str], since_ns: int) -> FeedVersions:
+        return {kind: self._table_reader().feed_versions(kind, since_ns=since_ns) for kind in kinds}
 
     def stored(self, questions: Mapping[RecordedSeries, Range]) -> Sequence[Sequence[Range]]:
         """Return the stored ranges of each question.
@@ -173,7 +187,8 @@ class Recorder:
         """Start the reads and the jobs that are due."""
         if not self.recordings.entries:
             return []
-        if not self._reads.task_queue.tasks and not now_ns < self._read_due_ns <= now_ns + _READ_EVERY_NS:
+        is_busy = self._reads.task_queue.tasks or self._reconciler.is_busy
+        if not is_busy and not now_ns < self._read_due_ns <= now_ns + _READ_EVERY_NS:
             self._read_due_ns = now_ns + _READ_EVERY_NS
             self._reads.task_queue.submit(self._reads.markets, self._on_markets)
         if now_ns >= self._compare_due_ns:
@@ -186,13 +201,14 @@ class Recorder:
 
     def news(self, now_ns: int) -> list[UserEvent]:
         """Return an event for each recording that has just stalled, recovered or lost time."""
-        if now_ns < self._check_due_ns <= now_ns + _CHECK_EVERY_NS:
+        if now_ns < self._check_due_ns <= now_ns + _CHECK_EVERY_NS_MAX:
             return []
-        self._check_due_ns = now_ns + _CHECK_EVERY_NS
         entries = self.recordings.entries
         before = {key: _notification_state(entry) for key, entry in entries.items()}
         self.health.check(entries.values(), now_ns)
         problems = [one for own in self.health.problems.values() for one in own]
+        interval_ns = max(_CHECK_EVERY_NS, len(problems) * _CHECK_NS_PER_PROBLEM)
+        self._check_due_ns = now_ns + min(interval_ns, _CHECK_EVERY_NS_MAX)
         self._maybe_delisted = {one.place.ticker for one in problems if one.suggests_delisting}
         faults = {feed: why for feed, why in self._feeds.take_faults().items() if feed in self.recordings.feeds}
         self._lost_time.causes.note(problems, faults, now_ns)
@@ -283,11 +299,18 @@ class Recorder:
         names = (one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name)
         if any(stored.isdisjoint(self.recordings.exchanges_of(name)) for name in names):
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
+        kinds = {kind for entry in self.recordings.entries.values() for kind in live_kinds(entry.recording)}
+        read = partial(self._reads.versions, sorted(kinds), align_down_ns(now_ns - HOUR_NS, DAY_SECONDS))
+        self._reads.task_queue.submit(read, partial(self._on_versions, has_markets=not isinstance(result, RelayError)))
+
+    def _on_versions(self, result: FeedVersions | RelayError, now_ns: int, *, has_markets: bool) -> None:
+        # Without versions every series is read, and that read reports the error if it lasts.
+        versions = {} if isinstance(result, RelayError) else result
         requirements = required_ranges_of(self.recordings.entries.values(), now_ns=now_ns)
-        if questions := self._reconciler.questions(requirements, now_ns=now_ns):
+        if questions := self._reconciler.questions(requirements, versions, now_ns=now_ns):
             done = partial(self._on_stored, self._version, requirements, questions)
             self._reads.task_queue.submit(partial(self._reads.stored, questions), done)
-        elif not isinstance(result, RelayError):
+        elif has_markets:
             self._on_stored(self._version, requirements, questions, [], now_ns)
 
     def _on_stored(

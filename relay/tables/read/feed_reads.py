@@ -21,7 +21,7 @@ from relay.tables.read.book_proofs import duplicate_row_numbers
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.completeness_cache import CompletenessCache
 from relay.tables.read.damage import FileVerdict, check_files_in_range
-from relay.tables.read.inventory import inventory, proved_of
+from relay.tables.read.inventory import feed_versions, inventory, proved_of
 from relay.tables.read.missing import missing, read_evidence
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import holds_ticker
@@ -36,7 +36,7 @@ from relay.tables.schema import (
     SPANS_TABLE,
     SYMBOL_TABLE,
 )
-from relay.tables.values import FeedRange, StoredSeries
+from relay.tables.values import FeedRange, FeedVersion, StoredSeries
 
 __all__ = ["FeedReads"]
 
@@ -85,13 +85,18 @@ class FeedReads:
             snapshot = self.snapshot(KINDS[kind])
             held = snapshot.having_rows(asked)
             for deletion in deletions(snapshot.properties).values():
-                held.update(one for one in asked if deletion.has_deleted_feed_row(one[0], kind, one[1].start_ns))
+                held.update(
+                    one for one in set(asked) - held if deletion.has_deleted_feed_row(one[0], kind, one[1].start_ns)
+                )
             found += [FeedRange(ticker, kind, within) for ticker, within in held]
         return found
 
     def proved_of(self, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
         """See :func:`relay.tables.read.inventory.proved_of`."""
         return [list(one) for one in proved_of(self._catalog.current(), wanted)]
+
+    def feed_versions(self, kind: str, *, since_ns: int) -> dict[str, FeedVersion]:
+        return feed_versions(self._catalog.current(), KINDS[kind], since_ns)
 
     def cached_complete_parts(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
         """Like :meth:`proved_of`, but cached, for a caller that keeps asking about growing ranges."""

@@ -35,22 +35,22 @@ from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, complete_book_ranges
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.read.summary_reads import SummaryQuery, summary_batches, summary_parts
+from relay.tables.read.summary_reads import SummaryQuery, summary_batches, summary_of, summary_parts
 from relay.tables.read.uncertain_ranges import UncertainRanges
 from relay.tables.rows.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
+from relay.tables.rows.deleted import deletions
 from relay.tables.rows.source_rows import ONLY_FETCHED
 from relay.tables.rows.summaries import NO_RUN
 from relay.tables.schema import (
     COVERAGE_TABLE,
     GAPS_TABLE,
     OHLC_TABLE,
-    SPANS_COLUMNS,
     SPANS_TABLE,
     TABLE_COLUMNS,
 )
-from relay.tables.values import FeedRange, StoredSeries, StoredSource
+from relay.tables.values import FeedRange, FeedVersion, StoredSeries, StoredSource
 
-__all__ = ["inventory", "proved_of"]
+__all__ = ["feed_versions", "inventory", "proved_of"]
 
 _UNCHECKED_ROWS_MAX = 100_000
 """The most rows of unchecked book files that are rebuilt. Beyond that, maintenance must check the files first.
@@ -61,6 +61,7 @@ numbers and recorded losses, because otherwise an upgrade would fetch all stored
 _UNNOTICED_GAP_FILTER = parse("cause IN ('SILENCE', 'SEQUENCE')")
 _LOOKBACK_NS = DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
+_SPAN_FIELDS = ("source", "origin", "start_ns", "end_ns", "first_number", "last_number")
 _Columns = dict[str, np.ndarray]
 
 
@@ -168,6 +169,44 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Rang
     return [known.get((one.ticker, one.kind), RangeArray()).inside(one.within) for one in wanted]
 
 
+def feed_versions(catalog: Catalog | None, kind: Kind, since_ns: int) -> dict[str, FeedVersion]:
+    """Return the version of each ticker's evidence from a midnight on; of no book while a file is unchecked."""
+    tables = _InventoryReader(catalog, None, bool)
+    spans = gaps = dict[str, tuple[int, ...]]()
+    if kind is not BOOK:
+        matching = And(equal_filter("kind", kind.name), since_filter("end", since_ns))
+        spans = _aggregate(tables.rows(SPANS_TABLE, matching, ["end_ns"]), [("end_ns", "max"), ("end_ns", "count")])
+    if kind.rule.has_gaps:
+        gaps = _aggregate(tables.rows(GAPS_TABLE, _UNNOTICED_GAP_FILTER, ["cause"]), [("cause", "count")])
+    with storage_errors(f"reading market.{kind.storage.table}"):
+        if (table := open_table(catalog, kind.storage.table)) is None:
+            return {}
+        totals, _ = summary_of(table, SummaryQuery(None, lambda rows: rows, 0, since_ns))
+    runs = _aggregate(totals, [("last_ns", "max"), ("first", "count"), ("first", "sum"), ("loss_ns", "max")])
+    uncertain_ranges = SeriesSnapshot(table, kind.storage).uncertain_ranges(kind, Range(since_ns, TIME_NS_MAX))
+    if uncertain_ranges.unchecked:
+        return {}
+    uncertain = {ticker: tuple(uncertain_ranges.of(ticker)) for ticker in uncertain_ranges.affected_tickers()}
+    deleted = frozenset(deletions(table.properties))
+    # A run before the newest can grow too, when a hole is filled from its start.
+    lasts = _aggregate(totals, [("last", "sum"), ("last", "max")])
+    versions = {}
+    for ticker in runs.keys() | spans.keys():
+        run_end_ns, *of_runs = runs.get(ticker, (0,))
+        span_end_ns, span_count = spans.get(ticker, (0, 0))
+        last_sum, newest_last = lasts.get(ticker, (0, 0))
+        parts = *of_runs, last_sum - newest_last, span_count, gaps.get(ticker), uncertain.get(ticker), deleted
+        versions[ticker] = FeedVersion(hash(parts), max(run_end_ns, span_end_ns))
+    return versions
+
+
+def _aggregate(rows: pa.Table, aggregations: Sequence[tuple[str, str]]) -> dict[str, tuple[int, ...]]:
+    """Return the results of some (column, function) pairs, by ticker."""
+    groups = rows.group_by("ticker", use_threads=False).aggregate(aggregations)
+    columns = (groups[f"{column}_{function}"].to_numpy().tolist() for column, function in aggregations)
+    return dict(zip(groups["ticker"].to_numpy().tolist(), zip(*columns, strict=True), strict=True))
+
+
 @dataclass(frozen=True, slots=True)
 class _InventoryReader:
     catalog: Catalog | None
@@ -203,7 +242,7 @@ class _InventoryReader:
 
     def wanted(self, rows: pa.Table) -> pa.Table:
         present = pc.unique(rows["ticker"])
-        tickers = pa.array(filter(self.is_wanted, present.drop_null().to_pylist()), pa.string())
+        tickers = pa.array(filter(self.is_wanted, np.asarray(present.drop_null()).tolist()), pa.string())
         return rows if len(tickers) == len(present) else rows.filter(pc.is_in(rows["ticker"], tickers))
 
     def totals_by_series(
@@ -268,7 +307,7 @@ def _completeness_by_ticker(
     """
     checked = Range(max(within.start_ns, checked_ns), within.end_ns)
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
-    spans = tables.rows_by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
+    spans = tables.rows_by_ticker(SPANS_TABLE, matching, _SPAN_FIELDS)
     gaps = (
         tables.rows_by_ticker(GAPS_TABLE, _UNNOTICED_GAP_FILTER, ("first_number", "cause"))
         if kind.rule.has_gaps

@@ -15,6 +15,7 @@ from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
+from relay.model.ranges import Range
 from relay.model.times import TIME_NS_MAX
 from relay.tables.commits.file_rewrites import file_rows
 from relay.tables.commits.manifests import file_name, live_file_count, summaries_in, totals_in
@@ -22,16 +23,26 @@ from relay.tables.commits.scan_cache import head_manifests, matching_manifests, 
 from relay.tables.filters import before_filter, since_filter, tickers_filter
 from relay.tables.iceberg.files import is_local
 from relay.tables.iceberg.parallel import REQUESTS_MAX, map_in_parallel, prefetch
+from relay.tables.read.series_index import manifest_may_overlap
 from relay.tables.rows.summaries import SUMMARY_COLUMNS, summarize, summary_input_columns, summary_to_totals
 from relay.tables.time_limits import check_time_limit
 
-__all__ = ["SummaryQuery", "holds_ticker", "read_summaries", "summary_batches", "summary_of", "summary_parts"]
+__all__ = [
+    "SummaryQuery",
+    "holds_ticker",
+    "read_summaries",
+    "summarized_row_times",
+    "summary_batches",
+    "summary_of",
+    "summary_parts",
+]
 
 T = TypeVar("T")
 _CACHE_BYTES_MAX = 64 << 20
 _ENTRY_BYTES = 600
 _RUNS_AT_ONCE = 65_536
 _BATCH_RUNS = 16_384
+_RUNS_PER_TICKER_MAX = 8
 _SUMMARY_CACHE = LRUCache[tuple[str, int], bytes](_CACHE_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
 """Cached summaries computed from rows, by file and split time, for files whose manifest has none yet.
 
@@ -80,15 +91,37 @@ def summary_batches(table: Table, query: SummaryQuery) -> Iterator[tuple[pa.Tabl
     """Yield :func:`summary_of` for a few manifests at a time, to bound memory. A run may be split across batches."""
     batch = []
     runs = 0
+    runs_max = _BATCH_RUNS
     for summary in _iter_summaries(table, query):
         batch.append(summary)
         runs += len(summary)
-        if runs >= _BATCH_RUNS:
-            yield _split_totals_at_since(pa.concat_tables(batch), query)
+        if runs < runs_max:
+            continue
+        totals = _split_totals_at_since(pa.concat_tables(batch), query)
+        batch = list(totals)
+        runs = sum(map(len, totals))
+        # Keep joining while there are few runs for each ticker, or the caller would visit each ticker in each batch.
+        if runs > _RUNS_PER_TICKER_MAX * max(len(pc.unique(part["ticker"])) for part in totals):
+            yield totals
             batch = []
             runs = 0
+        runs_max = max(_BATCH_RUNS, 4 * runs)
     if batch:
         yield _split_totals_at_since(pa.concat_tables(batch), query)
+
+
+def summarized_row_times(table: Table, within: Range) -> pa.Table:
+    """Return ``ticker`` and ``time_ns`` of some rows in a range: the newest of each run in the manifests' totals."""
+    parts = [SUMMARY_COLUMNS.empty_table().select(["ticker", "max_ns"])]
+    head = head_manifests(table)
+    if all(one.content == ManifestContent.DATA for one in head):
+        manifests = [one for one in head if live_file_count(one) and manifest_may_overlap(table, one, within)]
+        for totals in filter(None, _map_manifests(table, manifests, lambda one: totals_in(one, table.io))):
+            times = totals["max_ns"].to_numpy()
+            parts.append(
+                totals.select(["ticker", "max_ns"]).filter((times >= within.start_ns) & (times < within.end_ns))
+            )
+    return pa.concat_tables(parts).rename_columns(["ticker", "time_ns"])
 
 
 def _split_totals_at_since(part: pa.Table, query: SummaryQuery) -> tuple[pa.Table, pa.Table]:
@@ -209,7 +242,7 @@ def _has_run_across(summary: pa.Table, time_ns: int) -> bool:
 def _manifest_summary(table: Table, manifest: ManifestFile, query: SummaryQuery) -> _ManifestSummary:
     since_ns = query.since_ns
     totals = totals_in(manifest, table.io)
-    if totals is not None and not (since_ns and len(totals.filter(_spans_time_filter(since_ns)))):
+    if totals is not None and not (since_ns and _has_run_across(totals, since_ns)):
         return _ManifestSummary(query.wanted(totals) if query.ticker else totals)
     rows = summaries_in(manifest, table.io)
     # A file's rows on the two sides of a time within a day can only be counted by reading them.

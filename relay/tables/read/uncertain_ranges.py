@@ -58,6 +58,11 @@ class UncertainRanges:
         """Return the time at the end of runs that lost updates have invalidated. Another run may still cover it."""
         return self._recorded_ranges(ticker + WITHDRAWN)
 
+    def affected_tickers(self) -> set[str]:
+        """Return the tickers that have an uncertain or a withdrawn range."""
+        keys = set[str]().union(*self.noted)
+        return {key.removesuffix(WITHDRAWN) for key in keys if not key.endswith((WHOLE, OUTSIDE, MAYBE_OUTSIDE))}
+
     def outside(self, ticker: str) -> RangeArray:
         """Return the time in which a run's best level lies beyond its known range."""
         return self._recorded_ranges(ticker + OUTSIDE).united()

@@ -26,6 +26,9 @@ from relay_client.values.recording import Recording
 __all__ = ["command"]
 
 _START_S = 15
+_POLL_S = 0.25
+_POLL_S_PER_MARKET = 0.0003
+"""The list of a whole exchange is polled less often, because each answer delays the start of its feeds."""
 _LIST_S = 5
 _PROBLEMS_SHOWN = 5
 _HOLES_SHOWN = 3
@@ -196,7 +199,7 @@ def _wait_until_started(client: Client, names: set[str], timeout: int | None) ->
                 click.echo(warning, err=True)
         if time.monotonic() > deadline_s or not any(entry.problems or entry.feeds_without_standby for entry in entries):
             return entries
-        time.sleep(0.25)
+        time.sleep(max(_POLL_S, sum(len(entry.tickers) for entry in entries) * _POLL_S_PER_MARKET))
 
 
 def _limit_warnings(entries: Sequence[Recording]) -> dict[str, str]:

@@ -134,6 +134,11 @@ class Handovers:
         if message.standby and self._find_shadow(job.job_id, message.standby) is None:
             keep = _Control(action=_Control.KEEP, request_id=job.job_id, attempt=job.attempt)
             commands += self._send_control_to_attempt(keep)
+        if job.kind == BOOK.name:
+            # Quotes on another ingestor follow their book, and only a heartbeat of their own begins that move.
+            quotes = self._realtime.job_of(feed_name(job.ticker, QUOTE.name))
+            if quotes is not None and self._target_ingestor_id(quotes):
+                self._broker.leases.unshare(quotes.job_id)
         return commands
 
     def on_lost(self, job_id: str, *, now_ns: int) -> list[Command] | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
+from itertools import islice
 
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, DropRealtime, SaveRealtime, SendWork
@@ -16,6 +17,7 @@ from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_NS, SECOND_NS
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
+from relay.protocol.deadlines import WORK_HEARTBEAT_NS
 from relay.protocol.reasons import LATE, is_startup_status
 from relay.protocol.recordings import FEED_STARTING, planned_wait_seconds
 from relay.protocol.topics import split_feed
@@ -27,8 +29,17 @@ _State = RealtimeState
 _NO_DEMAND = "nobody has subscribed to it for a while"
 _NOT_WORKING = "it has not worked for too long, and is started afresh"
 _NO_SLOT = "waiting for a slot; start an ingestor for this exchange, or raise its realtime_slots"
+_NO_JOB = "the manager's realtime_jobs_max is reached; raise it, or stop other feeds"
 _BRIEF_NS = 5 * SECOND_NS
 """An attempt that loses its lease within this time counts as failed, so that repeated losses get a back-off."""
+_ID_DIGITS = 16
+"""The digits of a trade number before these count the restarts of the market's ids."""
+_POSITIONS_MAX = 500
+"""The most resume positions that lease renewals store in one heartbeat interval, those that have waited longest.
+
+The stored position is used only if the manager and the ingestor die together. An older one then makes the next attempt
+fetch more trades, which the sink stores once.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +57,7 @@ class RealtimeRules:
     backoff_ns: int = SECOND_NS
     backoff_max_ns: int = 60 * SECOND_NS
     keep_ns: int = 7 * DAY_NS
-    jobs_max: int = 10_000
+    jobs_max: int = 1_000_000
 
 
 class RealtimeTable:
@@ -59,7 +70,6 @@ class RealtimeTable:
     Attributes:
         restart_count: attempts that the watchdog has ended.
         new_series: a trade number for each ticker whose trade ids have restarted. The caller empties it.
-        standby_feeds: the feeds that should have a standby.
         with_standby: the jobs whose standby is ready to take over.
         cuts: by job, the position at which its last attempt ended. It is kept until the next attempt reports.
     """
@@ -78,6 +88,13 @@ class RealtimeTable:
         self._wanted: frozenset[str] = frozenset()
         self._subscribed: frozenset[str] = frozenset()
         self._unwanted_ns: dict[str, int] = {}
+        self._stop_due_ns = 0
+        """No grace period ends before this time."""
+        self._unserved: set[str] = set()
+        self._positions: dict[str, work_pb2.FeedProgress] = {}
+        """By job, the reported resume position that its next save includes."""
+        self._positions_interval = 0
+        self._positions_left = 0
         self._refused: set[str] = set()
         self._admitting: tuple[frozenset[str], int] | None = None
         self._reports: dict[str, work_pb2.WorkHeartbeat] = {}
@@ -92,7 +109,7 @@ class RealtimeTable:
         self._faults: dict[str, str] = {}
         self.restart_count = 0
         self.new_series: dict[str, str] = {}
-        self.standby_feeds: frozenset[str] = frozenset()
+        self._standby_feeds: frozenset[str] = frozenset()
         self.with_standby: set[str] = set()
         self.cuts: dict[str, work_pb2.FeedCut] = {}
         self.why_excluded: Callable[[str], str] = lambda _: ""
@@ -112,6 +129,21 @@ class RealtimeTable:
     def active_feeds(self) -> Set[str]:
         """The feeds that run or wait for a slot."""
         return self._active
+
+    @property
+    def standby_feeds(self) -> frozenset[str]:
+        """The feeds that should have a standby."""
+        return self._standby_feeds
+
+    @standby_feeds.setter
+    def standby_feeds(self, feeds: frozenset[str]) -> None:
+        if feeds is not self._standby_feeds:
+            self._request_heartbeats(feeds - self._standby_feeds)
+            self._standby_feeds = feeds
+
+    def job_of(self, feed: str) -> RealtimeJob | None:
+        """Return a feed's job, if it has one."""
+        return self._jobs.get(self._by_feed.get(feed, ""))
 
     def has_job(self, job_id: str) -> bool:
         """Return whether an id belongs to a live job."""
@@ -135,7 +167,7 @@ class RealtimeTable:
 
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
-        return sorted(self._wanted - self._running)
+        return sorted(self._unserved)
 
     def troubled(self, feeds: frozenset[str]) -> frozenset[str]:
         """Return those of the given feeds that are not known to work, or are not allowed to run."""
@@ -143,18 +175,20 @@ class RealtimeTable:
 
     def failure_of(self, feed: str) -> str:
         """Return why a feed's last attempt failed; empty if it did not."""
-        job = self._jobs.get(self._by_feed.get(feed, ""))
+        job = self.job_of(feed)
         return f"{job.error_code}: {job.error_message}" if job is not None and job.failures else ""
 
     def problem_of(self, feed: str) -> str:
         """Return why a wanted feed receives nothing; empty if it runs."""
         if barred := self.why_excluded(feed):
             return barred
-        job = self._jobs.get(self._by_feed.get(feed, ""))
+        job = self.job_of(feed)
         if job is None:
-            return "the manager's realtime_jobs_max is reached" if feed in self._refused else FEED_STARTING
+            return _NO_JOB if feed in self._refused else FEED_STARTING
         if job.state not in (_State.RUNNING, _State.STOPPING):
-            return self.failure_of(feed) or _NO_SLOT
+            return self.failure_of(feed) or (
+                FEED_STARTING if self._broker.has_room_for_feeds(job.exchange) else _NO_SLOT
+            )
         report = self._last_heartbeat(job)
         if report is not None and report.notice not in ("", FEED_STARTING):
             return report.notice
@@ -207,6 +241,8 @@ class RealtimeTable:
             commands += self._start_wanted_feed(feed, now_ns=now_ns)
         self._refused &= feeds
         self._wanted = feeds
+        self._unserved = set(feeds - self._running)
+        self._stop_due_ns = 0
         return commands
 
     def set_subscribed(self, feeds: frozenset[str]) -> list[Command]:
@@ -218,8 +254,13 @@ class RealtimeTable:
             if lease is not None and lease.route:
                 control = work_pb2.IngestorControl(action="AWAIT", request_id=job.job_id, attempt=job.attempt)
                 commands.append(SendWork(lease.route, control))
+        self._request_heartbeats(feeds ^ self._subscribed)
         self._subscribed = feeds
         return commands
+
+    def _request_heartbeats(self, feeds: Iterable[str]) -> None:
+        for feed in sorted(feeds):
+            self._broker.leases.unshare(self._by_feed.get(feed, ""))
 
     def has_no_subscriber(self, job_id: str) -> bool:
         """Return whether a job is a feed that has no subscriber and no trigger."""
@@ -231,6 +272,7 @@ class RealtimeTable:
         for job_id in self._unwanted_ns:
             if self._jobs[job_id].ticker in tickers:
                 self._unwanted_ns[job_id] = -self._rules.stop_ns
+                self._stop_due_ns = 0
 
     def refetch(self, lost: market_pb2.Gap) -> list[Command]:
         """Ask a ticker's feed to refetch trades that the log has lost.
@@ -252,10 +294,13 @@ class RealtimeTable:
             self._admitting = admitting
             for feed in [t for t in self._refused if self._is_admitted(t)]:
                 commands += self._start_wanted_feed(feed, now_ns=now_ns)
+        if now_ns < self._stop_due_ns:
+            return commands
         for job_id, since_ns in list(self._unwanted_ns.items()):
             if now_ns - since_ns >= self._rules.stop_ns:
                 del self._unwanted_ns[job_id]
                 commands += self._stop(self._jobs[job_id], now_ns=now_ns)
+        self._stop_due_ns = min(self._unwanted_ns.values(), default=now_ns) + self._rules.stop_ns
         return commands
 
     def prune(self, now_ns: int) -> list[Command]:
@@ -359,12 +404,36 @@ class RealtimeTable:
             return False
         return report.attempt == lease.attempt and not report.standby
 
-    def on_progress(self, job_id: str, progress: work_pb2.FeedProgress) -> list[Command]:
-        """Record the progress that a bulk lease renewal reports for a feed."""
+    def on_progress(self, renewal: work_pb2.LeaseRenewal, job_ids: Mapping[int, str], *, now_ns: int) -> list[Command]:
+        """Record the progress that a lease renewal reports. ``job_ids`` has the renewed feeds, by slot."""
+        for slot_id, time_ns in zip(renewal.advanced_slots, renewal.last_event_times, strict=True):
+            if job_id := job_ids.get(slot_id):
+                self._reports[job_id].last_event_at = time_ns
+        commands: list[Command] = []
+        for progress in renewal.progress:
+            if not (job_id := job_ids.get(progress.slot_id)):
+                continue
+            self._reports[job_id].last_event_at = progress.last_event_at
+            if trade_id := progress.last_logged_trade_id:
+                self._positions[job_id] = progress
+                # A restart of the ids is stored at once, because the next attempt's trade numbers depend on it.
+                if trade_id[:-_ID_DIGITS] != self._jobs[job_id].resume_after[:-_ID_DIGITS]:
+                    commands += self._save_position(job_id)
+        return commands + self._save_oldest_positions(now_ns)
+
+    def _save_oldest_positions(self, now_ns: int) -> list[Command]:
+        interval = now_ns // WORK_HEARTBEAT_NS
+        if interval != self._positions_interval:
+            self._positions_interval = interval
+            self._positions_left = _POSITIONS_MAX
+        job_ids = list(islice(self._positions, self._positions_left))
+        self._positions_left -= len(job_ids)
+        return [command for job_id in job_ids for command in self._save_position(job_id)]
+
+    def _save_position(self, job_id: str) -> list[Command]:
         job = self._jobs[job_id]
-        self._reports[job_id].last_event_at = progress.last_event_at
-        changed = self._with_resume_position(job, progress)
-        return [] if changed is job else [self._save(changed)]
+        changed = self._jobs[job_id] = self._with_resume_position(job, self._positions.pop(job_id))
+        return [] if changed is job else [SaveRealtime(changed)]
 
     def _with_resume_position(
         self, job: RealtimeJob, message: work_pb2.WorkHeartbeat | work_pb2.FeedProgress
@@ -476,7 +545,7 @@ class RealtimeTable:
         return report if report is not None and report.attempt == job.attempt else None
 
     def _start_wanted_feed(self, feed: str, *, now_ns: int) -> list[Command]:
-        job = self._jobs.get(self._by_feed.get(feed, ""))
+        job = self.job_of(feed)
         if job is None:
             if not self._is_admitted(feed):
                 self._refused.add(feed)
@@ -551,6 +620,9 @@ class RealtimeTable:
         )
 
     def _save(self, job: RealtimeJob) -> SaveRealtime:
+        if job.job_id in self._positions:
+            job = self._with_resume_position(job, self._positions.pop(job.job_id))
+        self._broker.leases.unshare(job.job_id)
         self._jobs[job.job_id] = job
         self._update_feed_indexes(job)
         return SaveRealtime(job)
@@ -564,6 +636,10 @@ class RealtimeTable:
         is_active = is_running or job.state is _State.QUEUED
         for feeds, is_member in ((self._active, is_active), (self._running, is_running), (self._working, is_working)):
             (feeds.add if is_member else feeds.discard)(feed)
+        if is_running:
+            self._unserved.discard(feed)
+        elif feed in self._wanted:
+            self._unserved.add(feed)
 
     def _stop_message(self, job: RealtimeJob, route: Route) -> SendWork:
         reason = _NOT_WORKING if job.feed in self._wanted else _NO_DEMAND

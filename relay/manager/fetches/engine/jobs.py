@@ -44,6 +44,8 @@ class JobRules:
     requests: RequestRules = field(default_factory=RequestRules)
 
 
+_PROMPT_JOBS_MAX = 8
+"""With more jobs, those that no client waits for are read only together, in the periodic read of all jobs."""
 _STORE_NS_PER_TRADE = 10_000
 _CHECK_NS_PER_JOB = 10_000
 """The interval between deadline checks grows by this much for each job, because a check visits all jobs."""
@@ -160,13 +162,16 @@ class JobTable:
     def mark(self, job_id: str, *, is_urgent: bool = False) -> None:
         """Schedule a table read for a job. An urgent one, after a change of the job's state, runs at once."""
         job = self._jobs.get(job_id)
-        if job is not None and not job.ends_on_completion:
+        if job is None or job.ends_on_completion:
+            return
+        if not job.is_refetch or len(self._jobs) <= _PROMPT_JOBS_MAX:
             self._lookups.mark(job_id, is_urgent=is_urgent)
 
     def mark_all_for_lookup(self) -> None:
         """Schedule a table read for every unfinished job."""
-        for job_id in self._jobs:
-            self.mark(job_id)
+        for job in self._jobs.values():
+            if not job.ends_on_completion:
+                self._lookups.mark(job.job_id, is_urgent=False)
 
     def waits_for_coverage(self, *, delivered_before_ns: int) -> bool:
         """Return whether an attempt that was delivered before a time has not been seen in the tables yet."""

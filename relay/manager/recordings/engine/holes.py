@@ -29,6 +29,7 @@ from relay.model.times import TIME_NS_MAX
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import is_no_history_error
+from relay.tables.port import FeedVersion
 
 __all__ = ["LISTED_MAX", "Fetch", "FetchEnd", "Hole", "HoleState", "HoleSummary", "SeriesHoles"]
 
@@ -43,6 +44,7 @@ _REFUSALS_MAX = 6
 _STRIDE_MAX = 32
 _REASON_MAX = 300
 _ALL_TIME = Range(0, TIME_NS_MAX)
+_NO_RANGES = RangeArray()
 _NO_DATA_CODES = ("", ErrorCode.NO_DATA, ErrorCode.NOT_CLOSED_YET, ErrorCode.BEFORE_LISTING)
 _RETRIED_CODES = (ErrorCode.ATTEMPTS_EXHAUSTED, ErrorCode.QUOTA)
 
@@ -76,6 +78,7 @@ class SeriesHoles:
     Attributes:
         compared_ns: the time before it has been compared with the tables.
         read_ns: when the tables were last read for this series.
+        fingerprint: of its evidence at the last comparison, if that has proved the time up to the evidence's end.
         stride: how many times the usual range a job may take. It grows while jobs find nothing, as before a listing.
         is_served: its last job has worked, so several may run at once.
     """
@@ -85,9 +88,10 @@ class SeriesHoles:
         self.required = required
         self.compared_ns = 0
         self.read_ns = 0
+        self.fingerprint: int | None = None
         self.stride = 1
         self.is_served = False
-        self._missing = RangeArray()
+        self._missing = _NO_RANGES
         self._unfilled = UnfilledRanges()
         self._fetches: dict[str, Fetch] = {}
         self._pause: UnfilledRange | None = None
@@ -105,6 +109,12 @@ class SeriesHoles:
         if self._pause is not None and self._pause.retry_ns:
             return self._pause.reason
         return self._unfilled.failure
+
+    def has_only_grown(self, version: FeedVersion | None, now_ns: int) -> bool:
+        """Return whether a comparison would find nothing new: the feed has only extended its run or span, until now."""
+        if version is None or version.fingerprint != self.fingerprint or self._fetches:
+            return False
+        return now_ns - version.end_ns < _TAIL_NS and not self.required.has_ended
 
     def compare(
         self, read: Range, stored: Sequence[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
@@ -132,7 +142,10 @@ class SeriesHoles:
     def due(self, now_ns: int) -> RangeArray:
         """Return what is to be fetched now, ascending."""
         if now_ns < self._idle_until_ns or (self._pause is not None and now_ns < self._pause.retry_ns):
-            return RangeArray()
+            return _NO_RANGES
+        if not self._missing:
+            self._end_pause()
+            return self._missing
         fetched = [one.span for one in self._fetches.values()]
         due = self._missing.without(RangeArray.of(self._unfilled.ranges_in_backoff(now_ns), fetched))
         if not due:
@@ -143,7 +156,7 @@ class SeriesHoles:
     def summary(self, start_ns: int) -> Mapping[HoleState, HoleSummary]:
         """Return the holes from a time on, by state. Another recording may require the earlier time."""
         if start_ns not in self._summaries:
-            self._summaries[start_ns] = self._table(self._missing).summary(start_ns) if self._missing else {}
+            self._summaries[start_ns] = self._summarize(start_ns)
         return self._summaries[start_ns]
 
     def interruptions(self, start_ns: int, *, after_ns: int) -> Sequence[Hole]:
@@ -153,7 +166,7 @@ class SeriesHoles:
         The wait for a feed's first rows is no interruption, and missing time at the end may still be on its way.
         """
         missing = self._missing
-        if not missing:
+        if not missing or missing.starts[-1] <= start_ns:
             return ()
         first = max(missing.starts.searchsorted(start_ns, "right"), missing.ends.searchsorted(after_ns, "right"))
         part = slice(first, missing.ends.searchsorted(self.compared_ns))
@@ -161,7 +174,8 @@ class SeriesHoles:
             return ()
         known, holes = self._interruptions.get(start_ns, (None, ()))
         if known != part:
-            holes = self._table(missing[part]).holes()
+            only = self._only_hole()
+            holes = self._table(missing[part]).holes() if only is None else [only]
             self._interruptions[start_ns] = part, holes
         return holes[bisect_right(holes, after_ns, key=lambda one: one.span.end_ns) :]
 
@@ -200,7 +214,7 @@ class SeriesHoles:
     def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
         """Return the time up to which the newest missing range counts as a hole."""
         ends_ns = [one.span.end_ns for one in self._fetches.values()]
-        if not self._has_no_source:
+        if len(self._unfilled.rows) and not self._has_no_source:
             ends_ns += self._unfilled.ranges_in_backoff(now_ns).ends[-1:].tolist()
         asked_ns = min(tail.end_ns, max([tail.start_ns, *ends_ns]))
         if not self.series.is_live:
@@ -295,6 +309,21 @@ class SeriesHoles:
         self._summaries.clear()
         self._interruptions.clear()
         self._idle_until_ns = 0
+
+    def _summarize(self, start_ns: int) -> Mapping[HoleState, HoleSummary]:
+        if not self._missing:
+            return {}
+        if (hole := self._only_hole()) is not None and hole.span.start_ns >= start_ns:
+            return {hole.state: HoleSummary(1, hole.span.end_ns - hole.span.start_ns, [hole])}
+        return self._table(self._missing).summary(start_ns)
+
+    def _only_hole(self) -> Hole | None:
+        """Return the series' one hole if its state is plain. After a start or an outage, every series has one."""
+        if len(self._missing) > 1 or self._fetches or self._pause is not None:
+            return None
+        if self._has_no_source:
+            return Hole(self._missing[0], HoleState.LOST, self._unfilled.rows["reason"][0])
+        return None if len(self._unfilled.rows) else Hole(self._missing[0], HoleState.FETCHING)
 
     def _table(self, missing: RangeArray) -> HoleTable:
         running = RangeArray.of([one.span for one in self._fetches.values() if one.is_due]).united()

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import heapq
-from collections import Counter, defaultdict, deque
+from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
 
 from relay.access.owners import user_id
 from relay.access.table import Caller
@@ -23,18 +25,26 @@ from relay.manager.recordings.engine.required_ranges import (
     series_of,
 )
 from relay.model.kinds.registry import TICK
-from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS, align_down_ns, align_up_ns
+from relay.model.periods import DAY_SECONDS, HOUR_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import BARS, is_no_history_error
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import RecordingHoles
+from relay.tables.port import FeedVersion
 
-__all__ = ["Reconciler"]
+__all__ = ["FeedVersions", "Reconciler"]
+
+FeedVersions = Mapping[str, Mapping[str, FeedVersion]]
+"""By data kind and ticker."""
 
 _JOBS_MAX = 8
-"""The most jobs that run at once for each exchange."""
+"""The most jobs that run at once for each exchange, unless they are short."""
+_SHORT_JOB_NS = HOUR_NS
+_SHORT_JOBS_MAX = 512
+_STEPS_MAX = 500
+"""The most series that are updated in one iteration of the manager's loop."""
 _JOB_ROWS_MAX = 5_000
 """The rows of one fetch of bars or of a kind without a feed.
 
@@ -51,6 +61,30 @@ _TURNS_MAX = 5
 
 A series is read at least once in this many comparisons.
 """
+
+
+@dataclass(slots=True)
+class _ExchangeFetches:
+    """The fetches from one exchange.
+
+    Attributes:
+        turns: the series that may have something to fetch, the next one first.
+        short_ends_ns: when the last short jobs have succeeded.
+    """
+
+    turns: OrderedDict[RecordedSeries, SeriesHoles] = field(default_factory=OrderedDict)
+    running: set[str] = field(default_factory=set)
+    short_ends_ns: deque[int] = field(default_factory=lambda: deque(maxlen=_SHORT_JOBS_MAX - _JOBS_MAX))
+
+    def has_room(self, now_ns: int) -> bool:
+        """Return whether another job may start.
+
+        A short job mostly waits for a commit, which many can share. So as many more may run as have succeeded in the
+        last minute, which also keeps their wait for a slot far below their deadline.
+        """
+        while self.short_ends_ns and now_ns - self.short_ends_ns[0] > MINUTE_NS:
+            self.short_ends_ns.popleft()
+        return len(self.running) < _JOBS_MAX + len(self.short_ends_ns)
 
 
 class Reconciler:
@@ -76,19 +110,30 @@ class Reconciler:
         self._new_id = new_id
         self._received_ns = received_ns
         self._series: dict[RecordedSeries, SeriesHoles] = {}
-        self._turns: defaultdict[str, deque[SeriesHoles]] = defaultdict(deque)
-        self._running: dict[str, str] = {}
+        self._exchanges: defaultdict[str, _ExchangeFetches] = defaultdict(_ExchangeFetches)
+        self._versions: FeedVersions = {}
+        self._grown: list[SeriesHoles] = []
+        self._steps: deque[Callable[[], object]] = deque()
+        """Updates of single series, so that those of a whole exchange do not block the manager's loop."""
+        self._ended: deque[tuple[Job, JobEvidence]] = deque()
         self._created_ns = 0
         self.compared_ns = 0
         self._all_compared_ns = 0
         self.failures: dict[RecordedSeries, str] = {}
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether :meth:`start` has yet to finish a comparison, or to apply an outcome to many series."""
+        return bool(self._steps)
+
     def questions(
-        self, requirements: Mapping[RecordedSeries, RequiredRange], *, now_ns: int
+        self, requirements: Mapping[RecordedSeries, RequiredRange], versions: FeedVersions, *, now_ns: int
     ) -> dict[RecordedSeries, Range]:
         """Return the range to read for each series: its recent end, or the whole required range at first and once an
-        hour.
+        hour. In between, a feed whose evidence has only grown is not read.
         """
+        self._versions = versions
+        self._grown = []
         is_whole = abs(now_ns - self._all_compared_ns) >= _RECENT_NS
         questions = {}
         tails = []
@@ -96,6 +141,9 @@ class Reconciler:
             known = self._series.get(series)
             within = required.within
             if not is_whole and known is not None and _is_same_requirement(known.required, required):
+                if known.has_only_grown(self._version_of(series), now_ns):
+                    self._grown.append(known)
+                    continue
                 start_ns = min(known.compared_ns, now_ns - _RECENT_NS)
                 if required.has_ended and known.compared_ns >= within.end_ns:
                     continue
@@ -126,23 +174,60 @@ class Reconciler:
             series: self._get_or_create_holes(series, required) for series, required in requirements.items()
         }
         for (series, read), found in zip(questions.items(), stored, strict=True):
-            received_ns = self._received_ns(feed_name(series.ticker, series.kind)) if series.is_live else 0
-            self._series[series].compare(read, found, fetches[series], received_ns=received_ns, now_ns=now_ns)
-            self._series[series].read_ns = now_ns
-        if all(questions.get(series) == required.within for series, required in requirements.items()):
+            self._steps.append(partial(self._compare_series, series, read, found, fetches.get(series, {}), now_ns))
+        is_whole = all(questions.get(series) == required.within for series, required in requirements.items())
+        self._steps.append(partial(self._end_comparison, now_ns, is_whole=is_whole))
+        self._run_steps(now_ns)
+
+    def _compare_series(
+        self, series: RecordedSeries, read: Range, stored: Sequence[Range], fetches: Mapping[str, Fetch], now_ns: int
+    ) -> None:
+        holes = self._series[series]
+        received_ns = self._received_ns(feed_name(series.ticker, series.kind)) if series.is_live else 0
+        holes.compare(read, stored, fetches, received_ns=received_ns, now_ns=now_ns)
+        holes.read_ns = now_ns
+        holes.fingerprint = None
+        version = self._version_of(series)
+        if version is not None and stored and stored[-1].end_ns >= min(version.end_ns, read.end_ns):
+            holes.fingerprint = version.fingerprint
+
+    def _end_comparison(self, now_ns: int, *, is_whole: bool) -> None:
+        if is_whole:
             self._all_compared_ns = now_ns
+        for holes in self._grown:
+            holes.read_ns = now_ns
         growing = (holes for holes in self._series.values() if not holes.required.has_ended)
         self.compared_ns = min((holes.read_ns for holes in growing), default=now_ns)
-        self._turns.clear()
+        self._clear_turns()
         self.failures.clear()
         for series, holes in self._series.items():
             if holes.due(now_ns):
-                self._turns[series.exchange].append(holes)
-            self._note_failure(holes)
+                self._exchanges[series.exchange].turns[series] = holes
+            if holes.failure:
+                self._note_failure(holes)
+
+    def _version_of(self, series: RecordedSeries) -> FeedVersion | None:
+        return self._versions[series.kind].get(series.ticker) if series.kind in self._versions else None
+
+    def _run_steps(self, now_ns: int) -> None:
+        """Run some steps. Outcomes wait for the steps before them, so that an older table read cannot undo one."""
+        for _ in range(_STEPS_MAX):
+            if self._steps:
+                self._steps.popleft()()
+            elif self._ended:
+                self._apply_outcome(*self._ended.popleft(), now_ns)
+            else:
+                break
+
+    def _clear_turns(self) -> None:
+        for fetches in self._exchanges.values():
+            fetches.turns.clear()
+            fetches.running.intersection_update(self._table.jobs)
 
     def changed(self, added: Iterable[RecordingEntry], *, has_entries: bool) -> None:
         """Handle changed entries: start no job until the next comparison, and retry the lost holes of added entries."""
-        self._turns.clear()
+        self._steps.clear()
+        self._clear_turns()
         if not has_entries:
             self._series.clear()
         self._all_compared_ns = 0
@@ -152,26 +237,41 @@ class Reconciler:
 
     def start(self, now_ns: int) -> list[Command]:
         """Schedule jobs as far as there is room. The series take turns, so each gets its newest rows first."""
+        self._run_steps(now_ns)
+        if self._steps:
+            return []
+        return [command for fetches in self._exchanges.values() for command in self._start_jobs(fetches, now_ns)]
+
+    def _start_jobs(self, fetches: _ExchangeFetches, now_ns: int) -> list[Command]:
         commands: list[Command] = []
-        self._running = {job_id: name for job_id, name in self._running.items() if job_id in self._table.jobs}
-        running = Counter(self._running.values())
-        for exchange, turns in self._turns.items():
-            while turns and running[exchange] < _JOBS_MAX:
-                holes = turns.popleft()
-                if (job := self._next_job(holes, now_ns)) is None:
-                    continue
-                if not (scheduled := self._table.schedule_refetch(job)):
-                    continue
-                commands += scheduled
-                holes.started(job.job_id, job.fetch)
-                self._running[job.job_id] = exchange
-                running[exchange] += 1
-                turns.append(holes)
+        while fetches.turns and fetches.has_room(now_ns):
+            series, holes = fetches.turns.popitem(last=False)
+            if (job := self._next_job(holes, now_ns)) is None:
+                continue
+            if not (scheduled := self._table.schedule_refetch(job)):
+                continue
+            commands += scheduled
+            holes.started(job.job_id, job.fetch)
+            fetches.running.add(job.job_id)
+            fetches.turns[series] = holes
+            if not _is_short(job):
+                fetches.short_ends_ns.clear()
         return commands
 
     def ended(self, job: Job, evidence: JobEvidence, *, now_ns: int) -> None:
-        """Record a job's outcome. A client's job is ignored, because it may have a limit or be cancelled."""
-        holes = self._series.get(_series_of(job)) if job.is_refetch else None
+        """Record a job's outcome. A client's job is not applied, because it may have a limit or be cancelled."""
+        if job.job_id in self._exchanges[job.exchange].running:
+            fetches = self._exchanges[job.exchange]
+            fetches.running.remove(job.job_id)
+            if _is_short(job) and not job.error_code:
+                fetches.short_ends_ns.append(now_ns)
+        if job.is_refetch and _series_of(job) in self._series:
+            self._ended.append((job, evidence))
+            if not self._steps:
+                self._run_steps(now_ns)
+
+    def _apply_outcome(self, job: Job, evidence: JobEvidence, now_ns: int) -> None:
+        holes = self._series.get(_series_of(job))
         if holes is None:
             return
         last = evidence.last
@@ -187,9 +287,8 @@ class Reconciler:
         self._note_failure(holes)
         if outcome.code == ErrorCode.NOT_IMPLEMENTED and is_no_history_error(outcome.text):
             self._share_missing_source(holes.series, outcome, now_ns)
-        turns = self._turns[job.exchange]
-        if self._all_compared_ns and holes not in turns:
-            turns.append(holes)
+        if self._all_compared_ns:
+            self._exchanges[job.exchange].turns.setdefault(holes.series, holes)
 
     def holes_of(self, entry: RecordingEntry) -> RecordingHoles:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
@@ -212,16 +311,23 @@ class Reconciler:
 
     def interruptions(self, entry: RecordingEntry, after_ns: int) -> dict[RecordedSeries, Sequence[Hole]]:
         """Return the holes of an entry's feeds; see :meth:`SeriesHoles.interruptions`."""
-        known = (self._series[series] for series in series_of(entry) if series.is_live and series in self._series)
-        return {holes.series: holes.interruptions(feed_start_of(entry), after_ns=after_ns) for holes in known}
+        start_ns = feed_start_of(entry)
+        known = filter(None, map(self._series.get, series_of(entry)))
+        found = ((one.series, one.interruptions(start_ns, after_ns=after_ns)) for one in known if one.series.is_live)
+        return {series: own for series, own in found if own}
 
     def _share_missing_source(self, series: RecordedSeries, outcome: FetchEnd, now_ns: int) -> None:
         """Apply the result "no source" to the waiting markets of the same type, which saves a fetch for each."""
         group = _source_group_key(series)
-        for holes in self._turns[series.exchange]:
-            if _source_group_key(holes.series) == group and not holes.is_fetching and (due := holes.due(now_ns)):
-                holes.ended("", outcome._replace(asked=due[-1], covered=()), now_ns=now_ns)
-                self._note_failure(holes)
+        turns = self._exchanges[series.exchange].turns
+        for other in [one for one in turns if one.kind == series.kind and _source_group_key(one) == group]:
+            if not turns[other].is_fetching:
+                self._steps.append(partial(self._apply_missing_source, turns.pop(other), outcome, now_ns))
+
+    def _apply_missing_source(self, holes: SeriesHoles, outcome: FetchEnd, now_ns: int) -> None:
+        if due := holes.due(now_ns):
+            holes.ended("", outcome._replace(asked=due[-1], covered=()), now_ns=now_ns)
+            self._note_failure(holes)
 
     def _get_or_create_holes(self, series: RecordedSeries, required: RequiredRange) -> SeriesHoles:
         holes = self._series.get(series) or SeriesHoles(series, required)
@@ -270,6 +376,10 @@ class Reconciler:
         if job.data_kind == TICK.name and self._quotas.trades_refusal(owner, now_ns=now_ns):
             return "trades_per_day"
         return "rows_per_day" if self._quotas.take_rows(owner, job.bars, now_ns=now_ns) else ""
+
+
+def _is_short(job: Job) -> bool:
+    return job.fetch.end_ns - job.fetch.start_ns <= _SHORT_JOB_NS
 
 
 def _series_of(job: Job) -> RecordedSeries:

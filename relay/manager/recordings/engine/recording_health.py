@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple, Protocol
@@ -11,7 +12,14 @@ from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.manager.recordings.engine.sink_watch import SinkWatch
 from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.recordings import BARS, has_fetched_series, is_market_ended_notice, live_kinds, planned_wait_seconds
+from relay.protocol.recordings import (
+    BARS,
+    FEED_STARTING,
+    has_fetched_series,
+    is_market_ended_notice,
+    live_kinds,
+    planned_wait_seconds,
+)
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
 
@@ -22,6 +30,7 @@ STALL_NS = 120 * SECOND_NS
 _PLAN_FACTOR = 2
 """A planned wait may take this many times its estimate, because other requests share the rate limit."""
 _PROBLEMS_MAX = 100
+_FRESH_PROBLEMS_MAX = 1_000
 _REASON_MAX = 500
 
 
@@ -112,22 +121,23 @@ class RecordingHealth:
         self._sink = sink
         self._fetch_failures = fetch_failures
         self.problems: dict[str, list[HealthProblem]] = {}
+        self._listed: dict[str, tuple[RecordingEntry, list[HealthProblem]]] = {}
         self.stalled: set[str] = set()
         self.read_error = ""
 
     def check(self, entries: Iterable[RecordingEntry], now_ns: int) -> None:
         """Find the present problems."""
-        self.problems = {entry.key: self._problems(entry, now_ns) for entry in entries}
+        self._listed = {entry.key: (entry, self._problems(entry, now_ns)) for entry in entries}
+        self.problems = {key: problems for key, (_, problems) in self._listed.items()}
         self.stalled = {key for key, found in self.problems.items() if any(one.is_stall(now_ns) for one in found)}
 
     def state(self, entry: RecordingEntry, now_ns: int) -> RecordingState:
         """Return an entry as clients see it."""
-        problems = self._problems(entry, now_ns)
+        problems = self._recent_problems(entry, now_ns)
+        # Feeds that are only starting come last, so that thousands of them hide no limit and no failure.
+        first = heapq.nsmallest(_PROBLEMS_MAX, problems, key=lambda one: one.reason == FEED_STARTING)
         wanted = entry.feeds if entry.recording.standby else []
-        shown = [
-            RecordingProblem(**one.place._asdict(), reason=one.reason, since=one.since_ns)
-            for one in problems[:_PROBLEMS_MAX]
-        ]
+        shown = [RecordingProblem(**one.place._asdict(), reason=one.reason, since=one.since_ns) for one in first]
         return RecordingState(
             recording=entry.recording,
             tickers=entry.tickers,
@@ -136,6 +146,14 @@ class RecordingHealth:
             is_stalled=any(one.is_stall(now_ns) for one in problems),
             feeds_without_standby=sum(not self._feeds.has_standby(feed) for feed in wanted),
         )
+
+    def _recent_problems(self, entry: RecordingEntry, now_ns: int) -> list[HealthProblem]:
+        """Return an entry's problems. Very many are found once between checks, since clients poll while feeds start."""
+        known, problems = self._listed.get(entry.key, (None, []))
+        if known is not entry or len(problems) <= _FRESH_PROBLEMS_MAX:
+            problems = self._problems(entry, now_ns)
+            self._listed[entry.key] = entry, problems
+        return problems
 
     def _problems(self, entry: RecordingEntry, now_ns: int) -> list[HealthProblem]:
         """Return an entry's problems, oldest first."""
@@ -195,12 +213,13 @@ def _merged_with_previous(new: HealthProblem, old: HealthProblem | None, now_ns:
     if old is not None and old.cause is ProblemCause.ENDED and new.cause is not ProblemCause.ENDED:
         # After a market's end, new attempts fail with UNKNOWN_SYMBOL. The first reason is more useful, so it is kept.
         return old if new.suggests_delisting else _merged_with_previous(new, None, now_ns)
+    changed_ns = new.changed_ns
     if old is not None:
-        new = new._replace(changed_ns=old.changed_ns if new.cause is old.cause else now_ns)
+        changed_ns = old.changed_ns if new.cause is old.cause else now_ns
     since_ns = min(new.since_ns, now_ns if old is None else old.since_ns)
     overdue_ns = since_ns if old is None else old.overdue_ns
     if planned_seconds := planned_wait_seconds(new.reason):
         overdue_ns = max(overdue_ns, since_ns + _PLAN_FACTOR * planned_seconds * SECOND_NS)
     else:
         overdue_ns = min(overdue_ns, new.since_ns)
-    return new._replace(reason=new.reason[:_REASON_MAX], since_ns=since_ns, overdue_ns=overdue_ns)
+    return HealthProblem(new.place, new.cause, new.reason[:_REASON_MAX], since_ns, overdue_ns, changed_ns)

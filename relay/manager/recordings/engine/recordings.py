@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from itertools import product
+from itertools import accumulate, product
 
 from relay.access.table import Caller, Role
 from relay.errors import PeerError
@@ -31,8 +32,9 @@ EndedMarkets = Mapping[str, int]
 ENTRIES_MAX = 10_000
 _PATTERNS_MAX = 200
 """The most pattern recordings. Each is matched against every listed market."""
-_TICKERS_MAX = 5_000
-"""The most tickers of one recording, so that its state fits into one reply."""
+_TICKER_BYTES_MAX = 650_000
+"""The most bytes of one recording's tickers, so that its state fits into one reply. That is about 30,000 markets."""
+_FIELD_BYTES = 3
 
 
 @dataclass(slots=True)
@@ -266,7 +268,7 @@ def _ended_markets(entry: RecordingEntry, ended: EndedMarkets) -> dict[str, int]
         start_ns = recording.since or recording.added_at
         matching = [one for one in ended if ended[one] > start_ns and matches_market(one, recording.name)]
     allowed = [ticker for ticker in matching if owner is None or owner.may_use(ticker)]
-    return {ticker: ended[ticker] for ticker in allowed[:_TICKERS_MAX]}
+    return {ticker: ended[ticker] for ticker in _fitting_tickers(allowed)}
 
 
 def _permitted_tickers(entry: RecordingEntry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
@@ -281,10 +283,16 @@ def _permitted_tickers(entry: RecordingEntry, matching: list[str], live: Collect
         room = max(0, owner.user.limits.live_tickers - len(live)) if live_kinds(recording) else len(matching)
         if left := set([ticker for ticker in matching if ticker not in live][room:]):
             error = owner.over_limit_error("live_tickers", f"{len(left)} tickers are left out, from {min(left)} on")
-            return [ticker for ticker in matching if ticker not in left][:_TICKERS_MAX], str(error)
-    if len(matching) > _TICKERS_MAX:
-        return matching[:_TICKERS_MAX], f"{len(matching)} markets match, and only {_TICKERS_MAX} are recorded; split it"
+            return _fitting_tickers([ticker for ticker in matching if ticker not in left]), str(error)
+    fitting = _fitting_tickers(matching)
+    if len(fitting) < len(matching):
+        return fitting, f"{len(matching)} markets match, and only {len(fitting)} are recorded; split it"
     return matching, ""
+
+
+def _fitting_tickers(tickers: list[str]) -> list[str]:
+    sizes = list(accumulate(len(ticker.encode()) + _FIELD_BYTES for ticker in tickers))
+    return tickers[: bisect_right(sizes, _TICKER_BYTES_MAX)]
 
 
 def _recording_key(recording: Recording) -> str:

@@ -61,16 +61,26 @@ def required_ranges_of(entries: Iterable[RecordingEntry], *, now_ns: int) -> dic
     """Return the range that the recordings require of each series, up to now."""
     requirements: dict[RecordedSeries, RequiredRange] = {}
     for entry in sorted(entries, key=lambda one: one.recording.since or one.recording.added_at):
+        # The markets that are still traded have the same range, which is built once for each kind and period.
+        shared: dict[tuple[str, int], RequiredRange] = {}
         for series in series_of(entry):
-            end_ns = min(now_ns, entry.ended.get(series.ticker, now_ns))
-            if series.period_seconds:
-                end_ns = align_down_ns(end_ns, series.period_seconds)
-            within = Range(required_start_ns(entry, series), end_ns)
-            if within and series not in requirements:
-                requirements[series] = RequiredRange(
-                    within, entry.recording.added_at, series.ticker in entry.ended, entry.owner
-                )
+            if series.ticker in entry.ended:
+                required = _required_range(entry, series, now_ns)
+            elif (key := series[1:]) in shared:
+                required = shared[key]
+            else:
+                required = shared[key] = _required_range(entry, series, now_ns)
+            if required.within:
+                requirements.setdefault(series, required)
     return requirements
+
+
+def _required_range(entry: RecordingEntry, series: RecordedSeries, now_ns: int) -> RequiredRange:
+    end_ns = min(now_ns, entry.ended.get(series.ticker, now_ns))
+    if series.period_seconds:
+        end_ns = align_down_ns(end_ns, series.period_seconds)
+    within = Range(required_start_ns(entry, series), end_ns)
+    return RequiredRange(within, entry.recording.added_at, series.ticker in entry.ended, entry.owner)
 
 
 def series_of(entry: RecordingEntry) -> Iterator[RecordedSeries]:

@@ -7,13 +7,12 @@ time or a little later. A sample that stays too long shows that the feed's rows 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
-from relay.protocol.topics import split_feed
+from relay.protocol.topics import feed_name, split_feed
 from relay.tables.port import FeedRange
 
 __all__ = ["SinkWatch", "UnstoredFeedProblem"]
@@ -24,7 +23,7 @@ _WINDOW_NS = 60 * SECOND_NS
 
 
 class _Sample(NamedTuple):
-    time_ns: int
+    searched: FeedRange
     noted_ns: int
 
 
@@ -33,12 +32,6 @@ class UnstoredFeedProblem(NamedTuple):
 
     reason: str
     since_ns: int
-
-
-@dataclass(slots=True)
-class _FeedSamples:
-    newest_ns: int = 0
-    samples: list[_Sample] = field(default_factory=list)
 
 
 class SinkWatch:
@@ -53,60 +46,59 @@ class SinkWatch:
 
     def __init__(self, lag_max_ns: int) -> None:
         self._lag_max_ns = lag_max_ns
-        self._feeds: dict[str, _FeedSamples] = {}
-        self._sampled: frozenset[str] = frozenset()
+        self._newest_ns: Mapping[str, int] = {}
+        self._sampled: dict[str, list[_Sample]] = {}
         self._oldest_ns = 0
         self.read_error = ""
 
     def overdue(self, now_ns: int) -> frozenset[str]:
-        """Return the feeds that may have a sampled message that is overdue in the tables."""
-        return self._sampled if now_ns - self._oldest_ns > self._lag_max_ns else frozenset()
+        """Return the feeds with a sampled message that is overdue in the tables."""
+        due_ns = now_ns - self._lag_max_ns
+        if self._oldest_ns >= due_ns:
+            return frozenset()
+        return frozenset(name for name, samples in self._sampled.items() if samples[0].noted_ns < due_ns)
 
     def note(self, newest_ns: Mapping[str, int], now_ns: int) -> None:
         """Sample the time of each recorded feed's newest message, which is 0 if the feed has reported none."""
-        self._feeds = {name: self._feeds.get(name) or _FeedSamples() for name in newest_ns}
-        for name, feed in self._feeds.items():
-            if newest_ns[name] in (0, feed.newest_ns):
+        self._sampled = {name: samples for name, samples in self._sampled.items() if name in newest_ns}
+        self._oldest_ns = min((samples[0].noted_ns for samples in self._sampled.values()), default=now_ns)
+        for name, time_ns in newest_ns.items():
+            if not time_ns or time_ns == self._newest_ns.get(name):
                 continue
-            feed.newest_ns = newest_ns[name]
-            feed.samples.append(_Sample(feed.newest_ns, now_ns))
-            if len(feed.samples) > _SAMPLES_MAX:
+            samples = self._sampled.setdefault(name, [])
+            samples.append(_Sample(FeedRange(*split_feed(name), Range(time_ns, time_ns + _WINDOW_NS)), now_ns))
+            if len(samples) > _SAMPLES_MAX:
                 # Keep the oldest sample, which dates the problem, and the newest ones, which show when it has ended.
-                del feed.samples[1]
-        self._sampled = frozenset(name for name, feed in self._feeds.items() if feed.samples)
-        self._oldest_ns = min((self._feeds[name].samples[0].noted_ns for name in self._sampled), default=now_ns)
+                del samples[1]
+        self._newest_ns = newest_ns
 
     def wanted(self) -> list[FeedRange]:
         """Return the range in which to look for the row of each sample."""
-        return [_sample_search_range(name, sample) for name, feed in self._feeds.items() for sample in feed.samples]
+        return [sample.searched for samples in self._sampled.values() for sample in samples]
 
     def found(self, stored: Iterable[FeedRange]) -> None:
         """Clear the samples whose ranges hold a row, and all earlier ones, since skipped rows are reported as holes."""
         self.read_error = ""
-        having = set(stored)
-        for name in self._sampled:
-            feed = self._feeds[name]
-            cleared = [
-                index for index, sample in enumerate(feed.samples) if _sample_search_range(name, sample) in having
-            ]
-            if cleared:
-                del feed.samples[: cleared[-1] + 1]
+        for searched in stored:
+            name = feed_name(searched.ticker, searched.kind)
+            samples = self._sampled.get(name, [])
+            for index, sample in enumerate(samples):
+                if sample.searched == searched:
+                    del samples[: index + 1]
+                    break
+            if not samples:
+                self._sampled.pop(name, None)
 
     def unstored(self, name: str, now_ns: int) -> UnstoredFeedProblem | None:
         """Return what is wrong with a feed's rows; None if they arrive."""
-        feed = self._feeds.get(name)
-        if feed is None or not feed.samples or now_ns - feed.samples[0].noted_ns <= self._lag_max_ns:
+        samples = self._sampled.get(name)
+        if not samples or now_ns - samples[0].noted_ns <= self._lag_max_ns:
             return None
-        oldest = feed.samples[0]
+        oldest = samples[0]
         if self.read_error:
             return UnstoredFeedProblem(f"whether it is stored is unknown: {self.read_error}", oldest.noted_ns)
         reason = (
-            f"received, but not stored since {format_ns(oldest.time_ns)}; "
+            f"received, but not stored since {format_ns(oldest.searched.within.start_ns)}; "
             "see the disk, the event log and the jobs in `relay status --all`"
         )
         return UnstoredFeedProblem(reason, oldest.noted_ns)
-
-
-def _sample_search_range(name: str, sample: _Sample) -> FeedRange:
-    ticker, kind = split_feed(name)
-    return FeedRange(ticker, kind, Range(sample.time_ns, sample.time_ns + _WINDOW_NS))

@@ -77,6 +77,8 @@ class UnfilledRanges:
 
     def tries(self, ranges: Sequence[Range], *, with_failures: bool) -> int:
         """Return the most tries that any part of the given sorted, disjoint ranges has had."""
+        if not len(self.rows):
+            return 0
         rows = self.rows[self.spans.overlap(RangeArray.of(ranges))]
         if not with_failures:
             rows = rows[~rows["is_failure"]]
@@ -85,16 +87,20 @@ class UnfilledRanges:
     def replace(self, asked: Range, unfilled: Sequence[UnfilledRange]) -> None:
         """Replace the rows that overlap a finished fetch with the ranges that it left missing."""
         self._turn += 1
-        replaced = RangeArray.of([asked, *(one.span for one in unfilled)]).united()
-        pieces = self.spans.without(replaced).cut_at(self.spans)
-        kept = self.rows[self.spans.starts.searchsorted(pieces.starts, "right") - 1]
-        kept["start_ns"] = pieces.starts
-        kept["end_ns"] = pieces.ends
-        rows = np.concatenate([kept, np.array([self._to_row(one) for one in unfilled], _ROW)])
+        rows = np.array([self._to_row(one) for one in unfilled], _ROW)
+        if len(self.rows):
+            replaced = RangeArray.of([asked, *(one.span for one in unfilled)]).united()
+            pieces = self.spans.without(replaced).cut_at(self.spans)
+            kept = self.rows[self.spans.starts.searchsorted(pieces.starts, "right") - 1]
+            kept["start_ns"] = pieces.starts
+            kept["end_ns"] = pieces.ends
+            rows = np.concatenate([kept, rows])
         self._set_rows(rows[rows["start_ns"].argsort(kind="stable")])
 
     def keep(self, missing: RangeArray) -> None:
         """Remove the rows whose time is no longer missing."""
+        if not len(self.rows):
+            return
         is_needed = self.spans.overlap(missing)
         if not is_needed.all():
             self._set_rows(self.rows[is_needed])

@@ -55,6 +55,7 @@ class Link(LiveWorld):
             message = self.sent.pop(0).message
             if self.is_manager_old and isinstance(message, work_pb2.BrokerPing):
                 message.renews_many = False
+                message.shares_leases = False
             if not isinstance(message, self.drops):
                 self.carry(self.engine.on_message(message, self.now_ns))
 
@@ -64,13 +65,14 @@ class Link(LiveWorld):
 
 def test_one_message_in_five_seconds_keeps_all_leases():
     link = Link()
-    assert [(type(one), len(one.slot_ids)) for one in link.seconds(60)] == [(work_pb2.LeaseRenewal, len(FEEDS))] * 12
+    link.seconds(5)
+    assert [(type(one), len(one.slot_ids)) for one in link.seconds(60)] == [(work_pb2.LeaseRenewal, 0)] * 12
     assert (link.realtime.unserved(), link.engine.counts.started) == ([], len(FEEDS))
 
 
 @pytest.mark.parametrize(
     ("drops", "has_news", "within_s"),
-    [((), False, 0), (work_pb2.IngestorControl, False, 5), (work_pb2.IngestorControl, True, 5)],
+    [((), False, 0), (work_pb2.IngestorControl, False, 6), (work_pb2.IngestorControl, True, 6)],
 )
 def test_a_feed_learns_at_once_that_it_is_awaited_or_else_by_its_next_lease(drops, has_news, within_s):
     link = Link()
@@ -85,7 +87,7 @@ def test_a_feed_learns_at_once_that_it_is_awaited_or_else_by_its_next_lease(drop
         link.seconds(seconds)
         assert keys - link.unawaited == {link.keys[FEEDS[3]]}
     link.run(link.realtime.set_subscribed(frozenset()))
-    link.seconds(5)
+    link.seconds(6)
     assert link.unawaited == keys
 
 
@@ -96,7 +98,7 @@ def test_progress_reaches_the_manager_also_if_its_renewal_is_lost(drops):
     link.seconds(1)
     link.engine.on_progress(link.keys[FEEDS[3]], rows=2, last_event_ns=8, logged=LoggedPosition("9", 8, 9))
     link.drops = drops
-    told = link.seconds(11)
+    told = link.seconds(15)
     job = link.job(FEEDS[3])
     assert (job.resume_after, job.resume_after_ns, job.resume_until_ns) == ("9", 8, 9)
     assert link.realtime.newest_of(FEEDS[3]) == 8

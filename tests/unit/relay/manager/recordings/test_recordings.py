@@ -50,9 +50,10 @@ class Desk(LiveWorld):
         stored, running = self.store.load().recordings, self.realtime.active_feeds
         self.list = RecordingList(stored, exchanges=self.exchanges, quotas=quotas, running=running)
         self.run(self.list.configure([one.message() for one in self.configured], now_ns=self.now_ns))
+        self.reconciler = Reconciler(self.table, quotas, lambda: str(uuid.uuid4()), self.realtime.newest_of)
         self.recorder = Recorder(
             self.list,
-            Reconciler(self.table, quotas, lambda: str(uuid.uuid4()), self.realtime.newest_of),
+            self.reconciler,
             self,
             feeds=self.realtime,
             lag_max_ns=60 * SECOND,
@@ -70,6 +71,9 @@ class Desk(LiveWorld):
 
     def stored(self, questions):
         return RecorderReads(self, lambda: self.tables).stored(questions)
+
+    def versions(self, kinds, since_ns):
+        return RecorderReads(self, lambda: self.tables).versions(kinds, since_ns)
 
     def having_rows(self, wanted):
         if isinstance(self.stored_ns, Exception):
@@ -93,6 +97,8 @@ class Desk(LiveWorld):
             work, done = self.tasks.popleft()
             done(work(), self.now_ns)
         self.run(self.recorder.tick(self.now_ns))
+        while self.reconciler.is_busy:
+            self.run(self.recorder.tick(self.now_ns))
         if self.recorder.take_demand_change():
             self.want(*self.list.feeds)
         self.events += self.recorder.news(self.now_ns)
@@ -275,7 +281,7 @@ def test_what_waits_is_named_and_each_stall_is_reported_once():
     desk.turn()
     desk.slot()
     [running] = desk.started()
-    assert desk.ask("LIST").states[0].problems[0].reason == "starting"
+    assert desk.ask("LIST").states[0].problems[-1].reason == "starting"
     desk.heartbeat(running)
     [state] = desk.ask("LIST").states
     assert [(one.ticker, one.reason[:18]) for one in state.problems] == [(ETH, "waiting for a slot")]
