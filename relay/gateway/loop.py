@@ -30,6 +30,7 @@ from relay.gateway.subscription_queue import SubscriptionQueue
 from relay.gateway.time_slice import time_slice
 from relay.observability import Counters
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
+from relay.protocol.envelope import REPLY_BYTES_MAX
 from relay.protocol.topics import DEMAND_PREFIX, SBE_DEMAND_PREFIX
 from relay.transport import (
     MANUAL_SUBSCRIPTIONS,
@@ -108,9 +109,8 @@ class GatewayLoop:
         inner = SocketLimits(
             settings.client_queue_max, settings.client_queue_max, settings.published_bytes_max, heartbeat
         )
-        manager = SocketLimits(
-            settings.request_queue_max, settings.request_queue_max, 2 * settings.published_bytes_max, heartbeat, True
-        )
+        reply_bytes_max = max(2 * settings.published_bytes_max, REPLY_BYTES_MAX)
+        manager = SocketLimits(settings.request_queue_max, settings.request_queue_max, reply_bytes_max, heartbeat, True)
         with ExitStack() as opened:
 
             def keep(socket: Socket) -> Socket:

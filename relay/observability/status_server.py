@@ -67,7 +67,8 @@ class StatusServer:
         port: TCP port; 0 takes a free one (see :attr:`port`).
         counters: served under ``/metrics`` and inside ``/status``.
         status: called for each ``/status``; ``{"ready": bool, …}``. ``/health`` answers 200 when ready, else 503.
-            A costly value may be given as a function, which ``/health`` does not call.
+            A costly value may be given as a function, which neither ``/health`` calls nor a request with the header
+            ``Prefer: return=minimal`` (RFC 7240).
         hosts: further names that a server bound to loopback answers to. It refuses every other ``Host``, so that a
             web page cannot read it through DNS rebinding.
         ticker_gauges: by metric name, a function that returns values by ticker; served with a ``ticker`` label.
@@ -119,6 +120,8 @@ class StatusServer:
                 if self.path == "/health":
                     self._send_reply(200 if ready else 503, json.dumps({"ready": ready}).encode(), "application/json")
                 elif self.path == "/status":
+                    if self.headers.get("Prefer") == "return=minimal":
+                        state = {name: value for name, value in state.items() if not callable(value)}
                     state = {name: value() if callable(value) else value for name, value in state.items()}
                     state["counters"] = counters.snapshot()
                     self._send_reply(200, redact(json.dumps(state)).encode(), "application/json")

@@ -23,6 +23,7 @@ from relay.protocol.registry import ALL_IDS, RETIRED_IDS, Channel, channel_types
 __all__ = [
     "LOG_RECORD_BYTES_MAX",
     "LOG_RECORD_ROWS_MAX",
+    "REPLY_BYTES_MAX",
     "SBE_VERSION",
     "SBE_VERSION_FRAME",
     "VERSION",
@@ -43,6 +44,8 @@ VERSION_FRAME = bytes([VERSION])
 SBE_VERSION = 2
 """The version byte of a record in Simple Binary Encoding, sent only to readers that ask for it (spec 0018)."""
 SBE_VERSION_FRAME = bytes([SBE_VERSION])
+REPLY_BYTES_MAX = 8 << 20
+"""The size of a reply that gateways and clients always accept. A list of 10,000 markets takes over a megabyte."""
 LOG_RECORD_BYTES_MAX = 900_000
 LOG_RECORD_ROWS_MAX = 1_000
 _UNDECODABLE = (DecodeError, UnicodeDecodeError, ValueError, RecursionError)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+import httpx
 import pytest
 from click.testing import CliRunner, Result
 
@@ -28,6 +29,19 @@ def stat(monkeypatch: pytest.MonkeyPatch, parts: list[dict[str, Any]], *argument
     monkeypatch.setenv("RELAY_UP_SHARED_MEMORY", "off")
     monkeypatch.setattr(data_folder, "read_state", lambda _: {"parts": parts} if parts else None)
     return CliRunner().invoke(command, arguments)
+
+
+def test_a_costly_value_is_computed_only_for_the_full_status_page() -> None:
+    values = iter([1, 2, 3])
+    state = {"ready": True, "tickers": lambda: next(values)}
+    server = StatusServer(address="127.0.0.1", port=0, counters=Counters(), status=lambda: state)
+    try:
+        with httpx.Client(base_url=f"http://127.0.0.1:{server.port}", trust_env=False, timeout=60) as http:
+            assert http.get("/health").json() == {"ready": True}
+            assert "tickers" not in http.get("/status", headers={"Prefer": "return=minimal"}).json()
+            assert http.get("/status").json()["tickers"] == 1
+    finally:
+        server.close()
 
 
 def test_an_unknown_part_is_told_which_there_are(monkeypatch: pytest.MonkeyPatch, url: str) -> None:

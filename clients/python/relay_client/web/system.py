@@ -89,8 +89,12 @@ class SystemReport(BaseModel):
     failures: list[FeedFailure] = []
 
 
-async def read_system(http: httpx.AsyncClient, urls: Mapping[str, str], folder: Path | None = None) -> SystemReport:
-    pages = await asyncio.gather(*(_fetch_status_page(http, url) for url in urls.values()))
+async def read_system(
+    http: httpx.AsyncClient, urls: Mapping[str, str], folder: Path | None = None, *, with_feeds: bool = True
+) -> SystemReport:
+    """Read all status pages. Without ``with_feeds``, the ingestors need not list each of their feeds."""
+    headers = {} if with_feeds else {"Prefer": "return=minimal"}
+    pages = await asyncio.gather(*(_fetch_status_page(http, url, headers) for url in urls.values()))
     report = summarize(dict(zip(urls, pages, strict=True)))
     with suppress(OSError):
         report.disk = await asyncio.to_thread(disk_state, folder, time.time()) if folder else None
@@ -199,11 +203,11 @@ def _exchange_health(name: str, feeds: list[Mapping[str, Any]]) -> ExchangeHealt
     )
 
 
-async def _fetch_status_page(http: httpx.AsyncClient, url: str) -> dict[str, Any] | None:
+async def _fetch_status_page(http: httpx.AsyncClient, url: str, headers: Mapping[str, str]) -> dict[str, Any] | None:
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             if (parts := urlsplit(url)).scheme != "tcp":
-                return dict((await http.get(url)).raise_for_status().json())
+                return dict((await http.get(url, headers=headers)).raise_for_status().json())
             _, writer = await asyncio.open_connection(parts.hostname, parts.port)
             writer.close()
             return {}

@@ -3,9 +3,11 @@
 import pytest
 from google.protobuf.message import Message
 
+from ingestors.slots.engine import reports
 from ingestors.slots.engine.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker, SetInUse
 from ingestors.slots.engine.leases import SlotEngine
 from ingestors.slots.engine.log_watermark import LoggedPosition
+from relay.manager.feeds.engine import realtime
 from relay.protocol.v1 import work_pb2
 from tests.unit.relay.manager.feeds.test_realtime import LiveWorld
 from tests.unit.relay.manager.world import SECOND
@@ -21,6 +23,7 @@ class Link(LiveWorld):
         self.engine = SlotEngine(ingestor_id="i", ingestor_epoch=7, slots=[ExchangeSlots("BINANCE", 0, len(FEEDS))])
         self.drops = ()
         self.is_manager_old = False
+        self.shares_leases = True
         self.cancelled = []
         self.unawaited = set()
         self.exchanges.add("BINANCE")
@@ -55,6 +58,8 @@ class Link(LiveWorld):
             message = self.sent.pop(0).message
             if self.is_manager_old and isinstance(message, work_pb2.BrokerPing):
                 message.renews_many = False
+                message.shares_leases = False
+            if not self.shares_leases and isinstance(message, work_pb2.BrokerPing):
                 message.shares_leases = False
             if not isinstance(message, self.drops):
                 self.carry(self.engine.on_message(message, self.now_ns))
@@ -162,6 +167,91 @@ def test_feeds_are_adopted_after_an_outage_and_after_a_restart_of_the_manager():
     assert {link.realtime.problem_of(feed) for feed in FEEDS} == {""}
     assert {type(one) for one in link.seconds(20)} == {work_pb2.LeaseRenewal}
     assert (link.cancelled, link.engine.counts.started) == ([], len(FEEDS))
+
+
+def shared_link():
+    """Return a link whose feeds have logged a trade, and share one lease."""
+    link = Link()
+    advance(link, 1)
+    link.seconds(10)
+    return link
+
+
+def advance(link, number):
+    for key in link.keys.values():
+        link.engine.on_progress(key, rows=1, last_event_ns=number, logged=LoggedPosition(str(number), 5, 6))
+
+
+def stored_positions(link):
+    return [job.resume_after for job in link.store.load().realtime]
+
+
+def test_a_peer_without_shared_leases_renews_by_naming_each_feed():
+    link = shared_link()
+    link.shares_leases = False
+    link.seconds(10)
+    advance(link, 2)
+    assert [(one.sequence, len(one.slot_ids)) for one in link.seconds(30)] == [(0, len(FEEDS))] * 6
+    assert (set(stored_positions(link)), link.realtime.unserved()) == ({"2"}, [])
+
+
+@pytest.mark.parametrize("drops", [work_pb2.LeaseRenewal, work_pb2.BrokerPing])
+@pytest.mark.parametrize("feeds_a_message", [7, 2_000])
+def test_after_a_lost_renewal_or_answer_all_feeds_are_named_once(drops, feeds_a_message, monkeypatch):
+    monkeypatch.setattr(reports, "_RENEWED_MAX", feeds_a_message)
+    link = shared_link()
+    advance(link, 2)
+    link.drops = drops
+    link.seconds(5)
+    link.drops = ()
+    assert sum(len(one.slot_ids) for one in link.seconds(30)) == len(FEEDS)
+    assert (set(stored_positions(link)), link.realtime.take_faults()) == ({"2"}, {})
+
+
+def test_the_shared_lease_does_not_keep_a_feed_whose_end_was_lost():
+    link = shared_link()
+    link.drops = work_pb2.WorkComplete, work_pb2.WorkerReady
+    link.carry(link.engine.on_finished(link.keys[FEEDS[0]], JobResult(False), link.now_ns))
+    link.seconds(15)
+    assert link.realtime.unserved() == FEEDS[:1]
+
+
+def test_a_feed_that_is_to_get_a_standby_is_asked_for_its_heartbeat():
+    link = shared_link()
+    link.realtime.standby_feeds = frozenset(FEEDS[:1])
+    asked = {one.job_id for one in link.seconds(6) if isinstance(one, work_pb2.WorkHeartbeat)}
+    assert asked == {link.keys[FEEDS[0]].job_id}
+
+
+def test_resume_positions_are_stored_in_turns_and_all_when_the_lease_ends(monkeypatch):
+    monkeypatch.setattr(realtime, "_POSITIONS_MAX", 10)
+    link = shared_link()
+    for number in (2, 3, 4):
+        advance(link, number)
+        link.seconds(5)
+    assert sorted(stored_positions(link)) == ["2"] * 10 + ["3"] * 10 + ["4"] * 10
+    link.drops = Message
+    link.seconds(15)
+    assert set(stored_positions(link)) == {"4"}
+
+
+def test_restarted_ids_are_stored_at_once(monkeypatch):
+    monkeypatch.setattr(realtime, "_POSITIONS_MAX", 0)
+    link = shared_link()
+    advance(link, 10**16 + 1)
+    link.seconds(5)
+    assert set(stored_positions(link)) == {str(10**16 + 1)}
+
+
+@pytest.mark.parametrize(("slots", "reason"), [(1_000, "starting"), (999, "realtime_slots")])
+def test_many_feeds_start_in_few_round_trips_and_blame_the_slots_only_if_those_are_too_few(slots, reason):
+    link = Link()
+    link.engine = SlotEngine(ingestor_id="i", ingestor_epoch=8, slots=[ExchangeSlots("BINANCE", 0, slots)])
+    link.want(*FEEDS, *(f"B{number}/USDT.BINANCE" for number in range(1_000 - len(FEEDS))))
+    link.seconds(10)
+    assert link.realtime.problem_of(link.realtime.unserved()[-1]).endswith(reason)
+    link.seconds(35)
+    assert len(link.engine.running) == slots
 
 
 def test_an_older_manager_gets_a_heartbeat_of_each_feed():

@@ -29,8 +29,10 @@ class SystemMonitor:
         self._memory_due_s = 0.0
         self.history = SystemHistory()
 
-    async def read(self) -> SystemReport:
-        report = await read_system(self._http, self._settings.status_urls, self._settings.data_folder)
+    async def read(self, *, with_feeds: bool = True) -> SystemReport:
+        report = await read_system(
+            self._http, self._settings.status_urls, self._settings.data_folder, with_feeds=with_feeds
+        )
         if self._settings.data_folder and time.monotonic() >= self._memory_due_s:
             self._memory_due_s = time.monotonic() + _MEMORY_SECONDS
             self._memory = await asyncio.to_thread(read_memory, self._settings.data_folder)
@@ -41,7 +43,7 @@ class SystemMonitor:
     async def run(self) -> None:
         """Read the status periodically, so that the history is also recorded while no page is open."""
         while True:
-            await self.read()
+            await self.read(with_feeds=False)
             await asyncio.sleep(_SAMPLE_SECONDS)
 
 

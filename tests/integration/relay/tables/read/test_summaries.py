@@ -86,6 +86,30 @@ def by_summaries(lake):
     return {one.ticker: (one.rows, one.covered) for one in open_tables(lake).inventory("*", kind="tick")}
 
 
+@pytest.mark.parametrize("kind", ["tick", "quote", "book"])
+def test_a_feed_keeps_its_fingerprint_until_its_run_breaks_or_a_hole_shrinks(lake, kind):
+    tables = copied_tables(lake)
+
+    def fingerprint_after(number):
+        archive(tables, kind, TICKERS, [hours(0)[number]], number)
+        version = open_tables(lake).feed_versions(kind, since_ns=FIRST_DAY_NS)[TICKERS[0]]
+        assert version.end_ns >= hours(0)[number]
+        return version.fingerprint
+
+    first, grown, broken, grown_again, *filled = map(fingerprint_after, (1, 2, 8, 9, 3, 7))
+    assert (first, broken) == (grown, grown_again)
+    assert len({first, broken, *filled}) == 4
+
+
+def test_the_newest_rows_of_feeds_are_found_without_opening_a_file(lake, opened):
+    archive(copied_tables(lake), "tick", TICKERS, hours(0), 0)
+    opened.clear()
+    stored = {FeedRange(ticker, "tick", Range(hours(0)[22], hours(1)[0])) for ticker in TICKERS}
+    unstored = FeedRange(TICKERS[0], "tick", Range(hours(0)[23] + 1, hours(1)[0]))
+    assert set(open_tables(lake).having_rows([*stored, unstored])) == stored
+    assert not opened
+
+
 def test_summaries_follow_commits_imports_an_undo_a_deletion_and_maintenance(lake, opened):
     def check():
         expected = by_rows(lake)
