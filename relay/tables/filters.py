@@ -174,8 +174,8 @@ def stated_spans_filter(ticker: str, within: Range) -> BooleanExpression:
     return And(spans_filter(ticker, "tick", within), And(IsNull("first_number"), IsNull("last_number")))
 
 
-def spans_of_days_filter(source: str, days: Iterable[int]) -> BooleanExpression:
-    """Whole partitions of ``market.spans``, by days since the epoch."""
+def spans_of_days_filter(source: str, kinds: Iterable[str], days: Iterable[int]) -> BooleanExpression:
+    """Some kinds' rows in partitions of ``market.spans``, by days since the epoch."""
     ends = (
         And(
             GreaterThanOrEqual("end", _format_stored_time(day * DAY_NS)),
@@ -183,7 +183,7 @@ def spans_of_days_filter(source: str, days: Iterable[int]) -> BooleanExpression:
         )
         for day in days
     )
-    return And(EqualTo("source", source), union(ends))
+    return And(EqualTo("source", source), union(EqualTo("kind", kind) for kind in kinds), union(ends))
 
 
 def trade_numbers_filter(ticker: str, first: int, last: int) -> BooleanExpression:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import BooleanExpression
 from pyiceberg.table import Table
@@ -31,6 +32,7 @@ from relay.tables.commits import transaction
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.priority_lock import one_thread_at_a_time
+from relay.tables.commits.scan_cache import plan_files
 from relay.tables.filters import exchanges_filter, multi_ticker_bars_filter, spans_of_days_filter, union
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.recovery import sync_newest_commit
@@ -163,12 +165,14 @@ class TableWriter:
 
     def merge_spans(self, rows: pa.Table) -> None:
         """Store spans of one source. Each replaces the earlier ones of its origin and day, so the table stays small."""
+        # Each sink's kinds get a file of their own, so that it does not rewrite the spans of the other sinks.
+        kinds = rows["kind"].unique().to_pylist()
         # All sinks commit at the same moment. Without the lock, all but one would conflict and write again.
         with one_thread_at_a_time(SPANS_TABLE):
             self._replace(
                 SPANS_TABLE,
                 lambda existing, marks: latest_spans(pa.concat_tables([existing, without_simulated(rows, marks)])),
-                matching=spans_of_days_filter(SpanSource(rows["source"][0].as_py()), days_of(rows)),
+                matching=spans_of_days_filter(SpanSource(rows["source"][0].as_py()), kinds, days_of(rows)),
                 key=SPAN_KEY,
                 kept={},
                 fence=None,
@@ -269,8 +273,8 @@ class TableWriter:
             self._contested.setdefault(name, {}).update(part.contested)
         if not is_stale:
             for part in parts:
-                for ticker, number in part.highest.items():
-                    self._highest[name][ticker] = max(number, self._highest[name].get(ticker, number))
+                highest = self._highest.setdefault(name, {})
+                highest |= {ticker: n for ticker, n in part.highest.items() if n >= highest.get(ticker, n)}
         return sum(file.record_count for part in parts for file in part.files)
 
     def move_offsets(self, name: str, *, known: SourceOffsets, reached: SourceOffsets) -> None:
@@ -304,12 +308,14 @@ class TableWriter:
             nonlocal changed
             if fence is not None and fence.is_already_committed(table):
                 return
-            existing = read_scan(table.scan(row_filter=matching), columns, order_by=key[-1])
+            scan = table.scan(row_filter=matching)
+            tasks = plan_files(scan)
+            existing = read_scan(scan, columns, order_by=key[-1], tasks=tasks)
             merged = merge(existing, table.properties)
             changed = not _same_rows(existing, merged, key)
             if not changed:
                 return
-            old, rest = without(table, matching) if len(existing) else ([], [])
+            old, rest = without(table, matching, tasks) if len(existing) else ([], [])
             new = write_files(table.metadata, merged, table.io, sources=old)
             FileChange([*rest, *new], old).commit(table, kept)
 
@@ -361,5 +367,7 @@ def _same_rows(existing: pa.Table, merged: pa.Table, key: tuple[str, ...]) -> bo
         return False
     if len(existing) == 0:
         return True
+    if pc.max(existing[key[-1]]) != pc.max(merged[key[-1]]):
+        return False
     ordered = existing.sort_by([(name, "ascending") for name in key])
     return bool(ordered.combine_chunks().equals(merged.combine_chunks()))

@@ -33,7 +33,7 @@ def id_runs(ticks: pa.Table) -> list[IdRun]:
     cuts = np.flatnonzero((np.diff(codes[order]) != 0) | (np.diff(numbers[order]) > 1)) + 1
     firsts = order[np.append(0, cuts)]
     lasts = order[np.append(cuts, len(order)) - 1]
-    names = tickers.take(firsts).to_pylist()
+    names = tickers.dictionary.take(codes[firsts]).to_numpy(zero_copy_only=False)
     times = ticks["time_ns"].to_numpy()
     columns = (numbers[firsts], numbers[lasts], times[firsts], times[lasts])
     return list(zip(names, *(column.tolist() for column in columns), strict=True))
@@ -73,8 +73,12 @@ class LostTradeTracker:
             )
         for ticker, first, last, first_ns, last_ns in runs:
             state = self._tickers[ticker]
-            for number, time_ns in ((first, first_ns), (last, last_ns)):
-                self._add_holes(ticker, state.finder.on_progress(number, time_ns, state.seen))
+            ends = (first, first_ns), (last, last_ns)
+            # Nothing can be missing before a run that continues the checked ids.
+            is_next = state.finder.floor is not None and first == state.finder.checked + 1 and first_ns <= last_ns
+            for number, time_ns in ends[1:] if is_next else ends:
+                if found := state.finder.on_progress(number, time_ns, state.seen):
+                    self._add_holes(ticker, found)
         for ticker in self._tickers_with_holes:
             state = self._tickers[ticker]
             state.holes = [one for one in state.holes if not state.finder.is_settled(one.first, one.last, state.seen)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import pyarrow as pa
 from pyiceberg.expressions import AlwaysTrue, BooleanExpression
@@ -12,7 +13,7 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, Table
 
-from relay.tables.commits.scan_cache import plan_files
+from relay.tables.commits.scan_cache import plan_files, read_whole_file
 from relay.tables.iceberg.checked_reads import clear_verification_cache
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.files import plain_path
@@ -40,6 +41,8 @@ def read_verified_files(table: Table, tasks: Sequence[FileScanTask], schema: Sch
     """Return all rows of some files, verifying their checksums even if that was done recently."""
     clear_verification_cache(plain_path(task.file.file_path) for task in tasks)
     prefetch(table.io, [task.file.file_path for task in tasks])
+    if tasks and schema == table.schema():
+        return pa.concat_tables(map_in_parallel(partial(read_whole_file, table), tasks, location=table.location()))
     return ArrowScan(table.metadata, table.io, schema, AlwaysTrue()).to_table(tasks)
 
 
@@ -71,10 +74,17 @@ def rewritten(
     return old, [file for files in results for file in files or ()]
 
 
-def without(table: Table, matching: BooleanExpression) -> tuple[list[DataFile], list[DataFile]]:
-    """Rewrite files without the rows that match a filter; return the changed files and their replacements."""
+def without(
+    table: Table, matching: BooleanExpression, tasks: Sequence[FileScanTask] | None = None
+) -> tuple[list[DataFile], list[DataFile]]:
+    """Rewrite files without the rows that match a filter; return the changed files and their replacements.
+
+    Args:
+        tasks: the files that may match, if the caller has planned them.
+    """
     schema = table.schema()
     found = expression_to_pyarrow(bind(schema, matching, case_sensitive=True), schema)
     stays = ~found | found.is_null()
-    tasks = plan_files(table.scan(matching))
+    if tasks is None:
+        tasks = plan_files(table.scan(matching))
     return rewritten(table, tasks, lambda rows: rows.filter(stays), all_rows_match(schema, matching))

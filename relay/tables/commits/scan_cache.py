@@ -35,6 +35,7 @@ __all__ = [
     "matching_manifests",
     "plan_files",
     "read_cached",
+    "read_whole_file",
 ]
 
 _SNAPSHOTS_MAX = 16
@@ -138,8 +139,13 @@ def read_cached(table: Table, matching: BooleanExpression, columns: pa.Schema) -
     lock=threading.Lock(),
 )
 def _file_rows(table: Table, task: FileScanTask) -> pa.Table:
+    return read_whole_file(table, task)
+
+
+def read_whole_file(table: Table, task: FileScanTask) -> pa.Table:
+    """Return all rows of a file, in the table's current columns."""
     columns = _columns_of(table.schema())
-    rows = _read_without_projection(table.io, task.file, columns)
+    rows = None if task.delete_files else _read_without_projection(table.io, task.file, columns)
     if rows is None:
         rows = ArrowScan(table.metadata, table.io, table.schema(), AlwaysTrue()).to_table([task])
     # Cast to one schema, because only some writers use large strings and lists.

@@ -17,7 +17,7 @@ from cachetools import LRUCache, cached
 from pyiceberg.io import FileIO
 from pyiceberg.io import pyarrow as iceberg
 from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
-from pyiceberg.partitioning import PartitionKey, PartitionSpec
+from pyiceberg.partitioning import PartitionFieldValue, PartitionKey, PartitionSpec
 from pyiceberg.schema import Schema
 from pyiceberg.table.locations import load_location_provider
 from pyiceberg.table.metadata import TableMetadata
@@ -36,7 +36,7 @@ from relay.tables.iceberg.encodings import (
     usual_encodings,
 )
 from relay.tables.iceberg.files import is_local
-from relay.tables.iceberg.internals import parquet_options, split_by_partition
+from relay.tables.iceberg.internals import parquet_options
 from relay.tables.iceberg.parallel import map_in_parallel
 from relay.tables.rows.summaries import SummarizedFile, file_uncertain_ranges, summarize, summary_input_columns
 from relay.tables.schema import SERIES_TABLES, STORED_TIME, conform_to_schema
@@ -153,13 +153,21 @@ def _indices_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) -
         begins[1:] |= pc.not_equal(values[1:], values[:-1]).fill_null(True).to_numpy()
     starts = np.flatnonzero(begins)
     lengths = np.diff(starts, append=len(keys))
-    heads = keys.take(starts).append_column("run", pa.arange(0, len(starts)))
+    by_field = []
+    codes = np.zeros(len(starts), np.int64)
+    for field in spec.fields:
+        source = schema.find_field(field.source_id)
+        transformed = field.transform.pyarrow_transform(source.field_type)(keys[source.name].take(starts))
+        encoded = transformed.combine_chunks().dictionary_encode(null_encoding="encode")
+        by_field.append((field, transformed))
+        codes = codes * len(encoded.dictionary) + encoded.indices.to_numpy()
     parts = []
-    for partition, own in split_by_partition(spec, schema, heads):
-        runs = own["run"].to_numpy()
+    for first in np.sort(np.unique(codes, return_index=True)[1]).tolist():
+        key = [PartitionFieldValue(field, column[first].as_py()) for field, column in by_field]
+        runs = np.flatnonzero(codes == codes[first])
         ends = np.cumsum(lengths[runs])
         shifts = starts[runs] + lengths[runs] - ends
-        parts.append((partition, np.arange(ends[-1]) + np.repeat(shifts, lengths[runs])))
+        parts.append((PartitionKey(key, spec, schema), np.arange(ends[-1]) + np.repeat(shifts, lengths[runs])))
     return parts
 
 
@@ -255,7 +263,7 @@ def _row_group_layout(rows: pa.Table) -> tuple[list[int], bool]:
     numbers = rows[number].to_numpy()
     changes = pc.not_equal(tickers[1:], tickers[:-1]).to_numpy()
     starts = [0, *(np.flatnonzero(changes) + 1).tolist()]
-    is_grouped = len(starts) == 1 or len(pc.unique(tickers.take(starts))) == len(starts)
+    is_grouped = len(starts) == 1 or len(pc.unique(tickers.filter(np.append(True, changes)))) == len(starts)
     ascends = (times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])
     cuts = _row_group_boundaries([*starts, len(rows)], times, RowBytes(rows))
     return sorted(set(cuts)), is_grouped and bool((changes | ascends).all())
@@ -269,7 +277,10 @@ def _row_group_boundaries(starts: list[int], times: np.ndarray, sizes: RowBytes)
     full_at = cache(partial(sizes.slice_end_index, rows_max=_GROUP_ROWS, bytes_max=_GROUP_BYTES))
     overfull_at = cache(partial(sizes.slice_end_index, rows_max=_GROUP_ROWS * 5 // 4, bytes_max=_GROUP_BYTES * 5 // 4))
     cut = 0
+    shared_until = 0
     for start, end in pairwise(starts):
+        if end < shared_until:
+            continue
         if max(end - start, start - cut) >= _OWN_GROUP_ROWS or end > overfull_at(cut):
             cut = start
         yield cut
@@ -279,4 +290,5 @@ def _row_group_boundaries(starts: list[int], times: np.ndarray, sizes: RowBytes)
             # twice.
             cut = full + int(np.argmax(times[full : overfull_at(cut) + 1] != times[full - 1]))
             yield cut
+        shared_until = min(cut + _OWN_GROUP_ROWS, overfull_at(cut))
     yield starts[-1]

@@ -1,13 +1,13 @@
 """All that we use of PyIceberg's private classes and functions. Its version is pinned for the sake of this module.
 
 To upgrade it, compare each name below with the new source, and run ``tests/integration/relay/tables``. The other
-place to look at is :mod:`relay.tables.iceberg.sql_catalog`, which overrides two hooks of the public ``SqlCatalog``.
+place to look at is :mod:`relay.tables.iceberg.sql_catalog`, which overrides three hooks of the public ``SqlCatalog``.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any, Self
 
@@ -17,7 +17,7 @@ from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.expressions import BooleanExpression
 from pyiceberg.expressions.visitors import _StrictMetricsEvaluator
 from pyiceberg.io import OutputFile
-from pyiceberg.io.pyarrow import _determine_partitions, _get_parquet_writer_kwargs, _pyarrow_to_schema_without_ids
+from pyiceberg.io.pyarrow import _get_parquet_writer_kwargs, _pyarrow_to_schema_without_ids
 from pyiceberg.manifest import (
     DEFAULT_READ_VERSION,
     MANIFEST_ENTRY_SCHEMAS,
@@ -34,7 +34,6 @@ from pyiceberg.manifest import (
     PartitionFieldSummary,
     _inherit_from_manifest,
 )
-from pyiceberg.partitioning import PartitionKey, PartitionSpec
 from pyiceberg.schema import Schema, assign_fresh_schema_ids
 from pyiceberg.table import Table, Transaction
 from pyiceberg.table.metadata import TableMetadata
@@ -52,7 +51,6 @@ __all__ = [
     "iceberg_schema",
     "manifest_field_values",
     "parquet_options",
-    "split_by_partition",
 ]
 
 _LISTS = AvroDecoder(
@@ -194,12 +192,6 @@ def all_rows_match(schema: Schema, matching: BooleanExpression) -> Callable[[Dat
 def parquet_options(properties: Mapping[str, str]) -> dict[str, Any]:
     """Return the arguments of pyarrow's writer that a table's properties ask for."""
     return _get_parquet_writer_kwargs(dict(properties))
-
-
-def split_by_partition(spec: PartitionSpec, schema: Schema, rows: pa.Table) -> Iterator[tuple[PartitionKey, pa.Table]]:
-    """Yield each partition's key and rows. The rows keep their original order."""
-    for part in _determine_partitions(spec, schema, rows):
-        yield part.partition_key, part.arrow_table_partition
 
 
 def iceberg_schema(columns: pa.Schema) -> Schema:

@@ -12,13 +12,15 @@ from typing import Any
 
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NoSuchNamespaceError, NoSuchTableError
+from pyiceberg.io import FileIO
 from pyiceberg.table import CommitTableResponse, StagedTable, Table
+from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.update import TableRequirement, TableUpdate
 from pyiceberg.typedef import Identifier
 from sqlalchemy import TextClause, event, text
 from sqlalchemy.exc import DatabaseError
 
-from relay.tables.iceberg.metadata_files import read_metadata
+from relay.tables.iceberg.metadata_files import read_metadata, write_metadata
 from relay.tables.settings import catalog_timeout_s
 
 __all__ = ["TimedSqlCatalog"]
@@ -84,6 +86,10 @@ class TimedSqlCatalog(SqlCatalog):
             committed.metadata_location = response.metadata_location
             self._loaded[name] = committed
         return response
+
+    @staticmethod
+    def _write_metadata(metadata: TableMetadata, io: FileIO, metadata_path: str) -> None:
+        write_metadata(metadata, io.new_output(metadata_path))
 
     def _init_catalog(self) -> None:
         self._loaded: dict[tuple[str, str], Table] = {}

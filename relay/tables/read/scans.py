@@ -20,16 +20,19 @@ __all__ = ["read_scan"]
 _FIELD_ID = b"PARQUET:field_id"
 
 
-def read_scan(scan: DataScan, columns: pa.Schema, *, order_by: str) -> pa.Table:
+def read_scan(
+    scan: DataScan, columns: pa.Schema, *, order_by: str, tasks: list[FileScanTask] | None = None
+) -> pa.Table:
     """Return a scan's rows, files in the order of their first value of a column.
 
     The filter may name only ``columns``, and none that can be null. Delete files and renamed columns, which other
-    engines can leave, go through PyIceberg.
+    engines can leave, go through PyIceberg. ``tasks`` are the scan's files, if the caller has planned them.
     """
     schema = scan.table_metadata.schema()
     matching = expression_to_pyarrow(bind(schema, scan.row_filter, case_sensitive=True), schema)
     ids = {field.name: b"%d" % field.field_id for field in schema.fields if field.name in columns.names}
-    tasks = plan_files(scan)
+    if tasks is None:
+        tasks = plan_files(scan)
 
     def read(task: FileScanTask) -> pa.Table | None:
         if task.delete_files or task.file.file_format is not FileFormat.PARQUET:

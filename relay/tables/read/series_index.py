@@ -10,7 +10,7 @@ from itertools import accumulate
 from math import inf
 from typing import NamedTuple
 
-from cachetools import cached
+from cachetools import LRUCache, cached
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import Table
 from pyiceberg.transforms import BucketTransform, DayTransform
@@ -30,6 +30,7 @@ __all__ = ["IndexedFile", "days_of", "files_in_time_order", "files_of", "indexed
 
 _FILES_MAX = 20_000
 """The most file entries to cache, which take about 12 MiB."""
+_MANIFESTS_MAX = 2_000
 _FILES_AT_ONCE = 4_000
 
 
@@ -112,6 +113,7 @@ def manifest_may_overlap(table: Table, manifest: ManifestFile, within: Range) ->
     return days.start_ns < within.end_ns and days.end_ns > within.start_ns
 
 
+@cached(LRUCache(_MANIFESTS_MAX), key=lambda _, manifest: manifest.manifest_path, lock=threading.Lock())
 def days_of(table: Table, manifest: ManifestFile) -> Range:
     """Return the days of a manifest; all time if it is not partitioned by day."""
     calendar = WindowScheme.of(

@@ -48,7 +48,7 @@ def spans_table(rows: Iterable[dict[str, Any]]) -> pa.Table:
 
 def days_of(spans: pa.Table) -> set[int]:
     """Return the partitions of spans, as days since the epoch."""
-    return {end_ns // DAY_NS for end_ns in spans["end_ns"].to_pylist()}
+    return set(np.unique(spans["end_ns"].to_numpy() // DAY_NS).tolist())
 
 
 def latest_spans(spans: pa.Table) -> pa.Table:

@@ -386,7 +386,9 @@ def _rewrite_file_group(table: Table, layout: _CompactionLayout, tasks: Sequence
     output = _WriteTrackingIO(table.io)
     try:
         old = [task.file for task in tasks]
-        swap = _FileReplacement(old, write_files(table.metadata, rows, output, is_compact=True, sources=old))
+        # The pieces of shared files are merged again with their partitions, and are fully compressed only then.
+        is_final = old[0].spec_id == table.metadata.default_spec_id or not is_local(table.location())
+        swap = _FileReplacement(old, write_files(table.metadata, rows, output, is_compact=is_final, sources=old))
         if swap.rows != expected:
             raise _RowsDifferError(f"{len(tasks)} files: {expected} rows were read, {swap.rows} written")
     except BaseException:
@@ -398,11 +400,18 @@ def _rewrite_file_group(table: Table, layout: _CompactionLayout, tasks: Sequence
 def _sorted_rows(table: Table, layout: _CompactionLayout, tasks: Sequence[FileScanTask]) -> pa.Table:
     """Sort one column at a time, so that the rows are never in memory twice."""
     rows = read_verified_files(table, tasks, table.schema())
-    order = pc.sort_indices(rows, [(column, "ascending") for column in layout.sorted_by])
+    order = _sort_order(rows.select(layout.sorted_by))
     for place, column in enumerate(rows.schema):
         rows = rows.set_column(place, column, rows[place].take(order))
         pa.default_memory_pool().release_unused()
     return rows
+
+
+def _sort_order(keys: pa.Table) -> pa.Array:
+    """Return the indices that sort rows. The first column's texts are replaced by their ranks, which compare faster."""
+    names = keys[0].combine_chunks().dictionary_encode()
+    ranked = keys.set_column(0, keys.column_names[0], pc.rank(names.dictionary).take(names.indices))
+    return pc.sort_indices(ranked.combine_chunks(), [(name, "ascending") for name in keys.column_names])
 
 
 def _commit(

@@ -68,8 +68,10 @@ def without_overlaps(
     stored_places = _indices_by_ticker(stored)
     is_kept = np.ones(len(rows), bool)
     reach = {}
+    old = _Side.of(stored, kind)
+    new = _Side.of(offered, kind)
     for ticker, own in _indices_by_ticker(offered).items():
-        runs = _TickerRuns(kind, stored, stored_places.get(ticker, own[:0]), offered, own)
+        runs = _TickerRuns(kind, old, stored_places.get(ticker, own[:0]), new, own)
         is_kept[places[own]] = runs.resolve()
         if contested_ns := runs.overlap_until_ns(highest.get(ticker, 0)):
             reach[ticker] = contested_ns
@@ -86,16 +88,15 @@ def interrupted_tickers(
     """
     if not is_local(rows[number].to_numpy()).any():
         return []
-    found = []
-    totals = rows.group_by("ticker").aggregate(
+    totals = rows.group_by("ticker", use_threads=False).aggregate(
         [(number, "min"), (number, "max"), (number, "count"), ("time_ns", "min")]
     )
-    names = ["ticker", f"{number}_min", f"{number}_max", f"{number}_count", "time_ns_min"]
-    for ticker, first, last, count, first_ns in zip(*(totals[name].to_pylist() for name in names), strict=True):
-        is_next = highest.get(ticker) == first - 1 and last - first + 1 == count
-        if is_local(first) and not (is_next and first_ns > contested.get(ticker, 0)):
-            found.append(ticker)
-    return found
+    tickers = totals["ticker"].to_numpy()
+    firsts, lasts, counts = (totals[f"{number}_{name}"].to_numpy() for name in ("min", "max", "count"))
+    is_next = np.array([highest.get(ticker, -1) for ticker in tickers], np.int64) == firsts - 1
+    is_next &= lasts - firsts + 1 == counts
+    is_next &= totals["time_ns_min"].to_numpy() > np.array([contested.get(ticker, 0) for ticker in tickers], np.int64)
+    return list(tickers[is_local(firsts) & ~is_next])
 
 
 def _indices_by_ticker(rows: pa.Table) -> dict[str, Any]:
@@ -108,10 +109,22 @@ def _indices_by_ticker(rows: pa.Table) -> dict[str, Any]:
     return dict(zip(names.dictionary.to_pylist(), parts, strict=True))
 
 
+class _Side(NamedTuple):
+    """The stored or the offered rows. Their keys are converted once, because a start looks up thousands of tickers."""
+
+    rows: pa.Table
+    keys: Mapping[str, Any]
+
+    @classmethod
+    def of(cls, rows: pa.Table, kind: Kind) -> _Side:
+        names = kind.storage.number, "time_ns", "received_ns"
+        return cls(rows, {name: rows[name].fill_null(0).to_numpy() for name in names})
+
+
 class _TickerRuns:
     """One ticker's stored and offered rows, each number once, ascending. Stored rows always stay."""
 
-    def __init__(self, kind: Kind, stored: pa.Table, old: Any, offered: pa.Table, new: Any) -> None:
+    def __init__(self, kind: Kind, stored: _Side, old: Any, offered: _Side, new: Any) -> None:
         self._kind = kind
         self._sides = (stored, old), (offered, new)
         numbers, self._firsts, self._inverse = np.unique(
@@ -186,9 +199,9 @@ class _TickerRuns:
         (stored, old), (offered, new) = self._sides
         wanted = self._firsts[places]
         is_old = wanted < len(old)
-        parts = stored.take(old[wanted[is_old]]), offered.take(new[wanted[~is_old] - len(old)])
+        parts = stored.rows.take(old[wanted[is_old]]), offered.rows.take(new[wanted[~is_old] - len(old)])
         contents = pa.concat_arrays([unambiguous_content_keys(self._kind, part) for part in parts])
         return contents.take(np.argsort(np.argsort(~is_old, kind="stable")))
 
     def _combined_column(self, name: str) -> Any:
-        return np.concatenate([rows[name].take(places).fill_null(0).to_numpy() for rows, places in self._sides])
+        return np.concatenate([side.keys[name][places] for side, places in self._sides])
