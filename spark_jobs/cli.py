@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 import threading
 from collections.abc import Callable
@@ -114,7 +113,7 @@ def command(
     from relay.config import load_settings
     from relay.observability import configure_logging, end_group, is_orphaned, watch_parent
     from relay.observability.footprint import keep_pandas_out
-    from relay.observability.garbage import gc_paused_for_imports
+    from relay.observability.garbage import gc_paused_for_imports, reduce_gc_frequency
     from spark_jobs.runtime.data_folder import platform_config_path
     from spark_jobs.runtime.settings import JobSettings
     from spark_jobs.runtime.standby import run_with_lease
@@ -154,7 +153,7 @@ def command(
         from spark_jobs.run import run_jobs
 
     # A full collection would otherwise visit every object of the imported libraries.
-    gc.freeze()
+    reduce_gc_frequency()
     code = run(lambda: run_jobs(settings, names, stopping=stopping))
     if is_orphaned(parent_pid):
         # End the process group, because the JVM may be waiting for a Kafka that died with the parent.

@@ -17,6 +17,7 @@ from relay.model.tickers import Ticker, parse_ticker
 from relay.protocol.codes import ErrorCode
 
 __all__ = [
+    "ANY_TICKER",
     "DEMAND_PREFIX",
     "DEPTH_INTERVALS_MS",
     "DEPTH_LEVELS",
@@ -39,6 +40,7 @@ __all__ = [
     "holder_topic",
     "is_broadcast_topic",
     "is_lossless_in_sbe",
+    "is_prefix_of_bars",
     "is_refused_subscription",
     "is_unstamped",
     "is_uuid_text",
@@ -64,6 +66,8 @@ METADATA_UPDATE = b"METADATA_UPDATE"
 REFETCH_PREFIX = b"REFETCH:"
 """Prefix of the topic, followed by a ticker, on which a job sends the manager a Gap for trades that the log has lost.
 """
+ANY_TICKER = "*"
+"""The ticker under which the manager tells the bars job that somebody subscribes to bars by a prefix (spec 0010)."""
 DEMAND_PREFIX = b"@"
 SBE_DEMAND_PREFIX = b"@@"
 """The subscription prefix that requests a topic's broadcast in SBE (spec 0018)."""
@@ -149,6 +153,14 @@ class StatisticsTopic:
 def is_uuid_text(text: str) -> bool:
     """Return whether the text is a UUID in its 36-character lower-case form."""
     return _UUID.fullmatch(text) is not None
+
+
+def is_prefix_of_bars(subscription: bytes) -> bool:
+    """Return whether a subscription may match topics of bars although it names no period."""
+    ticker, separator, kind = subscription.lstrip(DEMAND_PREFIX).partition(b"|")
+    if separator:
+        return b"ohlc:".startswith(kind)
+    return ticker.isascii() and not ticker.startswith((*_NEVER_BROADCAST, *_INTERNAL))
 
 
 def response_topic(client_id: str) -> str:

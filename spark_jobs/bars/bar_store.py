@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import threading
-from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Protocol
+from typing import Any, Protocol
 
 import pyarrow as pa
-import pyarrow.compute as pc
 import structlog
 
 from relay.errors import RelayError
@@ -25,7 +23,7 @@ from spark_jobs.bars.engine.values import IdGap, PendingBucket, RecomputeRequest
 from spark_jobs.bars.messages import BarKey, FinalBar, key_of, message_of_bar, message_of_row
 from spark_jobs.bars.publisher import BarPublisher
 from spark_jobs.bars.roll_up import CHILD_SECONDS, split_into_bars_and_ranges, summable_bars
-from spark_jobs.bars.stored_bar import bar_of_ticks, build_gap_timeline, merge_partial_bars
+from spark_jobs.bars.stored_bar import bar_of_sums, gap_timelines, merge_partial_bars, sums_by_ticker
 
 __all__ = ["BarStore", "BarTableReader", "stored_bar_offsets", "stored_bars"]
 
@@ -33,6 +31,8 @@ _LOG = structlog.get_logger(__name__)
 _SINK_JOB = "ticks"
 _POLL_S = 1.0
 _BUCKETS_PER_PASS_MAX = 256
+_SHORT_BUCKETS_PER_PASS_MAX = 2_048
+"""Short buckets share their scans, so a pass can take more of them."""
 _SHARED_SCAN_TICKERS_MAX = 64
 _SHARED_SCAN_SECONDS_MAX = 300
 _PART_NS = 6 * HOUR_NS
@@ -125,7 +125,8 @@ class BarStore:
         with self._lock:
             for one in buckets:
                 self._waiting[_bar_key(one)] = one
-        self._has_work.set()
+        if self._waiting:
+            self._has_work.set()
 
     def pause_until_stored(self, partition: int, *, trade_offset: int, gap_offset: int) -> None:
         """Pause building until the sink has stored a moved ticker's last offsets in its old partition."""
@@ -191,7 +192,9 @@ class BarStore:
             for one in self.waiting()
             if one.bucket.trade_offset < ticks.get(one.partition, 0)
             and one.bucket.gap_offset < gaps.get(one.partition, 0)
-        ][:_BUCKETS_PER_PASS_MAX]
+        ][:_SHORT_BUCKETS_PER_PASS_MAX]
+        if any(map(_is_long, ready)):
+            del ready[_BUCKETS_PER_PASS_MAX:]
         places = {_bar_key(one): one.partition for one in ready}
         decided = [
             one._replace(partition=places[key_of(one.bar)])
@@ -214,8 +217,7 @@ class BarStore:
         start_ns = group[0].start_ns
         period_seconds = group[0].period_seconds
         end_ns = start_ns + period_seconds * SECOND_NS
-        gap_rows = lake.read_gaps_of(tickers)
-        gaps = {ticker: build_gap_timeline(_rows_of_ticker(gap_rows, ticker)) for ticker in tickers}
+        gaps = gap_timelines(lake.read_gaps_of(tickers), tickers)
         for ticker, hole in self.holes:
             if ticker in gaps:
                 gaps[ticker].overdue.append(hole)
@@ -226,10 +228,14 @@ class BarStore:
                 return []
             part = Range(part_ns, min(part_ns + _PART_NS, end_ns))
             for piece in self._split_into_bars_and_ranges(lake, group, part):
-                ticks = piece if isinstance(piece, TradeBuiltBar) else lake.read_ticks_of(tickers, within=piece)
-                for ticker in tickers:
+                pieces: Mapping[str, dict[str, Any] | TradeBuiltBar]
+                if isinstance(piece, TradeBuiltBar):
+                    pieces = {tickers[0]: piece}
+                else:
+                    pieces = sums_by_ticker(lake.read_ticks_of(tickers, within=piece))
+                for ticker, own in pieces.items():
                     try:
-                        bar = merge_partial_bars(bars.get(ticker), _partial_bar(group[0], ticker, ticks, gaps[ticker]))
+                        bar = merge_partial_bars(bars.get(ticker), _partial_bar(group[0], ticker, own, gaps[ticker]))
                     except (ValueError, ArithmeticError) as error:
                         unencodable[ticker] = error
                         continue
@@ -284,9 +290,9 @@ def _group_buckets_by_scan(ready: Iterable[PendingBucket]) -> list[list[Recomput
 
 
 def _partial_bar(
-    bucket: RecomputeRequest, ticker: str, of: pa.Table | TradeBuiltBar, gaps: GapTimeline
+    bucket: RecomputeRequest, ticker: str, of: dict[str, Any] | TradeBuiltBar, gaps: GapTimeline
 ) -> TradeBuiltBar | None:
-    """Return a bucket's partial bar from one piece: a table of ticks, or a shorter bar."""
+    """Return a bucket's partial bar from one piece: summed ticks, or a shorter bar."""
     period_seconds = bucket.period_seconds
     start_ns = bucket.start_ns
     if isinstance(of, TradeBuiltBar):
@@ -294,12 +300,11 @@ def _partial_bar(
         return of._replace(
             period_seconds=period_seconds, start_ns=start_ns, incomplete=is_incomplete, is_final=True, revision=0
         )
-    first, end = (search(of["ticker"], ticker, key=str) for search in (bisect_left, bisect_right))
-    return bar_of_ticks(of[first:end], gaps, ticker=ticker, period_seconds=period_seconds, start_ns=start_ns)
+    return bar_of_sums(of, gaps, ticker=ticker, period_seconds=period_seconds, start_ns=start_ns)
 
 
-def _rows_of_ticker(rows: pa.Table, ticker: str) -> pa.Table:
-    return rows.filter(pc.equal(rows["ticker"], ticker))
+def _is_long(one: PendingBucket) -> bool:
+    return one.bucket.period_seconds > _SHARED_SCAN_SECONDS_MAX
 
 
 def _bar_key(one: PendingBucket) -> BarKey:

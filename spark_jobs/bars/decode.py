@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 from relay.errors import PeerError
 from relay.model.periods import check_period
 from relay.model.times import TIME_NS_MAX
+from relay.protocol.topics import ANY_TICKER
 from relay.protocol.v1 import market_pb2, work_pb2
 from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, GapStatus
@@ -93,7 +94,8 @@ def _to_feed_record(message: Message, record: RawRecord) -> FeedRecord | None:
         check_ticker(message.ticker, record.key or b"")
         return FeedRecord(message.ticker, record.partition, record.offset, _to_gap_notice(message))
     if isinstance(message, work_pb2.DataRequest):
-        check_ticker(message.ticker, record.key or b"")
+        if message.ticker != ANY_TICKER:
+            check_ticker(message.ticker, record.key or b"")
         periods = tuple(sorted({check_period(period) for period in message.realtime.ohlc_period_seconds}))
         return FeedRecord(message.ticker, record.partition, record.offset, PeriodsWanted(periods, message.lease_ms))
     return None

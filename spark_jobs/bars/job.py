@@ -47,6 +47,7 @@ from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, Strea
 __all__ = ["BarsJob"]
 
 _LOG = structlog.get_logger(__name__)
+_UNSUBSCRIBED_SAVE_SECONDS = 60
 
 
 class BarsJob(StreamJob[BarParameters, BarResult]):
@@ -82,13 +83,19 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
 
     @property
     def linger_ms(self) -> int:
-        """Many tickers are processed only as often as their running bars are published, unless one has a subscriber."""
+        """Many tickers are processed seldom while nobody subscribes to bars."""
         # Where the driver's limit is low, longer micro-batches would go to executors, which costs more than it saves.
         has_low_limit = self.context.is_cluster or self.context.settings.driver_ticks_max is not None
         is_small = sum(one.tickers for one in self._gauges) <= UNTHROTTLED_TICKERS_MAX
         if has_low_limit or is_small or self._period_leases.has_subscribers:
             return 0
         return THROTTLE_NS // 1_000_000
+
+    @property
+    def save_seconds(self) -> int:
+        """Without a subscriber, nobody waits for the longer replay after a crash."""
+        is_chosen = "bars_state_seconds" in self.context.settings.model_fields_set
+        return _UNSUBSCRIBED_SAVE_SECONDS if self.linger_ms and not is_chosen else self.spec.save_seconds
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         context = self.context

@@ -11,6 +11,7 @@ import pyarrow as pa
 
 from relay.eventlog import partition_of
 from relay.model.periods import SECOND_NS
+from relay.protocol.topics import ANY_TICKER
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.decode import PeriodsWanted
 from spark_jobs.bars.engine.accumulator import SummedTrades
@@ -44,7 +45,7 @@ __all__ = [
 _DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
 UNTHROTTLED_TICKERS_MAX = 200
 THROTTLE_NS = 5 * SECOND_NS
-"""In a shard with many tickers, the interval between running bars of tickers that nobody subscribes to by name."""
+"""In a shard with many tickers, the interval between running bars of tickers that are subscribed only by a prefix."""
 
 
 class BarParameters(NamedTuple):
@@ -140,8 +141,11 @@ class BarShard:
         builder = self.builder
         result = BarResult()
         if parameters.periods != self._periods:
+            changed = {*self._periods.leased, *parameters.periods.leased}
+            if parameters.periods.always != self._periods.always:
+                changed = set(builder.tickers)
             self._periods = parameters.periods
-            for ticker in builder.tickers:
+            for ticker in changed:
                 builder.update_periods(ticker)
         closed = self._apply_records(records, result)
         closed += [(one, offset, self.partitions[one.ticker]) for offset, one in builder.on_clock(parameters.now_ns)]
@@ -152,9 +156,12 @@ class BarShard:
                 bucket = self._pending_bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
                 result.final.append((FinalBar(message, offset, partition), bucket))
         interval = parameters.now_ns // THROTTLE_NS
-        is_throttled = len(builder.tickers) > UNTHROTTLED_TICKERS_MAX and interval == self._interval
+        is_large = len(builder.tickers) > UNTHROTTLED_TICKERS_MAX
+        is_throttled = is_large and interval == self._interval
         self._interval = interval
-        running = builder.running(parameters.periods.leased if is_throttled else None)
+        leased = parameters.periods.leased
+        is_by_name = is_throttled or (is_large and not leased.get(ANY_TICKER))
+        running = builder.running(leased if is_by_name else None)
         result.running = [message for bar in running if (message := _try_encode_bar(bar, result)) is not None]
         # The driver acts only on the holes and the deadline. The other gauges scan every ticker, so they may be stale.
         if is_throttled and self._gauges is not None:

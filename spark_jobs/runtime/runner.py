@@ -270,7 +270,7 @@ class StreamRunner:
             self._is_consistent = False
             yield
             self._is_consistent = True
-            is_due = 0 < self._spec.save_seconds <= time.monotonic() - self._saved_at
+            is_due = 0 < self.job.save_seconds <= time.monotonic() - self._saved_at
             if is_due and not (self._is_saved or self._is_closed):
                 self.job.save(self.cursors)
                 self._saved_at = time.monotonic()

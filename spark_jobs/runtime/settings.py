@@ -131,7 +131,12 @@ class JobSettings(LogClientSettings):
     bars_keep_seconds: int = Field(
         600, ge=0, le=86_400, description="final bars older than this are revised from stored ticks"
     )
-    bars_state_seconds: int = Field(10, ge=1, le=3600, description="how often the state of bars is saved")
+    bars_state_seconds: int = Field(
+        10,
+        ge=1,
+        le=3600,
+        description="how often the state of bars is saved; unset: 60 for many tickers without a subscriber",
+    )
     bars_rebuild_hours: int = Field(
         6, ge=0, le=24 * 30, description="how far back the log is read again when the state of bars is lost"
     )

@@ -153,6 +153,11 @@ class StreamJob(ABC, Generic[Parameters, Result]):
         """Whether :meth:`route` reads the keys of live records, for which bundles must be unpacked first."""
         return len(self.states) > 1 and self.spec.topics[0].endswith(LOG_TOPICS)
 
+    @property
+    def save_seconds(self) -> int:
+        """The present time between snapshots."""
+        return self.spec.save_seconds
+
     @abstractmethod
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         """Load what was saved; return the offsets at which to continue, by topic and partition."""

@@ -22,7 +22,8 @@ _LOG = structlog.get_logger(__name__)
 _RETRY_S = (0.2, 1.0, 2.0, 5.0)
 _FAILURES_MAX = 20
 _FIRST_START_FAILURES_MAX = 4
-_ASK_SPARK_S = 1.0
+_ASK_SPARK_S = 3.0
+"""How often Java is asked whether a query lives. A failure of the job's own code is noticed at the next poll."""
 _BEHIND_S = 60
 _ERROR_CHARACTERS_MAX = 2_000
 

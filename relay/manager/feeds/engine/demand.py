@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from itertools import islice
 
 from relay.model.periods import WANTED_PERIODS_MAX
-from relay.protocol.topics import parse_feed_subscription, parse_holder_topic
+from relay.protocol.topics import ANY_TICKER, is_prefix_of_bars, parse_feed_subscription, parse_holder_topic
 
 __all__ = ["DemandTracker", "PeriodGrace"]
 
@@ -24,6 +24,7 @@ class DemandTracker:
         self._periods_max = periods_max
         self._topics: dict[str, set[bytes]] = {}
         self._periods: dict[str, dict[int, None]] = {}
+        self._bar_prefixes: set[bytes] = set()
         self._holders: dict[str, set[str]] = {}
 
     @property
@@ -33,8 +34,14 @@ class DemandTracker:
 
     @property
     def periods(self) -> dict[str, frozenset[int]]:
-        """Periods (seconds) of wanted bars, by ticker; tickers without are left out."""
-        return {ticker: frozenset(islice(asked, self._periods_max)) for ticker, asked in self._periods.items()}
+        """Periods (seconds) of wanted bars, by ticker; tickers without are left out.
+
+        Subscriptions by prefix appear as ``ANY_TICKER``, whose period has no meaning.
+        """
+        periods = {ticker: frozenset(islice(asked, self._periods_max)) for ticker, asked in self._periods.items()}
+        if self._bar_prefixes:
+            periods[ANY_TICKER] = frozenset({1})
+        return periods
 
     @property
     def refused(self) -> dict[str, int]:
@@ -53,6 +60,10 @@ class DemandTracker:
             return self._update_holder(*holder, on=on)
         parsed = parse_feed_subscription(topic)
         if parsed is None:
+            if not on:
+                self._bar_prefixes.discard(topic)
+            elif is_prefix_of_bars(topic):
+                self._bar_prefixes.add(topic)
             return False
         # Bars are made from ticks, whose feed has the name of its ticker.
         feed = parsed.feed

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from concurrent.futures import Future
 
+import pytest
+
 from relay.errors import StorageError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
@@ -13,6 +15,7 @@ from relay.manager.triggers.control_publisher import ControlPublisher
 from relay.model.periods import PERIOD_SECONDS_MAX, WANTED_PERIODS_MAX
 from relay.model.tickers import TICKER_BYTES_MAX
 from relay.protocol.envelope import decode_record
+from relay.protocol.topics import ANY_TICKER, NOTIFICATION_PREFIXES
 from relay.protocol.v1 import trigger_pb2, work_pb2
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
@@ -20,7 +23,7 @@ BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 
 def test_periods_are_those_of_exact_bar_topics_while_they_are_held() -> None:
     table = DemandTracker()
-    for topic in (f"{BTC}|ohlc:60", f"{BTC}|ohlc:5", f"{BTC}|tick", f"{ETH}|tick", f"{ETH}|ohlc:", f"{BTC}|ohlc:0"):
+    for topic in (f"{BTC}|ohlc:60", f"{BTC}|ohlc:5", f"{BTC}|tick", f"{ETH}|tick", f"{BTC}|ohlc:0"):
         table.changed(topic.encode(), on=True)
     assert table.periods == {BTC: frozenset({5, 60})}
     table.changed(f"{BTC}|ohlc:5".encode(), on=False)
@@ -28,6 +31,16 @@ def test_periods_are_those_of_exact_bar_topics_while_they_are_held() -> None:
     table.changed(f"{BTC}|ohlc:60".encode(), on=False)
     assert table.periods == {}
     assert table.feeds == {BTC, ETH}
+
+
+@pytest.mark.parametrize("prefix", ["", "BTC/", f"{ETH}|", f"{ETH}|ohlc:"])
+def test_a_prefix_that_matches_bars_is_reported_under_no_ticker_while_it_is_held(prefix) -> None:
+    table = DemandTracker()
+    for topic in (prefix.encode(), *NOTIFICATION_PREFIXES, b"RING:", b"HEARTBEAT", f"{ETH}|heartbeat".encode()):
+        table.changed(topic, on=True)
+    assert set(table.periods) == {ANY_TICKER}
+    table.changed(prefix.encode(), on=False)
+    assert table.periods == {}
 
 
 def test_a_period_outlasts_a_restart_of_the_gateway_but_takes_no_room_from_a_subscribed_one() -> None:
