@@ -94,6 +94,8 @@ def test_a_kill_during_each_job_loses_and_doubles_no_bar_tick_or_trigger_event_c
             environment=environment,
             MASTER=cluster.url,
             MAINTENANCE_EXPIRY_SECONDS="15",
+            # Without a snapshot, only the executors hold the state of bars when they are killed.
+            BARS_STATE_SECONDS="3600",
             TRIGGERS_STATE_SECONDS="1",
         )
 

@@ -25,6 +25,8 @@ __all__ = ["DeduplicatedRows", "interrupted_tickers", "without_overlaps"]
 
 _AHEAD_NS = 2 * SECOND_NS
 """How far the older attempt may be ahead of the newer one in the log."""
+_ROWS_PER_CALL = 200
+"""Computing content keys has a fixed cost of about this many rows."""
 _LATE_NS = MINUTE_NS
 """A row that is older than this on receipt is a subscription's initial state, and does not widen the lookup."""
 
@@ -68,8 +70,8 @@ def without_overlaps(
     stored_places = _indices_by_ticker(stored)
     is_kept = np.ones(len(rows), bool)
     reach = {}
-    old = _Side.of(stored, kind)
-    new = _Side.of(offered, kind)
+    old = _Side(stored, kind)
+    new = _Side(offered, kind)
     for ticker, own in _indices_by_ticker(offered).items():
         runs = _TickerRuns(kind, old, stored_places.get(ticker, own[:0]), new, own)
         is_kept[places[own]] = runs.resolve()
@@ -109,16 +111,25 @@ def _indices_by_ticker(rows: pa.Table) -> dict[str, Any]:
     return dict(zip(names.dictionary.to_pylist(), parts, strict=True))
 
 
-class _Side(NamedTuple):
-    """The stored or the offered rows. Their keys are converted once, because a start looks up thousands of tickers."""
+class _Side:
+    """The stored or the offered rows. They are converted once, because a reconnect looks up thousands of tickers."""
 
-    rows: pa.Table
-    keys: Mapping[str, Any]
-
-    @classmethod
-    def of(cls, rows: pa.Table, kind: Kind) -> _Side:
+    def __init__(self, rows: pa.Table, kind: Kind) -> None:
+        self._rows = rows
+        self._kind = kind
+        self._calls = 0
+        self._contents: pa.Array | None = None
         names = kind.storage.number, "time_ns", "received_ns"
-        return cls(rows, {name: rows[name].fill_null(0).to_numpy() for name in names})
+        self.keys = {name: rows[name].fill_null(0).to_numpy() for name in names}
+
+    def content_keys(self, places: Any) -> pa.Array:
+        """Return some rows' content keys. All are computed once the calls so far have cost as much as that does."""
+        self._calls += 1
+        if self._calls * _ROWS_PER_CALL < len(self._rows):
+            return unambiguous_content_keys(self._kind, self._rows.take(places))
+        if self._contents is None:
+            self._contents = unambiguous_content_keys(self._kind, self._rows)
+        return self._contents.take(places)
 
 
 class _TickerRuns:
@@ -199,8 +210,8 @@ class _TickerRuns:
         (stored, old), (offered, new) = self._sides
         wanted = self._firsts[places]
         is_old = wanted < len(old)
-        parts = stored.rows.take(old[wanted[is_old]]), offered.rows.take(new[wanted[~is_old] - len(old)])
-        contents = pa.concat_arrays([unambiguous_content_keys(self._kind, part) for part in parts])
+        parts = stored.content_keys(old[wanted[is_old]]), offered.content_keys(new[wanted[~is_old] - len(old)])
+        contents = pa.concat_arrays(parts)
         return contents.take(np.argsort(np.argsort(~is_old, kind="stable")))
 
     def _combined_column(self, name: str) -> Any:

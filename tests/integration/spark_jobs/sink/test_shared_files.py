@@ -13,6 +13,7 @@ from relay.protocol.v1.book_pb2 import Quote
 from relay.supervisor.sizing import Sizing
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.scan_cache import files_in
+from relay.tables.iceberg.data_files import has_compact_name
 from relay.tables.store.batches import FeedBatch
 from relay.tables.store.write import Policy, store
 from relay.tables.upkeep import compaction
@@ -79,3 +80,4 @@ def test_a_small_machine_divides_the_running_hour_a_quarter_of_a_million_rows_at
     assert held == [240_000, 60_000]
     assert {file.spec_id for file in files} == {0}
     assert sum(file.record_count for file in files) == 300_000
+    assert not any(has_compact_name(file.file_path) for file in files), "the pieces are merged again later"

@@ -65,3 +65,15 @@ def test_spark_catches_up_when_the_driver_is_a_quarter_of_a_micro_batch_ahead(ca
 def test_a_failure_in_the_driver_ends_the_query(call_back):
     with pytest.raises(RetryableError, match="no space"):
         call_back(1, 1, OSError("no space"))
+
+
+def test_a_record_of_the_control_topic_ends_the_wait_of_a_job_that_lets_records_collect(call_back, monkeypatch):
+    monkeypatch.setattr(query, "linger_seconds", Mock(return_value=3_600))
+    monkeypatch.setattr(query.StreamRunner, "has_control_records", asked := Mock(side_effect=[False, True]))
+    assert call_back(3, 1) == list(range(4))
+    assert asked.call_count == 2
+
+
+@pytest.mark.parametrize(("records", "seconds"), [(1, 5), (48, 1), (480, 0.1)])
+def test_records_collect_no_longer_than_a_micro_batch_has_room(records, seconds):
+    assert query.linger_seconds(5_000, records=records, seconds=1, records_max=64) == seconds

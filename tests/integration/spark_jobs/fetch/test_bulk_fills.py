@@ -1,0 +1,99 @@
+"""Short fetches of many markets share their reads, their file and their commits."""
+
+import random
+from collections import Counter
+
+import numpy as np
+import pytest
+
+from relay.eventlog import PAST_TOPIC
+from relay.model.periods import DAY_NS, SECOND_NS
+from relay.protocol.envelope import encode_record
+from relay.protocol.v1.market_pb2 import PastRows
+from relay.tables.catalog import existing_table, open_catalog
+from relay.tables.iceberg.row_groups import RowGroup
+from relay.tables.store.bulk import BULK_WRITE_PROPERTY
+from relay.tables.writer import open_writable_tables
+from spark_jobs.run import STREAMING_JOBS
+from tests.support.feeds.sharded_feeds import FeedLog
+from tests.support.stored.batches import BASE_NS
+from tests.support.stored.feed_rows import some_tickers
+from tests.support.stored.stream_jobs import DrivenJob
+
+TICKERS = some_tickers(25)
+
+
+class Fetches:
+    def __init__(self, folder):
+        self.world = FeedLog(folder, random.Random(1))
+        open_writable_tables(self.world.settings.tables()).enable_shared_bucket_files("ticks")
+        self.driven = DrivenJob(lambda: STREAMING_JOBS["past"](self.world.context()))
+
+    def append(self, tickers, first, *, length_ns=10 * SECOND_NS):
+        """Append an attempt with two trades for each ticker."""
+        ones = np.ones(2, np.int64).tobytes()
+        for ticker in tickers:
+            rows = PastRows(ticker=ticker, kind="tick", job_id=f"{ticker}{first}", fetched_at=BASE_NS + DAY_NS)
+            rows.MergeFrom(PastRows(first_number=first, prices=ones, amounts=ones, taker_buys=b"\0\1", is_last=True))
+            rows.times = (BASE_NS + np.arange(first, first + 2) * SECOND_NS).tobytes()
+            rows.covered.start = BASE_NS
+            rows.covered.end = BASE_NS + length_ns
+            self.world.log.append(PAST_TOPIC, key=ticker.encode(), value=encode_record(rows))
+
+    def store(self, tickers, first, **options):
+        self.append(tickers, first, **options)
+        self.driven.turn()
+
+    def table(self, name="ticks"):
+        return existing_table(open_catalog(self.world.settings.tables()), name)
+
+    def numbers(self):
+        return Counter(self.table().scan().to_arrow()["trade_number"].to_pylist())
+
+
+@pytest.fixture
+def fetches(tmp_path):
+    return Fetches(tmp_path)
+
+
+def test_a_micro_batch_decodes_a_shared_file_once_and_writes_one_file(fetches, monkeypatch):
+    def counted(group, *arguments, read=RowGroup.read):
+        reads.append(group.path)
+        return read(group, *arguments)
+
+    reads = []
+    fetches.store(TICKERS, 2)
+    monkeypatch.setattr(RowGroup, "read", counted)
+    fetches.store(TICKERS, 1)
+    assert len(reads) == 1
+    assert [one.summary["added-data-files"] for one in fetches.table().snapshots()] == ["1", "1"]
+    assert fetches.numbers() == dict.fromkeys((1, 2, 3), len(TICKERS))
+    assert len(fetches.table("spans").scan().to_arrow()) == 2 * len(TICKERS)
+
+
+def test_overlapping_attempts_of_one_micro_batch_store_each_trade_once(fetches):
+    fetches.append(TICKERS, 2)
+    fetches.store(TICKERS, 1)
+    assert fetches.numbers() == dict.fromkeys((1, 2, 3), len(TICKERS))
+
+
+def test_a_shared_file_that_an_import_has_overtaken_is_matched_again_for_every_ticker(fetches, monkeypatch):
+    def overtaken(*arguments, publish=fetches.driven.job.publish):
+        fetches.table().transaction().set_properties({BULK_WRITE_PROPERTY: "other"}).commit_transaction()
+        publish(*arguments)
+
+    monkeypatch.setattr(fetches.driven.job, "publish", overtaken)
+    fetches.store(TICKERS, 1)
+    assert fetches.numbers() == dict.fromkeys((1, 2), len(TICKERS))
+
+
+def test_records_collect_only_while_many_markets_are_filled_together(fetches):
+    job = fetches.driven.job
+    fetches.store(TICKERS[:5], 1)
+    assert not job.linger_ms
+    fetches.store(TICKERS, 2)
+    assert job.linger_ms
+    fetches.store(TICKERS[:1], 3)
+    assert not job.linger_ms
+    fetches.store(TICKERS, 4, length_ns=DAY_NS)
+    assert not job.linger_ms
