@@ -19,6 +19,7 @@ from relay.manager.engine.model import (
     StoredTrigger,
     TriggerState,
 )
+from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range
 from relay.protocol.released import RELEASED_TYPES
 from relay.protocol.v1 import request_pb2, trigger_pb2
@@ -41,7 +42,7 @@ _encode = json.JSONEncoder(
 _SINCE_FORMAT_4 = ("trade_number", "trade_ns")
 """Fields that are omitted where unused, so that an older manager in the cluster can still read the job."""
 _SINCE_FORMAT_6 = ("data_kind", "released_type")
-_LATER_OF_LIVE_JOBS = ("kind", "resume_until_ns", "shadow_attempt")
+_LATER_OF_LIVE_JOBS = {"kind": TICK.name, "resume_until_ns": 0, "shadow_attempt": 0}
 _NEVER_STORED = ("partial_code", "expected_ns")
 
 
@@ -96,8 +97,8 @@ def _decode_kind_fields(stored: str) -> dict[str, Any]:
 
 def encode_realtime(job: RealtimeJob) -> str:
     """Return a live job as text. Later fields are left out while they have their defaults, for older managers."""
-    unset = [f.name for f in fields(job) if f.name in _LATER_OF_LIVE_JOBS and getattr(job, f.name) == f.default]
-    return _encode({f.name: getattr(job, f.name) for f in fields(job) if f.name not in unset})
+    unset = tuple(name for name, default in _LATER_OF_LIVE_JOBS.items() if getattr(job, name) == default)
+    return _encode(_fields_except(job, unset))
 
 
 def decode_realtime(text: str) -> RealtimeJob:
@@ -130,7 +131,7 @@ def decode_trigger(trigger_id: str, definition: bytes, registered_ns: int, state
     return _type_checked(StoredTrigger(trigger_id, definition, registered_ns, TriggerState(state), ended_ns))
 
 
-def _fields_except(value: Job | HistoryRequest, names: tuple[str, ...]) -> dict[str, Any]:
+def _fields_except(value: Job | HistoryRequest | RealtimeJob, names: tuple[str, ...]) -> dict[str, Any]:
     return {name: getattr(value, name) for name in value.__dataclass_fields__ if name not in names}
 
 

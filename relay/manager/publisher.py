@@ -18,6 +18,8 @@ from relay.transport import SendOutcome, Socket, receive, send
 
 __all__ = ["Publisher"]
 
+_FEW_SUBSCRIPTIONS = 500
+
 
 class Publisher:
     """Owner of the XPUB socket.
@@ -102,13 +104,11 @@ class Publisher:
 
     def with_heartbeat_subscriber(self, feeds: Sequence[str]) -> list[str]:
         """Return the feeds whose heartbeats somebody is subscribed to."""
-        if not feeds:
-            return []
-        topics = [heartbeat_topic(feed).encode() for feed in feeds]
-        found: set[int] = set()
-        for length in set(map(len, self._subscriptions)):
-            found.update(index for index, topic in enumerate(topics) if topic[:length] in self._subscriptions)
-        return [feeds[index] for index in sorted(found)]
+        if len(self._subscriptions) <= _FEW_SUBSCRIPTIONS:
+            # A feed's name and its heartbeat's topic both begin with the ticker, which rules out most feeds cheaply.
+            tickers = tuple(topic.partition(b"|")[0].decode(errors="ignore") for topic in self._subscriptions)
+            feeds = [feed for feed in feeds if feed.startswith(tickers)]
+        return [feed for feed in feeds if self.has_subscriber(heartbeat_topic(feed))]
 
     def publish(self, topic: bytes, body: bytes, *, now_ns: int) -> None:
         """Publish a message, stamped where its topic and type carry stamps.

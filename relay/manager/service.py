@@ -108,6 +108,7 @@ class ManagerService:
         self._pool = pool
         self._lookups = TableLookups(pool, open_tables, self._on_lookup)
         self._recorder_reads = RecorderReads(pool.new_queue("table_read_failed"), open_tables)
+        self._sample_reads = RecorderReads(pool.new_queue("table_read_failed"), open_tables)
         self._imported = ImportedTickers(pool, open_tables, is_simulated=settings.simulated)
         self._names = StoredNames(pool, open_tables, now_ns=now_ns)
         prefix = settings.topic_prefix
@@ -204,6 +205,7 @@ class ManagerService:
             recordings,
             Reconciler(self._table, self._quotas, _new_job_id, self._realtime.newest_of),
             self._recorder_reads,
+            sample_reads=self._sample_reads,
             feeds=self._realtime,
             lag_max_ns=self._settings.archive_lag_seconds * SECOND_NS,
             fetch_symbols=self._symbols.refresh,

@@ -43,7 +43,7 @@ class ImportedTickers:
 
     def reason(self, feed: str) -> str:
         """Return why a feed may not run; empty if it may."""
-        return IMPORTED_REASON if split_feed(feed)[0] in self.tickers else ""
+        return IMPORTED_REASON if self.tickers and split_feed(feed)[0] in self.tickers else ""
 
     def poll(self, now_ns: int) -> bool:
         """Start a read if it is due; return whether :meth:`allowed` has changed since the last call."""

@@ -113,6 +113,8 @@ class Recorder:
     """Drives the engines of standing recordings. It reads no table while there is no recording.
 
     Args:
+        sample_reads: looks for sampled messages. On the queue of ``reads``, the hourly comparison of a whole exchange
+            could make them overdue.
         lag_max_ns: how long a feed's rows may take to reach the tables.
         fetch_symbols: starts a fetch of an exchange's markets.
     """
@@ -123,6 +125,7 @@ class Recorder:
         reconciler: Reconciler,
         reads: RecorderReads,
         *,
+        sample_reads: RecorderReads,
         feeds: FeedStates,
         lag_max_ns: int,
         fetch_symbols: Callable[[str, int], list[Command]],
@@ -131,6 +134,7 @@ class Recorder:
         self.recordings = recordings
         self._reconciler = reconciler
         self._reads = reads
+        self._sample_reads = sample_reads
         self._feeds = feeds
         self._sink = SinkWatch(lag_max_ns)
         self._compare_due_ns = 0
@@ -276,7 +280,7 @@ class Recorder:
         self._sink.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
         if wanted and not self._is_comparing:
             self._is_comparing = True
-            self._reads.task_queue.submit(partial(self._reads.having_rows, wanted), self._on_rows)
+            self._sample_reads.task_queue.submit(partial(self._sample_reads.having_rows, wanted), self._on_rows)
 
     def _on_rows(self, result: Sequence[FeedRange] | RelayError, _now_ns: int) -> None:
         self._is_comparing = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -32,6 +33,8 @@ _NO_SLOT = "waiting for a slot; start an ingestor for this exchange, or raise it
 _NO_JOB = "the manager's realtime_jobs_max is reached; raise it, or stop other feeds"
 _BRIEF_NS = 5 * SECOND_NS
 """An attempt that loses its lease within this time counts as failed, so that repeated losses get a back-off."""
+_STARTS_MAX = 2_000
+"""The most feeds that are queued in one iteration of the manager's loop, so that it keeps answering."""
 _ID_DIGITS = 16
 """The digits of a trade number before these count the restarts of the market's ids."""
 _POSITIONS_MAX = 500
@@ -90,6 +93,7 @@ class RealtimeTable:
         self._unwanted_ns: dict[str, int] = {}
         self._stop_due_ns = 0
         """No grace period ends before this time."""
+        self._new_feeds: deque[str] = deque()
         self._unserved: set[str] = set()
         self._positions: dict[str, work_pb2.FeedProgress] = {}
         """By job, the reported resume position that its next save includes."""
@@ -232,17 +236,25 @@ class RealtimeTable:
 
     def demand(self, feeds: frozenset[str], *, now_ns: int) -> list[Command]:
         """Set the wanted feeds: queue the new ones, and start the grace period of those that are no longer wanted."""
-        commands: list[Command] = []
         for feed in sorted(self._wanted - feeds):
             job_id = self._by_feed.get(feed)
             if job_id is not None:
                 self._unwanted_ns[job_id] = now_ns
         for feed in sorted(feeds - self._wanted):
-            commands += self._start_wanted_feed(feed, now_ns=now_ns)
+            self._unwanted_ns.pop(self._by_feed.get(feed, ""), None)
+            self._new_feeds.append(feed)
         self._refused &= feeds
         self._wanted = feeds
         self._unserved = set(feeds - self._running)
         self._stop_due_ns = 0
+        return self._start_new_feeds(now_ns)
+
+    def _start_new_feeds(self, now_ns: int) -> list[Command]:
+        commands: list[Command] = []
+        for _ in range(min(len(self._new_feeds), _STARTS_MAX)):
+            feed = self._new_feeds.popleft()
+            if feed in self._wanted:
+                commands += self._start_wanted_feed(feed, now_ns=now_ns)
         return commands
 
     def set_subscribed(self, feeds: frozenset[str]) -> list[Command]:
@@ -286,7 +298,7 @@ class RealtimeTable:
 
     def on_timer(self, now_ns: int) -> list[Command]:
         """Stop feeds whose grace period has ended, restart failing ones, and admit refused ones that now fit."""
-        commands: list[Command] = []
+        commands = self._start_new_feeds(now_ns)
         for job_id in self._watchdog.overdue(now_ns):
             commands += self._restart(self._jobs[job_id], now_ns=now_ns)
         # This method runs after every request, so refused feeds are checked only if the exchanges or jobs have changed.
@@ -555,7 +567,6 @@ class RealtimeTable:
             ticker, kind = split_feed(feed)
             job = RealtimeJob(self._new_id(), ticker, _exchange_of(feed), now_ns, kind=kind)
             self._by_feed[feed] = job.job_id
-        self._unwanted_ns.pop(job.job_id, None)
         return self._mark_queued(job, now_ns=now_ns) if job.state is _State.IDLE else []
 
     def _is_admitted(self, feed: str) -> bool:

@@ -100,6 +100,10 @@ class SeriesHoles:
         self._idle_until_ns = 0
 
     @property
+    def has_holes(self) -> bool:
+        return bool(self._missing)
+
+    @property
     def is_fetching(self) -> bool:
         return any(one.is_due for one in self._fetches.values())
 

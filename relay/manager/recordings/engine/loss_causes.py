@@ -54,9 +54,7 @@ class LossCauses:
     """The last few problems of each feed, and the times in which the manager was not running."""
 
     def __init__(self) -> None:
-        self._feeds: defaultdict[RecordedSeries, deque[_ProblemPeriod]] = defaultdict(
-            lambda: deque(maxlen=_EPISODES_MAX)
-        )
+        self._feeds: defaultdict[RecordedSeries, list[_ProblemPeriod]] = defaultdict(list)
         self._absences: deque[_ProblemPeriod] = deque(maxlen=_EPISODES_MAX)
         self._noted_ns = 0
 
@@ -90,13 +88,15 @@ class LossCauses:
 
     def _extend_or_start_episode(self, series: RecordedSeries, reason: str, now_ns: int, *, is_indirect: bool) -> None:
         episodes = self._feeds[series]
-        key = reason_grouping_key(reason, series.ticker)
+        is_repeated = bool(episodes) and episodes[-1].cause.text == reason
+        key = episodes[-1].cause.key if is_repeated else reason_grouping_key(reason, series.ticker)
         if episodes and episodes[-1].cause.key == key and episodes[-1].end_ns >= self._noted_ns:
             episodes[-1].end_ns = now_ns
             return
         episodes.append(
             _ProblemPeriod(LossCause(key, reason[:_REASON_MAX]), now_ns - _REPORT_DELAY_NS, now_ns, is_indirect)
         )
+        del episodes[:-_EPISODES_MAX]
 
     def _overlapping_episodes(self, series: RecordedSeries, span: Range) -> list[_ProblemPeriod]:
         # The manager's downtime does not explain a hole that ended well before the manager came back.

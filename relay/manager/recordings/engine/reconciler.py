@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections import OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -111,6 +111,8 @@ class Reconciler:
         self._received_ns = received_ns
         self._series: dict[RecordedSeries, SeriesHoles] = {}
         self._exchanges: defaultdict[str, _ExchangeFetches] = defaultdict(_ExchangeFetches)
+        self._with_holes: dict[str, dict[RecordedSeries, SeriesHoles]] = {}
+        """By ticker."""
         self._versions: FeedVersions = {}
         self._grown: list[SeriesHoles] = []
         self._steps: deque[Callable[[], object]] = deque()
@@ -200,7 +202,10 @@ class Reconciler:
         self.compared_ns = min((holes.read_ns for holes in growing), default=now_ns)
         self._clear_turns()
         self.failures.clear()
+        self._with_holes.clear()
         for series, holes in self._series.items():
+            if holes.has_holes:
+                self._with_holes.setdefault(series.ticker, {})[series] = holes
             if holes.due(now_ns):
                 self._exchanges[series.exchange].turns[series] = holes
             if holes.failure:
@@ -230,6 +235,7 @@ class Reconciler:
         self._clear_turns()
         if not has_entries:
             self._series.clear()
+            self._with_holes.clear()
         self._all_compared_ns = 0
         for series in (series for entry in added for series in series_of(entry)):
             if series in self._series:
@@ -293,7 +299,7 @@ class Reconciler:
     def holes_of(self, entry: RecordingEntry) -> RecordingHoles:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
         report = RecordingHoles(compared_at=self.compared_ns if self._all_compared_ns else 0)
-        known = (self._series[series] for series in series_of(entry) if series in self._series)
+        known = self._series_with_holes(entry)
         summaries = [(holes.series, holes.summary(required_start_ns(entry, holes.series))) for holes in known]
         for state in HoleState:
             own = [(series, summary[state]) for series, summary in summaries if state in summary]
@@ -312,9 +318,18 @@ class Reconciler:
     def interruptions(self, entry: RecordingEntry, after_ns: int) -> dict[RecordedSeries, Sequence[Hole]]:
         """Return the holes of an entry's feeds; see :meth:`SeriesHoles.interruptions`."""
         start_ns = feed_start_of(entry)
-        known = filter(None, map(self._series.get, series_of(entry)))
+        known = self._series_with_holes(entry)
         found = ((one.series, one.interruptions(start_ns, after_ns=after_ns)) for one in known if one.series.is_live)
         return {series: own for series, own in found if own}
+
+    def _series_with_holes(self, entry: RecordingEntry) -> Iterator[SeriesHoles]:
+        """Yield the series of an entry that had a hole at their last comparison."""
+        for ticker in dict.fromkeys((*entry.tickers, *entry.ended)):
+            if with_holes := self._with_holes.get(ticker):
+                kinds = entry.kinds_of(ticker)
+                for series, holes in with_holes.items():
+                    if series.kind in kinds or series.period_seconds in entry.periods_of(ticker):
+                        yield holes
 
     def _share_missing_source(self, series: RecordedSeries, outcome: FetchEnd, now_ns: int) -> None:
         """Apply the result "no source" to the waiting markets of the same type, which saves a fetch for each."""

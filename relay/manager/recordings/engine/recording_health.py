@@ -176,10 +176,10 @@ class RecordingHealth:
             for kind in entry.kinds_of(ticker):
                 place = ProblemScope(ticker, kind)
                 problem = self._feed_problem(entry, place, now_ns) if kind in live else None
-                reason = self._fetch_failures.get(RecordedSeries(ticker, kind))
+                is_fetched = recording.since or kind not in live
                 if problem is not None:
                     yield problem
-                elif reason and (recording.since or kind not in live):
+                elif is_fetched and (reason := self._fetch_failures.get(RecordedSeries(ticker, kind))):
                     yield HealthProblem(place, ProblemCause.UNFETCHED, reason, now_ns)
             for period in entry.periods_of(ticker):
                 if reason := self._fetch_failures.get(RecordedSeries(ticker, BARS, period)):
@@ -210,6 +210,8 @@ class RecordingHealth:
 
 def _merged_with_previous(new: HealthProblem, old: HealthProblem | None, now_ns: int) -> HealthProblem:
     """Merge a problem with its state at the last check. It keeps its start time when only its cause changes."""
+    if old is not None and old.reason == new.reason and old.cause is new.cause and new.since_ns == now_ns:
+        return old
     if old is not None and old.cause is ProblemCause.ENDED and new.cause is not ProblemCause.ENDED:
         # After a market's end, new attempts fail with UNKNOWN_SYMBOL. The first reason is more useful, so it is kept.
         return old if new.suggests_delisting else _merged_with_previous(new, None, now_ns)

@@ -55,6 +55,7 @@ class Desk(LiveWorld):
             self.list,
             self.reconciler,
             self,
+            sample_reads=self,
             feeds=self.realtime,
             lag_max_ns=60 * SECOND,
             fetch_symbols=lambda exchange, _: self.refreshed.append(exchange) or [],

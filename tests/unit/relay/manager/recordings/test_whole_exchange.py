@@ -82,5 +82,8 @@ def test_the_defaults_admit_ten_thousand_markets_of_three_kinds():
     desk.listed = some_tickers(10_000)
     desk.ask("ADD", "*.BINANCE", kinds=["tick", "quote", "book"])
     desk.turn()
+    assert len(desk.realtime.active_feeds) < 5_000
+    for _ in range(15):
+        desk.realtime.on_timer(desk.now_ns)
     assert len(desk.realtime.active_feeds) == 30_000
     assert desk.ask("LIST").ByteSize() < 2**20
