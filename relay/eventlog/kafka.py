@@ -286,7 +286,7 @@ class KafkaEventLog:
             consumer.close()
 
     def follow(self, starts: Mapping[str, Mapping[int, int]], *, is_patient: bool = False) -> KafkaFollower:
-        return KafkaFollower(self._connection | {"fetch.min.bytes": 512 * 1024 if is_patient else 1}, starts)
+        return KafkaFollower(self._connection, starts, is_patient=is_patient)
 
     def start_offsets(self, topic: str) -> Sequence[int]:
         return self._list_offsets(topic, OFFSET_BEGINNING)

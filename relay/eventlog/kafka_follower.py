@@ -32,9 +32,14 @@ _READ_AHEAD_CONFIG = {
     "queued.max.messages.kbytes": 16 * 1024,
     "queued.min.messages": 30_000,
     "fetch.queue.backoff.ms": 20,
-    "fetch.wait.max.ms": 500,
 }
 """Bounds of the read-ahead: a few seconds at thousands of ticks a second."""
+_PATIENT_CONFIG = {"fetch.min.bytes": 512 * 1024, "fetch.wait.max.ms": 500}
+_PROMPT_CONFIG = {"fetch.min.bytes": 1, "fetch.wait.max.ms": 2_000}
+"""A record ends the wait at once, and each empty fetch costs Kafka a millisecond.
+
+The wait is well below ``_ANSWER_S``, because a partition that seeks or finds its leader joins only the next fetch.
+"""
 
 _AHEAD_MAX = 100_000
 """The most records kept from beyond the end offsets, which pile up while another partition does not answer."""
@@ -48,10 +53,14 @@ class KafkaFollower:
     Args:
         connection: librdkafka's settings that reach the cluster.
         starts: first offset by topic and partition.
+        is_patient: see :meth:`~relay.eventlog.EventLog.follow`.
     """
 
-    def __init__(self, connection: Mapping[str, Any], starts: Mapping[str, Mapping[int, int]]) -> None:
-        self._consumer = Consumer({**connection, **CONSUMER_CONFIG, **_READ_AHEAD_CONFIG})
+    def __init__(
+        self, connection: Mapping[str, Any], starts: Mapping[str, Mapping[int, int]], *, is_patient: bool = False
+    ) -> None:
+        waits = _PATIENT_CONFIG if is_patient else _PROMPT_CONFIG
+        self._consumer = Consumer({**connection, **CONSUMER_CONFIG, **_READ_AHEAD_CONFIG, **waits})
         self._next_offsets: dict[_PartitionKey, int] = {
             (t, p): o for t, offsets in starts.items() for p, o in offsets.items()
         }

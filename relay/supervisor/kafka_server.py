@@ -54,6 +54,8 @@ log.segment.delete.delay.ms=1000
 broker.session.timeout.ms=3000
 broker.heartbeat.interval.ms=500
 controlled.shutdown.enable=false
+# By default an idle controller writes and syncs an empty record twice a second, which only serves a metric of its lag.
+metadata.max.idle.interval.ms=0
 """
 _LOG4J = """\
 status = warn

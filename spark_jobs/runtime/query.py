@@ -213,8 +213,8 @@ class JobQuery:
     def _check_topic_and_consumer(self) -> None:
         """Check for a replaced topic or a stuck consumer, neither of which wakes the loop that waits for records."""
         try:
-            self._runner.verify()
-            if self._runner.is_behind() and time.monotonic() > self._due_s + _TIMER_S:
+            self._runner.verify_periodically()
+            if time.monotonic() > self._due_s + _TIMER_S and self._runner.is_behind():
                 self._is_behind.set()
         except LogChangedError:
             raise

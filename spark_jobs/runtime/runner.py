@@ -242,6 +242,11 @@ class StreamRunner:
         for reader in self._readers.values():
             reader.verify()
 
+    def verify_periodically(self) -> None:
+        """Check the topics that no micro-batch has checked since the last call."""
+        for reader in self._readers.values():
+            reader.verify_periodically()
+
     def on_timer(self) -> None:
         """Let the job do what is due by the clock."""
         with self._state_change_guard():

@@ -61,6 +61,7 @@ class TopicReader:
         self._job = job
         self._follower: LogFollower | None = None
         self._trusted_at = 0.0
+        self._is_verified_by_refresh = False
         self.is_patient = False
         offsets = {}
         for partition, oldest in enumerate(log.start_offsets(topic)):
@@ -139,6 +140,7 @@ class TopicReader:
         self._check_not_truncated(self.cursor, ends)
         if not is_trusted or ends.keys() != self.cursor.offsets.keys():
             self.verify()
+            self._is_verified_by_refresh = True
         self._trusted_at = asked_at
 
     def limit(self, records_max: int) -> None:
@@ -165,6 +167,13 @@ class TopicReader:
             what = "has more partitions" if identity.topic_id == self._identity.topic_id else "was recreated"
             raise LogChangedError(f"topic {self.topic} {what}; the job restarts")
         self._check_not_truncated(cursor, self._log.offsets_at(self.topic, cursor.before_ms * 1_000_000))
+
+    def verify_periodically(self) -> None:
+        """:meth:`verify`, unless a micro-batch has done that since the last call. It takes three requests."""
+        is_verified = self._is_verified_by_refresh
+        self._is_verified_by_refresh = False
+        if not is_verified:
+            self.verify()
 
     def read(self) -> pa.Table:
         """Return the pending records; the caller moves the cursor to the end once they are processed.

@@ -25,7 +25,7 @@ from spark_jobs.ticks.checks import AHEAD_NS_MAX, check_ticker, ticker_from_key
 __all__ = ["heartbeat_span_row", "take_heartbeats"]
 
 _HEAD = VERSION_FRAME + bytes([MessageType.HEARTBEAT])
-_HEARTBEATS_MIN = 50
+_HEARTBEATS_MIN = 100
 """Fewer heartbeats are decoded faster one by one."""
 
 
@@ -43,9 +43,9 @@ def heartbeat_span_row(heartbeat: market_pb2.Heartbeat, record: RawRecord, numbe
 
 def take_heartbeats(records: pa.Table) -> tuple[list[pa.Table], pa.Table]:
     """Return the spans of the valid heartbeats, and the other records, among them heartbeats with late states."""
-    if len(records) < _HEARTBEATS_MIN:
-        return [], records
     is_taken = pc.starts_with(records["value"].fill_null(b""), _HEAD).to_numpy()
+    if is_taken.sum() < _HEARTBEATS_MIN:
+        return [], records
     if invalid := [key for key in pc.unique(records["key"]).to_pylist() if ticker_from_key(key or b"") is None]:
         is_taken &= ~pc.is_in(records["key"], value_set=pa.array(invalid, records["key"].type)).to_numpy()
     keys = records["key"].filter(is_taken).to_pylist()

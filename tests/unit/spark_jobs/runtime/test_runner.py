@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -190,3 +191,13 @@ def test_a_backlog_of_bundles_is_processed_in_parts_that_are_limited_by_their_me
     assert sorted(offset for part in parts for offset in part) == sorted([*range(20)] * 100)
     assert max(map(len, parts)) <= 300
     assert counted(driven, "records") == [20]
+
+
+def test_the_timer_verifies_a_topic_only_if_no_micro_batch_has(driven, monkeypatch):
+    log = driven.job.context.log
+    append(driven, 1)
+    driven.turn()
+    monkeypatch.setattr(log, "identity", Mock(wraps=log.identity))
+    for calls in range(3):
+        driven.runner.verify_periodically()
+        assert log.identity.call_count == calls
