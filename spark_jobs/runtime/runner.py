@@ -124,8 +124,13 @@ class StreamRunner:
 
     @property
     def lag(self) -> dict[str, int]:
-        """Unprocessed records by topic, as of the last look at the log; also after a failure."""
-        return {topic: reader.lag for topic, reader in self._readers.items()}
+        """Unprocessed records by topic, as of the last look at the log; also after a failure.
+
+        Bundles count by their members, which are estimated from the last micro-batch.
+        """
+        members = self._members_a_record[-1] if self._members_a_record else 1
+        lags = {topic: reader.lag for topic, reader in self._readers.items()}
+        return lags | {reader.topic: round(reader.lag * members) for reader in self._inputs}
 
     def process_past_damaged_batch(self) -> None:
         """Process one Spark micro-batch's records in the driver, whose consumer can skip a damaged log batch."""

@@ -201,3 +201,9 @@ def test_the_timer_verifies_a_topic_only_if_no_micro_batch_has(driven, monkeypat
     for calls in range(3):
         driven.runner.verify_periodically()
         assert log.identity.call_count == calls
+
+
+def test_the_lag_counts_the_members_of_bundles(driven):
+    append_bundled(driven.job.context.log, TICK_TOPIC, [(b"%d" % number, b"v") for number in range(400)])
+    driven.runner.process(0, None)
+    assert driven.runner.lag == {TICK_TOPIC: 200}
