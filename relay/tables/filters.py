@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import reduce
 
@@ -20,8 +20,9 @@ from pyiceberg.expressions import (
     LessThanOrEqual,
     Or,
 )
+from pyiceberg.expressions.visitors import IN_PREDICATE_LIMIT
 
-from relay.model.periods import DAY_NS
+from relay.model.periods import DAY_NS, SECOND_NS
 from relay.model.ranges import Range
 
 __all__ = [
@@ -33,6 +34,7 @@ __all__ = [
     "exchanges_filter",
     "jobs_filter",
     "markets_filter",
+    "merged_bars_filter",
     "multi_ticker_bars_filter",
     "multi_ticker_coverage_filter",
     "multi_ticker_spans_filter",
@@ -50,6 +52,8 @@ __all__ = [
     "union",
 ]
 
+_FEW_BUCKETS = 5
+
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -66,6 +70,17 @@ def bars_filter(ticker: str, period_seconds: int, within: Range) -> BooleanExpre
 def multi_ticker_bars_filter(tickers: Iterable[str], period_seconds: int, within: Range) -> BooleanExpression:
     """Bars of some tickers and one period that start in a range."""
     return And(And(tickers_filter(tickers), EqualTo("period_seconds", period_seconds)), _start_range_filter(within))
+
+
+def merged_bars_filter(tickers: Collection[str], period_seconds: int, within: Range) -> BooleanExpression:
+    """At least the bars of :func:`multi_ticker_bars_filter`; for a few buckets of many tickers, those of all tickers.
+
+    PyIceberg takes longer over each ticker of a filter than a merge takes over its bars, and skips no file by so many.
+    """
+    buckets = (within.end_ns - within.start_ns) // (period_seconds * SECOND_NS)
+    if len(tickers) > IN_PREDICATE_LIMIT and buckets <= _FEW_BUCKETS:
+        return And(EqualTo("period_seconds", period_seconds), _start_range_filter(within))
+    return multi_ticker_bars_filter(tickers, period_seconds, within)
 
 
 def ticker_bars_filter(ticker: str, within: Range) -> BooleanExpression:

@@ -33,7 +33,7 @@ from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.priority_lock import one_thread_at_a_time
 from relay.tables.commits.scan_cache import plan_files
-from relay.tables.filters import exchanges_filter, multi_ticker_bars_filter, spans_of_days_filter, union
+from relay.tables.filters import exchanges_filter, merged_bars_filter, spans_of_days_filter, union
 from relay.tables.iceberg.data_files import write_files
 from relay.tables.iceberg.recovery import sync_newest_commit
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
@@ -124,7 +124,7 @@ class TableWriter:
         snapshot_id = self._replace(
             OHLC_TABLE,
             merge,
-            matching=union(multi_ticker_bars_filter(*span) for span in series_spans(latest)),
+            matching=union(merged_bars_filter(*span) for span in series_spans(latest)),
             key=OHLC_KEY,
             kept=reached.summary(batch_id=batch_id),
             fence=_CommitFence(known, reached),

@@ -65,7 +65,9 @@ class _StateBlocks:
     def release(self) -> None:
         """Free the blocks. ``DataFrame.unpersist`` ignores a checkpoint, and Spark's cleaner waits for a full GC."""
         with suppress(Py4JError, PySparkException):
-            self.frame._jdf.logicalPlan().rdd().unpersist(False)
+            rdd = self.frame._jdf.logicalPlan().rdd()
+            # The RDD's own method would log a warning for every micro-batch.
+            rdd.context().unpersistRDD(rdd.id(), False)
 
     @property
     def is_fetched(self) -> bool:

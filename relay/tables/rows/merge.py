@@ -157,13 +157,10 @@ def key_spans(rows: pa.Table) -> list[tuple[str, int, Range]]:
     cuts = pc.or_(_differs_from_next(rows, ("ticker", "period_seconds")), too_far)
     firsts = [0, *(i + 1 for i in pc.indices_nonzero(cuts).to_pylist())]
     lasts = [*(i - 1 for i in firsts[1:]), len(rows) - 1]
+    columns = rows["ticker"].take(firsts), periods.take(firsts), starts.take(firsts), starts.take(lasts)
     return [
-        (
-            rows["ticker"][first].as_py(),
-            rows["period_seconds"][first].as_py(),
-            Range(starts[first].as_py() * 1000, starts[last].as_py() * 1000 + 1),
-        )
-        for first, last in zip(firsts, lasts, strict=True)
+        (ticker, period_seconds, Range(first_us * 1000, last_us * 1000 + 1))
+        for ticker, period_seconds, first_us, last_us in zip(*(one.to_pylist() for one in columns), strict=True)
     ]
 
 

@@ -18,6 +18,7 @@ from relay.model.tickers import parse_ticker
 from relay.model.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
 from relay.protocol.envelope import LOG_RECORD_ROWS_MAX
 from relay.protocol.v1 import market_pb2
+from spark_jobs.ticks.checks import ticker_from_key
 
 __all__ = ["check_batch", "check_market", "check_prices", "check_tick_bar", "check_volumes", "checked_starts_ns"]
 
@@ -87,7 +88,7 @@ def check_market(market: market_pb2.Market, *, seen_at_us: int) -> None:
 
 
 def _check_series(ticker: str, period_seconds: int, key: bytes | None) -> None:
-    if str(parse_ticker(ticker)) != ticker:
+    if ticker_from_key(ticker.encode()) is None and str(parse_ticker(ticker)) != ticker:
         raise ValueError(f"expected a normal ticker, got {ticker[:80]!r}")
     if key != ticker.encode():
         raise ValueError(f"expected the record's key to be {ticker}, got {(key or b'')[:80]!r}")

@@ -9,10 +9,15 @@ from pyiceberg.serializers import FromByteStream
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.model.evidence import Span, SpanSource
+from relay.protocol.v1.market_pb2 import OHLC
 from relay.tables.catalog import TableSettings, existing_table, open_catalog
 from relay.tables.iceberg.files import plain_path
+from relay.tables.offsets import SourceOffsets
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.writer import open_writable_tables
+from spark_jobs.fetch.bars.tick_bars import decode_tick_bars
+from spark_jobs.runtime.records import RawRecord
+from tests.support.stored.feed_rows import some_tickers
 
 
 @pytest.fixture
@@ -51,3 +56,19 @@ def test_writers_of_one_process_encode_each_snapshot_once_and_parse_none(setting
     table = existing_table(open_catalog(settings), "spans")
     written = Path(plain_path(table.metadata_location)).read_text()
     assert json.loads(written) == json.loads(table.metadata.model_dump_json())
+
+
+def test_a_minute_of_many_tickers_is_merged_without_a_list_of_them_and_keeps_the_other_bars(settings, monkeypatch):
+    monkeypatch.setattr("relay.tables.filters.tickers_filter", Mock(side_effect=AssertionError))
+    writer = open_writable_tables(settings)
+    tickers = some_tickers(400)
+    values = {"period_seconds": 60, "timestamp": 1_700_000_040 * 10**9, "open": 1, "high": 1, "low": 1, "close": 1}
+    for revision, names in enumerate((tickers[:300], tickers[100:])):
+        record = RawRecord("topic", 0, revision, b"", b"")
+        bars, invalid = decode_tick_bars(
+            [(OHLC(ticker=name, source="TICKS", volume="1", revision=revision, **values), record) for name in names]
+        )
+        assert not invalid
+        writer.merge_bars(bars, reached=SourceOffsets("job", "cluster", "topic"), batch_id=0)
+    stored = existing_table(open_catalog(settings), "ohlc").scan().to_arrow()
+    assert sorted(stored["revision"].to_pylist()) == [0] * 100 + [1] * 300
