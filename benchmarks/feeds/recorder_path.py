@@ -53,6 +53,7 @@ _LAG_MAX_S = {"exchange": 1.0, "ingestor": 2.0, "archive": 20.0}
 """An archive that keeps up lags by up to 10 s before a commit, and by more when a trial begins. Its growth decides."""
 _GROWTH_MAX_S = 2.5
 _STALLED_S = 30
+_UNCHANGED_READS = 4
 
 
 class Trial(NamedTuple):
@@ -232,11 +233,13 @@ class RecorderPath(TickPath):
         # Checkpoints and quiet rows count as stored rows too, so the last messages may still be on their way.
         after = self.ask("truth")["sent"]
         expected = {kind: tuple(b - a for a, b in zip(before[kind], after[kind], strict=True)) for kind in self._kinds}
-        for _ in range(3):
+        seen: list[dict[str, tuple[int, int]]] = []
+        while len(seen) < _UNCHANGED_READS or seen[-1] != seen[-_UNCHANGED_READS]:
             time.sleep(6)
             found = {kind: self._count_and_checksum(kind, since_ns) for kind in self._kinds}
             if found == expected:
                 return ""
+            seen.append(found)
         sys.stderr.write(f"expected {expected}, found {found}\n")
         in_proved, in_missing = self._sums("quote", _SKIPPED_QUOTES, since_ns) if "quote" in self._kinds else (0, 0)
         return f"the tables differ from what was sent; absent quotes: {in_missing} reported, {in_proved} unreported"

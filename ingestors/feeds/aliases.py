@@ -51,6 +51,9 @@ class AliasedConnections:
     def alive_ns(self, ticker: str) -> int:
         return self._connections_for_ticker(ticker).alive_ns(ticker)
 
+    def connection_key(self, ticker: str) -> int | None:
+        return self._connections_for_ticker(ticker).connection_key(ticker)
+
     def lag_ns(self, ticker: str) -> int:
         return self._connections_for_ticker(ticker).lag_ns(ticker)
 

@@ -17,6 +17,7 @@ from ingestors.feeds.engine.commands import FeedPhase
 from ingestors.feeds.engine.market_end import LISTING_CHECK_NS
 from ingestors.feeds.engine.roles import Active, AttemptRole, Ended, Shadow, Successor
 from ingestors.feeds.engine.values import BadMessage, Disconnected, Refused, SocketEvent, Stalled
+from ingestors.feeds.heartbeats import ConnectionProgress
 from ingestors.feeds.kinds.books import BookFeed
 from ingestors.feeds.kinds.feed import Feed
 from ingestors.feeds.kinds.trades import TradeFeed
@@ -69,6 +70,7 @@ class Attempt:
         self._kind = KINDS[split_feed(name)[1]]
         self._shared = shared
         self._progress = progress
+        self._reported: tuple[object, ...] = ()
         self._own_connections = market.own_connections
         self._result: asyncio.Future[JobResult] = asyncio.get_running_loop().create_future()
         self._refused: asyncio.Future[Refused] = asyncio.get_running_loop().create_future()
@@ -152,13 +154,15 @@ class Attempt:
         """See :meth:`Feed.heartbeat_needed_ns`. A handover and a standby need every heartbeat too."""
         return self.feed.heartbeat_needed_ns() if self.role.is_idle else 0
 
-    def heartbeat(self) -> None:
-        """Update the feed with its connection's progress, send its heartbeat, and report to the worker."""
+    def heartbeat(self, known: ConnectionProgress) -> None:
+        """Update the feed with its connection's progress, send its heartbeat, and report any change to the worker."""
         feed = self.feed
-        connections = self.market.connections
-        feed.on_alive(connections.alive_ns(self._ticker), lag_ns=connections.lag_ns(self._ticker))
-        feed.fault = connections.fault(self._ticker)
+        alive_ns, lag_ns, fault = self._connection_progress(known)
+        feed.on_alive(alive_ns, lag_ns=lag_ns)
+        feed.fault = fault
         feed.heartbeat()
+        if self._is_unchanged():
+            return
         if self._own_connections is not None and not self._kind.has_state:
             # Check whether the connection is silent or late. Otherwise a half-open connection would go unnoticed for
             # longer than a shadow buffers the messages needed to take over.
@@ -223,6 +227,25 @@ class Attempt:
         self.feed.is_overtaken = True
         self._set_role(self.role.on_overtaken(self._shared.wall_ns()) if reads_on else self.role.on_replaced())
         self.feed.on_activated()
+
+    def _connection_progress(self, known: ConnectionProgress) -> tuple[int, int, str]:
+        ticker = self._ticker
+        key = None if self._own_connections is None else self._own_connections.connection_key(ticker)
+        if key is None or key not in known:
+            connections = self.market.connections
+            known[key] = connections.alive_ns(ticker), connections.lag_ns(ticker), connections.fault(ticker)
+        return known[key]
+
+    def _is_unchanged(self) -> bool:
+        """Return whether the feed works without a handover, and would report what it did at its last heartbeat."""
+        feed = self.feed
+        output = feed.output
+        before = self._reported
+        if not self.role.is_idle or feed.phase is not FeedPhase.UP:
+            self._reported = ()
+            return False
+        self._reported = output.emitted, output.newest_ns, feed.logged, output.refusal()
+        return self._reported == before
 
     def _drop_standby_after_pause(self) -> None:
         """Stop relying on the standby if the feed is stale just after this process was paused.

@@ -198,6 +198,14 @@ class LiveConnections:
         alive_ns = self._plan.alive_ns(ticker, self._clock.wall_ns() - now_ns)
         return max(0, alive_ns - self._plan.delay_ns(ticker, now_ns))
 
+    def connection_key(self, ticker: str) -> int | None:
+        """Return a key that tickers share while :meth:`alive_ns` and :meth:`lag_ns` are equal and they have no fault.
+
+        It is unique in the process until the event loop's next iteration.
+        """
+        connection = self._plan.sole_connection(ticker)
+        return None if connection is None else id(connection)
+
     def is_stale(self, ticker: str) -> bool:
         """Return whether the ticker's connection is silent or late. The first call starts pinging it."""
         return self._plan.is_stale(ticker, self._clock.monotonic_ns())

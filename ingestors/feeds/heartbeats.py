@@ -16,10 +16,13 @@ from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import IDLE_HEARTBEAT_NS, IN_USE_HEARTBEAT_NS
 from relay.protocol.topics import split_feed
 
-__all__ = ["Heartbeats", "bar_wait_ns"]
+__all__ = ["ConnectionProgress", "Heartbeats", "bar_wait_ns"]
+
+ConnectionProgress = dict[int | None, tuple[int, int, str]]
+"""For each connection, the time that it has reached, its lag and its fault. Heartbeats sent together share it."""
 
 _LOG = structlog.get_logger(__name__)
-_AT_ONCE = 32
+_AT_ONCE = 64
 _IDLE_HEARTBEATS_A_SECOND = 200
 _INTERVALS_S = (1, 2, 5, IDLE_HEARTBEAT_NS // SECOND_NS)
 """The intervals of idle heartbeats. Each divides a minute, so that a heartbeat coincides with the end of its bar."""
@@ -53,51 +56,63 @@ def bar_wait_ns(due_ns: int, *, reported_ns: int, traded_ns: int) -> int:
 
 
 class _Entry(NamedTuple):
-    send: Callable[[], None]
+    send: Callable[[ConnectionProgress], None]
     heartbeat_needed_ns: Callable[[], int]
     idle_heartbeat_ns: Callable[[], int]
     phase_s: int
 
-    def idle_heartbeat_after(self, second: int, interval_s: int) -> int:
-        """Return the next second in which the feed sends a heartbeat even if it is idle."""
-        interval_s = min(interval_s, self.idle_heartbeat_ns() // SECOND_NS)
-        return second + interval_s - (second - self.phase_s) % interval_s
+    def turn_after(self, second: int, interval_s: int) -> int:
+        """Return the next second in which the feed sends a heartbeat even if no reader waits."""
+        return _next_turn_s(second, self.phase_s, min(interval_s, self.idle_heartbeat_ns() // SECOND_NS))
+
+
+def _next_turn_s(second: int, phase_s: int, interval_s: int) -> int:
+    return second + interval_s - (second - phase_s) % interval_s
 
 
 class Heartbeats:
-    """Sends a heartbeat a second for each feed that a reader waits for. The other feeds share a budget."""
+    """Sends a heartbeat a second for each feed that a reader waits for. The other feeds share a budget.
+
+    A feed for which no reader will wait is *steady*. It has no deadline of its own until it is activated, and one pass
+    sends the heartbeats of all steady feeds of a kind.
+    """
 
     def __init__(self, shared: FeedDependencies) -> None:
         self._shared = shared
         self._entries: dict[str, _Entry] = {}
         self._timetable = Timetable()
+        self._steady: list[dict[str, None]] = [{} for _ in _PHASES_S]
+        """The steady feeds, by their phase."""
 
     def add(
         self,
         name: str,
-        send: Callable[[], None],
+        send: Callable[[ConnectionProgress], None],
         heartbeat_needed_ns: Callable[[], int],
         idle_heartbeat_ns: Callable[[], int],
     ) -> None:
         """Register a feed. See :meth:`Feed.heartbeat_needed_ns` and :meth:`Feed.idle_heartbeat_ns`."""
-        self.activate(name)
         _, kind = split_feed(name)
         self._entries[name] = _Entry(send, heartbeat_needed_ns, idle_heartbeat_ns, _PHASES_S[kind])
+        self.activate(name)
 
     def activate(self, name: str) -> None:
         """Reschedule a feed's heartbeat after an event that may make it due sooner."""
-        self._timetable.put(name)
+        if (entry := self._entries.get(name)) is not None:
+            self._steady[entry.phase_s].pop(name, None)
+            self._timetable.put(name)
 
     def remove(self, name: str) -> None:
         """Unregister a feed."""
-        self._entries.pop(name, None)
+        if (entry := self._entries.pop(name, None)) is not None:
+            self._steady[entry.phase_s].pop(name, None)
 
-    def send(self, name: str) -> None:
+    def send(self, name: str, known: ConnectionProgress) -> None:
         """Send a feed's heartbeat now, unless it has ended."""
         if (entry := self._entries.get(name)) is None:
             return
         try:
-            entry.send()
+            entry.send(known)
         except Exception:  # noqa: BLE001 - the other feeds need theirs
             self._shared.counters.add("live.turns.failed")
             _LOG.exception("live_turn_failed")
@@ -106,23 +121,31 @@ class Heartbeats:
         """Send the heartbeats due since the wall-clock second ``since_s``, yielding to the loop between batches."""
         interval_s = self._idle_interval_s()
         has_stepped_back = now_s <= since_s
-        needed = []
-        idle = []
+        idle = [
+            name
+            for phase_s, names in enumerate(self._steady)
+            if has_stepped_back or _next_turn_s(since_s, phase_s, interval_s) <= now_s
+            for name in names
+        ]
+        due = []
         for name in self._timetable.take(INT64_MAX if has_stepped_back else now_s):
             if (entry := self._entries.get(name)) is None:
                 continue
-            if not entry.heartbeat_needed_ns():
-                needed.append(name)
-            elif has_stepped_back or entry.idle_heartbeat_after(since_s, interval_s) <= now_s:
-                idle.append(name)
+            if has_stepped_back or not entry.heartbeat_needed_ns() or entry.turn_after(since_s, interval_s) <= now_s:
+                due.append(name)
             else:
                 self._schedule(name, now_s, interval_s)
-        due = needed + idle
-        for start in range(0, len(due), _AT_ONCE):
+        await self._send_all(due)
+        for name in due:
+            self._schedule(name, now_s, interval_s)
+        await self._send_all(idle)
+
+    async def _send_all(self, names: list[str]) -> None:
+        for start in range(0, len(names), _AT_ONCE):
+            known: ConnectionProgress = {}
             with self._shared.sink.batched():
-                for name in due[start : start + _AT_ONCE]:
-                    self.send(name)
-                    self._schedule(name, now_s, interval_s)
+                for name in names[start : start + _AT_ONCE]:
+                    self.send(name, known)
             await asyncio.sleep(0)
 
     def _idle_interval_s(self) -> int:
@@ -131,6 +154,11 @@ class Heartbeats:
         return next((one for one in _INTERVALS_S if count <= one * _IDLE_HEARTBEATS_A_SECOND), _INTERVALS_S[-1])
 
     def _schedule(self, name: str, now_s: int, interval_s: int) -> None:
-        if (entry := self._entries.get(name)) is not None:
-            idle_s = entry.idle_heartbeat_after(now_s, interval_s)
-            self._timetable.put(name, min(idle_s, entry.heartbeat_needed_ns() // SECOND_NS))
+        if (entry := self._entries.get(name)) is None:
+            return
+        needed_ns = entry.heartbeat_needed_ns()
+        if needed_ns == INT64_MAX and entry.idle_heartbeat_ns() == IDLE_HEARTBEAT_NS:
+            self._timetable.discard(name)
+            self._steady[entry.phase_s][name] = None
+        else:
+            self._timetable.put(name, min(entry.turn_after(now_s, interval_s), needed_ns // SECOND_NS))

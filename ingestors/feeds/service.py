@@ -20,7 +20,7 @@ from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_n
 from ingestors.feeds.engine.commands import GapFillRules
 from ingestors.feeds.engine.resumption import takeover_wait_ns
 from ingestors.feeds.engine.roles import OvertakenRole
-from ingestors.feeds.heartbeats import Heartbeats
+from ingestors.feeds.heartbeats import ConnectionProgress, Heartbeats
 from ingestors.feeds.kinds.builder import FeedBuilder
 from ingestors.feeds.kinds.feed import Feed
 from ingestors.feeds.kinds.trades import TradeFeed
@@ -157,7 +157,7 @@ class LiveService:
             attempt.on_subscription(topic, is_on=True)
         # Send snapshots first: a subscriber drops its book at a heartbeat from a publisher that has sent it none.
         attempt.feed.on_timer(self._clock.monotonic_ns())
-        self._heartbeats.send(name)
+        self._heartbeats.send(name, {})
 
     @property
     def has_unlogged(self) -> bool:
@@ -273,7 +273,7 @@ class LiveService:
             for topic in self._subscribed.get(name, ()):
                 attempt.on_subscription(topic, is_on=True)
             attempt.subscribe()
-            attempt.heartbeat()
+            attempt.heartbeat({})
             self._heartbeats.add(
                 name, partial(self._heartbeat, name, attempt), attempt.heartbeat_needed_ns, feed.idle_heartbeat_ns
             )
@@ -288,8 +288,8 @@ class LiveService:
             await self._wait_for_log_acks(feed)
             attempt.report()
 
-    def _heartbeat(self, name: str, attempt: Attempt) -> None:
-        attempt.heartbeat()
+    def _heartbeat(self, name: str, attempt: Attempt, known: ConnectionProgress) -> None:
+        attempt.heartbeat(known)
         self._ages_ms[name] = attempt.feed.lag.age_ms
 
     async def _wait_for_log_acks(self, feed: Feed) -> None:

@@ -28,6 +28,11 @@ class MarketWatch:
         self._started_ns = started_ns
         self._exchange_ns = 0
 
+    @property
+    def may_end(self) -> bool:
+        """Whether :meth:`end` can give a reason, with the present listing."""
+        return self.listing.expires_ns is not None or self.listing.status is ListingStatus.DELISTED
+
     def end(self, exchange_ns: int, wall_ns: int) -> str:
         """Return why the market has ended, or an empty text. ``exchange_ns`` is its present time, or 0 if unknown."""
         self._exchange_ns = exchange_ns or self._exchange_ns

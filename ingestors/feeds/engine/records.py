@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ingestors.engine.values import ListingStatus
 from ingestors.feeds.engine.commands import EmitGap, FeedPhase
@@ -36,6 +36,10 @@ class FeedRecordEncoder:
     attempt: int
     kind: str = TICK.name
     unit: AmountUnit | None = None
+    _steady_head: bytes = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "_steady_head", self._heartbeat_head(FeedPhase.UP, ListingStatus.ACTIVE, ""))
 
     def tick(self, trade: LiveTrade, *, is_backfill: bool) -> bytes:
         """Return type id and serialised Tick."""
@@ -100,30 +104,38 @@ class FeedRecordEncoder:
         is_witnessed: bool = False,
     ) -> bytes:
         """Return type id and serialised Heartbeat."""
-        heartbeat = market_pb2.Heartbeat(
-            source=market_pb2.Heartbeat.INGESTOR,
-            source_id=self.source_id,
-            epoch=self.epoch,
+        is_steady = state is FeedPhase.UP and market_status is ListingStatus.ACTIVE and not reason
+        head = self._steady_head if is_steady else self._heartbeat_head(state, market_status, reason)
+        progress = market_pb2.Heartbeat(
             sent_at=now_ns,
-            ticker=self.ticker,
-            state=state.value,
-            attempt=self.attempt,
             lag_ms=lag_ms,
             last_trade_time=last_ns,
             quiet_until=quiet_until_ns,
             gap_count=gap_count,
             gap_sequence=gap_sequence,
+            is_witnessed=is_witnessed,
+        )
+        if reached_ns:
+            progress.exchange_time_reached = reached_ns
+        if last_number is not None:
+            progress.last_trade_id = str(last_number)
+        return head + progress.SerializeToString()
+
+    def _heartbeat_head(self, state: FeedPhase, market_status: ListingStatus, reason: str) -> bytes:
+        """Return the type id and the fields that seldom change. In protobuf, the others can be appended."""
+        heartbeat = market_pb2.Heartbeat(
+            source=market_pb2.Heartbeat.INGESTOR,
+            source_id=self.source_id,
+            epoch=self.epoch,
+            ticker=self.ticker,
+            state=state.value,
+            attempt=self.attempt,
             feed="" if self.kind == TICK.name else self.kind,
             market_status=market_status.name,
             reason=reason,
-            is_witnessed=is_witnessed,
         )
         if state is FeedPhase.UP and market_status is not ListingStatus.ACTIVE:
             # Released clients fail on a state that they do not know.
             heartbeat.state = market_pb2.Heartbeat.MUTE
             heartbeat.reason = f"the exchange lists the market as {market_status.name}, so no trades are expected"
-        if reached_ns:
-            heartbeat.exchange_time_reached = reached_ns
-        if last_number is not None:
-            heartbeat.last_trade_id = str(last_number)
         return _HEARTBEAT_ID + heartbeat.SerializeToString()

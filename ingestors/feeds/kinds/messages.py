@@ -99,7 +99,12 @@ class MessageFeed(WitnessedFeed):
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self.gate.collect()
-        self._update_staleness(self._shared.monotonic_ns())
+        now_ns = self._shared.monotonic_ns()
+        if self._stays_fresh(now_ns):
+            # The check then only follows the clocks, so the lane can stay open.
+            self._engine.check(now_ns, self._shared.wall_ns())
+        else:
+            self._update_staleness(now_ns)
         self._engine.on_alive(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
@@ -288,6 +293,13 @@ class MessageFeed(WitnessedFeed):
             self._shared.counters.add("live.quote.native", published)
             output.emitted += published
         return True
+
+    def _stays_fresh(self, now_ns: int) -> bool:
+        """Return whether the lane is open, and the feed was fresh and still is."""
+        staleness = self._engine.staleness
+        if self.gate.opened is None or staleness.reason or staleness.freshness is None or self.market.may_end:
+            return False
+        return staleness.suppressed is None and not staleness.freshness.check(now_ns)
 
     def _update_staleness(self, now_ns: int) -> None:
         """Update the feed's staleness, and send a heartbeat at once if its phase has changed."""

@@ -96,6 +96,10 @@ class Output:
             self._late.dropped = 0
         return dropped > 0
 
+    def refusal(self) -> str:
+        """Return why the log has refused its last record; empty if it took it."""
+        return self._shared.forwarder.refusal_of(self._log_topic, self._key)
+
     def take_recovery(self) -> bool:
         """Return, once, whether the log takes its records again after it has refused some for good."""
         return self._shared.forwarder.take_recovery(self._log_topic, self._key)

@@ -74,7 +74,10 @@ class PricePolls:
 
     async def _poll(self) -> None:
         """Poll until no channel is due."""
-        while due := self._due_channels(now_ns := self._clock.monotonic_ns()):
+        while True:
+            now_ns = self._clock.monotonic_ns()
+            if not (due := self._due_channels(now_ns)):
+                break
             self.asked_ns = now_ns
             try:
                 with needed_as(Need.WITNESS):

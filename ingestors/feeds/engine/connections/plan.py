@@ -123,6 +123,14 @@ class ConnectionPlan:
             alive_ns = max(alive_ns, min(connection.alive_wall_ns, connection.active_ns + offset_ns))
         return alive_ns
 
+    def sole_connection(self, ticker: str) -> ConnectionState | None:
+        """Return a ticker's connection if it has exactly one, and no fault."""
+        watch = self._watches.get(ticker)
+        if watch is None or watch.fault or len(watch.serving) != 1:
+            return None
+        [number] = watch.serving
+        return self._connections[number]
+
     def connection_numbers(self, ticker: str) -> list[int]:
         """Return the connections on which a ticker is subscribed."""
         return [connection.number for connection in self._serving_connections(ticker)]

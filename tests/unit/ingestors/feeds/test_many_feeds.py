@@ -24,6 +24,10 @@ SECOND_NS = 10**9
 MANY = 1_001
 
 
+def note(sent, feed, _progress):
+    sent.append(feed)
+
+
 def beats(feeds, seconds, *, is_trades, awaited=()):
     """Return in which of these seconds each feed has its heartbeats."""
     heartbeats = Heartbeats(SimpleNamespace(sink=SimpleNamespace(batched=nullcontext), counters=Counters()))
@@ -32,7 +36,7 @@ def beats(feeds, seconds, *, is_trades, awaited=()):
         heartbeat_needed_ns = partial(int, 0 if number in awaited else INT64_MAX)
         name = str(number) if is_trades else f"{number}|quote"
         heartbeats.add(
-            name, partial(sent.append, number), heartbeat_needed_ns, lambda: (5 if is_trades else 10) * SECOND_NS
+            name, partial(note, sent, number), heartbeat_needed_ns, lambda: (5 if is_trades else 10) * SECOND_NS
         )
     found = {number: [] for number in range(feeds)}
     for since_s, now_s in zip([seconds[0] - 1, *seconds], seconds, strict=False):
@@ -72,9 +76,11 @@ async def logged_heartbeats(feeds, happen, kind="tick", *, is_native=False):
     await asyncio.sleep(0)
     heartbeats = Heartbeats(SimpleNamespace(sink=ingestor, counters=Counters()))
     feed = ingestor.feed
-    heartbeats.add(feed.output.feed_name, ingestor.heartbeat, feed.heartbeat_needed_ns, feed.idle_heartbeat_ns)
+    heartbeats.add(
+        feed.output.feed_name, lambda _: ingestor.heartbeat(), feed.heartbeat_needed_ns, feed.idle_heartbeat_ns
+    )
     for number in range(feeds):
-        heartbeats.add(str(number), lambda: None, lambda: INT64_MAX, lambda: 5 * SECOND_NS)
+        heartbeats.add(str(number), lambda _: None, lambda: INT64_MAX, lambda: 5 * SECOND_NS)
     for second in range(110):
         ingestor.now_ns = second * SECOND_NS + 700_000_000
         ingestor.receive(b"pong")
@@ -218,7 +224,7 @@ async def test_a_resting_feed_is_not_visited_until_its_turn_or_until_it_is_stirr
         return 0 if name in awaited else INT64_MAX
 
     for name in map(str, range(MANY)):
-        heartbeats.add(name, partial(sent.append, name), partial(heartbeat_needed_ns, name), lambda: 5 * SECOND_NS)
+        heartbeats.add(name, partial(note, sent, name), partial(heartbeat_needed_ns, name), lambda: 5 * SECOND_NS)
     await heartbeats.send_due(50, 51)
     asked.clear()
     awaited.add("7")
@@ -226,6 +232,22 @@ async def test_a_resting_feed_is_not_visited_until_its_turn_or_until_it_is_stirr
     for second in (52, 53, 54):
         await heartbeats.send_due(second - 1, second)
     assert (asked, sent) == ({"7"}, ["7"] * 3)
+
+
+@in_loop
+async def test_steady_feeds_get_their_heartbeats_without_being_scheduled():
+    heartbeats = Heartbeats(SimpleNamespace(sink=SimpleNamespace(batched=nullcontext), counters=Counters()))
+    names = list(map(str, range(MANY + 1)))
+    asked = []
+    sent = []
+    for name in names:
+        heartbeats.add(name, partial(note, sent, name), lambda: asked.append(1) or INT64_MAX, lambda: 10 * SECOND_NS)
+    await heartbeats.send_due(50, 51)
+    asked.clear()
+    heartbeats.remove(names.pop())
+    for second in range(52, 72):
+        await heartbeats.send_due(second - 1, second)
+    assert (asked, sent) == ([], names * 2)
 
 
 @in_loop
