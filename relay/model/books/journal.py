@@ -254,7 +254,7 @@ class BookJournal:
 
     def set_clock_lead(self, lead_ns: int | None) -> None:
         """Set how far the connection's timestamps are ahead of the local clock; None if unknown."""
-        self._timestamps.shown_lead_ns = lead_ns
+        self._timestamps.follow_connection(lead_ns)
 
     def has_stayed_crossed(self, now_ns: int) -> bool:
         """Return whether the book has been crossed for too long, and must be invalidated without a new message."""

@@ -80,6 +80,11 @@ class TimestampCheck:
         """Set :attr:`leads` to their values after messages that were not suspect."""
         self._lead_ns, self._previous_ns = leads
 
+    def follow_connection(self, lead_ns: int | None) -> None:
+        """Set :attr:`shown_lead_ns`. A new connection shows none yet, but the clocks are those of the last one."""
+        if lead_ns is not None:
+            self.shown_lead_ns = lead_ns
+
     def latest_ns(self, received_ns: int) -> int:
         """Return the latest exchange time at which a message that was received then can have been sent."""
         return received_ns + self._at_least_connection_lead(max(self._lead_ns, self._previous_ns))

@@ -259,7 +259,7 @@ class MessageEngine:
         self._quiet.on_clocks(monotonic_ns, wall_ns)
         state = self.staleness.check(monotonic_ns, ended)
         if self.staleness.freshness is not None and self.order.timestamps is not None:
-            self.order.timestamps.shown_lead_ns = self.staleness.freshness.lead_ns(monotonic_ns, wall_ns)
+            self.order.timestamps.follow_connection(self.staleness.freshness.lead_ns(monotonic_ns, wall_ns))
         if state is None:
             return []
         if not state.number:

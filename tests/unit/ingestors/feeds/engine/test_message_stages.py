@@ -40,6 +40,16 @@ def test_a_time_from_the_future_is_passed_on_as_suspect_and_hides_no_later_state
     assert passed == [(T0 + S, False), (T0 + 2 * S, False), (T0 + 103 * S, True), (T0 + 4 * S, False)]
 
 
+def test_a_clock_that_was_set_back_makes_no_time_suspect_after_a_reconnect():
+    check = TimestampCheck()
+    for second in range(4):
+        check.check_next(T0 + second * S, T0 + second * S + 1)
+    check.follow_connection(480 * S)
+    check.follow_connection(None)
+    check.check_next(T0 + 10 * S, T0 - 470 * S)
+    assert not check.is_suspect
+
+
 def test_a_suspect_state_is_stored_only_once_it_is_confirmed():
     for is_confirmed, stored, gaps in ((True, [3], 0), (False, [], 1)):
         order = order_of_states(Latest)
