@@ -37,7 +37,9 @@ class Truth:
 
     def __init__(self, ticker):
         symbol, _, exchange = ticker.rpartition(".")
-        self._source = SimulatedExchange(seed=UpSettings.model_fields["seed"].default).markets(exchange.lower())[symbol]
+        api = "binance-usdm" if ":" in symbol and exchange == "BINANCE" else exchange.lower()
+        self._source = SimulatedExchange(seed=UpSettings.model_fields["seed"].default).markets(api)[symbol]
+        self.book = self._source.book
         self._has_float_volumes = exchange == "COINBASE"
         self._source.drive(BUSY_RATE, from_ns=BUSY_SINCE_NS)
         self._price, self._size = self._source.listing.price_decimals, self._source.listing.size_decimals

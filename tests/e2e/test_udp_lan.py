@@ -12,7 +12,7 @@ from relay.supervisor.java import find_java
 from relay_client import Client, ClientSettings
 from tests.e2e.test_live import drive
 from tests.support.accelerator import accelerator
-from tests.support.lan import Lan
+from tests.support.lan import lan_or_skip
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
@@ -22,11 +22,7 @@ net = importlib.import_module("relay_accel.net")
 
 @pytest.fixture
 def lan():
-    try:
-        made = Lan(4, loss=0.05)
-    except OSError as error:
-        pytest.skip(f"needs root, /dev/net/tun and the ip command: {error}")
-    with closing(made):
+    with closing(lan_or_skip(4, loss=0.05)) as made:
         yield made
 
 

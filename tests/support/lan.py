@@ -1,4 +1,4 @@
-"""An isolated LAN: network namespaces whose TAP devices meet at a hub that loses UDP packets."""
+"""An isolated LAN: network namespaces whose TAP devices meet at a switch that loses packets on demand."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ import select
 import struct
 import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 
-__all__ = ["Lan"]
+import pytest
+
+__all__ = ["Lan", "lan_or_skip"]
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET, _TUNSETIFF, _TAP_WITHOUT_HEADER = 0x4000_0000, 0x4004_54CA, 0x1002
@@ -28,6 +30,7 @@ class Lan:
 
     def __init__(self, hosts: int, loss: float) -> None:
         self.loss, self._namespaces, self._taps = [loss] * hosts, [], []
+        self._cut: set[frozenset[int]] = set()
         with ExitStack() as opened:
 
             def keep(path: str, flags: int = os.O_RDONLY) -> int:
@@ -48,8 +51,8 @@ class Lan:
                 finally:
                     _check(_LIBC.setns(self._home, _CLONE_NEWNET))
             self._opened = opened.pop_all()
-        self._stopping, self._hub = threading.Event(), threading.Thread(target=self._run)
-        self._hub.start()
+        self._stopping, self._switch = threading.Event(), threading.Thread(target=self._run)
+        self._switch.start()
 
     @staticmethod
     def address(number: int) -> str:
@@ -64,20 +67,43 @@ class Lan:
         finally:
             _check(_LIBC.setns(self._home, _CLONE_NEWNET))
 
+    @contextmanager
+    def cut(self, number: int, others: Iterable[int]) -> Iterator[None]:
+        """Drop every frame between a host and some others for the length of a block. Neither side is told."""
+        self._cut = {frozenset((number, other)) for other in others}
+        try:
+            yield
+        finally:
+            self._cut = set()
+
     def close(self) -> None:
         self._stopping.set()
-        self._hub.join()
+        self._switch.join()
         self._opened.close()
 
     def _run(self) -> None:
         dice = random.Random(5)
+        hosts_by_mac: dict[bytes, int] = {}
         while not self._stopping.is_set():
             for source in select.select(self._taps, [], [], 0.1)[0]:
-                frame = os.read(source, 2048)
+                frame = os.read(source, 65_536)
+                sender = self._taps.index(source)
+                hosts_by_mac[frame[6:12]] = sender
+                known = hosts_by_mac.get(frame[:6])
+                receivers = range(len(self._taps)) if known is None else [known]
                 is_udp = frame[12:14] == b"\x08\x00" and frame[23] == 17
-                for tap, loss in zip(self._taps, self.loss, strict=True):
-                    if tap != source and not (is_udp and dice.random() < loss):
-                        os.write(tap, frame)
+                for receiver in receivers:
+                    if receiver == sender or {sender, receiver} in self._cut:
+                        continue
+                    if not (is_udp and dice.random() < self.loss[receiver]):
+                        os.write(self._taps[receiver], frame)
+
+
+def lan_or_skip(hosts: int, *, loss: float = 0) -> Lan:
+    try:
+        return Lan(hosts, loss)
+    except OSError as error:
+        pytest.skip(f"network namespaces need root, /dev/net/tun and the ip command: {error}")
 
 
 def _check(result: int) -> None:

@@ -26,10 +26,10 @@ _PRODUCER_AT = 43
 class RunningKafka:
     """A broker process that can be killed and started again on the same data and port."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, host: str = "127.0.0.1") -> None:
         java = find_java()
         jars = ensure_jars("kafka", java, report=print)
-        self.server = KafkaServer(java, jars, folder, free_port(), free_port())
+        self.server = KafkaServer(java, jars, folder, free_port(), free_port(), host)
         self.server.prepare()
         self.process = self._start()
 

@@ -17,7 +17,7 @@ from tests.support.processes import free_port, wait_until
 
 
 @contextmanager
-def running_postgres() -> Iterator[str]:
+def running_postgres(host: str = "127.0.0.1") -> Iterator[str]:
     """Yield the catalog address of a server whose user name and password need quoting."""
     initdb = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
     if initdb is None:
@@ -31,10 +31,11 @@ def running_postgres() -> Iterator[str]:
             how["user"] = "nobody"
         options = ["-N", "-E", "UTF8", "--no-locale", "-U", "relay@corp", "-A", "scram-sha-256", "--pwfile=password"]
         subprocess.run([initdb, *options, "data"], check=True, **how)
-        address = ["-h", "127.0.0.1", "-p", port]
+        Path(folder, "data", "pg_hba.conf").write_text("host all all samenet scram-sha-256\n")
+        address = ["-h", host, "-p", port]
         with subprocess.Popen([programs / "postgres", "-F", "-D", "data", "-k", "", *address], **how) as server:
             try:
                 wait_until(lambda: subprocess.call([programs / "pg_isready", "-q", *address]) == 0, what="PostgreSQL")
-                yield f"postgresql+psycopg2://relay%40corp:p%40ss%2Fw@127.0.0.1:{port}/postgres"
+                yield f"postgresql+psycopg2://relay%40corp:p%40ss%2Fw@{host}:{port}/postgres"
             finally:
                 server.send_signal(signal.SIGINT)

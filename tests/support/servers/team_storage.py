@@ -48,7 +48,8 @@ class TeamTables:
 class TeamStorage:
     """The two servers."""
 
-    def __init__(self, postgres_uri: str, store_port: int) -> None:
+    def __init__(self, postgres_uri: str, store_port: int, host: str) -> None:
+        self._host = host
         self._postgres_uri = postgres_uri
         self._store_port = store_port
         self._numbers = itertools.count()
@@ -62,6 +63,11 @@ class TeamStorage:
         engine.dispose()
         return f"{self._postgres_uri.rpartition('/')[0]}/{name}"
 
+    def new_direct_tables(self) -> TableSettings:
+        """Return the writer's settings without the proxy, which other hosts cannot reach."""
+        properties = _properties("writer", f"http://{self._host}:{self._store_port}")
+        return TableSettings(self.new_catalog(), f"s3://{BUCKET}/warehouse{next(self._numbers)}", properties=properties)
+
     @contextmanager
     def new_tables(self) -> Iterator[TeamTables]:
         proxy = S3Proxy(self._store_port)
@@ -74,7 +80,7 @@ class TeamStorage:
 
 
 @contextmanager
-def running_team_storage(folder: Path) -> Iterator[TeamStorage]:
+def running_team_storage(folder: Path, host: str = "127.0.0.1") -> Iterator[TeamStorage]:
     weed = shutil.which("weed", path=os.pathsep.join([os.environ["PATH"], str(_INSTALLED)]))
     if weed is None:
         pytest.skip("SeaweedFS is not installed; see CONTRIBUTING.md")
@@ -89,7 +95,7 @@ def running_team_storage(folder: Path) -> Iterator[TeamStorage]:
     ports = {option: free_port() for option in _PORT_OPTIONS}
     command = [
         *(weed, "server", "-s3", f"-dir={folder / 'objects'}", f"-s3.config={folder / 'accounts.json'}"),
-        *("-ip=127.0.0.1", "-master.telemetry=false", "-s3.port.iceberg=0"),
+        *(f"-ip={host}", "-master.telemetry=false", "-s3.port.iceberg=0"),
         *("-volume.max=100", "-master.volumeSizeLimitMB=256", "-master.raftHashicorp"),
         *(f"-s3.localSocket={folder / 's3.sock'}", f"-filer.localSocket={folder / 'filer.sock'}"),
         *(f"-{option}={port}" for option, port in ports.items()),
@@ -98,7 +104,7 @@ def running_team_storage(folder: Path) -> Iterator[TeamStorage]:
 
     def takes_a_file() -> bool:
         assert store.returncode is None, store.tail()
-        files = _file_system(ports["s3.port"], attempts=1)
+        files = _file_system(ports["s3.port"], host=host, attempts=1)
         try:
             files.create_dir(BUCKET)
             with files.open_output_stream(f"{BUCKET}/probe") as probe:
@@ -108,9 +114,9 @@ def running_team_storage(folder: Path) -> Iterator[TeamStorage]:
         return True
 
     try:
-        with running_postgres() as postgres_uri:
+        with running_postgres(host) as postgres_uri:
             wait_until(takes_a_file, what="SeaweedFS", deadline_s=120)
-            yield TeamStorage(postgres_uri, ports["s3.port"])
+            yield TeamStorage(postgres_uri, ports["s3.port"], host)
     finally:
         store.kill()
 
@@ -124,12 +130,14 @@ def _properties(account: str, endpoint: str) -> dict[str, str]:
     }
 
 
-def _file_system(port: int, *, attempts: int = 3) -> S3FileSystem:
+def _file_system(port: int, *, host: str = "127.0.0.1", attempts: int = 3) -> S3FileSystem:
     return S3FileSystem(
         access_key="writer",
         secret_key="writer-secret",
         region="us-east-1",
-        endpoint_override=f"http://127.0.0.1:{port}",
+        endpoint_override=f"http://{host}:{port}",
+        # Arrow's own threads may be in another network namespace than the caller.
+        background_writes=False,
         allow_bucket_creation=True,
         retry_strategy=AwsStandardS3RetryStrategy(max_attempts=attempts),
     )
