@@ -23,7 +23,7 @@ _SAMPLED = ("ingestor", "manager", "history")
 _CAUSES = {
     "status pages": r"observability/status|socketserver",
     "witnesses and polls": r"witness|best_prices|_poll_all",
-    "heartbeats": r"heartbeats\.py",
+    "heartbeats": r"ingestors/.*/heartbeats\.py",
     "flushes and acknowledgements": r"_flush \(|forwarder\.py|kafka_producer",
     "sockets, lanes and raw messages": r"live_socket|frame_splitter|backlog\.py|ingestors/(raw|captures)/",
     "fetches": r"/(past|fetch|fetches|history)/|job_runner|book_driver",

@@ -31,6 +31,7 @@ from typing import Any
 import numpy as np
 from aiohttp import web
 
+from benchmarks.feeds.past_trades import SentTrades
 from benchmarks.feeds.real_mix import BEST, FIRST_NUMBER, STREAMS, Message, real_mix, text_of
 from benchmarks.feeds.rendered_exchange import DIGITS, Server, serve
 from benchmarks.feeds.tls_socket import PING, PONG, TEXT, TlsSocket, frame
@@ -172,6 +173,7 @@ class _Mixed(Server):
         self._book = mix.book
         self._tracks = {kind: _Track([one for one in mix.messages if one.kind == kind]) for kind in STREAMS}
         self._cycle_s = mix.messages[-1].at_s + _PAUSE_S
+        self._past = SentTrades(self._tracks["tick"].messages, self._cycle_s)
         self._kinds = list(STREAMS)
         self._connections: list[_Connection] = []
         self._behind_s = 0.0
@@ -202,11 +204,17 @@ class _Mixed(Server):
             sent = {kind: track.truth() for kind, track in self._tracks.items()}
             status = {"streams": streams, "snapshots": self._snapshots, "behind_s": self._behind_s}
             return web.json_response({"sent": sent, **status})
+        answer = self._market_data(name, request)
+        return await super().rest(request) if answer is None else answer
+
+    def _market_data(self, name: str, request: web.Request) -> web.Response | None:
+        if name in ("aggTrades", "historicalTrades", "trades"):
+            return web.json_response(self._past.answer(request.query, self._tracks["tick"].position))
         if name == "ticker/bookTicker":
             return self._best_prices(request.query.get("symbol"))
         if name == "depth":
             return web.json_response(self._snapshot(int(request.query["symbol"][1:5])))
-        return await super().rest(request)
+        return None
 
     def _best_prices(self, symbol: str | None) -> web.Response:
         best = {"bidPrice": BEST["b"], "bidQty": BEST["B"], "askPrice": BEST["a"], "askQty": BEST["A"]}
@@ -275,6 +283,8 @@ class _Mixed(Server):
         origins = {kind: began - self._next_s(track) / speed for kind, track in tracks.items()}
         for track in tracks.values():
             track.prepared = track.position
+        if "tick" in tracks:
+            self._past.on_schedule(tracks["tick"].position, origins["tick"], speed)
         while self._rate == rate:
             self._answer()
             self._render()

@@ -17,7 +17,7 @@ import duckdb
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.manifest import DataFile
 
-from benchmarks.feeds.real_mix import STREAMS
+from benchmarks.feeds.real_mix import FIRST_NUMBER, STREAMS
 from benchmarks.feeds.tick_paths import TickPath
 from benchmarks.processes import RELAY, cpu_seconds, wait_for
 from benchmarks.server.class_archive import await_class_archive
@@ -36,7 +36,7 @@ _COUNT_AND_CHECKSUM = """
     earlier AS (SELECT ticker, max(id) AS last FROM rows WHERE received_ns < $since GROUP BY ticker),
     later AS (
         SELECT max(units) AS units FROM rows LEFT JOIN earlier USING (ticker)
-        WHERE received_ns >= $since AND id > coalesce(last, 0) GROUP BY ticker, id
+        WHERE received_ns >= $since AND id > coalesce(last, {first}) GROUP BY ticker, id
     )
     SELECT count(*), sum(units)::HUGEINT FROM later
 """
@@ -251,7 +251,7 @@ class RecorderPath(TickPath):
         return [task.file for task in catalog.load_table((*namespace, _TABLES[kind])).scan().plan_files()]
 
     def _count_and_checksum(self, kind: str, since_ns: int) -> tuple[int, int]:
-        return self._sums(kind, _COUNT_AND_CHECKSUM.format(columns=_COLUMNS[kind]), since_ns)
+        return self._sums(kind, _COUNT_AND_CHECKSUM.format(columns=_COLUMNS[kind], first=FIRST_NUMBER), since_ns)
 
     def _sums(self, kind: str, query: str, since_ns: int) -> tuple[int, int]:
         files = [file.file_path for file in self.files_of(kind)]
