@@ -6,6 +6,7 @@ import asyncio
 import random
 import signal
 import socket
+import sys
 from functools import partial
 from pathlib import Path
 
@@ -80,6 +81,9 @@ def command(
         shorten_time_slice()
         keep_pandas_out()
         reduce_gc_frequency()
+        # The loop releases the GIL at each socket read. While another thread lists all feeds for a status page, waiting
+        # the default 5 ms each time would make a hundred connections stale.
+        sys.setswitchinterval(0.000_2)
         try:
             uvloop.run(serve(settings, log, parent_pid=parent_pid))
         finally:

@@ -17,7 +17,7 @@ from benchmarks.processes import ROOT
 __all__ = ["sampled_causes"]
 
 _SAMPLER = "py-spy==0.4.1"
-_SAMPLES_A_SECOND = 19
+_SAMPLES_A_SECOND = 7
 """A prime, so that the samples do not fall in step with the platform's timers."""
 _SAMPLED = ("ingestor", "manager", "history")
 _CAUSES = {
@@ -25,8 +25,10 @@ _CAUSES = {
     "witnesses and polls": r"witness|best_prices|_poll_all",
     "heartbeats": r"ingestors/.*/heartbeats\.py",
     "flushes and acknowledgements": r"_flush \(|forwarder\.py|kafka_producer",
+    "snapshots of books": r"_fetch_snapshot",
     "sockets, lanes and raw messages": r"live_socket|frame_splitter|backlog\.py|ingestors/(raw|captures)/",
-    "fetches": r"/(past|fetch|fetches|history)/|job_runner|book_driver",
+    "the event loop and TLS": r"asyncio/runners\.py\) \d+$",
+    "fetches": r"/(past|fetch|fetches|history)/|job_runner",
     "comparing recordings with tables": r"recorder\.py|manager/recordings/|lookups\.py",
     "compaction and expiry": r"maintenance|upkeep/",
     "sinks": r"spark_jobs/sink/",

@@ -17,6 +17,7 @@ _CONCURRENT_FETCHES = {Need.FEED: 4, Need.SPARE: 2}
 _BACKLOG = 16
 """While at least this many books wait for a snapshot, quiet books get only a shallow one."""
 _BUSY_BOOKS = 56
+_RANKED_A_SECOND = 1_000
 _OBSERVATION_MIN_NS = 2 * SECOND_NS
 
 
@@ -123,8 +124,9 @@ class SnapshotTurns:
         return self._full_weight if self.is_full_depth(book) else self._shallow_weight
 
     def _rank_books_by_activity(self, now_ns: int) -> None:
-        """Rank the books by activity and rebuild the queues, at most once a second."""
-        if self._ranked_ns is not None and now_ns - self._ranked_ns < SECOND_NS:
+        """Rank the books by activity and rebuild the queues, at most once a second and less often for thousands."""
+        pause_ns = SECOND_NS * max(1, len(self._books) // _RANKED_A_SECOND)
+        if self._ranked_ns is not None and now_ns - self._ranked_ns < pause_ns:
             return
         self._ranked_ns = now_ns
         for book in self._books:

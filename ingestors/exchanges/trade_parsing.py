@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from decimal import Decimal
+from functools import lru_cache
 from typing import Annotated, TypeVar
 
 import msgspec
@@ -271,6 +272,7 @@ def _strip_trailing_zeros(units: int, decimals: int) -> tuple[int, int]:
     return units, decimals
 
 
+@lru_cache(maxsize=256)
 def _decimals(increment: Decimal | None) -> int:
     return 0 if increment is None else min(decimals_needed((increment,)), STORED_DECIMALS)
 

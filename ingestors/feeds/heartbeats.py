@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from itertools import islice
 from typing import NamedTuple
 
 import structlog
@@ -22,7 +23,10 @@ ConnectionProgress = dict[int | None, tuple[int, int, str]]
 """For each connection, the time that it has reached, its lag and its fault. Heartbeats sent together share it."""
 
 _LOG = structlog.get_logger(__name__)
-_AT_ONCE = 64
+_AT_ONCE = 128
+_STEADY_A_SECOND = 2_500
+_PASS_SECONDS_MAX = 8
+"""More steady feeds are spread over up to so many seconds, because flushes and other heartbeats wait for the pass."""
 _IDLE_HEARTBEATS_A_SECOND = 200
 _INTERVALS_S = (1, 2, 5, IDLE_HEARTBEAT_NS // SECOND_NS)
 """The intervals of idle heartbeats. Each divides a minute, so that a heartbeat coincides with the end of its bar."""
@@ -83,6 +87,8 @@ class Heartbeats:
         self._timetable = Timetable()
         self._steady: list[dict[str, None]] = [{} for _ in _PHASES_S]
         """The steady feeds, by their phase."""
+        self._waiting: dict[str, None] = {}
+        """The steady feeds whose turn has come."""
 
     def add(
         self,
@@ -121,12 +127,9 @@ class Heartbeats:
         """Send the heartbeats due since the wall-clock second ``since_s``, yielding to the loop between batches."""
         interval_s = self._idle_interval_s()
         has_stepped_back = now_s <= since_s
-        idle = [
-            name
-            for phase_s, names in enumerate(self._steady)
-            if has_stepped_back or _next_turn_s(since_s, phase_s, interval_s) <= now_s
-            for name in names
-        ]
+        for phase_s, names in enumerate(self._steady):
+            if has_stepped_back or _next_turn_s(since_s, phase_s, interval_s) <= now_s:
+                self._waiting |= names
         due = []
         for name in self._timetable.take(INT64_MAX if has_stepped_back else now_s):
             if (entry := self._entries.get(name)) is None:
@@ -138,7 +141,14 @@ class Heartbeats:
         await self._send_all(due)
         for name in due:
             self._schedule(name, now_s, interval_s)
-        await self._send_all(idle)
+        await self._send_all(self._take_waiting(max(1, now_s - since_s)))
+
+    def _take_waiting(self, seconds: int) -> list[str]:
+        count = seconds * max(_STEADY_A_SECOND, len(self._entries) // _PASS_SECONDS_MAX)
+        names = list(islice(self._waiting, count))
+        for name in names:
+            del self._waiting[name]
+        return names
 
     async def _send_all(self, names: list[str]) -> None:
         for start in range(0, len(names), _AT_ONCE):

@@ -34,6 +34,7 @@ from relay.eventlog import EventLog
 from relay.model.kinds.feeds import feed_fault
 from relay.model.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, TICK
 from relay.model.periods import MINUTE_NS
+from relay.observability.garbage import LongLivedObjects
 from relay.protocol.codes import ErrorCode
 from relay.protocol.deadlines import RELEASE_NS
 from relay.protocol.recordings import FEED_STARTING
@@ -90,6 +91,7 @@ class LiveService:
         self._by_key: dict[JobKey, Attempt] = {}
         self._tasks: dict[str, asyncio.Task[Any]] = {}
         self._failures: dict[str, tuple[str, int]] = {}
+        self._long_lived = LongLivedObjects()
         self._scheduler = FeedScheduler()
         self._heartbeats = Heartbeats(shared)
         self._witnesses = MuteChannelMonitor(self._feed_of, clock, shared.counters)
@@ -266,6 +268,7 @@ class LiveService:
     async def _run_attempt(self, key: JobKey, ticker: str, name: str, attempt: Attempt) -> JobResult:
         feed = attempt.feed
         self._by_key[key] = attempt
+        self._long_lived.on_added()
         if (channel := attempt.channel()) is not None:
             self._witnesses.add(channel)
         try:
@@ -280,6 +283,7 @@ class LiveService:
             return await attempt.wait()
         finally:
             del self._by_key[key]
+            self._long_lived.on_ended()
             self._heartbeats.remove(name)
             self._ages_ms.pop(name, None)
             self._witnesses.remove(name)

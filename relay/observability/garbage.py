@@ -6,7 +6,43 @@ import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-__all__ = ["gc_paused_for_imports", "reduce_gc_frequency"]
+__all__ = ["LongLivedObjects", "gc_paused_for_imports", "reduce_gc_frequency"]
+
+_FROZEN_AT_ONCE = 1_000
+
+
+class LongLivedObjects:
+    """Keeps many items with many objects each, such as feeds, out of full collections, which would take seconds.
+
+    The reference cycles of a frozen item are not collected after it has ended. So all are unfrozen once more items have
+    ended than are left.
+    """
+
+    def __init__(self) -> None:
+        self._running = 0
+        self._unfrozen = 0
+        self._ended = 0
+        self._is_frozen = False
+
+    def on_added(self) -> None:
+        """Count a new item, and freeze the objects of every thousand."""
+        self._running += 1
+        self._unfrozen += 1
+        if min(self._unfrozen, self._running) >= _FROZEN_AT_ONCE:
+            gc.collect()
+            gc.freeze()
+            self._unfrozen = 0
+            self._is_frozen = True
+
+    def on_ended(self) -> None:
+        """Count an item that has ended."""
+        self._running -= 1
+        self._ended += self._is_frozen
+        if self._ended > self._running:
+            gc.unfreeze()
+            self._unfrozen = self._running
+            self._ended = 0
+            self._is_frozen = False
 
 
 def reduce_gc_frequency() -> None:

@@ -28,7 +28,7 @@ _LOG = structlog.get_logger(__name__)
 _LATE_NS = 3 * 10**9
 _CLOCK_STEP_NS = SECOND_NS // 10
 _CHECK_INTERVAL_MAX_NS = 30 * SECOND_NS
-_AT_ONCE = 64
+_AT_ONCE = 256
 _BOOK_WAIT_NS = 6 * SECOND_NS
 """How long quotes after an unconfirmed silence wait for a book update to confirm it before they are stored."""
 _ONE_CHECK_NS = 3 * SECOND_NS // 2

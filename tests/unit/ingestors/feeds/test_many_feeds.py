@@ -1,8 +1,10 @@
 """What keeps thousands of feeds cheap, and in which order their books start."""
 
 import asyncio
+from collections import Counter
 from contextlib import nullcontext
 from functools import partial
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
@@ -14,7 +16,7 @@ from ingestors.feeds.heartbeats import Heartbeats
 from ingestors.feeds.witnesses.channel import WatchedChannel
 from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
 from relay.model.scaled import INT64_MAX
-from relay.observability import Counters
+from relay.observability import Counters, garbage
 from relay.protocol.v1.market_pb2 import Heartbeat
 from tests.support.exchanges.stand_in import in_loop
 from tests.support.feeds.lane_frames import SYMBOL, levels
@@ -62,6 +64,30 @@ def test_the_resting_feeds_of_another_kind_have_a_second_of_their_own():
     [(earlier, later)] = set(map(tuple, beats(MANY, range(20), is_trades=False).values()))
     assert later - earlier == 10
     assert earlier % 5
+
+
+def test_ten_thousand_steady_feeds_are_spread_over_seconds_and_keep_their_interval():
+    found = beats(10_000, range(60), is_trades=False).values()
+    assert {later - earlier for seconds in found for earlier, later in pairwise(seconds)} == {10}
+    assert max(Counter(second for seconds in found for second in seconds).values()) == 2_500
+
+
+def test_full_collections_skip_thousands_of_feeds_until_most_have_ended(monkeypatch):
+    calls = []
+    steps = {name: partial(calls.append, name) for name in ("collect", "freeze", "unfreeze")}
+    monkeypatch.setattr(garbage, "gc", SimpleNamespace(**steps))
+    feeds = garbage.LongLivedObjects()
+    for _ in range(2_000):
+        feeds.on_added()
+    for _ in range(1_000):
+        feeds.on_ended()
+    assert calls == ["collect", "freeze"] * 2
+    for _ in range(1_000):
+        feeds.on_ended()
+    for _ in range(5_000):
+        feeds.on_added()
+        feeds.on_ended()
+    assert calls[4:] == ["unfreeze"]
 
 
 def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
