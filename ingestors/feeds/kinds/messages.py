@@ -100,7 +100,7 @@ class MessageFeed(WitnessedFeed):
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self.gate.collect()
         now_ns = self._shared.monotonic_ns()
-        if self._stays_fresh(now_ns):
+        if self._engine.state is self._reported_phase and self._stays_fresh(now_ns):
             # The check then only follows the clocks, so the lane can stay open.
             self._engine.check(now_ns, self._shared.wall_ns())
         else:

@@ -159,6 +159,8 @@ class MuteChannelMonitor:
             if witness.levels is None or not one.watch.agrees(one.levels, witness.levels):
                 return False
             one.watch.on_other_channel_levels(one.levels, witness.levels, seen_ns, now_ns)
+            # The witness must not get its own evidence back, which would clear a later suspicion.
+            witness.compared_ns = max(witness.compared_ns, seen_ns)
             if one.needs_witness:
                 self._report_confirmed_silence(one, now_ns, self._clock.wall_ns() - self._clock.monotonic_ns())
         one.compared_ns = witness.watch.proved_ns
