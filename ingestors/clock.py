@@ -9,6 +9,8 @@ from dataclasses import dataclass
 
 __all__ = ["Clock", "system_clock"]
 
+_EARLY_NS = 5_000_000
+
 
 @dataclass(frozen=True, slots=True)
 class Clock:
@@ -23,6 +25,14 @@ class Clock:
     wall_ns: Callable[[], int]
     monotonic_ns: Callable[[], int]
     sleep_ns: Callable[[int], Awaitable[None]]
+
+    def time_to_next_period_ns(self, period_ns: int, phase_ns: int = 0) -> int:
+        """Return the time until the wall clock next reaches a multiple of ``period_ns`` plus ``phase_ns``.
+
+        Timers that use this fire together, and waking the process costs more than an idle timer does. A moment that is
+        almost reached is skipped, because timers may fire a little early.
+        """
+        return period_ns + _EARLY_NS - (self.wall_ns() + _EARLY_NS - phase_ns) % period_ns
 
 
 def system_clock() -> Clock:

@@ -438,7 +438,7 @@ class LiveConnections:
             except Exception:  # noqa: BLE001 - the next turn may do better; ending here would silence the exchange
                 self._counters.add(f"{self._prefix}.turns.failed")
                 _LOG.exception("live_turn_failed", exchange=self._exchange)
-            await self._clock.sleep_ns(self._timer_ns)
+            await self._clock.sleep_ns(self._clock.time_to_next_period_ns(self._timer_ns))
 
     def _on_timer(self) -> None:
         self.process_batches()

@@ -52,7 +52,7 @@ class FeedScheduler:
             del self._lanes[feed.gate.lane.native][ticker]
 
     def due(self) -> list[Feed]:
-        """Return the feeds whose timer has to be called."""
+        """Return the feeds whose timer has to be called. Those that a subscriber or a trigger uses come first."""
         for (freshness, stale_reason), feeds in self._idle.items():
             if freshness.stale_reason != stale_reason:
                 self._active.update(feeds)
@@ -61,7 +61,11 @@ class FeedScheduler:
             if feed.idle_while == feed.freshness.stale_reason:
                 del self._active[feed]
                 self._set_idle(feed)
-        return list(self._active)
+        return sorted(self._active, key=lambda feed: not feed.has_live_readers)
+
+    def is_active(self, feed: Feed) -> bool:
+        """Return whether a feed that :meth:`due` has returned is still registered."""
+        return feed in self._active
 
     def flush(self) -> int:
         """Flush the feeds whose log records are urgent; return how many had any."""

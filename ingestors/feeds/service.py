@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, cast
 
@@ -46,6 +46,7 @@ __all__ = ["LiveService"]
 _LOG = structlog.get_logger(__name__)
 _TURN_NS = 50_000_000
 _BUSY_TURN_NS = 10_000_000
+_TIMERS_AT_ONCE = 256
 _FLUSH_EVERY_NS = 250_000_000
 _FLUSH_PHASE_NS = 200_000_000
 """Tick batches reach the log just before the micro-batches of bars and triggers, which start on the quarter second."""
@@ -54,7 +55,6 @@ _FLUSHED_TICKERS_MAX = 250
 _HEARTBEAT_NS = 1_000_000_000
 _HEARTBEAT_PHASE_NS = 100_000_000
 """Offset of heartbeats from the full second: a bar is finalised by the first heartbeat after its end."""
-_EARLY_NS = 5_000_000
 _FLUSH_NS = 2_000_000_000
 _CUT_FLUSH_NS = 500_000_000
 """The wait for the log after a cut. It is short, because the successor starts only once the attempt has ended."""
@@ -330,13 +330,13 @@ class LiveService:
         try:
             while True:
                 try:
-                    self._run_timer_iteration(self._clock.monotonic_ns())
+                    await self._run_timer_iteration(self._clock.monotonic_ns())
                 except Exception:  # noqa: BLE001 - ending this task would stop every ticker for good
                     self._shared.counters.add("live.turns.failed")
                     _LOG.exception("live_turn_failed")
                     await self._clock.sleep_ns(_HEARTBEAT_NS)
                 await self._clock.sleep_ns(
-                    self._time_to_next_period_ns(_TURN_NS) if self._shared.forwarder.is_direct else _BUSY_TURN_NS
+                    self._clock.time_to_next_period_ns(_TURN_NS) if self._shared.forwarder.is_direct else _BUSY_TURN_NS
                 )
         finally:
             preparing.cancel()
@@ -345,7 +345,7 @@ class LiveService:
     async def _send_heartbeats(self) -> None:
         now_s = 0
         while True:
-            await asyncio.sleep(self._time_to_next_period_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
+            await asyncio.sleep(self._clock.time_to_next_period_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
             since_s = now_s
             now_s = self._clock.wall_ns() // _HEARTBEAT_NS
             self._process_batches()
@@ -383,14 +383,7 @@ class LiveService:
             self._heartbeats.activate(name)
             self._witnesses.activate(name)
 
-    def _time_to_next_period_ns(self, period_ns: int, phase_ns: int = 0) -> int:
-        """Return the time until the wall clock next reaches a multiple of ``period_ns`` plus ``phase_ns``.
-
-        A moment that is almost reached is skipped, because timers may fire a little early.
-        """
-        return period_ns + _EARLY_NS - (self._clock.wall_ns() + _EARLY_NS - phase_ns) % period_ns
-
-    def _run_timer_iteration(self, now_ns: int) -> None:
+    async def _run_timer_iteration(self, now_ns: int) -> None:
         self._shared.pauses.on_running(now_ns)
         self._shared.sink.turn(now_ns)
         self._shared.warnings.on_timer(now_ns)
@@ -399,20 +392,36 @@ class LiveService:
         for topic, is_on in changes:
             self._on_subscription(topic, is_on=is_on)
         due = self._scheduler.due()
-        for feed in due:
-            feed.on_timer(now_ns)
-        if any(feed.is_stale and self._attempts[feed.output.feed_name].role.standby is not None for feed in due):
+        await self._run_feed_timers(due, now_ns)
+        if any(feed.is_stale and self._has_standby(feed) for feed in due):
             for attempt in self._by_key.values():
                 attempt.check_standby()
         self._flush(now_ns)
         self._shared.counters.set("live.tickers", len(self._attempts))
         self._shared.forwarder.turn()
 
+    async def _run_feed_timers(self, due: Sequence[Feed], now_ns: int) -> None:
+        """Yield to the sockets between batches.
+
+        One pass over thousands of feeds would make their connections stale, and that would make all of them due again.
+        """
+        for index, feed in enumerate(due):
+            if index and index % _TIMERS_AT_ONCE == 0:
+                await asyncio.sleep(0)
+                now_ns = self._clock.monotonic_ns()
+                self._shared.pauses.on_running(now_ns)
+            if self._scheduler.is_active(feed):
+                feed.on_timer(now_ns)
+
+    def _has_standby(self, feed: Feed) -> bool:
+        attempt = self._attempts.get(feed.output.feed_name)
+        return attempt is not None and attempt.role.standby is not None
+
     def _flush(self, now_ns: int) -> None:
         if now_ns >= self._flush_due_ns or not self._shared.is_batched:
             flushed = self._scheduler.flush()
             self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
-            self._flush_due_ns += self._time_to_next_period_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
+            self._flush_due_ns += self._clock.time_to_next_period_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
 
     def _on_subscribers_changed(self, topics: set[bytes]) -> None:
         """Notify the feeds whose topics may start with one of these prefixes that their subscribers have changed."""

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
+from itertools import count
 
 import structlog
 from google.protobuf.message import Message
@@ -58,6 +59,8 @@ _ROUNDS_UNSENT_MAX = 2
 """The most unsent heartbeats per job, so that a returning broker need not read hours of them first."""
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
+_MESSAGES_AT_ONCE = 512
+"""How many messages of any type are sent, or received, before yielding to the exchanges' connections."""
 _COMMANDS_AT_ONCE = 64
 """How many broker commands, such as takeovers, are handled before yielding to the exchanges' connections.
 
@@ -372,7 +375,9 @@ class Worker:
 
     async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
         orders = 0
-        while True:
+        for received in count(1):
+            if received % _MESSAGES_AT_ONCE == 0:
+                await asyncio.sleep(0)
             # Try a non-blocking receive first. It is far cheaper than awaiting, and thousands of feeds may start at
             # once.
             frames = receive(sockets[manager]) or await sockets[manager].recv_multipart()
@@ -399,7 +404,9 @@ class Worker:
                         await asyncio.sleep(0)
 
     async def _send(self, sockets: list[AsyncSocket]) -> None:
-        while True:
+        for sent in count(1):
+            if sent % _MESSAGES_AT_ONCE == 0:
+                await asyncio.sleep(0)
             message = await self._outbox.get()
             self._unsent_offers -= isinstance(message, work_pb2.WorkerReady)
             frames = encode(message)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 
 from relay.protocol.recordings import FEED_STARTING
 
@@ -11,19 +12,34 @@ __all__ = ["LATE", "is_startup_status", "reason_grouping_key"]
 LATE = "the exchange's messages arrive 3 s late or more"
 _PREFIX = re.compile(r"^(?:UNAVAILABLE: |no book: |no connection to the exchange: )+")
 _NUMBER = re.compile(r"(?<!http )\b\w*\d[\w.,]*")
-_SEPARATORS = re.compile(r"[-/_]")
+_CACHED_REASONS = 256
+"""In an outage, thousands of feeds have the same few reasons."""
 
 
 def reason_grouping_key(reason: str, ticker: str) -> str:
     """Return a grouping key, not for display: the reason without its ticker and numbers, except an HTTP status."""
-    text = _SEPARATORS.sub("", _PREFIX.sub("", reason)).lower()
-    name = _SEPARATORS.sub("", ticker).lower()
+    text = _normalized(reason)
+    name = _without_separators(ticker)
     pair = name.rpartition(".")[0].partition(":")[0]
     for own in filter(None, (name, pair)):
         text = text.replace(own, "")
-    return _NUMBER.sub("", text)
+    return _without_numbers(text)
 
 
 def is_startup_status(reason: str) -> bool:
     """Return whether a feed's status text only names a start-up step, such as "connecting", and no failure."""
     return _PREFIX.sub("", reason).startswith((FEED_STARTING, "connecting", "waiting for"))
+
+
+@lru_cache(_CACHED_REASONS)
+def _normalized(reason: str) -> str:
+    return _without_separators(_PREFIX.sub("", reason))
+
+
+@lru_cache(_CACHED_REASONS)
+def _without_numbers(text: str) -> str:
+    return _NUMBER.sub("", text)
+
+
+def _without_separators(text: str) -> str:
+    return text.replace("-", "").replace("/", "").replace("_", "").lower()

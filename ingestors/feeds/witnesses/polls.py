@@ -54,6 +54,7 @@ class PricePolls:
         self._counters = counters
         self._task: asyncio.Task[None] | None = None
         self._due_ns = INT64_MAX
+        self._unanswered = 0
         self.channels: dict[str, ChannelEvidence] = {}
         self.asked_ns = INT64_MAX
 
@@ -78,10 +79,12 @@ class PricePolls:
             now_ns = self._clock.monotonic_ns()
             if not (due := self._due_channels(now_ns)):
                 break
+            requests = self._requests(due, now_ns)
             self.asked_ns = now_ns
+            self._unanswered = len(requests)
             try:
                 with needed_as(Need.WITNESS):
-                    await asyncio.gather(*(self._fetch(group, now_ns) for group in self._requests(due, now_ns)))
+                    await asyncio.gather(*(self._fetch(group, now_ns) for group in requests))
             finally:
                 self.asked_ns = INT64_MAX
             await self._clock.sleep_ns(self._prices.pause_ns)
@@ -127,6 +130,10 @@ class PricePolls:
         except (RelayError, ValueError, LookupError, TypeError) as error:
             self._counters.add("live.best_prices.polls_failed")
             _LOG.warning("poll_failed", ticker=asked[0].ticker, reason=str(error)[:200])
+        self._unanswered -= 1
+        if not self._unanswered:
+            # Comparing thousands of channels takes a busy process seconds, which must not count as a late answer.
+            self.asked_ns = INT64_MAX
         for start in range(0, len(asked), _AT_ONCE):
             now_ns = self._clock.monotonic_ns()
             for one in asked[start : start + _AT_ONCE]:

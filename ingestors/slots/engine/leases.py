@@ -41,7 +41,7 @@ from relay.model.periods import MILLISECOND_NS, SECOND_NS
 from relay.model.ranges import Range, to_wire
 from relay.model.scaled import INT64_MAX
 from relay.protocol.codes import ErrorCode
-from relay.protocol.deadlines import KEEPALIVE_NS, LEASE_NS, RELEASE_NS, WORK_HEARTBEAT_NS
+from relay.protocol.deadlines import KEEPALIVE_NS, LEASE_NS, RELEASE_NS
 from relay.protocol.reasons import is_startup_status
 from relay.protocol.recordings import FEED_STARTING
 from relay.protocol.topics import feed_name
@@ -59,6 +59,10 @@ _HANDOVER_ANSWER_NS = 5 * SECOND_NS
 """How long a shutdown waits for the manager's answer before it skips the handover."""
 _BROKER_SILENT_NS = SECOND_NS
 """The manager's silence after which feeds stop relying on standbys, since a takeover needs the manager."""
+_HEARTBEATS_AT_ONCE = 2_000
+"""The most heartbeats of one timer call. No socket is read while they are built."""
+_UNANSWERED_AT_ONCE = 250
+"""The same while the manager is silent, when heartbeats of all feeds would take the time that their messages need."""
 _Control = work_pb2.IngestorControl
 
 
@@ -189,7 +193,7 @@ class SlotEngine:
         """Expire leases, send the heartbeats and offers that are due, and advance a shutdown."""
         self._pauses.on_running(now_ns)
         commands = self._stop_jobs_without_lease(now_ns)
-        if self._unanswered_since_ns is not None and now_ns - self._unanswered_since_ns >= _BROKER_SILENT_NS:
+        if self._is_broker_silent(now_ns):
             commands += self._drop_standbys(now_ns)
         commands += self._check_shutdown_handover(now_ns)
         self._send_keepalive(now_ns)
@@ -217,7 +221,7 @@ class SlotEngine:
         # missing data.
         if job.is_realtime and job.notice != text and _is_urgent(job, text):
             job.faults_reported = job.faults_reported + 1 if text else 0
-            self._reports.mark_due_now(job)
+            self._reports.mark_due_soon(job)
         if job.notice != text or job.log_error != log_error:
             job.has_changed = True
             self._reports.mark_news(job)
@@ -622,8 +626,11 @@ class SlotEngine:
         renewals = self._reports.renew_shared(sender) if self._shares_leases else []
         steady: list[RunningJob] = []
         others: list[RunningJob] = []
-        for job in self._reports.due(now_ns - WORK_HEARTBEAT_NS):
+        heartbeats_max = _UNANSWERED_AT_ONCE if self._is_broker_silent(now_ns) else _HEARTBEATS_AT_ONCE
+        for job in self._reports.due(now_ns):
             (steady if self._renews_many and job.is_steady else others).append(job)
+            if len(others) == heartbeats_max:
+                break
         renewals += build_lease_renewals(steady, sender)
         self._reports.sent(steady, now_ns)
         if renewals:
@@ -643,6 +650,9 @@ class SlotEngine:
         if jobs:
             self._mark_awaiting_answer(now_ns)
         return commands
+
+    def _is_broker_silent(self, now_ns: int) -> bool:
+        return self._unanswered_since_ns is not None and now_ns - self._unanswered_since_ns >= _BROKER_SILENT_NS
 
     def _mark_awaiting_answer(self, now_ns: int) -> None:
         if self._unanswered_since_ns is None:

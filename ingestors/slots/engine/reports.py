@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import takewhile
+from itertools import islice, takewhile
 
 from ingestors.slots.engine.job_state import JobKey, RunningJob
+from relay.model.periods import SECOND_NS
 from relay.model.ranges import to_wire
 from relay.protocol.deadlines import WORK_HEARTBEAT_NS
 from relay.protocol.v1 import work_pb2
@@ -16,6 +17,8 @@ _RENEWED_MAX = 2_000
 """The most feeds that one lease renewal names or has the progress of, which keeps it below 150 kB."""
 _UNANSWERED_MAX = 2
 """After this many unanswered renewals the shared lease expires, and only their own heartbeats get feeds adopted."""
+_CHANGES_A_SECOND = 1_000
+"""How many changed feeds leave the shared lease to report. An outage may change all, and must not overload a part."""
 
 
 class ReportSchedule:
@@ -26,6 +29,9 @@ class ReportSchedule:
         self._urgent: dict[JobKey, RunningJob] = {}
         self._shared: dict[int, RunningJob] = {}
         """The feeds of the shared lease, by slot id."""
+        self._changed: dict[int, RunningJob] = {}
+        """The feeds of the shared lease that wait for their turn to report a change."""
+        self._changes_taken_ns = 0
         self._with_news: dict[int, RunningJob] = {}
         self._left_slots: list[int] = []
         self._sequence = 0
@@ -51,6 +57,13 @@ class ReportSchedule:
         job.has_changed = True
         self._urgent[job.key] = job
 
+    def mark_due_soon(self, job: RunningJob) -> None:
+        """Make a job's heartbeat due at once, unless very many are. It keeps the shared lease while it waits."""
+        if job.slot_id in self._shared:
+            self._changed[job.slot_id] = job
+        else:
+            self.mark_due_now(job)
+
     def mark_news(self, job: RunningJob) -> None:
         """Make the next renewal of the shared lease visit a job that has advanced or changed."""
         if job.slot_id in self._shared:
@@ -68,7 +81,8 @@ class ReportSchedule:
             return []
         self._unanswered_count = 0 if self._answered_sequence == self._sequence else self._unanswered_count + 1
         for job in [job for job in self._with_news.values() if job.has_changed]:
-            self.mark_due_now(job)
+            self.mark_due_soon(job)
+        self._take_changed(sender.sent_at)
         if self._unanswered_count >= _UNANSWERED_MAX:
             self.end_shared()
         is_first = self._unanswered_count > 0 or not self._shared
@@ -94,10 +108,12 @@ class ReportSchedule:
         for job in list(self._shared.values()):
             self.mark_due_now(job)
 
-    def due(self, until_ns: int) -> list[RunningJob]:
-        """Return the jobs with an urgent change, or whose last heartbeat was at or before ``until_ns``."""
-        old = takewhile(lambda job: job.heartbeat_ns <= until_ns, self._by_age.values())
-        return [*self._urgent.values(), *(job for job in old if job.key not in self._urgent)]
+    def due(self, now_ns: int) -> Iterator[RunningJob]:
+        """Yield the jobs with an urgent change, then those whose last heartbeat is an interval old."""
+        self._take_changed(now_ns)
+        yield from self._urgent.values()
+        old = takewhile(lambda job: now_ns - job.heartbeat_ns >= WORK_HEARTBEAT_NS, self._by_age.values())
+        yield from (job for job in old if job.key not in self._urgent)
 
     def sent(self, jobs: Iterable[RunningJob], now_ns: int) -> None:
         """Record that these jobs' heartbeats were sent."""
@@ -109,6 +125,14 @@ class ReportSchedule:
             job.heartbeat_ns = now_ns
             self._urgent.pop(job.key, None)
             self._by_age[job.key] = self._by_age.pop(job.key)
+
+    def _take_changed(self, now_ns: int) -> None:
+        since_ns = max(self._changes_taken_ns, now_ns - SECOND_NS)
+        allowed = max(0, now_ns - since_ns) * _CHANGES_A_SECOND // SECOND_NS
+        taken = list(islice(self._changed.values(), allowed))
+        self._changes_taken_ns = since_ns + len(taken) * SECOND_NS // _CHANGES_A_SECOND
+        for job in taken:
+            self.mark_due_now(job)
 
     def _share_steady_feeds(self, now_ns: int) -> list[RunningJob]:
         steady = [job for job in self._by_age.values() if job.is_steady]
@@ -123,6 +147,7 @@ class ReportSchedule:
         if job.slot_id in self._shared:
             job.lease_until_ns = self.lease_until_ns(job)
             self._by_age[job.key] = self._shared.pop(job.slot_id)
+            self._changed.pop(job.slot_id, None)
             self._with_news.pop(job.slot_id, None)
             self._left_slots.append(job.slot_id)
 

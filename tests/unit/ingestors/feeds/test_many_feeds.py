@@ -11,7 +11,7 @@ import pytest
 
 from ingestors.engine.request_plan import Need
 from ingestors.exchanges.snapshot_turns import BookDemand, SnapshotTurns
-from ingestors.feeds import feed_log
+from ingestors.feeds import feed_log, service
 from ingestors.feeds.engine.values import Connected, Disconnected, LostCause
 from ingestors.feeds.heartbeats import Heartbeats
 from ingestors.feeds.witnesses.channel import WatchedChannel
@@ -19,9 +19,12 @@ from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
 from relay.model.scaled import INT64_MAX
 from relay.observability import Counters, garbage
 from relay.protocol.v1.market_pb2 import Heartbeat
+from tests.support.exchanges.limited_binance import LimitedBinance
 from tests.support.exchanges.stand_in import in_loop
 from tests.support.feeds.lane_frames import SYMBOL, levels
 from tests.support.feeds.lane_ingestor import START_NS, Ingestor
+from tests.support.feeds.limited_ingestor import Recorder
+from tests.support.virtual_time import elapse, virtually
 
 SECOND_NS = 10**9
 MANY = 1_001
@@ -371,3 +374,24 @@ def test_the_wait_for_a_snapshot_follows_the_real_pace_while_snapshots_arrive():
         return waits
 
     assert asyncio.run(scenario()) == [300, 1]
+
+
+@virtually(0.05)
+async def test_the_timers_of_many_feeds_let_the_loop_run_and_begin_with_the_feeds_in_use(monkeypatch):
+    def on_timer(feed, _now_ns):
+        steps.append(feed.has_live_readers)
+        feed.idle_while = ""
+        asyncio.get_running_loop().call_soon(steps.append, "loop")
+
+    steps = []
+    monkeypatch.setattr(service, "_TIMERS_AT_ONCE", 2)
+    with LimitedBinance(4).serving() as server:
+        async with Recorder(server, {"tick": 4}) as recorder:
+            await elapse(3)
+            for index, attempt in enumerate(recorder.service.attempts.values()):
+                attempt.feed.on_timer = partial(on_timer, attempt.feed)
+                attempt.feed.has_live_readers = index == 3
+                attempt.feed.idle_while = None
+                attempt.feed.on_activated()
+            await elapse(0.2)
+    assert steps[:6] == [True, False, "loop", "loop", False, False]

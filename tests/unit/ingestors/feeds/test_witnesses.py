@@ -3,9 +3,11 @@
 from types import SimpleNamespace
 
 from ingestors.exchanges.definition import BestPrices
-from ingestors.feeds.engine.witness import BestLevels
-from ingestors.feeds.witnesses.channel import WatchedChannel
+from ingestors.feeds.engine.witness import QUOTE_RULES, BestLevels, MuteChannelDetector
+from ingestors.feeds.witnesses.channel import ChannelEvidence, WatchedChannel
 from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
+from ingestors.feeds.witnesses.polls import PricePolls
+from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
 from relay.protocol.v1.book_pb2 import Quote
 from tests.support.feeds.live import listing
@@ -108,3 +110,23 @@ async def test_equal_prices_without_amounts_do_not_confirm_the_silence_of_a_mark
         await elapse(1)
     witnesses.close()
     assert [ticker for ticker, feed in feeds.items() if feed.is_doubted] == ["TRADING/USD.X"]
+
+
+@virtually(0.05)
+async def test_a_poll_counts_as_answered_while_its_channels_are_compared():
+    async def fetch(_listings):
+        asked.append(polls.asked_ns)
+        return []
+
+    asked = []
+    prices = BestPrices(fetch)
+    polls = PricePolls(prices, lambda *_: asked.append(polls.asked_ns), CLOCK, Counters())
+    channel = WatchedChannel(listing("A/USD.X"), "quote", SilentFeed(), "X", prices, False, *[ignore] * 5)
+    watch = MuteChannelDetector(QUOTE_RULES, 0)
+    polls.channels["a"] = ChannelEvidence("a", channel, watch, "A/USD.X", True, 0, heard=1)
+    polls.schedule(polls.channels["a"])
+    began_ns = CLOCK.monotonic_ns()
+    polls.start_if_due(began_ns)
+    await elapse(1)
+    polls.close()
+    assert asked == [began_ns, INT64_MAX]

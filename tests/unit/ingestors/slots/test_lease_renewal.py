@@ -3,7 +3,7 @@
 import pytest
 from google.protobuf.message import Message
 
-from ingestors.slots.engine import reports
+from ingestors.slots.engine import leases, reports
 from ingestors.slots.engine.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker, SetInUse
 from ingestors.slots.engine.leases import SlotEngine
 from ingestors.slots.engine.log_watermark import LoggedPosition
@@ -280,3 +280,26 @@ def test_a_feed_that_ends_for_its_standby_without_a_manager_goes_on_from_its_own
         link.now_ns += SECOND
         link.carry(link.engine.on_timer(link.now_ns))
     assert (key in link.engine.running, link.cancelled) == (True, [])
+
+
+def test_after_an_outage_feeds_report_in_turn_and_keep_their_leases_meanwhile(monkeypatch):
+    link = Link()
+    link.seconds(10)
+    monkeypatch.setattr(reports, "_CHANGES_A_SECOND", 1)
+    for key in link.keys.values():
+        link.engine.on_notice(key, "no connection")
+    for _ in FEEDS:
+        assert sum(isinstance(one, work_pb2.WorkHeartbeat) for one in link.seconds(1)) == 1
+    assert {link.realtime.problem_of(feed) for feed in FEEDS} == {"no connection"}
+    assert (link.cancelled, link.engine.counts.started) == ([], len(FEEDS))
+
+
+def test_a_silent_manager_gets_few_heartbeats_at_once_and_each_feed_has_its_turn(monkeypatch):
+    link = Link()
+    monkeypatch.setattr(leases, "_UNANSWERED_AT_ONCE", 2)
+    seconds = []
+    for second in range(1, 41):
+        sent = [one.message for one in link.engine.on_timer(link.now_ns + second * SECOND)]
+        seconds.append([one.job_id for one in sent if isinstance(one, work_pb2.WorkHeartbeat)])
+    assert max(map(len, seconds)) == 2
+    assert len(set().union(*seconds)) == len(FEEDS)
