@@ -80,15 +80,11 @@ async def sync_budgets_with_neighbors(
     try:
         while True:
             own = _current_usage(exchanges, clock)
-            try:
-                await asyncio.to_thread(_write_usage_file, path, own, ".draft")
-            except OSError as error:
-                if not is_reported:
-                    _LOG.warning("address_not_shared", folder=str(folder), reason=error.strerror)
+            error, others = await asyncio.to_thread(_write_and_read, path, own, ended)
+            if error is not None and not is_reported:
+                _LOG.warning("address_not_shared", folder=str(folder), reason=error.strerror)
                 is_reported = True
-            _apply_neighbor_usage(
-                await asyncio.to_thread(_read_neighbor_usage, path, own, ended), exchanges, clock.monotonic_ns()
-            )
+            _apply_neighbor_usage(others, exchanges, clock.monotonic_ns())
             await clock.sleep_ns(_EVERY_NS)
     finally:
         last = _current_usage(exchanges, clock)
@@ -113,6 +109,16 @@ def _current_usage(exchanges: Mapping[str, Exchange], clock: Clock) -> _Usage:
         },
         clock.wall_ns(),
     )
+
+
+def _write_and_read(path: Path, own: _Usage, ended: _EndedUsages) -> tuple[OSError | None, list[_Usage]]:
+    """Write this process's usage, and return the error of that and the others' usage."""
+    failure = None
+    try:
+        _write_usage_file(path, own, ".draft")
+    except OSError as error:
+        failure = error
+    return failure, _read_neighbor_usage(path, own, ended)
 
 
 def _write_usage_file(path: Path, note: _Usage, draft_suffix: str) -> None:

@@ -36,6 +36,7 @@ __all__ = [
     "low_space_message",
     "release_reserve_if_full",
     "remove_reserve",
+    "seconds_to_fill",
     "write_padded",
 ]
 
@@ -46,6 +47,7 @@ _STEP_INODES_MAX = 256
 _RESERVE_STEPS = 4
 RESERVE_FILE = "reserve"
 _CHECK_INTERVAL_S = 0.05
+_WRITTEN_BYTES_A_SECOND_MAX = 20 * 10**9
 _FLOOR_SHARE = 0.1
 _FLOOR_BYTES_MAX = 10 * 2**30
 
@@ -97,6 +99,11 @@ def low_space_message(folder: Path, need: SpaceNeed) -> str:
     if free_inodes < needed_inodes:
         return f"expected room for {needed_inodes:,} more files on the disk of {folder}, found {free_inodes:,} inodes"
     return ""
+
+
+def seconds_to_fill(folder: Path) -> float:
+    """Return the shortest time in which writes could fill the disk of a folder."""
+    return _free_and_total_bytes(folder)[0] / _WRITTEN_BYTES_A_SECOND_MAX
 
 
 def floor_bytes(total_bytes: int) -> int:

@@ -34,7 +34,7 @@ _READ_AHEAD_CONFIG = {
     "fetch.queue.backoff.ms": 20,
 }
 """Bounds of the read-ahead: a few seconds at thousands of ticks a second."""
-_PATIENT_CONFIG = {"fetch.min.bytes": 512 * 1024, "fetch.wait.max.ms": 500}
+_PATIENT_CONFIG = {"fetch.min.bytes": 512 * 1024, "fetch.wait.max.ms": 1_000}
 _PROMPT_CONFIG = {"fetch.min.bytes": 1, "fetch.wait.max.ms": 2_000}
 """A record ends the wait at once, and each empty fetch costs Kafka a millisecond.
 

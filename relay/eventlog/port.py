@@ -206,7 +206,7 @@ class EventLog(Protocol):
 
         Args:
             starts: first offset by topic and partition.
-            is_patient: allow records to arrive up to half a second late, which needs far fewer requests.
+            is_patient: allow records to arrive up to a second late, which needs far fewer requests.
         """
 
     def start_offsets(self, topic: str) -> Sequence[int]:

@@ -18,13 +18,14 @@ import threading
 import time
 from pathlib import Path
 
-from relay.disk.room import SpaceNeed, low_space_message
+from relay.disk.room import SpaceNeed, low_space_message, seconds_to_fill
 from relay.observability.orphan import watch_parent
 
 __all__ = ["main"]
 
 _PR_SET_PDEATHSIG = 1
-_DISK_CHECK_INTERVAL_S = 0.02
+_DISK_CHECK_MIN_S = 0.02
+_DISK_CHECK_MAX_S = 0.5
 
 
 def main(arguments: list[str]) -> int:
@@ -63,7 +64,7 @@ def main(arguments: list[str]) -> int:
 
 def _kill_when_disk_full(child: subprocess.Popen[bytes], disk: Path) -> None:
     while not (lack := low_space_message(disk, SpaceNeed.LOG_RUNNING)):
-        time.sleep(_DISK_CHECK_INTERVAL_S)
+        time.sleep(min(max(seconds_to_fill(disk), _DISK_CHECK_MIN_S), _DISK_CHECK_MAX_S))
     child.kill()
     _print_error(f"ended: {lack}")
 

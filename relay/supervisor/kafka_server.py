@@ -181,6 +181,8 @@ class KafkaServer:
             "-Xms64m",
             "-XX:+UseSerialGC",
             "-XX:TieredStopAtLevel=1",
+            # The counters for `jstat` wake the JVM twenty times a second.
+            "-XX:-UsePerfData",
             f"-Dlog4j2.configurationFile={self.folder / 'log4j2.properties'}",
             "-cp",
             f"{self.jars}/*",

@@ -101,6 +101,7 @@ class PublisherSink:
         self._links: list[_GatewayLink] = []
         self._poll_due_ns = 0
         self._batch: list[bytes] | None = None
+        self._batch_knows_readers = False
         self._is_read: dict[bytes, bool] = {}
         """Caches by topic whether it has a subscriber, until a subscription changes.
 
@@ -118,7 +119,7 @@ class PublisherSink:
 
     @property
     def knows_readers(self) -> bool:
-        return all(link.knows_readers for link in self._links)
+        return self._batch_knows_readers or all(link.knows_readers for link in self._links)
 
     def is_read(self, topic: bytes) -> bool:
         if (is_read := self._is_read.get(topic)) is None:
@@ -137,9 +138,11 @@ class PublisherSink:
     @contextmanager
     def batched(self) -> Iterator[None]:
         self._batch = records = list[bytes]()
+        self._batch_knows_readers = self.knows_readers
         try:
             yield
         finally:
+            self._batch_knows_readers = False
             self._batch = None
             self.publish_records(records)
 

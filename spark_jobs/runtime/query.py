@@ -30,7 +30,9 @@ __all__ = ["JobQuery", "start_query"]
 
 _LOG = structlog.get_logger(__name__)
 _TIMER_S = 0.5
-_VERIFY_EVERY = 10
+_CHECK_EVERY = 10
+_VERIFY_EVERY = 30
+"""In timer calls. A check of the end offsets takes one request, and notices most changes of a topic too."""
 _WAIT_S = 0.2
 _AHEAD_SHARE = 4
 """The driver reads ahead of Spark's planned offsets by at most the micro-batch limit divided by this.
@@ -190,9 +192,9 @@ class JobQuery:
                 if self._closing.wait(_TIMER_S):
                     return
                 self._runner.on_timer()
-                if turn % _VERIFY_EVERY == 0:
-                    self._check_topic_and_consumer()
-                if turn == _VERIFY_EVERY:
+                if turn % _CHECK_EVERY == 0:
+                    self._check_topic_and_consumer(verifies=turn % _VERIFY_EVERY == 0)
+                if turn == _CHECK_EVERY:
                     self._load_newest_record_time()
         except LogChangedError as error:
             self.error = self.error or error
@@ -210,10 +212,11 @@ class JobQuery:
         except RelayError as error:
             _LOG.debug("newest_record_not_read", job=self._name, error=str(error))
 
-    def _check_topic_and_consumer(self) -> None:
+    def _check_topic_and_consumer(self, *, verifies: bool) -> None:
         """Check for a replaced topic or a stuck consumer, neither of which wakes the loop that waits for records."""
         try:
-            self._runner.verify_periodically()
+            if verifies:
+                self._runner.verify_periodically()
             if time.monotonic() > self._due_s + _TIMER_S and self._runner.is_behind():
                 self._is_behind.set()
         except LogChangedError:

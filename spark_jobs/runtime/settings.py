@@ -110,7 +110,7 @@ class JobSettings(LogClientSettings):
         ge=1,
         le=600,
         description="how long live data is collected for one commit; "
-        "unset: 25 in an object store, where requests cost money",
+        "unset: 10 for over 1,000 quiet markets, and 25 in an object store, where requests cost money",
     )
     ticks_per_batch_max: int = Field(
         30_000,

@@ -10,6 +10,7 @@ from pyspark.sql import DataFrame
 from relay.eventlog import LogIdentity
 from relay.eventlog.cursor import LogCursor
 from relay.model.kinds.registry import KINDS, LOG_TOPICS
+from relay.protocol.deadlines import IDLE_HEARTBEAT_NS
 from relay.tables.catalog import TICKER_BUCKETS
 from relay.tables.iceberg.data_files import SHARED_PARTS_MIN
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
@@ -32,6 +33,7 @@ SINKS = {
 }
 """Maps each sink query's name to the data kinds in its log topic. A query is named after its first kind's table."""
 _BUSY_ROWS = 100_000
+_MANY_TICKERS = 1_000
 _FOLLOWED_TICKS_MAX = 1_200_000
 """The most ticks that the driver reads from the log itself, about 80 MB. Unused if ``driver_ticks_max`` is set."""
 _REREAD_MAX = 1_000
@@ -65,8 +67,18 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         self._refetch = RefetchRequests(context, name)
         self._holes = LostTradeTracker({})
         self._tables_sharing_files: set[str] = set()
+        self._has_many_small_series = False
         if TICKS_TABLE in self._series_tables:
             self.batch_lock = TICK_WRITERS.batch_lock
+
+    @property
+    def linger_ms(self) -> int:
+        """A commit of many tickers with few rows each costs mostly by its tickers, so it is made less often.
+
+        The complete time of their quiet feeds advances only at that interval anyway.
+        """
+        is_chosen = "ticks_trigger_seconds" in self.context.settings.model_fields_set
+        return IDLE_HEARTBEAT_NS // 1_000_000 if self._has_many_small_series and not is_chosen else 0
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics
@@ -114,6 +126,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         with commit_spans_around(pa.concat_tables([result.spans for result in results]), self._tables.merge_spans):
             self._commit_all_series(results, end)
         sink.advance_idle_offsets((*self._series_tables, *self._small_tables), end, behind_max=_REREAD_MAX)
+        self._has_many_small_series = _has_many_small_series(results)
         if TICKS_TABLE in self._series_tables:
             gaps = pa.concat_tables([result.rows[GAPS_TABLE] for result in results])
             self._refetch.update(self._holes.process((run for result in results for run in result.runs), gaps))
@@ -154,3 +167,10 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
 
     def save(self, cursors: Mapping[str, LogCursor]) -> None:
         self._sink.advance_idle_offsets((*self._series_tables, *self._small_tables), BatchEnd(0, cursors), behind_max=0)
+
+
+def _has_many_small_series(results: Sequence[SinkResult]) -> bool:
+    written = [one for result in results for one in result.written.values()]
+    with_rows = sum(len(pending.highest) for pending, _ in written)
+    with_spans = sum(len(result.spans["ticker"].unique()) for result in results)
+    return max(with_rows, with_spans) > _MANY_TICKERS and sum(rows for _, rows in written) <= _BUSY_ROWS

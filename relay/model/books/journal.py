@@ -9,6 +9,7 @@ Live feeds, captures and files all write through it, so it applies the rules of 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import cache
 from typing import NamedTuple
 
 from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrow_bounds_to_depth
@@ -247,10 +248,10 @@ class BookJournal:
             time_ns -= (time_ns - self._row_ns) % SECOND_NS
         self.advance(time_ns)
         self._row_ns = self._quiet_ns = time_ns
-        [body] = self._number_and_serialize(
-            self._header(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0)
-        )
-        self._store(body)
+        self._number += 1
+        head = self._header(BookUpdate.DELTA, time_ns)
+        head.number = self._number
+        self._store(head.SerializeToString() + _no_levels(*self._decimals))
 
     def set_clock_lead(self, lead_ns: int | None) -> None:
         """Set how far the connection's timestamps are ahead of the local clock; None if unknown."""
@@ -435,6 +436,12 @@ class BookJournal:
         self._room_bytes = _CHECKPOINT_RATIO * max(_CHECKPOINT_BYTES_MIN, sum(map(len, bodies)))
         for body in bodies:
             self._store(body)
+
+
+@cache
+def _no_levels(price_decimals: int, amount_decimals: int) -> bytes:
+    [encoded] = PriceLevels(price_decimals, amount_decimals).encode(0)
+    return encoded
 
 
 def _serialize_parts(head: BookUpdate, parts: Sequence[bytes], *, step: int) -> Iterator[bytes]:

@@ -81,3 +81,20 @@ def test_a_small_machine_divides_the_running_hour_a_quarter_of_a_million_rows_at
     assert {file.spec_id for file in files} == {0}
     assert sum(file.record_count for file in files) == 300_000
     assert not any(has_compact_name(file.file_path) for file in files), "the pieces are merged again later"
+
+
+@pytest.mark.parametrize(
+    ("tickers", "rows", "chosen", "linger_ms"),
+    [(10, 1, {}, 0), (11, 1, {}, 10_000), (11, 3, {}, 0), (11, 1, {"ticks_trigger_seconds": 5}, 0)],
+)
+def test_many_quiet_tickers_are_committed_less_often_by_default(world, monkeypatch, tickers, rows, chosen, linger_ms):
+    monkeypatch.setattr("spark_jobs.sink.job._MANY_TICKERS", 10)
+    monkeypatch.setattr("spark_jobs.sink.job._BUSY_ROWS", 30)
+    world.settings = world.settings.model_copy(update=chosen)
+    sink = DrivenJob(lambda: STREAMING_JOBS["quotes"](world.context()))
+    for ticker in TICKERS[:tickers]:
+        for number in range(1, rows + 1):
+            quote = Quote(ticker=ticker, number=number, timestamp=BASE_NS + number, received_at=BASE_NS, **LEVELS)
+            world.log.append(KINDS["quote"].log_topic, key=ticker.encode(), value=record(quote))
+    sink.turn()
+    assert sink.job.linger_ms == linger_ms
