@@ -5,6 +5,7 @@ from __future__ import annotations
 import zlib
 from collections.abc import Iterator
 from decimal import Decimal
+from functools import lru_cache
 
 import numpy as np
 
@@ -23,12 +24,17 @@ __all__ = [
     "mark_price",
     "next_funding_ns",
     "open_interest",
+    "predicted_funding_rate",
     "price_candles",
     "settlements",
 ]
 
 _INTEREST_OCTAVES = ((40, 300_000), (400, 1_500_000), (7_000, 5_000_000), (300_000, 20_000_000))
 """Seconds between random points, and their amplitude."""
+_FUNDING_OCTAVES = ((20, 500), (170, 2_000), (1_900, 5_000))
+_CONVERGENCE_NS = 600 * SECOND_NS
+_INVERSE_INTEREST_FACTOR = 15
+"""An inverse contract counts whole dollars, of which about a billion are open."""
 _FOUR_HOUR_FUNDING_FROM_NS = 1_735_689_600 * 10**9
 """The start of 2025, from when the simulated ETH perpetuals settle funding every four hours."""
 
@@ -53,6 +59,22 @@ def funding_rate(source: MarketSource, settlement_ns: int) -> str:
     return fixed_text(rate // 8 if traits.is_funded_hourly else rate, 8)
 
 
+def predicted_funding_rate(source: MarketSource, time_ns: int) -> str:
+    """Return the rate that is announced for the next settlement. With traits it drifts, and ends at the settled one."""
+    settlement_ns = next_funding_ns(source, time_ns)
+    settled = funding_rate(source, settlement_ns)
+    traits = source.listing.traits
+    if traits is None:
+        return settled
+    drift = _drift(traits, "funding", _FUNDING_OCTAVES, time_ns)
+    left_ns = settlement_ns - time_ns
+    if traits.is_funded_hourly:
+        drift //= 8
+        left_ns %= HOUR_NS
+    error = round(drift * min(1, left_ns / _CONVERGENCE_NS))
+    return fixed_text(int(Decimal(settled).scaleb(8)) + error, 8)
+
+
 def settlements(
     source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_hourly: bool = False
 ) -> Iterator[tuple[int, str]]:
@@ -75,13 +97,26 @@ def open_interest(source: MarketSource, time_ns: int) -> str:
     listing = source.listing
     if listing.traits is None:
         return fixed_text(80_000_000 + source.position_at(time_ns + 1) % 1_000_000, listing.size_decimals)
-    units = 80_000_000
-    for seconds, amplitude in _INTEREST_OCTAVES:
+    units = 80_000_000 + _drift(listing.traits, "interest", _INTEREST_OCTAVES, time_ns)
+    if listing.settle == listing.base:
+        units *= _INVERSE_INTEREST_FACTOR
+    contracts = round(units * listing.traits.size_percent // 100 / listing.traits.contract_size)
+    return fixed_text(contracts, listing.size_decimals)
+
+
+def _drift(traits: MarketTraits, purpose: str, octaves: tuple[tuple[int, int], ...], time_ns: int) -> int:
+    """Return continuous noise around zero."""
+    units = 0
+    for seconds, amplitude in octaves:
         knot, inside = divmod(time_ns // SECOND_NS, seconds)
-        key = random_stream_key(0, listing.traits.name, f"interest {seconds}")
-        left, right = draw(key, np.array([knot, knot + 1]), 2 * amplitude).tolist()
+        left, right = _knot_values(traits.name, f"{purpose} {seconds}", knot, 2 * amplitude)
         units += left + (right - left) * inside // seconds - amplitude
-    return fixed_text(units * listing.traits.size_percent // 100, listing.size_decimals)
+    return units
+
+
+@lru_cache(maxsize=4_096)
+def _knot_values(name: str, purpose: str, knot: int, bound: int) -> tuple[int, ...]:
+    return tuple(draw(random_stream_key(0, name, purpose), np.array([knot, knot + 1]), bound).tolist())
 
 
 def interest_value(source: MarketSource, time_ms: int, amount: str) -> str:

@@ -8,7 +8,7 @@ from ingestors.released import SIMULATION_NAMES
 from ingestors.simulation.records import SimulatedListing
 from relay.model.times import parse_iso_ns
 
-__all__ = ["MODEL_MARKETS", "ModelMarket"]
+__all__ = ["ALTCOIN_PERPETUALS", "MODEL_MARKETS", "ModelMarket"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,5 +138,18 @@ MODEL_MARKETS = (
     ),
 )
 """The simulated markets. ``price`` (typical) and ``size`` (largest) are (units, decimals): (10, 8) is 0.0000001."""
+
+ALTCOIN_PERPETUALS = tuple(
+    _make_model_market(f"{base}/USDT:USDT", price=price, size=size, listed="2021-01-04T08:00:00Z", quiet_percent=0)
+    for base, price, size in (
+        ("SOL", (150_000, 3), (900, 1)),
+        ("XRP", (50_000, 5), (20_000, 0)),
+        ("DOGE", (150_000, 6), (60_000, 0)),
+        ("ADA", (45_000, 5), (9_000, 0)),
+        ("LINK", (140_000, 4), (4_000, 1)),
+        ("LTC", (80_000, 3), (6_000, 2)),
+    )
+)
+"""The third model lists these beside each ETH perpetual, so that there are assets to rank."""
 
 globals().update(SIMULATION_NAMES)

@@ -12,7 +12,13 @@ from ingestors.released import add_aliases
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, bent
 from ingestors.simulation.candle_conventions import is_block
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
-from ingestors.simulation.contract_state import funding_hours, funding_rate, mark_price, next_funding_ns, open_interest
+from ingestors.simulation.contract_state import (
+    funding_hours,
+    mark_price,
+    next_funding_ns,
+    open_interest,
+    predicted_funding_rate,
+)
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.limits import Limits, SlidingWindow
@@ -76,7 +82,7 @@ class StateTexts(NamedTuple):
 def contract_state_texts(source: MarketSource, now_ns: int) -> StateTexts:
     """Return a simulated perpetual's mark price, funding and open interest at a time."""
     coming_ns = next_funding_ns(source, now_ns)
-    funding = funding_rate(source, coming_ns), funding_hours(source, now_ns), coming_ns // MILLISECOND_NS
+    funding = predicted_funding_rate(source, now_ns), funding_hours(source, now_ns), coming_ns // MILLISECOND_NS
     return StateTexts(now_ns // MILLISECOND_NS, mark_price(source, now_ns), *funding, open_interest(source, now_ns))
 
 

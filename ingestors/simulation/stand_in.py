@@ -40,6 +40,8 @@ class StandIn:
         serves: returns whether this API serves a replayed market of its exchange, given the symbol.
         published: the exchange's published socket limits for one IP address.
         is_funded_hourly: its funding rates are for one hour.
+        linear_size: the coins in one of its linear contracts.
+        inverse_size: the dollars in one of its inverse contracts.
     """
 
     name: str
@@ -54,6 +56,8 @@ class StandIn:
     serves: Callable[[str], bool] = lambda _: True
     published: PublishedLimits = field(default_factory=PublishedLimits)
     is_funded_hourly: bool = False
+    linear_size: float = 1
+    inverse_size: float = 1
 
 
 @cache

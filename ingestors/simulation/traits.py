@@ -19,7 +19,8 @@ class MarketTraits:
         basis_ppm: is added to its prices.
         funding_bias: is added to its rate for eight hours, in units of 10^-8.
         is_funded_hourly: its rates are for one hour.
-        size_percent: scales its open interest and its book.
+        size_percent: scales its open interest and its trades, whose sizes its book follows.
+        contract_size: divides its amounts, so that they are alike in coins on all exchanges.
     """
 
     name: str
@@ -27,14 +28,15 @@ class MarketTraits:
     funding_bias: int = 0
     is_funded_hourly: bool = False
     size_percent: int = 100
+    contract_size: float = 1
 
 
-def traits_of(exchange: str, symbol: str, *, is_funded_hourly: bool) -> MarketTraits:
+def traits_of(exchange: str, symbol: str, *, is_funded_hourly: bool, contract_size: float) -> MarketTraits:
     """Return a market's traits. The first exchange is the reference, so the manual's examples fit both busy models."""
     name = f"{symbol}.{exchange}"
     if exchange == BUILT_IN_EXCHANGES[0]:
-        return MarketTraits(name)
+        return MarketTraits(name, contract_size=contract_size)
     chance = Random(name)
     basis_ppm = chance.randint(-500, 800) if ":" in symbol else 0
     # Funding follows the basis, as it does in a real market.
-    return MarketTraits(name, basis_ppm, 20 * basis_ppm, is_funded_hourly, chance.randint(20, 80))
+    return MarketTraits(name, basis_ppm, 20 * basis_ppm, is_funded_hourly, chance.randint(20, 80), contract_size)

@@ -123,4 +123,4 @@ _PUBLISHED = PublishedLimits(
 )
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "BTC/USDT:USDT", "ETH/USDT:USDT")
 
-STAND_INS = (declared_stand_in(_KucoinRest, _SYMBOLS, published=_PUBLISHED),)
+STAND_INS = (declared_stand_in(_KucoinRest, _SYMBOLS, published=_PUBLISHED, linear_size=float(_CONTRACT_SIZE)),)

@@ -132,4 +132,6 @@ def _success(data: object) -> RestResponse:
     return json_answer({"success": True, "code": 0, "data": data})
 
 
-STAND_INS = (declared_stand_in(_Rest, ("BTC/USDT:USDT", "ETH/USDT:USDT", "BTC/USDT"), published=_PUBLISHED),)
+_SYMBOLS = ("BTC/USDT:USDT", "ETH/USDT:USDT", "BTC/USDT")
+
+STAND_INS = (declared_stand_in(_Rest, _SYMBOLS, published=_PUBLISHED, linear_size=float(_CONTRACT_SIZE)),)

@@ -114,14 +114,15 @@ class ModelBook:
         rounds[_BEST_INDEXES] = position
         lots = draw(self._key, prices * 1_000_003 + rounds, 1_000)
         if self._traits is not None:
-            lots = (300 + lots // 3 + self._walls(prices, position)) * self._traits.size_percent // 100
+            lots = 300 + lots // 3 + self._walls(prices, position)
         return prices, self._lot * (1 + lots)
 
     def _walls(self, prices: Integers, position: int) -> Integers:
-        """Return large orders at a few prices. Each rests for ``_WALL_STEPS``, and shrinks as the market nears it."""
+        """Return orders, a few of them large. Each rests for ``_WALL_STEPS``, and shrinks as the market nears it."""
         rounds = (position + draw(self._key, prices, _WALL_STEPS)) // _WALL_STEPS
         chances = draw(self._key, prices * 1_000_033 + rounds, 1_000)
-        return np.where(chances < _WALLS_PER_MILLE, (4_000 + 400 * chances) * _WALL_TENTHS // 10, 0)
+        lots = np.where(chances < _WALLS_PER_MILLE, 4_000 + 400 * chances, chances**3 // 450_000)
+        return lots * _WALL_TENTHS // 10
 
     def _best_bid_after(self, count: int) -> int | None:
         last = self._market.trades(max(0, count - 1), count)

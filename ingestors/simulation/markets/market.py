@@ -14,10 +14,10 @@ import numpy as np
 from ingestors.simulation.books.model import ModelBook
 from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import Grid
-from ingestors.simulation.listings import MODEL_MARKETS, ModelMarket
+from ingestors.simulation.listings import ALTCOIN_PERPETUALS, MODEL_MARKETS, ModelMarket
 from ingestors.simulation.markets.minute_columns import MinuteColumns, grouped
 from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, VisibilityCutoff
-from ingestors.simulation.stand_in import stand_ins
+from ingestors.simulation.stand_in import StandIn, stand_ins
 from ingestors.simulation.traits import traits_of
 from ingestors.simulation.week_pattern import WEEK_MINUTES, Integers, WeekPattern, draw, random_stream_key, week_pattern
 from relay.model.periods import MINUTE_NS
@@ -37,18 +37,27 @@ def modelled_markets(
 ) -> dict[str, ModelledMarket]:
     """Return the model's markets that a stand-in lists, by symbol."""
     served, stand_in = stand_ins()[exchange]
-    markets = {}
-    for market in MODEL_MARKETS:
-        listing = market.listing
-        if listing.symbol not in stand_in.symbols:
-            continue
-        if has_traits:
-            traits = traits_of(served, listing.alias_of or listing.symbol, is_funded_hourly=stand_in.is_funded_hourly)
-            listing = replace(listing, traits=traits)
-        basis = market.price_units * listing.traits.basis_ppm // _PARTS if listing.traits else 0
-        own = replace(market, listing=listing, price_units=market.price_units + basis)
-        markets[listing.symbol] = (model or ModelledMarket)(own, seed=seed)
-    return markets
+    markets = [market for market in MODEL_MARKETS if market.listing.symbol in stand_in.symbols]
+    if has_traits:
+        if "ETH/USDT:USDT" in stand_in.symbols:
+            markets += ALTCOIN_PERPETUALS
+        markets = [_with_traits(market, served, stand_in) for market in markets]
+    return {market.listing.symbol: (model or ModelledMarket)(market, seed=seed) for market in markets}
+
+
+def _with_traits(market: ModelMarket, exchange: str, stand_in: StandIn) -> ModelMarket:
+    listing = market.listing
+    size = 1.0
+    if listing.settle:
+        size = stand_in.inverse_size if listing.settle == listing.base else stand_in.linear_size
+    symbol = listing.alias_of or listing.symbol
+    traits = traits_of(exchange, symbol, is_funded_hourly=stand_in.is_funded_hourly, contract_size=size)
+    return replace(
+        market,
+        listing=replace(listing, traits=traits),
+        price_units=market.price_units + market.price_units * traits.basis_ppm // _PARTS,
+        size_units=round(market.size_units * traits.size_percent / 100 / size),
+    )
 
 
 class ModelledMarket:

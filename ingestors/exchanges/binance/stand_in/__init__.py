@@ -115,6 +115,7 @@ _COINM = replace(
     name="binance-coinm",
     symbols=("BTC/USD:BTC",),
     rest=CoinmRest,
+    inverse_size=100,
     sockets={"binance-coinm": _PATHS["coinm_socket_url"]},
     reads=lambda url: segment_at(url) == "coinm",
     serves=lambda symbol: segment_of(f"{symbol}.BINANCE") == "coinm",

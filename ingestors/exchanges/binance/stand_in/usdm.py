@@ -25,12 +25,12 @@ from ingestors.simulation.answers import Handler, RestRequest, RestResponse, jso
 from ingestors.simulation.books.stream import BookStream
 from ingestors.simulation.contract_state import (
     funding_hours,
-    funding_rate,
     interest_samples,
     interest_value,
     mark_price,
     next_funding_ns,
     open_interest,
+    predicted_funding_rate,
     price_candles,
     settlements,
 )
@@ -192,7 +192,8 @@ class UsdmSession(BinanceSession):
                 if f"{name}@markPrice@1s" in self._streams and (price := mark_price(feed.source, moment.now_ns)):
                     next_ns = next_funding_ns(feed.source, moment.now_ns)
                     event = {"e": "markPriceUpdate", "E": moment.now_ns // MILLISECOND_NS, "s": feed.name, "p": price}
-                    event |= {"i": price, "r": funding_rate(feed.source, next_ns), "T": next_ns // MILLISECOND_NS}
+                    rate = predicted_funding_rate(feed.source, moment.now_ns)
+                    event |= {"i": price, "r": rate, "T": next_ns // MILLISECOND_NS}
                     texts.append(msgspec.json.encode({"stream": f"{name}@markPrice@1s", "data": event}))
         return texts
 

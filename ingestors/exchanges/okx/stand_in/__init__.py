@@ -20,4 +20,6 @@ _PUBLISHED = PublishedLimits(
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "BTC/USDT:USDT", "ETH/USDT:USDT", "BTC/USD:BTC")
 _SOCKETS = {"okx": _PATHS["socket_url"], "okx-business": _PATHS["trades_socket_url"]}
 
-STAND_INS = (declared_stand_in(OkxRest, _SYMBOLS, published=_PUBLISHED, sockets=_SOCKETS),)
+STAND_INS = (
+    declared_stand_in(OkxRest, _SYMBOLS, published=_PUBLISHED, sockets=_SOCKETS, linear_size=0.01, inverse_size=100),
+)

@@ -8,7 +8,13 @@ import pytest
 from ingestors.simulation.answers import RefusedCall
 from ingestors.simulation.archive_files import trades_of
 from ingestors.simulation.candle_builder import candles_of_trades
-from ingestors.simulation.contract_state import funding_rate, mark_price, open_interest
+from ingestors.simulation.contract_state import (
+    funding_rate,
+    mark_price,
+    next_funding_ns,
+    open_interest,
+    predicted_funding_rate,
+)
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.listings import MODEL_MARKETS
 from ingestors.simulation.markets.busy_market import BusyMarket
@@ -85,6 +91,35 @@ def test_the_exchanges_of_the_third_model_differ_and_their_books_have_lasting_wa
         return {price for price, amount in levels.items() if amount > 10 * min(levels.values())}
 
     assert len(walls(TURN_NS) & walls(TURN_NS + 60 * S)) > len(walls(TURN_NS)) / 2 > 1
+
+
+def third_model(name):
+    return modelled_markets(name, seed=1, model=BusyMarket, has_traits=True)
+
+
+@pytest.mark.parametrize("name", ["binance-usdm", "hyperliquid"])
+def test_the_announced_funding_rate_drifts_to_the_settled_one(name):
+    market = third_model(name)["BTC/USDC:USDC"]
+    due_ns = next_funding_ns(market, TURN_NS)
+    assert len({predicted_funding_rate(market, due_ns - left * MINUTE) for left in range(1, 30)}) > 20
+    assert predicted_funding_rate(market, due_ns - 1) == funding_rate(market, due_ns)
+
+
+@pytest.mark.parametrize(
+    ("name", "symbol", "coins"),
+    [
+        ("okx", "BTC/USDT:USDT", 0.01),
+        ("gate", "BTC/USDT:USDT", 0.01),
+        ("bybit", "BTC/USD:BTC", 1 / 60_000),
+        ("binance-coinm", "BTC/USD:BTC", 100 / 60_000),
+    ],
+)
+def test_open_interest_is_alike_in_coins_whatever_a_contract_holds(name, symbol, coins):
+    assert 3_000 < float(open_interest(third_model(name)[symbol], TURN_NS)) * coins < 90_000
+
+
+def test_only_the_third_model_has_altcoin_perpetuals():
+    assert "SOL/USDT:USDT" in third_model("okx").keys() - modelled_markets("okx", seed=1).keys()
 
 
 def test_a_new_folder_gets_it_and_an_older_one_keeps_its_market(tmp_path):
