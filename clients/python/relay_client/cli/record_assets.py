@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from relay.access.redaction import escape_control_codes
+from relay.errors import PeerError, RetryableError
 from relay.model.kinds.registry import kind_word
 from relay.protocol.recordings import BARS
 from relay_client.assets.recording import ASSET_KINDS, TOP_KINDS, choose_asset, choose_top, listed_tickers
@@ -18,6 +19,8 @@ from relay_client.recordings.flows import add_listed
 from relay_client.values.recording import Recording
 
 __all__ = ["add_assets", "recorded_tickers"]
+
+_NO_MARKET = "//"
 
 
 def add_assets(
@@ -34,6 +37,7 @@ def add_assets(
         return []
     context = client._context
     given = [checked_kind(kind).name for kind in asked["kinds"]] + ([BARS] if asked["bars"] else [])
+    _refresh_market_lists(client, timeout)
     choices = [run(choose_asset(context, name, given or ASSET_KINDS, timeout)) for name in names]
     if top is not None:
         choices.append(run(choose_top(context, top, given or TOP_KINDS, timeout)))
@@ -49,6 +53,8 @@ def add_assets(
             click.echo(f"{'would record' if dry_run else 'recording'} {asset}: {_describe(markets)}")
         for notice in choice.notices:
             click.echo(escape_control_codes(notice), err=True)
+    if top is not None and len(choices[-1].kinds) < top:
+        click.echo(f"--top {top} found only {len(choices[-1].kinds)} with these kinds on the served exchanges")
     return entries
 
 
@@ -56,6 +62,18 @@ def recorded_tickers(client: Client, asset: str, timeout: int | None) -> list[st
     """Return the recordings of single markets of an asset."""
     listed = run(listed_tickers(client._context, asset, timeout))
     return sorted(listed.intersection(entry.name for entry in client.recordings.list(timeout=timeout)))
+
+
+def _refresh_market_lists(client: Client, timeout: int | None) -> None:
+    """Fetch every exchange's list of markets, and wait until all are stored.
+
+    A search is answered as soon as anything matches, so a new server would seem to have only its fastest exchanges.
+    One that matches nothing waits for all of them.
+    """
+    try:
+        client.symbols(_NO_MARKET, refresh=True, contracts=True, timeout=timeout)
+    except (PeerError, RetryableError) as error:
+        click.echo(escape_control_codes(f"markets may be missing, so run this again later: {error}"), err=True)
 
 
 def _describe(markets: Mapping[str, Sequence[str]]) -> str:

@@ -79,3 +79,26 @@ def test_the_largest_assets_are_ranked_over_all_their_names_and_exchanges(world,
 def test_nothing_is_recorded_if_one_asset_is_unknown(world, recorded):
     done = relay(world, "record", "add", "PEPE", "BTCUSDT")
     assert ("relay symbols BTCUSDT" in done.stderr, recorded) == (True, {})
+
+
+def test_a_new_server_waits_for_the_markets_of_its_slower_exchanges(world, recorded, monkeypatch):
+    complete = world.manager.symbols
+
+    def symbols(query):
+        stored = [market for market in complete(query).markets if market.exchange_id == "BINANCE"]
+        if stored:
+            return SymbolReply(status=SymbolReply.OK, markets=stored)
+        world.manager.symbols = complete
+        return SymbolReply(status=SymbolReply.PENDING)
+
+    monkeypatch.setattr(world.manager, "symbols", symbols)
+    assert "--top 20 found only 3" in relay(world, "record", "add", "--top", "20").stdout
+    assert "BTC/USDC:USDC.HYPERLIQUID" in recorded
+
+
+def test_stored_markets_are_recorded_with_a_warning_if_the_lists_cannot_be_refreshed(world, recorded, monkeypatch):
+    stored = world.manager.symbols
+    refusal = SymbolReply(status=SymbolReply.ERROR, error_code=ErrorCode.UNAVAILABLE)
+    monkeypatch.setattr(world.manager, "symbols", lambda query: refusal if query.refresh else stored(query))
+    assert "markets may be missing" in relay(world, "record", "add", "PEPE").stderr
+    assert len(recorded) == 3
