@@ -61,7 +61,7 @@ def command(
     Exit codes: 0 done, 2 wrong arguments, 3 nothing is stored, 4 try again.
     """
     if asset is None:
-        _refuse(_ONLY_WITH_ASSET, "without an asset")
+        _refuse(_ONLY_WITH_ASSET, "without an asset", "name one, as in `relay across BTC`")
     if live:
         _refuse((*_ONLY_STORED, "output"), "with --live")
     if best:
@@ -84,11 +84,11 @@ def command(
                 print_newest(shown, period)
 
 
-def _refuse(names: tuple[str, ...], when: str) -> None:
+def _refuse(names: tuple[str, ...], when: str, advice: str = "leave it out") -> None:
     context = click.get_current_context()
     for option in context.command.params:
         if option.name in names and context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:
-            raise click.UsageError(f"{option.opts[0]} does not apply {when}; leave it out")
+            raise click.UsageError(f"{option.opts[0]} does not apply {when}; {advice}")
 
 
 def _results(

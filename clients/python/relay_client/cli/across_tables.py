@@ -14,6 +14,7 @@ __all__ = ["print_newest"]
 
 _Row = Mapping[str, Any]
 _TIMES_SHOWN = 20
+_NARROW_BPS = 0.01
 _MARKS = ("absent", "diverged", "added", "removed", "left_out")
 
 
@@ -36,11 +37,17 @@ def print_newest(found: AssetSamples | AssetSummary, funding_period: str) -> Non
     columns = _columns(rows.column_names, funding_period)
     missing = {name for row in shown for name in row.get("missing", ())}
     names = [name for name in columns if name in missing or newest[name].null_count < len(newest)]
+    if len(times) == 1 and "time" in names:
+        names.remove("time")
     title = f"{found.asset if isinstance(found, AssetSamples) else found.title} at {_time(shown[-1]['time'])} UTC"
     headings = [Column(columns[name][0], justify="left" if columns[name][1] is str else "right") for name in names]
-    table = Table(*headings, "", title=Text(title), title_justify="left", box=box.SIMPLE_HEAD)
-    for row in shown:
-        table.add_row(*(Text(_cell(row, name, columns[name][1])) for name in names), Text(_marks(row)))
+    cells = [[_cell(row, name, columns[name][1]) for name in names] for row in shown]
+    if any(map(_marks, shown)):
+        headings.append(Column("notes"))
+        cells = [[*own, _marks(row)] for own, row in zip(cells, shown, strict=True)]
+    table = Table(*headings, title=Text(title), title_justify="left", box=box.SIMPLE_HEAD)
+    for own in cells:
+        table.add_row(*map(Text, own))
     table_console().print(table)
     if isinstance(found, AssetSamples):
         _print_open_interest(found.totals().to_arrow()[-1:].to_pylist()[0])
@@ -54,7 +61,7 @@ def _columns(names: list[str], period: str) -> dict[str, tuple[str, Callable[[An
         return {
             "ticker": ("market", str),
             "price": ("price", _number),
-            "spread_bps": ("spread bp", "{:z.2f}".format),
+            "spread_bps": ("spread bp", _spread),
             "basis_bps": ("basis bp", "{:z.1f}".format),
             "funding_rate": (f"funding {period}", _percent),
             "open_interest": ("open interest", _number),
@@ -110,6 +117,11 @@ def _marks(row: _Row) -> str:
 
 def _number(value: float) -> str:
     return f"{Decimal(f'{value:.8g}'):,f}"
+
+
+def _spread(points: float) -> str:
+    """Return more decimals for a narrow spread, which would otherwise look like a locked book."""
+    return f"{points:z.4f}" if abs(points) < _NARROW_BPS else f"{points:.2f}"
 
 
 def _percent(rate: float) -> str:

@@ -1,0 +1,16 @@
+"""What ``relay across`` prints for a terminal."""
+
+from tests.integration.relay_client.test_commands import relay
+
+
+def test_columns_of_times_and_notes_appear_only_where_they_say_something(world):
+    def words(*options):
+        return set(relay(world, "across", "PEPE", "--total", "open_interest", *options).stdout.split())
+
+    headings = {"time", "partial", "notes"}
+    assert headings <= words("--end", "2024-03-01T23:42Z", "--last", "3m")
+    assert headings & words("--end", "2024-03-01T23:36Z") == {"partial"}
+
+
+def test_an_option_that_needs_an_asset_asks_for_one(world):
+    assert "relay across BTC" in relay(world, "across", "--best").stderr
