@@ -62,8 +62,11 @@ class _Groups:
                 return
             if newer in self._groups[older] or self._have_differed(older, newer, time_ns - _FINAL_NS):
                 continue
-            found = ratio(markets[newer], markets[older], time_ns)
             is_dated = "future" in (markets[older].market_type, markets[newer].market_type)
+            # A future's wide tolerance must not join two coins that are each near its price.
+            if is_dated and self._has_undated(older) and self._has_undated(newer):
+                continue
+            found = ratio(markets[newer], markets[older], time_ns)
             if abs(found - 1) <= (FUTURE_TOLERANCE if is_dated else _TOLERANCE):
                 self._unite(older, newer, time_ns)
             elif not math.isnan(found):
@@ -89,6 +92,9 @@ class _Groups:
                 if (offset_s := next(offsets, None)) is None:
                     return
                 due_ns = time_ns + offset_s * SECOND_NS
+
+    def _has_undated(self, index: int) -> bool:
+        return any(self._markets[one].market_type != "future" for one in self._groups[index])
 
     def _have_differed(self, one: int, other: int, before_ns: int) -> bool:
         return any(

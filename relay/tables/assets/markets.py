@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 
 import numpy as np
@@ -48,6 +48,8 @@ class AssetMarket:
         unlisted: the times after a delisting or an expiry.
         since_ns: when its price had agreed with that of the asset's other markets.
         has_open_interest: its derivative tickers are meant to have it.
+        size_verdicts: by listed size, whether the exchange's candles confirm it. Unchecked sizes are not in it.
+        last_funding: for the live form, the last stored time of the next settlement, and its interval in seconds.
     """
 
     ticker: str
@@ -57,6 +59,8 @@ class AssetMarket:
     unlisted: Sequence[Range] = ()
     since_ns: int = 0
     has_open_interest: bool = True
+    size_verdicts: Mapping[float, bool] = field(default_factory=dict)
+    last_funding: tuple[float, float] = (np.nan, np.nan)
 
     @classmethod
     def of(

@@ -7,15 +7,23 @@ from collections.abc import Iterator
 import numpy as np
 
 from relay.model.kinds.registry import DERIVATIVE, OPEN_INTEREST
-from relay.model.periods import DAY_NS
+from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
+from relay.model.ranges import length_ns
 from relay.model.times import format_ns
+from relay.model.venues import usual_unit
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.plan import AssetPlan
 
-__all__ = ["grid_notices", "plan_notices"]
+__all__ = ["grid_notices", "plan_notices", "value_notices"]
 
 _JUMP_FACTOR = 5
+_SUDDEN_JUMP_FACTOR = 1.8
+_SUDDEN_NS = 5 * MINUTE_NS
+_OUTLIER_FACTOR = 5
 _DOMINANCE_FACTOR = 20
+"""The limit for a market whose size is the same as that of all contracts of its exchange."""
+_STALE_ROWS = 30
+"""A silence is doubted once the market usually has so many rows in that time."""
 
 
 def plan_notices(plan: AssetPlan) -> list[str]:
@@ -35,13 +43,23 @@ def grid_notices(grid: AssetGrid) -> list[str]:
     for index, market in enumerate(grid.plan.markets):
         if not grid.counts[index, 1:].any():
             continue
-        texts = [*_market_notices(grid, index), *_interest_notices(grid, index)]
+        texts = list(_market_notices(grid, index))
         if is_quoted[index].any() and np.isnan(grid.values["mid"][index]).all():
             texts.append(f"has no quote at any of these times, by the clock {grid.plan.query.clock!r}")
         is_contract = market.market_type != "spot"
         if has_interest and is_contract and market.first_ns(DERIVATIVE, OPEN_INTEREST) > grid.times[-1]:
             texts.append("is not in the total of open interest: its derivative tickers are not recorded")
         notices += [f"{market.ticker} {text}" for text in texts]
+    return [*notices, *value_notices(grid).values()]
+
+
+def value_notices(grid: AssetGrid, *, only_funding: bool = False) -> dict[tuple[str, str], str]:
+    """Return the doubts that no column shows, by ticker and check. They apply to live samples too."""
+    notices = {}
+    for index, ticker in enumerate(grid.tickers):
+        for check in _FUNDING_CHECKS if only_funding else _CHECKS:
+            if text := check(grid, index):
+                notices[ticker, check.__name__] = f"{ticker} {text}"
     return notices
 
 
@@ -52,36 +70,85 @@ def _market_notices(grid: AssetGrid, index: int) -> Iterator[str]:
     diverged = times[grid.is_diverged[index, 1:]]
     if len(diverged):
         yield f"has diverged from the other prices in {len(diverged):,} samples, first at {format_ns(int(diverged[0]))}"
-    unsized = times[counts & np.isnan(grid.values["contract_size"][index, 1:])]
-    if len(unsized):
-        cause = "the stated value of its trades or open interest contradicts" if market.sizes else "no market list has"
-        yield f"has no amounts in {len(unsized):,} samples: {cause} its contract size"
     for from_ns, size in market.sizes[1:]:
         # The market list is read once a day, so the change may be that much older.
         if grid.times[0] < from_ns <= times[-1] + DAY_NS:
             yield f"has changed its contract size to {size:g}, up to a day before {format_ns(from_ns)}"
-    intervals = grid.values["funding_interval_seconds"][index]
-    known = np.flatnonzero(~np.isnan(intervals))
-    changes = known[1:][np.diff(intervals[known]) != 0]
-    if len(changes):
-        at = format_ns(int(grid.times[changes[-1]]))
-        yield f"has changed its funding interval to {intervals[changes[-1]] / 3_600:g} h by {at}"
     if counts[-1] and market.stored.end_ns < times[-1] - DAY_NS and np.isnan(grid.values["price"][index, -1]):
         yield f"has nothing stored after {format_ns(market.stored.end_ns)}; exclude it if you no longer record it"
 
 
-def _interest_notices(grid: AssetGrid, index: int) -> Iterator[str]:
-    """Doubt an implausible open interest. That is the only sign of a wrong size in an exchange's own market list."""
+def _unknown_size(grid: AssetGrid, index: int) -> str:
+    if not (grid.counts[index] & np.isnan(grid.values["contract_size"][index]))[1:].any():
+        return ""
+    if grid.plan.markets[index].sizes:
+        return "lacks amounts: the stated value of its candles, trades or open interest contradicts its contract size"
+    return "lacks amounts: no market list has its contract size"
+
+
+def _interest_jump(grid: AssetGrid, index: int) -> str:
+    interest = grid.values["open_interest"]
+    known = np.flatnonzero(interest[index] > 0)
+    own = interest[index, known]
+    factors = own[1:] / own[:-1]
+    limits = np.where(np.diff(grid.times[known]) <= _SUDDEN_NS, _SUDDEN_JUMP_FACTOR, _JUMP_FACTOR)
+    jumps = np.flatnonzero(np.maximum(factors, 1 / factors) >= limits)
+    if not len(jumps):
+        return ""
+    at = format_ns(int(grid.times[known[jumps[0] + 1]]))
+    return f"has {factors[jumps[0]]:.3g} times its previous open interest at {at}; check its contract size"
+
+
+def _interest_outlier(grid: AssetGrid, index: int) -> str:
+    """Without candles, this is the only sign of a wrong size in an exchange's own market list."""
+    market = grid.plan.markets[index]
     interest = grid.values["open_interest"]
     known = np.flatnonzero(interest[index] > 0)
     if not len(known):
-        return
-    own = interest[index, known]
-    factors = own[1:] / own[:-1]
-    jumps = np.flatnonzero(np.maximum(factors, 1 / factors) >= _JUMP_FACTOR)
-    if len(jumps):
-        at = format_ns(int(grid.times[known[jumps[0] + 1]]))
-        yield f"has {factors[jumps[0]]:.3g} times its previous open interest at {at}; check its contract size"
-    others = np.delete(interest[:, known[-1]], index)
-    if (others > 0).sum() > 1 and (factor := own[-1] / np.nansum(others)) >= _DOMINANCE_FACTOR:
-        yield f"has {factor:,.0f} times the open interest of all other markets; check its contract size"
+        return ""
+    last = interest[:, known[-1]]
+    size = grid.values["contract_size"][index, known[-1]]
+    others = last[(last > 0) & (grid.types == "perpetual") & (np.arange(len(last)) != index)]
+    if size in market.size_verdicts or not len(others):
+        return ""
+    factor = last[index] / np.clip(last[index], others.min(), others.max())
+    usual = usual_unit(market.name)
+    if usual is not None and size == float(usual.size):
+        is_outlier = len(others) > 1 and last[index] >= _DOMINANCE_FACTOR * others.sum()
+    else:
+        is_outlier = factor >= _OUTLIER_FACTOR or (factor <= 1 / _OUTLIER_FACTOR and market.market_type == "perpetual")
+    if not is_outlier:
+        return ""
+    return f"has {factor:.3g} times the open interest of the nearest market; fetch its bars to check its contract size"
+
+
+def _changed_interval(grid: AssetGrid, index: int) -> str:
+    intervals = grid.values["funding_interval_seconds"][index]
+    known = np.flatnonzero(~np.isnan(intervals))
+    changes = known[1:][np.diff(intervals[known]) != 0]
+    if not len(changes):
+        return ""
+    at = format_ns(int(grid.times[changes[-1]]))
+    return f"has changed its funding interval to {intervals[changes[-1]] / 3_600:g} h by {at}"
+
+
+def _unknown_interval(grid: AssetGrid, index: int) -> str:
+    is_unknown = np.isnan(grid.values["funding_rate"][index]) & ~np.isnan(grid.values["stated_funding_rate"][index])
+    if grid.types[index] != "perpetual" or not is_unknown[1:].any():
+        return ""
+    return "lacks funding rates: their interval is unknown until a settlement is recorded"
+
+
+def _stale_derivative(grid: AssetGrid, index: int) -> str:
+    """Most exchanges' mute channel of derivative tickers cannot be told from a quiet one, and counts as complete."""
+    series = grid.plan.markets[index].series.get(DERIVATIVE.name)
+    ages_ns = np.nan_to_num(grid.values["derivative_age_ns"][index, 1:])
+    age_ns = ages_ns.max(initial=0)
+    if series is None or age_ns <= MINUTE_NS or age_ns * series.rows <= _STALE_ROWS * length_ns(series.covered):
+        return ""
+    at = format_ns(int(grid.times[1 + ages_ns.argmax()]))
+    return f"had no derivative ticker for {age_ns / SECOND_NS:,.0f} s at {at}; its funding and open interest may be old"
+
+
+_FUNDING_CHECKS = (_stale_derivative, _changed_interval, _unknown_interval)
+_CHECKS = (_unknown_size, _interest_jump, _interest_outlier, *_FUNDING_CHECKS)

@@ -19,6 +19,7 @@ from relay.protocol.v1.market_pb2 import Market
 from relay.tables.assets.frames import NAMES
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import group_series
+from relay.tables.assets.notices import value_notices
 from relay.tables.assets.plan import AssetPlan, AssetReads, match_stored
 from relay.tables.assets.query import AssetQuery
 from relay.tables.assets.totals import funding_spread_rows
@@ -45,8 +46,8 @@ def plan_all_assets(reads: AssetReads, template: AssetQuery, span: Range, *, kin
     return [plan for plan in plans if plan.markets]
 
 
-def rank_by_funding_spread(tables: TableReader, template: AssetQuery, at_ns: int) -> pa.Table:
-    """Return a row for each asset with derivative tickers, the widest spread first.
+def rank_by_funding_spread(tables: TableReader, template: AssetQuery, at_ns: int) -> tuple[pa.Table, list[str]]:
+    """Return a row for each asset with derivative tickers, the widest spread first, and the notices.
 
     Raises:
         PeerError: UNKNOWN_SYMBOL, if there is none.
@@ -55,10 +56,12 @@ def rank_by_funding_spread(tables: TableReader, template: AssetQuery, at_ns: int
     # A grid begins with the time before its first. Repeating the time saves a read of each market.
     times = np.array([at_ns, at_ns])
     rows = []
+    notices: list[str] = []
     for plan in plan_all_assets(reads, template, Range(at_ns, at_ns + 1), kind=DERIVATIVE.name):
         readings = (reads.sampler(market, "exchange").contract(times) for market in plan.markets)
         prices = {ticker: reads.sampler(one, "exchange").prices(times) for ticker, one in plan.converters.items()}
         grid = AssetGrid(plan, times, readings, prices)
+        notices += value_notices(grid, only_funding=True).values()
         row = funding_spread_rows(grid).drop_columns(["added", "removed"])
         rows.append(row.append_column("left_out", pa.array([sorted(plan.left_out)], NAMES)))
     if not rows:
@@ -67,4 +70,4 @@ def rank_by_funding_spread(tables: TableReader, template: AssetQuery, at_ns: int
             "run `relay record add --top 20`, and wait two minutes",
             code=ErrorCode.UNKNOWN_SYMBOL,
         )
-    return pa.concat_tables(rows).sort_by([("partial_spread", "descending"), ("asset", "ascending")])
+    return pa.concat_tables(rows).sort_by([("partial_spread", "descending"), ("asset", "ascending")]), notices

@@ -14,23 +14,33 @@ from relay.model.exchanges import EXCHANGES
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import DERIVATIVE
 from relay.model.periods import MINUTE_NS
-from relay.model.ranges import Range
+from relay.model.ranges import Range, intersect, subtract_all
 from relay.model.tickers import parse_ticker
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.market_pb2 import Market
 from relay.tables.assets.identity import match_markets
 from relay.tables.assets.markets import AssetMarket, Floats, group_series, unknown_values
 from relay.tables.assets.query import AssetQuery
+from relay.tables.assets.sizes import with_checked_sizes
 from relay.tables.assets.states import StateSampler, first_known
 from relay.tables.port import TableReader
 from relay.tables.read.rows_before import Times
+from relay.tables.rows.deleted import deletions
 from relay.tables.values import StoredSeries
 from relay.tables.verify.reads import MarketReads
 
 if TYPE_CHECKING:
     from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["AssetPlan", "AssetReads", "conversion_rates", "match_stored", "plan_asset"]
+__all__ = [
+    "AssetPlan",
+    "AssetReads",
+    "conversion_rates",
+    "match_stored",
+    "plan_asset",
+    "plan_live_asset",
+    "without_deleted_time",
+]
 
 _Converters = Mapping[str, Sequence[AssetMarket]]
 
@@ -80,6 +90,16 @@ class AssetReads:
         if snapshot is not None:
             snapshot.cache_groups()
 
+    def may_have_deletions(self, market: AssetMarket, span: Range) -> bool:
+        """Return whether the tables read so far record a deletion in a range. A reader process does not tell."""
+        for kind, snapshot in self._snapshots.items():
+            if snapshot is None:
+                return True
+            own = [one for one in deletions(snapshot.properties).values() if one.concerns(market.ticker, kind)]
+            if intersect(span, [one.deleted_range(0) for one in own]):
+                return True
+        return False
+
     def of(self, market: AssetMarket) -> MarketReads:
         """Return the reads of one market."""
         return MarketReads(self.tables, market.ticker, self._snapshots)
@@ -95,7 +115,7 @@ def plan_asset(tables: TableReader, query: AssetQuery, span: Range) -> AssetPlan
     Raises:
         PeerError: UNKNOWN_SYMBOL, if there is none.
     """
-    found = [one for pattern in (f"*{query.asset}*/*", *query.include) for one in tables.inventory(pattern)]
+    found = _inventory(tables, query)
     stored = {
         ticker: series
         for ticker, series in group_series(found, span.end_ns).items()
@@ -114,7 +134,31 @@ def plan_asset(tables: TableReader, query: AssetQuery, span: Range) -> AssetPlan
             f"expected a market of {query.asset} that is stored before the range's end, found none; {advice}",
             code=ErrorCode.UNKNOWN_SYMBOL,
         )
-    return replace(plan, markets=[_with_offered_interest(reads, market) for market in plan.markets])
+    markets = [with_checked_sizes(tables, _with_offered_interest(reads, market), found) for market in plan.markets]
+    return replace(plan, markets=markets)
+
+
+def plan_live_asset(tables: TableReader, query: AssetQuery, now_ns: int) -> AssetPlan:
+    """Like :func:`plan_asset`, for the present."""
+    plan = plan_asset(tables, query, Range(now_ns - 60 * MINUTE_NS, now_ns))
+    reads = AssetReads(tables)
+    return replace(plan, markets=[_with_last_funding(reads, market) for market in plan.markets])
+
+
+def without_deleted_time(reads: AssetReads, plan: AssetPlan, span: Range) -> AssetPlan:
+    """Return the plan without the time of a range that has been deleted since it was made; else the plan itself."""
+    if not any(reads.may_have_deletions(market, span) for market in plan.markets):
+        return plan
+    covered = {(one.ticker, one.kind): one.covered for one in _inventory(reads.tables, plan.query)}
+    markets = []
+    for market in plan.markets:
+        series = dict(market.series)
+        for kind, one in market.series.items():
+            lost = subtract_all(one.covered, covered.get((market.ticker, kind), ()))
+            if intersect(span, lost):
+                series[kind] = replace(one, covered=subtract_all(one.covered, lost))
+        markets.append(replace(market, series=series))
+    return plan if markets == plan.markets else replace(plan, markets=markets)
 
 
 def match_stored(
@@ -185,6 +229,10 @@ class _PriceRatios:
         return self._prices[key]
 
 
+def _inventory(tables: TableReader, query: AssetQuery) -> list[StoredSeries]:
+    return [one for pattern in (f"*{query.asset}*/*", *query.include) for one in tables.inventory(pattern)]
+
+
 def _may_trade(ticker: str, asset: str) -> bool:
     base = parse_ticker(ticker).base
     return asset_of(base).asset == asset or base == f"K{asset}"
@@ -203,6 +251,14 @@ def _find_converters(
         if markets := [one for one in markets if one.name.base in targets or one.name.quote in targets]:
             found[currency] = sorted(markets, key=lambda market: (market.stored.start_ns, market.ticker))
     return found
+
+
+def _with_last_funding(reads: AssetReads, market: AssetMarket) -> AssetMarket:
+    if DERIVATIVE.name not in market.series:
+        return market
+    # The time of the last row itself may not be proved complete.
+    last = reads.sampler(market, "stored").contract(np.array([market.series[DERIVATIVE.name].span.end_ns - 2]))
+    return replace(market, last_funding=(last["funding_time_ns"][0], last["funding_interval_seconds"][0]))
 
 
 def _with_offered_interest(reads: AssetReads, market: AssetMarket) -> AssetMarket:

@@ -7,10 +7,11 @@ import numpy as np
 from relay.errors import SettingsError
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import AssetMarket, unknown_values
-from relay.tables.assets.plan import AssetPlan, AssetReads
+from relay.tables.assets.plan import AssetPlan, AssetReads, without_deleted_time
 from relay.tables.assets.query import AssetQuery
 from relay.tables.assets.states import Readings
 from relay.tables.assets.sums import IntervalSums, trade_terms
@@ -35,6 +36,16 @@ def sample_asset(
             code=ErrorCode.TOO_MANY_ROWS,
         )
     grid = range(wanted.start - wanted.step, wanted.start + len(wanted) * wanted.step, wanted.step)
+    span = Range(max(0, grid.start - grid.step), grid.stop)
+    while True:
+        sampled = _sample(reads, plan, grid, only_quotes=only_quotes)
+        # The plan is older than the rows. Time that was deleted in between would seem complete and without trades.
+        plan = without_deleted_time(reads, plan, span)
+        if plan is sampled.plan:
+            return sampled
+
+
+def _sample(reads: AssetReads, plan: AssetPlan, grid: range, *, only_quotes: bool) -> AssetGrid:
     times = grid.start + np.arange(len(grid)) * grid.step
     clock = plan.query.clock
     prices = {ticker: reads.sampler(market, clock).prices(times) for ticker, market in plan.converters.items()}

@@ -19,14 +19,22 @@ from relay.model.kinds.quote.value import QUOTE_NUMBERS
 from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, OPEN_INTEREST, QUOTE, TICK
 from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.model.venues import is_inverse_future
-from relay.tables.assets.markets import AssetMarket, Floats, unknown_values
+from relay.tables.assets.markets import AssetMarket, Flags, Floats, unknown_values
 from relay.tables.read.exchange_clock import UNKNOWN, ExchangeClock
 from relay.tables.read.quote_joins import QUOTE_REACH_NS, QuoteLookup, QuoteSources, quotes_at
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.decimal_columns import as_floats
 from relay.tables.verify.reads import MarketReads
 
-__all__ = ["CONTRACT_VALUES", "Readings", "StateSampler", "first_known", "float_column"]
+__all__ = [
+    "CONTRACT_VALUES",
+    "FUNDING_INTERVALS_SECONDS",
+    "SETTLING_NS",
+    "Readings",
+    "StateSampler",
+    "first_known",
+    "float_column",
+]
 
 Readings = dict[str, Floats]
 CONTRACT_VALUES = (
@@ -37,6 +45,9 @@ CONTRACT_VALUES = (
     "funding_interval_seconds",
     "funding_time_ns",
 )
+FUNDING_INTERVALS_SECONDS = (3_600, 7_200, 14_400, 28_800)
+SETTLING_NS = 5 * MINUTE_NS
+"""Within this time of a settlement, an exchange announces the next."""
 
 _TRADE_AGE_MAX_NS = 5 * MINUTE_NS
 
@@ -91,7 +102,7 @@ class StateSampler:
     def contract(self, times: Times) -> Readings:
         """Return the derivative tickers. Fetched mark prices and open interest stand in where those are missing."""
         found = self.last_rows(DERIVATIVE, CONTRACT_VALUES, times)
-        del found["age_ns"]
+        found["derivative_age_ns"] = found.pop("age_ns")
         found["mark_price"] = first_known(found["mark_price"], self._fetched_marks(times))
         fetched = self.last_rows(OPEN_INTEREST, ("amount", "quote_amount"), times)
         amounts = np.where(fetched["age_ns"] < SAMPLE_SECONDS * SECOND_NS, fetched["amount"], np.nan)
@@ -100,6 +111,14 @@ class StateSampler:
         found["contract_value"] = fetched["quote_amount"] / amounts
         settled = self.last_rows(FUNDING, ("rate", "interval_seconds"), times)
         found["settled_rate_per_second"] = settled["rate"] / settled["interval_seconds"]
+        seconds = found["funding_interval_seconds"]
+        due = found["funding_time_ns"]
+        since_settled_ns = due - times + settled["age_ns"]
+        is_unchanged = np.abs(since_settled_ns - settled["interval_seconds"] * SECOND_NS) < MINUTE_NS
+        np.copyto(seconds, settled["interval_seconds"], where=np.isnan(seconds) & is_unchanged)
+        is_unstated = np.isnan(seconds) & (due > 0)
+        if is_unstated.any():
+            seconds[is_unstated] = self._announced_intervals(times[is_unstated], due[is_unstated].astype(np.int64))
         return found
 
     def last_trades(self, times: Times) -> Floats:
@@ -129,6 +148,23 @@ class StateSampler:
             ages = times[is_near] - rows["time_ns"].fill_null(0).to_numpy()
             found["age_ns"][is_near] = np.where(rows["time_ns"].is_valid(), ages, np.nan)
         return found
+
+    def _announced_intervals(self, times: Times, due: Times) -> Floats:
+        """Return the seconds from the last settlement to the next, unless the next has been moved since then."""
+        seconds = unknown_values(len(times))
+        for interval in FUNDING_INTERVALS_SECONDS:
+            began = due - interval * SECOND_NS
+            places = np.flatnonzero(np.isnan(seconds) & (began - SETTLING_NS <= times))
+            places = places[self._is_announced(began[places], began[places] - SETTLING_NS)]
+            places = places[self._is_announced(due[places], np.minimum(times, began + SETTLING_NS)[places])]
+            seconds[places] = interval
+        return seconds
+
+    def _is_announced(self, due: Times, times: Times) -> Flags:
+        """Return whether each settlement was the next one at its time. The times need not ascend."""
+        distinct, places = np.unique(times, return_inverse=True)
+        announced = self.last_rows(DERIVATIVE, ("funding_time_ns",), distinct)["funding_time_ns"]
+        return np.asarray(np.abs(announced[places] - due) < SECOND_NS)
 
     def _mids(self, times: Times) -> Floats:
         best = self.best_levels(times)

@@ -35,6 +35,9 @@ def in_common_units(market: AssetMarket, query: AssetQuery, times: Times, readin
     mark = first_known(own["mark_price"], own["price"])
     is_inverse = is_inverse_future(market.name)
     sizes = _confirmed_sizes(market.sizes_at(times), own, own["contract_value"] / (1 if is_inverse else mark))
+    for size, is_confirmed in market.size_verdicts.items():
+        if not is_confirmed:
+            sizes[sizes == size] = np.nan
     coins = sizes * market.multiplier
 
     values = {name: own[name] / market.multiplier for name in _PRICES}
@@ -46,6 +49,7 @@ def in_common_units(market: AssetMarket, query: AssetQuery, times: Times, readin
     values["open_interest_value"] = own["open_interest"] * sizes * (1 if is_inverse else mark)
     values["spread_bps"] = (own["ask_price"] - own["bid_price"]) / own["mid"] * 10_000
     values["contract_size"] = sizes
+    values["derivative_age_ns"] = own["derivative_age_ns"]
     is_sample = (own["sampled_liquidations"] > 0) | (not facts_of(market.ticker).has_all_liquidations)
     values["is_sample"] = np.asarray(is_sample & (times >= market.first_ns(LIQUIDATION)), np.float64)
     return values | _funding(own, times, query.funding_period_ns / SECOND_NS)
@@ -83,5 +87,6 @@ def _funding(own: Readings, times: Times, period_seconds: float) -> Readings:
     return {
         "funding_rate": own["funding_rate"] * (period_seconds / seconds),
         "funding_interval_seconds": seconds,
+        "stated_funding_rate": own["funding_rate"],
         "settled_funding_rate": own["settled_rate_per_second"] * period_seconds,
     }

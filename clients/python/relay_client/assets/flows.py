@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from relay.model.periods import MINUTE_NS, SECOND_NS, format_period
 from relay.model.ranges import Range
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 __all__ = ["asset_times", "read_asset", "read_funding_spreads", "read_live_plan", "spread_time_ns", "warned"]
 
+_Result = TypeVar("_Result", AssetSamples, AssetSummary)
+_NOTICES_MAX = 5
 _STORING_NS = MINUTE_NS
 """By default a range ends this long ago, because newer rows may not be stored and would make every total null."""
 
@@ -72,23 +74,21 @@ def read_asset(
     return AssetSamples(tuple(notices), is_simulated, grid)
 
 
-def warned(samples: AssetSamples) -> AssetSamples:
-    """Return samples after a warning of their notices, which a frame would no longer have."""
-    if samples.notices:
-        warn_caller(samples.warning, AssetWarning)
-    return samples
+def warned(result: _Result) -> _Result:
+    """Return a result after a warning of its notices, which a frame would no longer have."""
+    if result.warning:
+        warn_caller(result.warning, AssetWarning)
+    return result
 
 
 def read_live_plan(
     context: ClientContext, query: AssetQuery, *, timeout_s: float | None
 ) -> Flow[tuple[AssetPlan, bool]]:
     """Return an asset's stored markets, and whether their feeds are simulated."""
-    from relay.tables.assets.plan import plan_asset
+    from relay.tables.assets.plan import plan_live_asset
 
     context.session.check_usable()
-    now_ns = time.time_ns()
-    recent = Range(now_ns - 60 * MINUTE_NS, now_ns)
-    plan = yield from context.read(partial(plan_asset, query=query, span=recent), timeout_s=timeout_s)
+    plan = yield from context.read(partial(plan_live_asset, query=query, now_ns=time.time_ns()), timeout_s=timeout_s)
     info = yield from context.probe(timeout_s=timeout_s)
     return plan, info.is_simulated
 
@@ -100,10 +100,13 @@ def read_funding_spreads(
     from relay.tables.assets.overview import rank_by_funding_spread
 
     context.session.check_usable()
-    rows = yield from context.read(partial(rank_by_funding_spread, template=template, at_ns=at_ns), timeout_s=timeout_s)
+    rank = partial(rank_by_funding_spread, template=template, at_ns=at_ns)
+    rows, notices = yield from context.read(rank, timeout_s=timeout_s)
+    if len(notices) > _NOTICES_MAX:
+        notices[_NOTICES_MAX:] = [f"and {len(notices) - _NOTICES_MAX:,} more, which `across` shows for each asset"]
     is_simulated = yield from _is_any_simulated(context, rows["highest_ticker"].drop_null().to_pylist(), timeout_s)
     title = f"funding spreads for {format_period(template.funding_period_ns // SECOND_NS)}"
-    return AssetSummary(title, "", is_simulated, rows, "asset")
+    return AssetSummary(title, "; ".join(notices), is_simulated, rows, "asset")
 
 
 def _is_any_simulated(context: ClientContext, tickers: Iterable[str], timeout_s: float | None) -> Flow[bool]:

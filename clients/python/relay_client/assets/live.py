@@ -27,13 +27,11 @@ class LiveSampler:
     """Yields an asset's values as they have reached this client. A slow reader skips samples."""
 
     def __init__(self, plan: AssetPlan, every_ns: int, *, is_simulated: bool, only_quotes: bool) -> None:
-        from relay.tables.assets.notices import plan_notices
         from relay_client.assets.live_state import LiveAssetState
 
         self._state = LiveAssetState(plan, time.time_ns(), only_quotes=only_quotes)
         self._every_s = every_ns / SECOND_NS
         self._is_simulated = is_simulated
-        self._notices = tuple(plan_notices(plan))
         if not self._state.feeds:
             asset = plan.query.asset
             raise PeerError(
@@ -84,4 +82,5 @@ class LiveSampler:
         now_s = time.monotonic()
         is_on_time = now_s - due_s < self._every_s / 2
         grid = self._state.sample(time.time_ns(), is_on_time=is_on_time)
-        return AssetSamples(self._notices, self._is_simulated, grid), (due_s if is_on_time else now_s) + self._every_s
+        sample = AssetSamples(self._state.notices, self._is_simulated, grid)
+        return sample, (due_s if is_on_time else now_s) + self._every_s

@@ -10,11 +10,13 @@ from relay.model.kinds.derivative.value import DerivativeTicker
 from relay.model.kinds.liquidation.value import Liquidation
 from relay.model.kinds.quote.value import QUOTE_NUMBERS, Quote
 from relay.model.kinds.registry import BOOK, DERIVATIVE, LIQUIDATION, OPEN_INTEREST, QUOTE, TICK
+from relay.model.periods import SECOND_NS
 from relay.protocol.topics import feed_name, split_feed
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import Floats, unknown_values
+from relay.tables.assets.notices import plan_notices, value_notices
 from relay.tables.assets.plan import AssetPlan
-from relay.tables.assets.states import CONTRACT_VALUES
+from relay.tables.assets.states import CONTRACT_VALUES, FUNDING_INTERVALS_SECONDS, SETTLING_NS
 from relay.tables.assets.sums import LIQUIDATION_SUMS, TRADE_SUMS, liquidation_terms, trade_terms
 from relay_client.values.feed_events import (
     CaughtUp,
@@ -60,6 +62,16 @@ class LiveAssetState:
         self._lagging: set[str] = set()
         self._sampled_ns = now_ns
         self._previous: dict[str, dict[str, float]] = {}
+        self._funding = {market.ticker: market.last_funding for market in plan.markets}
+        self._traded_sizes: dict[str, float] = {}
+        self._changed_ns: dict[str, int] = {}
+        """By ticker, the time of the first sample that had its newest derivative ticker."""
+        self._notices: dict[tuple[str, str], str] = {}
+
+    @property
+    def notices(self) -> tuple[str, ...]:
+        """Those of the last sample. A lasting one keeps its first text, so that Python shows its warning once."""
+        return *plan_notices(self._plan), *self._notices.values()
 
     def on_item(self, item: object) -> None:
         """Take a message of a feed."""
@@ -67,6 +79,8 @@ class LiveAssetState:
             self._states[feed_name(item.ticker, QUOTE.name)] = item
         elif isinstance(item, DerivativeTicker):
             self._states[feed_name(item.ticker, DERIVATIVE.name)] = item
+            self._changed_ns.pop(item.ticker, None)
+            self._follow_settlements(item)
         elif isinstance(item, Liquidation):
             numbers = _floats(item.price, item.amount, item.position_side == "long", item.is_sample)
             terms = liquidation_terms(self._markets[item.ticker], *numbers)
@@ -100,12 +114,35 @@ class LiveAssetState:
         sums = self._sums if is_on_time else {}
         self._sums = {feed: np.zeros(len(_SUMS.get(split_feed(feed)[1], ()))) for feed in current}
         present = {ticker: _values(ticker, states, sums) for ticker in (*self._plan.converters, *self._markets)}
+        for ticker in self._markets:
+            self._add_history(ticker, present[ticker], now_ns)
         readings = {ticker: _pairs(self._previous.get(ticker, {}), values) for ticker, values in present.items()}
         prices = {ticker: (own["bid_price"] + own["ask_price"]) / 2 for ticker, own in readings.items()}
         times = np.array([self._sampled_ns, now_ns])
         self._previous = present
         self._sampled_ns = now_ns
-        return AssetGrid(self._plan, times, map(readings.__getitem__, self._markets), prices)
+        grid = AssetGrid(self._plan, times, map(readings.__getitem__, self._markets), prices)
+        self._notices = {key: self._notices.get(key, text) for key, text in value_notices(grid).items()}
+        return grid
+
+    def _follow_settlements(self, item: DerivativeTicker) -> None:
+        """Learn the funding interval when the time of the next settlement advances."""
+        due_ns, _ = self._funding[item.ticker]
+        if item.funding_time_ns and float(item.funding_time_ns) != due_ns:
+            seconds = np.round((item.funding_time_ns - due_ns) / SECOND_NS)
+            is_regular = seconds in FUNDING_INTERVALS_SECONDS and abs(item.time_ns - due_ns) <= SETTLING_NS
+            self._funding[item.ticker] = float(item.funding_time_ns), seconds if is_regular else np.nan
+
+    def _add_history(self, ticker: str, values: dict[str, float], now_ns: int) -> None:
+        """Add the readings that depend on earlier messages."""
+        due_ns, seconds = self._funding[ticker]
+        if np.isnan(values["funding_interval_seconds"]) and values["funding_time_ns"] == due_ns:
+            values["funding_interval_seconds"] = seconds
+        if values["quote_volume"] > 0:
+            self._traded_sizes[ticker] = values["stated_quote_volume"] / values["quote_volume"]
+        values["traded_size"] = self._traded_sizes.get(ticker, np.nan)
+        if feed_name(ticker, DERIVATIVE.name) in self._states:
+            values["derivative_age_ns"] = now_ns - self._changed_ns.setdefault(ticker, now_ns)
 
     def _add(self, feed: str, terms: list[Floats]) -> None:
         if feed in self._sums:

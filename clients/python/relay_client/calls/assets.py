@@ -127,7 +127,7 @@ class AssetCalls:
         """
         template = AssetQuery.of_all_assets(funding_period=funding_period, exclude=exclude)
         reading = read_funding_spreads(self._context, template, spread_time_ns(at, unit), timeout_s=timeout)
-        return run(reading, timeout)
+        return warned(run(reading, timeout))
 
     def live_across(
         self,
@@ -244,7 +244,7 @@ class AsyncAssetCalls:
         """Rank all stored assets by their spread of funding; see :meth:`relay_client.Client.funding_spreads`."""
         template = AssetQuery.of_all_assets(funding_period=funding_period, exclude=exclude)
         reading = read_funding_spreads(self._context, template, spread_time_ns(at, unit), timeout_s=timeout)
-        return await run_async(reading, timeout)
+        return warned(await run_async(reading, timeout))
 
     async def live_across(
         self,

@@ -111,7 +111,7 @@ def test_a_contract_size_that_the_trades_contradict_gives_no_total(client):
 def test_a_wrong_contract_size_without_a_stated_value_is_doubted_by_its_open_interest(client):
     jump, share = client.across("MOG", **HOUR).notices
     assert "GATE has 101 times its previous open interest at 2024-03-02T00:00:00Z" in jump
-    assert "GATE has 50 times the open interest of all other markets" in share
+    assert "GATE has 100 times the open interest of the nearest market" in share
 
 
 def test_liquidations_are_marked_where_an_exchange_sends_a_sample(client, pepe):

@@ -73,6 +73,14 @@ def test_a_namesake_stays_out_when_its_price_crosses_later():
     assert matched({"A": 1, "B": 1, "N": lambda at: 3 if at < 5 * DAY_NS else 1}, B=[days(9, 99)]).keys() == set("AB")
 
 
+def test_a_future_whose_price_is_near_two_coins_does_not_join_them() -> None:
+    prices = {"X/USD.A": 1, "X/USD.B": 1, "X/USD.N": 1.2, "X/USD:USD-300628.A": 1.03}
+    series = {"quote": StoredSeries("", "quote", 0, days(1, 99), 1, 1, [days(1, 99)])}
+    markets = [AssetMarket(ticker, series) for ticker in prices]
+    _, left_out = match_markets(markets, lambda a, b, _: prices[a.ticker] / prices[b.ticker], days(50, 60))
+    assert left_out.keys() == {"X/USD.N"}
+
+
 def test_a_new_market_counts_from_when_its_price_has_agreed():
     since_ns = matched({"A": 1, "B": lambda at: 2 if at < DAY_NS + 100 * SECOND_NS else 1})["B"]
     assert 100 * SECOND_NS < since_ns - DAY_NS < HOUR_NS
