@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from decimal import Decimal
 from functools import cache
 from importlib import import_module
 
@@ -56,8 +57,8 @@ class StandIn:
     serves: Callable[[str], bool] = lambda _: True
     published: PublishedLimits = field(default_factory=PublishedLimits)
     is_funded_hourly: bool = False
-    linear_size: float = 1
-    inverse_size: float = 1
+    linear_size: Decimal = Decimal(1)
+    inverse_size: int = 1
 
 
 @cache

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from decimal import Decimal
 from random import Random
 
 from relay.model.tickers import BUILT_IN_EXCHANGES
@@ -28,10 +29,10 @@ class MarketTraits:
     funding_bias: int = 0
     is_funded_hourly: bool = False
     size_percent: int = 100
-    contract_size: float = 1
+    contract_size: Decimal = Decimal(1)
 
 
-def traits_of(exchange: str, symbol: str, *, is_funded_hourly: bool, contract_size: float) -> MarketTraits:
+def traits_of(exchange: str, symbol: str, *, is_funded_hourly: bool, contract_size: Decimal) -> MarketTraits:
     """Return a market's traits. The first exchange is the reference, so the manual's examples fit both busy models."""
     name = f"{symbol}.{exchange}"
     if exchange == BUILT_IN_EXCHANGES[0]:

@@ -115,4 +115,4 @@ def _sized(source: MarketSource, text: str) -> str:
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "BTC/USDT:USDT", "ETH/USDT:USDT")
 _PUBLISHED = PublishedLimits(connections_max=300)
 
-STAND_INS = (declared_stand_in(_GateRest, _SYMBOLS, published=_PUBLISHED, linear_size=float(_CONTRACT_SIZE)),)
+STAND_INS = (declared_stand_in(_GateRest, _SYMBOLS, published=_PUBLISHED, linear_size=_CONTRACT_SIZE),)

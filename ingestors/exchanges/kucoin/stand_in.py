@@ -98,7 +98,7 @@ class _KucoinRest(DeclaredRest):
         source = self._market(query.get("symbol"), call)
         span = int(query["from"]), int(query["to"]) + 1
         page = self._candles(source, call, 60 * int(query["granularity"]), span, 200, newest=False)
-        return _success([one[:6] for one in page])
+        return _success([one[:7] for one in page])
 
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters
@@ -123,4 +123,4 @@ _PUBLISHED = PublishedLimits(
 )
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "BTC/USDT:USDT", "ETH/USDT:USDT")
 
-STAND_INS = (declared_stand_in(_KucoinRest, _SYMBOLS, published=_PUBLISHED, linear_size=float(_CONTRACT_SIZE)),)
+STAND_INS = (declared_stand_in(_KucoinRest, _SYMBOLS, published=_PUBLISHED, linear_size=_CONTRACT_SIZE),)

@@ -134,4 +134,4 @@ def _success(data: object) -> RestResponse:
 
 _SYMBOLS = ("BTC/USDT:USDT", "ETH/USDT:USDT", "BTC/USDT")
 
-STAND_INS = (declared_stand_in(_Rest, _SYMBOLS, published=_PUBLISHED, linear_size=float(_CONTRACT_SIZE)),)
+STAND_INS = (declared_stand_in(_Rest, _SYMBOLS, published=_PUBLISHED, linear_size=_CONTRACT_SIZE),)

@@ -21,7 +21,7 @@ _SPACING_PARTS = 20_000
 _SEQUENCE_STEP = 4
 _WALL_STEPS = 12_000
 _WALLS_PER_MILLE = 30
-_WALL_TENTHS = np.tile(np.minimum(np.arange(_LEVELS), 10), 2)
+_WALL_TENTHS: Integers = np.tile(np.minimum(np.arange(_LEVELS), 10), 2)
 _BEST_INDEXES = [0, _LEVELS]
 """The indexes of the best bid and the best ask in a ``_Ladder``'s arrays."""
 

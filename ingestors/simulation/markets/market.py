@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from decimal import Decimal
 from functools import cached_property
 
 import numpy as np
@@ -47,16 +48,16 @@ def modelled_markets(
 
 def _with_traits(market: ModelMarket, exchange: str, stand_in: StandIn) -> ModelMarket:
     listing = market.listing
-    size = 1.0
+    size = Decimal(1)
     if listing.settle:
-        size = stand_in.inverse_size if listing.settle == listing.base else stand_in.linear_size
+        size = Decimal(stand_in.inverse_size) if listing.settle == listing.base else stand_in.linear_size
     symbol = listing.alias_of or listing.symbol
     traits = traits_of(exchange, symbol, is_funded_hourly=stand_in.is_funded_hourly, contract_size=size)
     return replace(
         market,
         listing=replace(listing, traits=traits),
         price_units=market.price_units + market.price_units * traits.basis_ppm // _PARTS,
-        size_units=round(market.size_units * traits.size_percent / 100 / size),
+        size_units=round(market.size_units * traits.size_percent / size / 100),
     )
 
 

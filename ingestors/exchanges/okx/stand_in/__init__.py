@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
+
 from ingestors.exchanges.declared.stand_in import declared_stand_in
 from ingestors.exchanges.okx import OkxSettings
 from ingestors.exchanges.okx.stand_in.rest import OkxRest
@@ -21,5 +23,7 @@ _SYMBOLS = ("BTC/USDT", "ETH/USDT", "BTC/USDT:USDT", "ETH/USDT:USDT", "BTC/USD:B
 _SOCKETS = {"okx": _PATHS["socket_url"], "okx-business": _PATHS["trades_socket_url"]}
 
 STAND_INS = (
-    declared_stand_in(OkxRest, _SYMBOLS, published=_PUBLISHED, sockets=_SOCKETS, linear_size=0.01, inverse_size=100),
+    declared_stand_in(
+        OkxRest, _SYMBOLS, published=_PUBLISHED, sockets=_SOCKETS, linear_size=Decimal("0.01"), inverse_size=100
+    ),
 )
