@@ -56,6 +56,17 @@ def test_the_charts_mark_missing_time_and_listings_and_fit_a_phone(page):
     assert page.evaluate("document.documentElement.scrollWidth") == 390
 
 
+@pytest.mark.parametrize("width", [390, 1440])
+def test_the_charts_are_within_half_a_screen_of_the_top_of_their_table(page, width):
+    page.set_viewport_size({"width": width, "height": 900})
+    page.goto(f"/assets?asset=pepe&end={HOUR['end']}&last=58m&every=1m")
+    page.locator(".swatch").first.wait_for()
+    table, charts = (page.locator(name).bounding_box() for name in ("#asset-frame", "#asset-ranges"))
+    assert abs(charts["y"] - table["y"]) < 450
+    assert (charts["x"] > table["x"] + table["width"]) == (width == 1440)
+    assert page.locator("#asset-table").bounding_box()["width"] <= table["width"]
+
+
 def test_a_replay_can_hide_the_bars_that_had_not_closed(page):
     page.goto(f"/markets?ticker={INVERSE.ticker}&at=2024-03-02T00:00:30Z&period=1m&fetch=false&blind=true&heat=true")
     assert until(page, lambda: candles(page), "candles")[-1][0] == at(29) // S

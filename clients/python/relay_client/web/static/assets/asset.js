@@ -4,7 +4,7 @@ import { byId, element, fillFigures, link, patch, poll } from "../dom.js";
 import { momentUrl, parameter, urlWith, withPreferences } from "../location.js";
 import { local, seconds } from "../time.js";
 import { AssetCharts } from "./charts.js";
-import { coins, marketName, points, price, rate } from "./formats.js";
+import { coins, marketName, points, price, rate, spread } from "./formats.js";
 import { SortedTable } from "./table.js";
 
 /** The interval of each range. @type {Record<string, string>} */
@@ -18,12 +18,13 @@ export function showAsset(shared, code) {
   const last = parameter("last") || "1h";
   const given = ["end", "quote", "include", "clock"].filter(parameter).map((name) => [name, parameter(name)]);
   const query = { ...shared, last, every: parameter("every") || (RANGES[last] ?? "5m"), ...Object.fromEntries(given) };
-  const table = new SortedTable("asset-table", columns(query.every), 5);
+  const table = new SortedTable("asset-table", columns(), 5);
   document.title = `${shared.asset} · Market Relay`;
   byId("asset-title").textContent = shared.asset;
   withPreferences(() => {
     patch(byId("asset-ranges"), Object.keys(RANGES).map((name) => link(name, urlWith({ last: name, every: "" }), name === last)));
   });
+  byId("assets").classList.add("charted");
   const frame = byId("asset-frame");
   charts = new AssetCharts((rows, isPointed) => {
     // The table must not shrink under a pointer that is on the charts, or they would move.
@@ -49,8 +50,8 @@ export function showAsset(shared, code) {
   });
 }
 
-/** @param {string} every @returns {import("./table.js").Column<AssetRow>[]} */
-function columns(every) {
+/** @returns {import("./table.js").Column<AssetRow>[]} */
+function columns() {
   /** @param {string} title @param {AssetValue} name @param {(value: number, row: AssetRow) => string} text @param {string} source */
   const column = (title, name, text, source = name) => ({
     title,
@@ -65,12 +66,12 @@ function columns(every) {
   return [
     { title: "Market", key: (row) => marketName(row.ticker), cell: market },
     column("Price", "price", (value, row) => `${price(value)} ${row.quote}`),
-    column("Spread", "spread_bps", points, "mid"),
+    column("Spread", "spread_bps", spread, "mid"),
     column("Basis", "basis_bps", points),
     column("Funding", "funding_rate", rate),
     column("Open interest", "open_interest", coins),
-    column(`Volume in ${every}`, "volume", coins),
-    { title: "Totals", key: () => null, cell: (row) => link("Exclude", urlWith({ exclude: excluded(row.ticker) })) },
+    column("Volume", "volume", coins),
+    { title: "", key: () => null, cell: (row) => link("Exclude", urlWith({ exclude: excluded(row.ticker) })) },
   ];
 }
 

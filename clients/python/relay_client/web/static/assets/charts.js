@@ -6,7 +6,10 @@ import { local, seconds } from "../time.js";
 import * as library from "../vendor/lightweight-charts.js";
 import { coins, points, price, rate } from "./formats.js";
 
-const COLORS = ["#3b82f6", "#f59e0b", "#10b981", "#a855f7", "#06b6d4", "#ec4899", "#84cc16", "#f97316", "#6366f1", "#a8a29e", "#0f766e", "#a16207"];
+const COLORS = [
+  "#3b82f6", "#f59e0b", "#10b981", "#a855f7", "#06b6d4", "#ec4899", "#84cc16", "#f97316",
+  "#6366f1", "#a8a29e", "#0f766e", "#a16207", "#be123c", "#64748b", "#c4a1f5", "#4d7c0f",
+];
 const UNLABELLED = { lastValueVisible: false, priceLineVisible: false, crosshairMarkerVisible: false };
 const DOLLARS = ["USDT", "USD", "USDC", "FDUSD"];
 
@@ -14,8 +17,8 @@ const DOLLARS = ["USDT", "USD", "USDC", "FDUSD"];
 /** @type {Kind[]} */
 const KINDS = [
   { name: "price", title: "Price of one coin", text: price, step: 0, height: 4 },
-  { name: "funding_rate", title: "Funding rate", text: rate, step: 1e-6, height: 3 },
-  { name: "basis_bps", title: "Basis against spot", text: points, step: 0.01, height: 3 },
+  { name: "funding_rate", title: "Funding rate", text: rate, step: 1e-6, height: 4 },
+  { name: "basis_bps", title: "Basis against spot or index", text: points, step: 0.01, height: 3 },
   { name: "open_interest", title: "Open interest in coins, stacked", text: coins, step: 0.001, height: 4 },
   { name: "long_liquidations", title: "Liquidations: shorts ↑ longs ↓", text: coins, step: 0.001, height: 2 },
 ];

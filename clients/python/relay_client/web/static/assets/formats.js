@@ -12,6 +12,9 @@ export const coins = (value) => COMPACT.format(value);
 /** @param {number} value */
 export const points = (value) => `${value.toFixed(2).replace("-0.00", "0.00")} bp`;
 
+/** A narrow spread gets more decimals, or it would look like a locked book. @param {number} value */
+export const spread = (value) => (value > 0 && value < 0.01 ? `${value.toFixed(4)} bp` : points(value));
+
 /** Returns "0.0100%", or "10.95%" for a year. @param {number} value */
 export const rate = (value) => `${(value * 100).toFixed(Math.abs(value) < 0.01 ? 4 : 2)}%`;
 

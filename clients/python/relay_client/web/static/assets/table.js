@@ -1,4 +1,5 @@
 // A table that a click on a heading sorts. Rows without the value stay last in both directions.
+// A column without a title is not sorted.
 import { byId, element, patch } from "../dom.js";
 
 /**
@@ -19,6 +20,7 @@ export class SortedTable {
     this.columns = columns;
     this.sorted = sorted;
     this.headings = columns.map(({ title }, index) => {
+      if (!title) return element("td", {});
       const button = element("button", { type: "button", class: "plain" }, title);
       button.onclick = () => {
         this.#isDescending = index === this.sorted ? !this.#isDescending : index > 0;
