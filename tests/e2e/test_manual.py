@@ -46,7 +46,8 @@ def test_the_code_runs_and_prints_what_the_page_shows(platform, page, tmp_path, 
 def test_the_guide_to_comparisons_ends_with_a_table_and_a_chart(platform, tmp_path, monkeypatch, capsys):
     def has_rates_of_both_assets():
         done = platform.command("across", "--json")
-        return not done.returncode and sum(row["highest_rate"] is not None for row in json.loads(done.stdout)) == 2
+        rows = [] if done.returncode else json.loads(done.stdout)
+        return {"BTC", "ETH"} <= {row["asset"] for row in rows if row["highest_rate"] is not None}
 
     _, commands, program = (code for _, code in blocks_of("docs/across.md"))
     for line in commands.splitlines():
