@@ -136,7 +136,7 @@ class RecorderPath(TickPath):
         """Add the recording. Return once every feed is subscribed and every book has its snapshot."""
         markets = len(self.exchange.symbols)
         request_port, subscribe_port = self.address.split(",")
-        command = [*RELAY, "record", "add", "*.BINANCE", *(f"--kind={kind}" for kind in STREAMS)]
+        command = [*RELAY, "record", "add", "*.BINANCE", "--timeout=300", *(f"--kind={kind}" for kind in STREAMS)]
         command += [f"--request-port={request_port}", f"--subscribe-port={subscribe_port}"]
         subprocess.run(command, env=os.environ | self._release, check=True, stdout=subprocess.DEVNULL)
 
