@@ -12,6 +12,7 @@ from relay.model.tickers import Ticker
 __all__ = [
     "AGGREGATE_MARK",
     "EXCHANGES_WITH_VENUES",
+    "WITHOUT_FUNDING_INTERVAL",
     "WITH_NUMBERED_SIDES",
     "expiry_of",
     "has_aggregate_ids",
@@ -58,6 +59,8 @@ _WITH_CONTRACT_SIZES = ("OKX", "GATE", "KUCOIN", "MEXC")
 """The exchanges whose linear contracts each have a size of their own."""
 _WITH_DOLLAR_AMOUNTS = ("BYBIT", "DERIBIT", "KRAKENFUTURES")
 """The exchanges whose inverse contracts are worth one dollar each."""
+WITHOUT_FUNDING_INTERVAL = ("BITGET", "MEXC")
+"""The exchanges whose derivative tickers do not state the funding interval."""
 WITH_NUMBERED_SIDES = ("GATE", "GATEIO")
 """The exchanges whose files write a sale as 1 and a purchase as 2."""
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")

@@ -19,12 +19,14 @@ class ContractRules(NamedTuple):
         linear, inverse: the columns or keys of amount and quote volume in the exchange's own candle.
         tickers: the parameters of each ``fetch_tickers`` call for contracts; empty to fetch them by currency.
         chart_quote_volume: the key of the quote volume, if candles come as one array for each value.
+        may_lack_quote_volume: a candle may end before that column.
     """
 
     linear: tuple[int, int] | tuple[str, str] | None = None
     inverse: tuple[int, int] | None = None
     tickers: tuple[Mapping[str, str], ...] = ()
     chart_quote_volume: str = "cost"
+    may_lack_quote_volume: bool = False
 
 
 def include_contracts(client: Any, rules: ContractRules) -> None:
@@ -35,7 +37,9 @@ def include_contracts(client: Any, rules: ContractRules) -> None:
     def parse_ohlcv(row: Any, market: Mapping[str, Any] | None = None) -> list[Any]:
         parsed: list[Any] = kind.parse_ohlcv(client, row, market)
         columns = (rules.inverse if market.get("inverse") else rules.linear) if market and market["contract"] else None
-        return [*parsed[:5], *(row[index] for index in columns)] if columns else parsed
+        if not columns or (rules.may_lack_quote_volume and len(row) == columns[1]):
+            return parsed
+        return [*parsed[:5], *(row[index] for index in columns)]
 
     def convert_with_quote_volume(chart: Mapping[str, Any], *arguments: object) -> list[list[Any]]:
         rows = kind.convert_trading_view_to_ohlcv(client, chart, *arguments)

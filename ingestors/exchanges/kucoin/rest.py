@@ -59,7 +59,7 @@ class KucoinContractsAdapter(OwnMarketsAdapter):
     """The REST adapter of KuCoin's contracts, whose candles have smaller pages and fewer periods."""
 
     limits = _LIMITS
-    contracts = ContractRules(tickers=({"type": "swap"},))
+    contracts = ContractRules((5, 6), tickers=({"type": "swap"},), may_lack_quote_volume=True)
 
     def __init__(self, client: Any, *, exchange: str, context: AdapterContext[CcxtSettings] | None = None) -> None:
         super().__init__(client, exchange=exchange, context=context)

@@ -136,7 +136,7 @@ def _unknown_interval(grid: AssetGrid, index: int) -> str:
     is_unknown = np.isnan(grid.values["funding_rate"][index]) & ~np.isnan(grid.values["stated_funding_rate"][index])
     if grid.types[index] != "perpetual" or not is_unknown[1:].any():
         return ""
-    return "lacks funding rates: their interval is unknown until a settlement is recorded"
+    return "lacks funding rates: their interval is unknown until a settlement is recorded or fetched"
 
 
 def _stale_derivative(grid: AssetGrid, index: int) -> str:

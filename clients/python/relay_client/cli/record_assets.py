@@ -9,9 +9,11 @@ import click
 
 from relay.access.redaction import escape_control_codes
 from relay.errors import PeerError, RetryableError
+from relay.model.contracts import is_contract
 from relay.model.kinds.registry import kind_word
 from relay.protocol.recordings import BARS
 from relay_client.assets.recording import ASSET_KINDS, TOP_KINDS, choose_asset, choose_top, listed_tickers
+from relay_client.cli.unit_evidence import fetch_unit_evidence
 from relay_client.client import Client
 from relay_client.common.arguments import checked_kind
 from relay_client.common.flow import run
@@ -55,6 +57,9 @@ def add_assets(
             click.echo(escape_control_codes(notice), err=True)
     if top is not None and len(choices[-1].kinds) < top:
         click.echo(f"--top {top} found only {len(choices[-1].kinds)} with these kinds on the served exchanges")
+    if not dry_run:
+        tickers = {ticker for choice in choices for markets in choice.kinds.values() for ticker in markets}
+        fetch_unit_evidence(client, sorted(filter(is_contract, tickers)), timeout)
     return entries
 
 

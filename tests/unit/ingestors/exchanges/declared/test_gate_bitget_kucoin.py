@@ -6,11 +6,14 @@ from collections import Counter
 from decimal import Decimal
 from importlib import import_module
 
+import ccxt
 import pytest
 
 from ingestors.engine.values import Listing
+from ingestors.exchanges.ccxt.contracts import include_contracts
 from ingestors.exchanges.declared.forms import forms_of
 from ingestors.exchanges.declared.protocol import DeclaredProtocol
+from ingestors.exchanges.kucoin.rest import KucoinContractsAdapter
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.feeds.engine.values import BadMessage, BookChange, Messages, Refused, Subscribed, Trades
 from ingestors.simulation.server import SimulatedExchange
@@ -343,3 +346,11 @@ async def test_contracts_have_statistics_in_coins_and_bars_and_funding_beyond_on
     assert all(day.low <= day.quote_volume / day.volume <= day.high for day in days.values())
     assert len(funding) // 3 == kept_days
     assert (covered(batches(used.log)), len(rows(batches(used.log)))) == ([span], 249)
+
+
+@pytest.mark.parametrize("volumes", [[30], [30, 7]])
+def test_a_candle_of_a_kucoin_contract_keeps_its_quote_volume_if_it_has_one(volumes):
+    client = ccxt.kucoin()
+    include_contracts(client, KucoinContractsAdapter.contracts)
+    candle = [1_700_000_040_000, 2, 4, 1, 3, *volumes]
+    assert client.parse_ohlcv(candle, {"contract": True}) == candle
