@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -121,6 +122,8 @@ class Attempt:
         while not (await wait())[0]:
             if self._shared.wall_ns() - self.feed.output.newest_ns >= LISTING_CHECK_NS:
                 await self._check_listing()
+            if self._listing.ticker.settle:
+                await self._check_contract_size()
         if self._result.done():
             return self._result.result()
         refused = self._refused.result()
@@ -314,3 +317,9 @@ class Attempt:
             # Some exchanges drop a delisted market from their list. Its last state must not stay valid for ever.
             if error.code == ErrorCode.UNKNOWN_SYMBOL and not isinstance(self.feed, TradeFeed):
                 self.feed.market.listing = replace(self._listing, status=ListingStatus.DELISTED)
+
+    async def _check_contract_size(self) -> None:
+        """End the attempt if the size has changed, because its messages' units and quote amounts use the old one."""
+        with suppress(RelayError):
+            if (await self.market.find(self._ticker)).unit != self._listing.unit:
+                self.on_event(Refused(self._ticker, ErrorCode.UNAVAILABLE, "the contract's size has changed"))
