@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -15,6 +16,8 @@ from relay.model.books.levels import PriceLevels
 from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["best_of", "level_json", "make_quote", "polled_quotes", "quote_of_levels"]
+
+_CACHED_MARKETS = 16_384
 
 
 def make_quote(
@@ -64,7 +67,7 @@ def quote_of_levels(
 
 def polled_quotes(
     rows: Iterable[tuple[Listing, Mapping[str, Any] | None]],
-    levels: Callable[[Mapping[str, Any]], Iterable[object]],
+    levels: Callable[[Mapping[str, Any]], Iterable[Hashable]],
     *,
     received_ns: int,
     time_ns: Callable[[Mapping[str, Any]], int] = lambda _: 0,
@@ -78,10 +81,18 @@ def polled_quotes(
     for listing, row in rows:
         with suppress(*BAD, LookupError, TypeError):
             if row is not None:
-                bid_price, bid_amount, ask_price, ask_amount = levels(row)
-                sides = level_json(bid_price, bid_amount), level_json(ask_price, ask_amount)
-                quotes.append(quote_of_levels(Scale.of(listing), *sides, time_ns=time_ns(row), received_ns=received_ns))
+                quote = Quote.FromString(_polled_levels(Scale.of(listing), *levels(row)))
+                quote.timestamp = time_ns(row) or received_ns
+                quote.received_at = received_ns
+                quotes.append(quote)
     return quotes
+
+
+@lru_cache(_CACHED_MARKETS, typed=True)
+def _polled_levels(scale: Scale, bid_price: object, bid_amount: object, ask_price: object, ask_amount: object) -> bytes:
+    """Return a serialized quote without times. Only silent markets are polled, so their levels seldom change."""
+    sides = level_json(bid_price, bid_amount), level_json(ask_price, ask_amount)
+    return quote_of_levels(scale, *sides, time_ns=0, received_ns=0).SerializeToString()
 
 
 def best_of(quote: Quote) -> BestLevels:

@@ -141,10 +141,11 @@ class Heartbeats:
         await self._send_all(due)
         for name in due:
             self._schedule(name, now_s, interval_s)
-        await self._send_all(self._take_waiting(max(1, now_s - since_s)))
+        await self._send_all(self._take_waiting())
 
-    def _take_waiting(self, seconds: int) -> list[str]:
-        count = seconds * max(_STEADY_A_SECOND, len(self._entries) // _PASS_SECONDS_MAX)
+    def _take_waiting(self) -> list[str]:
+        """Take one second's share, also in a late round. A busy process then sends fewer, and flushes on time."""
+        count = max(_STEADY_A_SECOND, len(self._entries) // _PASS_SECONDS_MAX)
         names = list(islice(self._waiting, count))
         for name in names:
             del self._waiting[name]

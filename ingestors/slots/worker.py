@@ -277,12 +277,15 @@ class Worker:
 
         def on_live_progress(ticks: int, newest_ns: int, logged: LoggedPosition) -> None:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
-            if self._live is not None:
+            if self._live is None:
+                return
+            if (attempt := self._live.attempt_of(key)) is None:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
-                if (attempt := self._live.attempt_of(key)) is not None:
-                    self._report_role(key, attempt.role)
-                    # Repeat the flag, because the broker may have sent it before the feed started.
-                    attempt.set_in_use(is_in_use=self._engine.is_in_use(key))
+                return
+            self._engine.on_notice(key, attempt.problem(), log_error=attempt.feed.output.refusal())
+            self._report_role(key, attempt.role)
+            # Repeat the flag, because the broker may have sent it before the feed started.
+            attempt.set_in_use(is_in_use=self._engine.is_in_use(key))
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
             exchange.learn_from(request)

@@ -77,9 +77,8 @@ class PricePolls:
         """Poll until no channel is due."""
         while True:
             now_ns = self._clock.monotonic_ns()
-            if not (due := self._due_channels(now_ns)):
+            if not (requests := self._requests(now_ns)):
                 break
-            requests = self._requests(due, now_ns)
             self.asked_ns = now_ns
             self._unanswered = len(requests)
             try:
@@ -101,16 +100,22 @@ class PricePolls:
             self.schedule(one)
         return [one for one in candidates if one.poll_ns <= until_ns]
 
-    def _requests(self, due: Sequence[ChannelEvidence], now_ns: int) -> list[list[ChannelEvidence]]:
+    def _bulk_requests(self, now_ns: int) -> list[list[ChannelEvidence]]:
+        """Return one request for the channels that are due before the next poll, if any is due now."""
+        soon = self._due_until(now_ns + self._prices.pause_ns)
+        if not any(one.poll_ns <= now_ns and not one.channel.feed.is_stale for one in soon):
+            return []
+        # A channel that is due after its last message will probably have had another by then.
+        return [[one for one in soon if one.poll_ns <= now_ns or one.watch.is_settled(now_ns - self._prices.pause_ns)]]
+
+    def _requests(self, now_ns: int) -> list[list[ChannelEvidence]]:
         """Return the channels of each of the next requests."""
         own = self.channels.values()
         size = self._prices.markets_max
         if size is None and len(own) > _BULK_CHANNELS_MAX:
-            soon = self._due_until(now_ns + self._prices.pause_ns)
-            # A channel that is due after its last message will probably have had another by then.
-            return [
-                [one for one in soon if one.poll_ns <= now_ns or one.watch.is_settled(now_ns - self._prices.pause_ns)]
-            ]
+            return self._bulk_requests(now_ns)
+        if not (due := self._due_channels(now_ns)):
+            return []
         tickers = list(dict.fromkeys(one.ticker for one in due))
         if size is None:
             # One request returns all markets, so check the others too. They are then due together.

@@ -136,7 +136,7 @@ class ConnectionPlan:
         return [
             number
             for number, one in self._connections.items()
-            if one.is_steady and (not urgent or urgent.isdisjoint(one.listings))
+            if one.is_steady and one.listings.keys().isdisjoint(urgent)
         ]
 
     @property
@@ -483,7 +483,11 @@ class ConnectionPlan:
         connections = [one for one in self._connections.values() if one.phase is ConnectionPhase.OPEN]
         awaiting = {ticker for one in connections for ticker in one.awaiting}
         due = [ticker for ticker, watch in self._watches.items() if watch.next_check_ns <= now_ns or ticker in awaiting]
-        return {ticker: [one for one in connections if ticker in one.listings] for ticker in due}
+        found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in due}
+        for connection in connections:
+            for ticker in found.keys() & connection.listings.keys():
+                found[ticker].append(connection)
+        return found
 
     def _check_ticker_deadlines(
         self, ticker: str, connections: Sequence[ConnectionState], now_ns: int

@@ -7,6 +7,7 @@ time or a little later. A sample that stays too long shows that the feed's rows 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from itertools import islice
 from typing import NamedTuple
 
 from relay.model.periods import SECOND_NS
@@ -18,6 +19,8 @@ from relay.tables.port import FeedRange
 __all__ = ["SinkWatch", "UnstoredFeedProblem"]
 
 _SAMPLES_MAX = 8
+_SAMPLED_AT_ONCE = 3_000
+"""More feeds take turns. A sink or a partition that stops shows in any such share."""
 _WINDOW_NS = 60 * SECOND_NS
 """How far after a sampled time the table is searched. It bounds the read if the row never arrives."""
 
@@ -46,7 +49,9 @@ class SinkWatch:
 
     def __init__(self, lag_max_ns: int) -> None:
         self._lag_max_ns = lag_max_ns
-        self._newest_ns: Mapping[str, int] = {}
+        self._newest_ns: dict[str, int] = {}
+        self._waiting: dict[str, None] = {}
+        """The feeds that have had a message since their last sample, the longest waiting first."""
         self._sampled: dict[str, list[_Sample]] = {}
         self._oldest_ns = 0
         self.read_error = ""
@@ -62,15 +67,18 @@ class SinkWatch:
         """Sample the time of each recorded feed's newest message, which is 0 if the feed has reported none."""
         self._sampled = {name: samples for name, samples in self._sampled.items() if name in newest_ns}
         self._oldest_ns = min((samples[0].noted_ns for samples in self._sampled.values()), default=now_ns)
-        for name, time_ns in newest_ns.items():
-            if not time_ns or time_ns == self._newest_ns.get(name):
+        self._newest_ns = {name: time_ns for name, time_ns in self._newest_ns.items() if name in newest_ns}
+        self._waiting |= {name: None for name, ns in newest_ns.items() if ns and ns != self._newest_ns.get(name)}
+        for name in list(islice(self._waiting, _SAMPLED_AT_ONCE)):
+            del self._waiting[name]
+            if not (time_ns := newest_ns.get(name)):
                 continue
+            self._newest_ns[name] = time_ns
             samples = self._sampled.setdefault(name, [])
             samples.append(_Sample(FeedRange(*split_feed(name), Range(time_ns, time_ns + _WINDOW_NS)), now_ns))
             if len(samples) > _SAMPLES_MAX:
                 # Keep the oldest sample, which dates the problem, and the newest ones, which show when it has ended.
                 del samples[1]
-        self._newest_ns = newest_ns
 
     def wanted(self) -> list[FeedRange]:
         """Return the range in which to look for the row of each sample."""

@@ -76,6 +76,12 @@ def test_ten_thousand_steady_feeds_are_spread_over_seconds_and_keep_their_interv
     assert max(Counter(second for seconds in found for second in seconds).values()) == 2_500
 
 
+def test_late_rounds_do_not_grow_and_every_steady_feed_still_has_its_turn():
+    found = beats(10_000, range(0, 60, 5), is_trades=False).values()
+    assert max(Counter(second for seconds in found for second in seconds).values()) == 2_500
+    assert min(map(len, found)) >= 2
+
+
 def test_full_collections_skip_thousands_of_feeds_until_most_have_ended(monkeypatch):
     calls = []
     steps = {name: partial(calls.append, name) for name in ("collect", "freeze", "unfreeze")}
