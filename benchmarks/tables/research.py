@@ -22,6 +22,7 @@ import pyarrow as pa
 
 from benchmarks.processes import RELAY, endpoint, running
 from benchmarks.report import Report
+from benchmarks.server import many_assets
 from benchmarks.tables.research_assets import across_by_duckdb, across_by_sdk, store_asset
 from benchmarks.trades import DAY_NS, START_NS, announced, invented
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
@@ -102,6 +103,7 @@ def run(*, quick: bool) -> Report:
             _across(report, client, remote, BulkWriter(where), quick=quick)
         if not quick:
             _clickhouse(report, files, folder, rounds)
+            many_assets.measure(report, folder)
     return report
 
 

@@ -1,0 +1,115 @@
+"""How much memory does a machine of 2 GB need for ``relay record add --top 100`` on ten exchanges?
+
+``python -m benchmarks.server.many_assets PORT`` runs the simulation with a hundred further perpetuals on each.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import time
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from itertools import islice, product
+from pathlib import Path
+from string import ascii_uppercase
+from unittest.mock import patch
+
+import psutil
+
+from benchmarks.platform_process import running_platform, status_of
+from benchmarks.processes import RELAY, endpoint, running, wait_for
+from benchmarks.report import Report
+from ingestors.simulation.listings import ALTCOIN_PERPETUALS, MODEL_MARKETS
+from ingestors.simulation.markets import market
+from ingestors.simulation.stand_in import stand_ins
+from relay.cli import main
+from relay.supervisor.folder.data_folder import read_state
+from relay_client import Client
+
+__all__ = ["measure"]
+
+_ASSETS = 100
+_SECONDS = 180
+_DOLLAR_BY_STAND_IN = {
+    **dict.fromkeys(("binance-usdm", "okx", "bybit", "gate", "bitget", "kucoin", "mexc"), "USDT"),
+    **dict.fromkeys(("deribit", "hyperliquid"), "USDC"),
+    "krakenfutures": "USD",
+}
+
+
+def measure(report: Report, folder: Path) -> None:
+    """Record for some minutes, and rank the assets. The simulation and the clients are not counted."""
+    port = endpoint().rpartition(":")[2]
+    settings = {
+        "RELAY_UP_EXCHANGES": json.dumps([stand_ins()[name][0] for name in _DOLLAR_BY_STAND_IN]),
+        "RELAY_UP_MEMORY_MEBIBYTES": "2048",
+        "RELAY_INGESTOR_SIMULATION_URL": f"http://127.0.0.1:{port}",
+        "RELAY_INGESTOR_RAW_DAYS": "3",
+    }
+    data = folder / "assets"
+    with _simulation(port, folder / "simulation.log"), running_platform(data, release={}, settings=settings) as ports:
+        options = [f"--request-port={ports['request']}", f"--subscribe-port={ports['subscribe']}"]
+        peaks = []
+        with subprocess.Popen([*RELAY, "record", "add", f"--top={_ASSETS}", *options], stdout=sys.stderr) as adding:
+            while adding.poll() is None:
+                peaks.append(_peak_gib(data, 1))
+        peaks.append(_peak_gib(data, _SECONDS))
+        report.ratio("GiB for 100 assets on ten exchanges", max(peaks), goal_max=1.6)
+        _note_results(report, ports)
+
+
+@contextmanager
+def _simulation(port: str, log: Path) -> Iterator[None]:
+    with running([sys.executable, "-m", __name__, port], log=log):
+        wait_for(lambda: '"ready"' in log.read_text(), what="the simulation")
+        yield
+
+
+def _peak_gib(data: Path, seconds: int) -> float:
+    peak_bytes = 0
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        time.sleep(2)
+        peak_bytes = max(peak_bytes, sum(_proportional_bytes(data)))
+    return peak_bytes / 2**30
+
+
+def _proportional_bytes(data: Path) -> Iterator[int]:
+    pids = {part["name"]: part["pid"] for part in (read_state(data) or {})["parts"]}
+    supervisor = psutil.Process(psutil.Process(pids["manager"]).ppid())
+    for process in (supervisor, *supervisor.children(recursive=True)):
+        if process.pid != pids["simulation"]:
+            with suppress(psutil.Error):
+                yield process.memory_full_info().pss
+
+
+def _note_results(report: Report, ports: Mapping[str, str]) -> None:
+    status = status_of(ports["ingestor_status"])
+    report.notes["100 assets: feeds by state"] = dict(Counter(one["state"] for one in status["tickers"].values()))
+    refusals = (count for name, count in status["counters"].items() if name.endswith((".throttled", ".banned")))
+    report.notes["100 assets: refused requests"] = sum(refusals)
+    with Client(request_port=int(ports["request"]), subscribe_port=int(ports["subscribe"])) as client:
+        spreads = client.funding_spreads(timeout=300).to_df()["spread"]
+    report.notes["100 assets: with a spread of funding"] = int(spreads.notna().sum())
+
+
+def _simulate(port: str) -> None:
+    bases = ["Q" + "".join(letters) for letters in islice(product(ascii_uppercase, repeat=2), _ASSETS)]
+    symbols = {dollar: [f"{base}/{dollar}:{dollar}" for base in bases] for dollar in _DOLLAR_BY_STAND_IN.values()}
+    model = ALTCOIN_PERPETUALS[0]
+    markets = [replace(model, listing=replace(model.listing, symbol=one)) for own in symbols.values() for one in own]
+    served = dict(stand_ins())
+    for name, dollar in _DOLLAR_BY_STAND_IN.items():
+        exchange, stand_in = served[name]
+        served[name] = exchange, replace(stand_in, symbols=(*stand_in.symbols, *symbols[dollar]))
+    with patch.multiple(market, MODEL_MARKETS=(*MODEL_MARKETS, *markets), stand_ins=lambda: served):
+        sys.argv[1:] = ["simulation", "--port", port, "--model", "3"]
+        main()
+
+
+if __name__ == "__main__":
+    _simulate(sys.argv[1])
