@@ -98,7 +98,8 @@ class _KucoinRest(DeclaredRest):
         source = self._market(query.get("symbol"), call)
         span = int(query["from"]), int(query["to"]) + 1
         page = self._candles(source, call, 60 * int(query["granularity"]), span, 200, newest=False)
-        return _success([one[:7] for one in page])
+        size = source.listing.contract_size or _CONTRACT_SIZE
+        return _success([[*one[:6], plain_text(Decimal(one.value) * size)] for one in page])
 
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters

@@ -113,10 +113,10 @@ class StateSampler:
         found["settled_rate_per_second"] = settled["rate"] / settled["interval_seconds"]
         seconds = found["funding_interval_seconds"]
         due = found["funding_time_ns"]
-        since_settled_ns = due - times + settled["age_ns"]
-        is_unchanged = np.abs(since_settled_ns - settled["interval_seconds"] * SECOND_NS) < MINUTE_NS
-        np.copyto(seconds, settled["interval_seconds"], where=np.isnan(seconds) & is_unchanged)
         is_unstated = np.isnan(seconds) & (due > 0)
+        if is_unstated.any():
+            seconds[is_unstated] = self._settled_intervals(times[is_unstated], due[is_unstated])
+        is_unstated &= np.isnan(seconds)
         if is_unstated.any():
             seconds[is_unstated] = self._announced_intervals(times[is_unstated], due[is_unstated].astype(np.int64))
         return found
@@ -148,6 +148,19 @@ class StateSampler:
             ages = times[is_near] - rows["time_ns"].fill_null(0).to_numpy()
             found["age_ns"][is_near] = np.where(rows["time_ns"].is_valid(), ages, np.nan)
         return found
+
+    def _settled_intervals(self, times: Times, due: Floats) -> Floats:
+        """Return the interval of the last stored settlement, where the next is as far from it.
+
+        That also holds after the fetched time, which never reaches the present.
+        """
+        if (series := self._market.series.get(FUNDING.name)) is None or not series.covered:
+            return unknown_values(len(times))
+        stored_times = np.minimum(times, series.covered[-1].end_ns - 1)
+        settled = self.last_rows(FUNDING, ("interval_seconds",), stored_times)
+        step_ns = due - (stored_times - settled["age_ns"])
+        seconds = settled["interval_seconds"]
+        return np.where(np.abs(step_ns - seconds * SECOND_NS) < MINUTE_NS, seconds, np.nan)
 
     def _announced_intervals(self, times: Times, due: Times) -> Floats:
         """Return the seconds from the last settlement to the next, unless the next has been moved since then."""

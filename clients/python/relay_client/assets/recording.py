@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from decimal import Decimal
@@ -11,15 +12,28 @@ from typing import NamedTuple
 from relay.errors import PeerError, RetryableError
 from relay.model.assets import DOLLARS, asset_of, checked_asset, market_type_of
 from relay.model.kinds.feeds import market_fault
-from relay.model.kinds.registry import DERIVATIVE, LIQUIDATION, QUOTE, TICK
+from relay.model.kinds.registry import DERIVATIVE, FUNDING, LIQUIDATION, QUOTE, TICK
+from relay.model.periods import DAY_NS, HOUR_SECONDS, align_down_ns
+from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
+from relay.model.venues import WITHOUT_FUNDING_INTERVAL, usual_unit
 from relay.protocol.codes import ErrorCode
 from relay_client.common.flow import Flow
-from relay_client.connection.context import ClientContext
+from relay_client.connection.context import ClientContext, wait_for_reply
 from relay_client.market_flows import find_symbols, read_statistics
+from relay_client.stored.requests import new_request
 from relay_client.values.symbols import Symbol, SymbolList
 
-__all__ = ["ASSET_KINDS", "TOP_KINDS", "MarketChoice", "choose_asset", "choose_top", "is_asset_name", "listed_tickers"]
+__all__ = [
+    "ASSET_KINDS",
+    "TOP_KINDS",
+    "MarketChoice",
+    "choose_asset",
+    "choose_top",
+    "is_asset_name",
+    "listed_tickers",
+    "request_unit_evidence",
+]
 
 ASSET_KINDS = (TICK.name, QUOTE.name, DERIVATIVE.name, LIQUIDATION.name)
 TOP_KINDS = (DERIVATIVE.name,)
@@ -97,6 +111,20 @@ def listed_tickers(context: ClientContext, name: str, timeout_s: float | None) -
     asset = checked_asset(name)
     found = yield from _search(context, timeout_s, text=asset)
     return {market.ticker for market in found if _asset(market) == asset}
+
+
+def request_unit_evidence(context: ClientContext, contract: str, timeout_s: float | None) -> Flow[None]:
+    """Submit the fetches that check a contract's size and give its funding interval, where those are in doubt."""
+    name = parse_ticker(contract)
+    now_ns = time.time_ns()
+    hour_ns = align_down_ns(now_ns, HOUR_SECONDS)
+    requests = []
+    if usual_unit(name) is None:
+        requests.append(new_request(context, contract, Range(hour_ns - DAY_NS, hour_ns), period_seconds=HOUR_SECONDS))
+    if name.exchange in WITHOUT_FUNDING_INTERVAL:
+        requests.append(new_request(context, contract, Range(hour_ns - DAY_NS, now_ns), kind=FUNDING.name))
+    for request in requests:
+        yield from wait_for_reply(context.ask(request, timeout_s), context.session)
 
 
 def _search(context: ClientContext, timeout_s: float | None, *, text: str = "", exchange: str = "") -> Flow[SymbolList]:

@@ -12,8 +12,14 @@ from relay.errors import PeerError, RetryableError
 from relay.model.contracts import is_contract
 from relay.model.kinds.registry import kind_word
 from relay.protocol.recordings import BARS
-from relay_client.assets.recording import ASSET_KINDS, TOP_KINDS, choose_asset, choose_top, listed_tickers
-from relay_client.cli.unit_evidence import fetch_unit_evidence
+from relay_client.assets.recording import (
+    ASSET_KINDS,
+    TOP_KINDS,
+    choose_asset,
+    choose_top,
+    listed_tickers,
+    request_unit_evidence,
+)
 from relay_client.client import Client
 from relay_client.common.arguments import checked_kind
 from relay_client.common.flow import run
@@ -59,7 +65,7 @@ def add_assets(
         click.echo(f"--top {top} found only {len(choices[-1].kinds)} with these kinds on the served exchanges")
     if not dry_run:
         tickers = {ticker for choice in choices for markets in choice.kinds.values() for ticker in markets}
-        fetch_unit_evidence(client, sorted(filter(is_contract, tickers)), timeout)
+        _request_unit_evidence(client, sorted(filter(is_contract, tickers)), timeout)
     return entries
 
 
@@ -79,6 +85,15 @@ def _refresh_market_lists(client: Client, timeout: int | None) -> None:
         client.symbols(_NO_MARKET, refresh=True, contracts=True, timeout=timeout)
     except (PeerError, RetryableError) as error:
         click.echo(escape_control_codes(f"markets may be missing, so run this again later: {error}"), err=True)
+
+
+def _request_unit_evidence(client: Client, contracts: Sequence[str], timeout: int | None) -> None:
+    try:
+        for contract in contracts:
+            run(request_unit_evidence(client._context, contract, timeout))
+    except (PeerError, RetryableError) as error:
+        text = f"some contracts' sizes and funding intervals stay unchecked, so run this again later: {error}"
+        click.echo(escape_control_codes(text), err=True)
 
 
 def _describe(markets: Mapping[str, Sequence[str]]) -> str:

@@ -138,7 +138,7 @@ def test_an_unstated_interval_is_known_from_a_settlement_until_the_next_is_moved
 
 
 def test_stored_settlements_give_an_unstated_interval(world: GatewayWorld, client: Client, tmp_path: Path) -> None:
-    lines = [f"{at(minute)},4,0.0001" for minute in (-450, -210, 30, 270)]
+    lines = [f"{at(minute)},4,0.0001" for minute in (-690, -450, -210)]
     (tmp_path / "rates.csv").write_text("\n".join(["time,interval_hours,funding_rate", *lines]))
     run_import(ImportRequest([tmp_path / "rates.csv"], parse_ticker(SETTLED.ticker)), world.tables)
     rows = by_minute(client.across("SETTLED", **HOUR))

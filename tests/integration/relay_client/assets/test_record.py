@@ -102,3 +102,13 @@ def test_stored_markets_are_recorded_with_a_warning_if_the_lists_cannot_be_refre
     monkeypatch.setattr(world.manager, "symbols", lambda query: refusal if query.refresh else stored(query))
     assert "markets may be missing" in relay(world, "record", "add", "PEPE").stderr
     assert len(recorded) == 3
+
+
+def test_candles_and_funding_are_fetched_where_they_check_a_size_or_give_an_interval(world, recorded, monkeypatch):
+    for exchange in ("BINANCE", "OKX", "BITGET"):
+        monkeypatch.setitem(LISTED, f"SOL/USDT:USDT.{exchange}", (1, {}))
+    relay(world, "record", "add", "SOL", "--dry-run")
+    assert relay(world, "record", "add", "SOL").returncode == 0
+    asked = [(one.ticker, one.kind, one.period_seconds) for one in world.manager.submissions]
+    assert asked == [("SOL/USDT:USDT.BITGET", "funding", 0), ("SOL/USDT:USDT.OKX", "", 3_600)]
+    assert len(recorded) == 3
