@@ -22,6 +22,8 @@ _SUDDEN_NS = 5 * MINUTE_NS
 _OUTLIER_FACTOR = 5
 _DOMINANCE_FACTOR = 20
 """The limit for a market whose size is the same as that of all contracts of its exchange."""
+_MOVE_MIN = 0.002
+"""A smaller move may be less than another market's price increment."""
 _STALE_ROWS = 30
 """A silence is doubted once the market usually has so many rows in that time."""
 
@@ -150,5 +152,22 @@ def _stale_derivative(grid: AssetGrid, index: int) -> str:
     return f"had no derivative ticker for {age_ns / SECOND_NS:,.0f} s at {at}; its funding and open interest may be old"
 
 
+def _frozen_derivative(grid: AssetGrid, index: int) -> str:
+    """A feed that merges several channels still has rows when that of the prices and the open interest is mute."""
+    marks = grid.values["mark_price"]
+    is_repeated = (np.diff(marks[index]) == 0) & (np.diff(grid.values["open_interest"][index]) == 0)
+    if not is_repeated.any() or _stale_derivative(grid, index):
+        return ""
+    changed = np.maximum.accumulate(np.where(np.append(False, is_repeated), 0, np.arange(len(grid.times))))
+    places = np.flatnonzero(grid.times - grid.times[changed] >= MINUTE_NS)
+    before = marks[:, changed[places]]
+    moves = np.abs(marks[:, places] - before)
+    have_most_moved = 2 * (moves > _MOVE_MIN * before).sum(axis=0) >= (~np.isnan(moves)).sum(axis=0)
+    if not have_most_moved.any():
+        return ""
+    since = format_ns(int(grid.times[changed[places[have_most_moved][0]]]))
+    return f"kept its mark price and open interest from {since} while the other markets moved; they may be old"
+
+
 _FUNDING_CHECKS = (_stale_derivative, _changed_interval, _unknown_interval)
-_CHECKS = (_unknown_size, _interest_jump, _interest_outlier, *_FUNDING_CHECKS)
+_CHECKS = (_unknown_size, _interest_jump, _interest_outlier, _frozen_derivative, *_FUNDING_CHECKS)

@@ -129,7 +129,7 @@ def plan_asset(tables: TableReader, query: AssetQuery, span: Range) -> AssetPlan
     reads = AssetReads(tables)
     plan = match_stored(reads, query, stored, {ticker: tables.market_changes(ticker) for ticker in stored}, span)
     if not plan.markets:
-        advice = "exclude fewer" if plan.left_out else f"run `relay record add {query.asset}`, and wait two minutes"
+        advice = "exclude fewer" if plan.left_out else f"rows come minutes after `relay record add {query.asset}`"
         raise PeerError(
             f"expected a market of {query.asset} that is stored before the range's end, found none; {advice}",
             code=ErrorCode.UNKNOWN_SYMBOL,

@@ -18,6 +18,7 @@ from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
 from relay.model.venues import WITHOUT_FUNDING_INTERVAL, usual_unit
 from relay.protocol.codes import ErrorCode
+from relay.protocol.v1.request_pb2 import SubmitHistoricalRequest
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext, wait_for_reply
 from relay_client.market_flows import find_symbols, read_statistics
@@ -122,7 +123,8 @@ def request_unit_evidence(context: ClientContext, contract: str, timeout_s: floa
     if usual_unit(name) is None:
         requests.append(new_request(context, contract, Range(hour_ns - DAY_NS, hour_ns), period_seconds=HOUR_SECONDS))
     if name.exchange in WITHOUT_FUNDING_INTERVAL:
-        requests.append(new_request(context, contract, Range(hour_ns - DAY_NS, now_ns), kind=FUNDING.name))
+        span = Range(hour_ns - DAY_NS, now_ns)
+        requests.append(new_request(context, contract, span, type=SubmitHistoricalRequest.PAST, kind=FUNDING.name))
     for request in requests:
         yield from wait_for_reply(context.ask(request, timeout_s), context.session)
 

@@ -29,7 +29,7 @@ def print_newest(found: AssetSamples | AssetSummary, funding_period: str) -> Non
 
     rows = found.to_arrow()
     if not len(rows):
-        click.echo("no market has such data at these times; a new recording needs two minutes")
+        click.echo("no market has such data at these times; a new recording needs up to three minutes")
         return
     times = rows["time_ns"].unique()[-1 if isinstance(found, AssetSamples) else -_TIMES_SHOWN :]
     newest = rows.filter(pc.is_in(rows["time_ns"], times))

@@ -53,6 +53,13 @@ class Mute(Venue):
         return pa.Table.from_pydict(rows.to_pydict() | {"number": range(1, len(rows) + 1)}, rows.schema)
 
 
+class Frozen(Venue):
+    """Its rows repeat those of minute 10."""
+
+    def values(self, kind: str, step: int) -> dict[str, Any]:
+        return super().values(kind, min(step, 60))
+
+
 class Halved(Venue):
     def amount(self, coins: int, step: int) -> Decimal:
         return super().amount(coins, step) * (2 if step >= 180 else 1)
@@ -72,7 +79,8 @@ VENUES = [
     SETTLED,
     listed_as("SMALL", "1"),
     listed_as("LARGE", "100"),
-    *(Venue(f"{asset}/USDT:USDT.BYBIT", kinds=STATES) for asset in ("SMALL", "LARGE")),
+    *(Venue(f"{asset}/USDT:USDT.BYBIT", kinds=STATES) for asset in ("SMALL", "LARGE", "FROZEN")),
+    Frozen("FROZEN/USDT:USDT.KUCOIN", kinds=STATES),
     Halved("SPLIT/USDT:USDT.GATE", kinds=STATES),
     Unstated("MOVED/USDT:USDT.MEXC", kinds=STATES, hours=lambda _: 4),
     Mute("MUTE/USDT:USDT.GATE", kinds=STATES, steps=[*STEPS[:61], *STEPS[121:]]),
@@ -122,6 +130,7 @@ def test_candles_confirm_the_sizes_of_a_linear_and_an_inverse_contract(client: C
         ("SMALL", "GATE has 0.1 times the open interest"),
         ("LARGE", "GATE has 10 times the open interest"),
         ("SPLIT", "GATE has 2.01 times its previous open interest"),
+        ("FROZEN", "KUCOIN kept its mark price and open interest from 2024-03-01T23:40:00Z"),
         ("MUTE", "GATE had no derivative ticker for 600 s at 2024-03-01T23:50:00Z"),
     ],
 )

@@ -7,7 +7,7 @@ import pytest
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.market_pb2 import Market, Ticker24h
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest, RecordingState
-from relay.protocol.v1.request_pb2 import SymbolReply
+from relay.protocol.v1.request_pb2 import SubmitHistoricalRequest, SymbolReply
 from tests.integration.relay_client.test_commands import relay
 
 LISTED = {
@@ -109,6 +109,7 @@ def test_candles_and_funding_are_fetched_where_they_check_a_size_or_give_an_inte
         monkeypatch.setitem(LISTED, f"SOL/USDT:USDT.{exchange}", (1, {}))
     relay(world, "record", "add", "SOL", "--dry-run")
     assert relay(world, "record", "add", "SOL").returncode == 0
-    asked = [(one.ticker, one.kind, one.period_seconds) for one in world.manager.submissions]
+    asked = [(one.ticker, one.kind, one.period_seconds) for one in world.manager.submits]
+    assert world.manager.submits[0].type == SubmitHistoricalRequest.PAST
     assert asked == [("SOL/USDT:USDT.BITGET", "funding", 0), ("SOL/USDT:USDT.OKX", "", 3_600)]
     assert len(recorded) == 3
