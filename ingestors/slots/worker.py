@@ -378,9 +378,13 @@ class Worker:
 
     async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
         orders = 0
-        for received in count(1):
-            if received % _MESSAGES_AT_ONCE == 0:
+        received = 0
+        while True:
+            if orders == _COMMANDS_AT_ONCE or received == _MESSAGES_AT_ONCE:
+                orders = 0
+                received = 0
                 await asyncio.sleep(0)
+            received += 1
             # Try a non-blocking receive first. It is far cheaper than awaiting, and thousands of feeds may start at
             # once.
             frames = receive(sockets[manager]) or await sockets[manager].recv_multipart()
@@ -403,8 +407,6 @@ class Worker:
                 if not isinstance(message, work_pb2.BrokerPing):
                     self._changed.set()
                     orders += 1
-                    if orders % _COMMANDS_AT_ONCE == 0:
-                        await asyncio.sleep(0)
 
     async def _send(self, sockets: list[AsyncSocket]) -> None:
         for sent in count(1):
