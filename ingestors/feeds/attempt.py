@@ -48,7 +48,7 @@ Shorter estimates are unreliable, because they depend on when the exchange's rat
 
 
 class Attempt:
-    """One attempt at a live feed. Every method but :meth:`wait` returns at once.
+    """One attempt at a live feed. Only its coroutines wait.
 
     Args:
         name: the feed's name.
@@ -118,16 +118,18 @@ class Attempt:
     async def wait(self) -> JobResult:
         """Return the result once the attempt ends at a cut, fails as a shadow, or is refused by the exchange."""
         ends: list[asyncio.Future[Any]] = [self._refused, self._result]
-        wait = partial(asyncio.wait, ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED)
-        while not (await wait())[0]:
-            if self._shared.wall_ns() - self.feed.output.newest_ns >= LISTING_CHECK_NS:
-                await self._check_listing()
-            if self._listing.ticker.settle:
-                await self._check_contract_size()
+        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         if self._result.done():
             return self._result.result()
         refused = self._refused.result()
         return JobResult(False, self.feed.output.emitted, refused.code, refused.text)
+
+    async def check_market_list(self) -> None:
+        """Look for the end of a silent market, and for a new size of a contract."""
+        if self._shared.wall_ns() - self.feed.output.newest_ns >= LISTING_CHECK_NS:
+            await self._check_listing()
+        if self._listing.ticker.settle:
+            await self._check_contract_size()
 
     def stop(self) -> None:
         """Unsubscribe, and end the feed."""
@@ -143,8 +145,7 @@ class Attempt:
         if not self.role.is_idle and isinstance(event, Disconnected | Stalled | BadMessage):
             self._set_role(self.role.on_interruption())
         if type(event) is Refused:
-            if not self._refused.done():
-                self._refused.set_result(event)
+            self._refuse(event)
         elif not has_ended:
             self.feed.on_event(event)
         if has_standby:
@@ -322,4 +323,8 @@ class Attempt:
         """End the attempt if the size has changed, because its messages' units and quote amounts use the old one."""
         with suppress(RelayError):
             if (await self.market.find(self._ticker)).unit != self._listing.unit:
-                self.on_event(Refused(self._ticker, ErrorCode.UNAVAILABLE, "the contract's size has changed"))
+                self._refuse(Refused(self._ticker, ErrorCode.UNAVAILABLE, "the contract's size has changed"))
+
+    def _refuse(self, refusal: Refused) -> None:
+        if not self._refused.done():
+            self._refused.set_result(refusal)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["FeedScheduler"]
 
+_FLUSHED_AT_ONCE = 1_000
 _Feeds = dict[Feed, None]
 """A set that keeps its order, so that a seeded run repeats."""
 _IdleKey = tuple[ConnectionFreshness, str]
@@ -75,6 +77,21 @@ class FeedScheduler:
             flushed += feed.flush()
             del self._unflushed[feed]
         return flushed
+
+    def flush_excess(self) -> Iterator[None]:
+        """Flush all but one batch of the waiting feeds, and yield after each batch, so that sockets can be read.
+
+        Thousands wait after their connections were stale, and flushing them at once would make those stale again.
+        """
+        self._collect_changed()
+        waiting = list(self._unflushed)
+        for start in range(_FLUSHED_AT_ONCE, len(waiting), _FLUSHED_AT_ONCE):
+            for feed in waiting[start : start + _FLUSHED_AT_ONCE]:
+                if feed in self._unflushed:
+                    feed.flush()
+                    self._changed[feed] = None
+                    del self._unflushed[feed]
+            yield
 
     def flush_deferred(self) -> None:
         """Flush the feeds that :meth:`flush` skips. Call this once a second."""

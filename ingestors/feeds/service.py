@@ -24,6 +24,7 @@ from ingestors.feeds.heartbeats import ConnectionProgress, Heartbeats
 from ingestors.feeds.kinds.builder import FeedBuilder
 from ingestors.feeds.kinds.feed import Feed
 from ingestors.feeds.kinds.trades import TradeFeed
+from ingestors.feeds.listing_checks import ListingChecks
 from ingestors.feeds.live_market import LiveMarket
 from ingestors.feeds.scheduler import FeedScheduler
 from ingestors.feeds.spill import LogEntry
@@ -92,6 +93,7 @@ class LiveService:
         self._tasks: dict[str, asyncio.Task[Any]] = {}
         self._failures: dict[str, tuple[str, int]] = {}
         self._long_lived = LongLivedObjects()
+        self._listing_checks = ListingChecks()
         self._scheduler = FeedScheduler()
         self._heartbeats = Heartbeats(shared)
         self._witnesses = MuteChannelMonitor(self._feed_of, clock, shared.counters)
@@ -286,6 +288,7 @@ class LiveService:
         feed = attempt.feed
         self._by_key[key] = attempt
         self._long_lived.on_added()
+        self._listing_checks.add(attempt)
         if (channel := attempt.channel()) is not None:
             self._witnesses.add(channel)
         try:
@@ -301,6 +304,7 @@ class LiveService:
         finally:
             del self._by_key[key]
             self._long_lived.on_ended()
+            self._listing_checks.remove(attempt)
             self._heartbeats.remove(name)
             self._ages_ms.pop(name, None)
             self._witnesses.remove(name)
@@ -352,6 +356,8 @@ class LiveService:
             self._activate_changed()
             await self._heartbeats.send_due(since_s, now_s)
             try:
+                for _ in self._scheduler.flush_excess():
+                    await asyncio.sleep(0)
                 self._flush_deferred()
                 await self._witnesses.check_due()
             except Exception:  # noqa: BLE001 - ending this task would stop every heartbeat for good

@@ -160,6 +160,12 @@ class BookDriver:
         self._demand.is_deepening = is_deepening
         self._demand.has_depth = self.engine.journal.levels is not None and not self._is_shallow()
         self._fetching = asyncio.get_running_loop().create_task(self._fetch_snapshot_when_admitted(earlier))
+        self._fetching.add_done_callback(self._forget_fetch)
+
+    def _forget_fetch(self, ended: asyncio.Task[None]) -> None:
+        """Release an ended task, whose objects would lengthen every full garbage collection."""
+        if self._fetching is ended:
+            self._fetching = None
 
     async def _fetch_snapshot_when_admitted(self, earlier: asyncio.Task[None] | None) -> None:
         if earlier is not None and not earlier.done():

@@ -6,6 +6,7 @@ from contextlib import nullcontext
 from functools import partial
 from itertools import pairwise
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +15,7 @@ from ingestors.exchanges.snapshot_turns import BookDemand, SnapshotTurns
 from ingestors.feeds import feed_log, service
 from ingestors.feeds.engine.values import Connected, Disconnected, LostCause
 from ingestors.feeds.heartbeats import Heartbeats
+from ingestors.feeds.scheduler import FeedScheduler
 from ingestors.feeds.witnesses.channel import WatchedChannel
 from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
 from relay.model.scaled import INT64_MAX
@@ -333,6 +335,22 @@ async def test_records_that_only_the_sink_reads_wait_for_the_second(kind, is_in_
     for _ in range(2):
         ingestor.agenda.flush_deferred()
         assert flushes == [kind]
+
+
+def test_many_waiting_feeds_are_flushed_in_batches_and_an_ended_one_is_not(monkeypatch):
+    monkeypatch.setattr("ingestors.feeds.scheduler._FLUSHED_AT_ONCE", 2)
+    scheduler = FeedScheduler()
+    feeds = [Mock(gate=Mock(lane=None)) for _ in range(7)]
+    for feed in feeds:
+        scheduler.add("ticker", feed)
+    scheduler.due()
+    flushed = []
+    for _ in scheduler.flush_excess():
+        flushed.append(sum(feed.flush.call_count for feed in feeds))
+        scheduler.remove("ticker", feeds[5])
+    scheduler.flush_deferred()
+    assert flushed == [2, 3, 4]
+    assert [feed.flush.call_count for feed in feeds] == [1, 1, 1, 1, 1, 0, 1]
 
 
 @in_loop
