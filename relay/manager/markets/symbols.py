@@ -146,6 +146,9 @@ class SymbolService:
         reply = _Reply(status=_Reply.OK, markets=found.markets, snapshot_id=found.snapshot_id)
         jobs = [self._last_jobs[exchange] for exchange in exchanges if exchange in self._last_jobs]
         reply.notices.extend(f"{job.exchange}: {job.error_message}" for job in jobs if job.error_message)
+        if found.question.counts_all:
+            awaited = [one for one in exchanges if not found.stored.get(one) and self._is_fetch_running(one)]
+            reply.notices.extend(f"{one}: its markets are still being fetched; ask again" for one in awaited)
         if (partial := self._partial_fetch(found.question, exchanges)) is not None:
             is_blocked = partial.partial_code == ErrorCode.BLOCKED
             reply.error_code = ErrorCode.BLOCKED if is_blocked else ErrorCode.UNAVAILABLE

@@ -186,6 +186,19 @@ def test_a_search_waits_for_the_rest_of_the_first_list(world: World, exchange, l
     assert not desk.ask(query, (b"c",)).counts_all
 
 
+def test_a_search_names_the_exchanges_whose_first_list_it_lacks(world: World) -> None:
+    desk = SymbolService(world.table, {"BINANCE", "OKX"}, lambda: "s", ExchangeSchedule(DAY, now_ns=world.now_ns))
+    desk.refresh("OKX", world.now_ns)
+
+    def notices(stored):
+        question = desk.ask(request_pb2.SymbolQuery(text="BTC"), (b"c",))
+        found = SymbolsFound(question, (market_pb2.Market(market_id=BTC),), 1, stored)
+        return desk.answer(found, now_ns=world.now_ns)[-1].message.notices
+
+    assert notices({"BINANCE": 1}) == ["OKX: its markets are still being fetched; ask again"]
+    assert notices({"BINANCE": 1, "OKX": 1}) == []
+
+
 def test_a_ticker_is_not_called_unknown_while_its_exchanges_markets_are_still_on_their_slow_way_into_the_table(
     world: World,
 ) -> None:
