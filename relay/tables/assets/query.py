@@ -8,6 +8,7 @@ from fnmatch import fnmatchcase
 
 from relay.errors import PeerError, SettingsError
 from relay.model.assets import checked_asset
+from relay.model.exchanges import EXCHANGES
 from relay.model.periods import HOUR_NS
 from relay.model.research_arguments import checked_size
 from relay.model.tickers import check_ticker_pattern, typed_ticker, upper_case
@@ -131,7 +132,8 @@ def _checked_patterns(given: object) -> tuple[str, ...]:
 
 def _checked_pattern(given: object) -> str:
     try:
-        pattern = check_ticker_pattern(upper_case(str(given)))
+        text = upper_case(str(given))
+        pattern = check_ticker_pattern(f"*.{text}" if text in EXCHANGES else text)
     except PeerError as error:
         raise SettingsError(f"exclude: {error}", code=error.code) from error
     return pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"

@@ -55,8 +55,9 @@ def test_a_namesake_a_wrong_multiplier_an_alias_and_an_unconverted_market_are_le
     assert {ticker: reasons[ticker] in text for ticker, text in pepe.left_out.items()} == dict.fromkeys(reasons, True)
 
 
-def test_the_user_corrects_the_mapping(client):
-    found = client.across("1000PEPE", **HOUR, include={a.MISNAMED.ticker: 1_000}, exclude="*.okx")
+@pytest.mark.parametrize("excluded", ["*.okx", "okx"])
+def test_the_user_corrects_the_mapping(client, excluded):
+    found = client.across("1000PEPE", **HOUR, include={a.MISNAMED.ticker: 1_000}, exclude=excluded)
     assert by_minute(found, ticker=a.MISNAMED.ticker)[5]["open_interest"] == near(true_interest(30))
     assert found.totals().to_arrow()["total"].null_count == 0
 
