@@ -45,6 +45,7 @@ _STALE_EPOCH = (KafkaError.FENCED_LEADER_EPOCH, KafkaError.UNKNOWN_LEADER_EPOCH)
 _NO_LEADER_YET = (
     KafkaError.NOT_LEADER_FOR_PARTITION,
     KafkaError.LEADER_NOT_AVAILABLE,
+    KafkaError.OFFSET_NOT_AVAILABLE,
     KafkaError.UNKNOWN_TOPIC_OR_PART,
 )
 
@@ -333,7 +334,7 @@ class KafkaEventLog:
             if consumer is None:
                 consumer = self._bounds_consumer = Consumer(self._connection | CONSUMER_CONFIG)
         try:
-            return _offsets_at_time(consumer, topic, partitions, time_ms)
+            return _offsets_at_time(consumer, topic, partitions, time_ms, is_new=is_retry)
         except KafkaException as error:
             # Discard the consumer: its metadata can stay stale after a broker's restart, a topic's recreation or a
             # pause.
@@ -366,7 +367,7 @@ class KafkaEventLog:
         limit: int,
     ) -> list[LogRecord]:
         def offset_at(time_ms: int) -> int:
-            return _offsets_at_time(consumer, place.topic, [place.partition], time_ms)[0]
+            return _offsets_at_time(consumer, place.topic, [place.partition], time_ms, is_new=True)[0]
 
         low = offset_at(OFFSET_BEGINNING)
         end = offset_at(OFFSET_END)
@@ -395,8 +396,15 @@ class KafkaEventLog:
         return records
 
 
-def _offsets_at_time(consumer: Consumer, topic: str, partitions: Sequence[int], time_ms: int) -> list[int]:
-    """Return offsets by time; retries while a partition that was just created or moved has no leader."""
+def _offsets_at_time(
+    consumer: Consumer, topic: str, partitions: Sequence[int], time_ms: int, *, is_new: bool
+) -> list[int]:
+    """Return offsets by time; retries while a partition that was just created or moved has no leader.
+
+    Args:
+        is_new: the consumer's metadata is current, so a wrong leader epoch means that an election is still under way.
+    """
+    transient = (*_NO_LEADER_YET, *_STALE_EPOCH) if is_new else _NO_LEADER_YET
     deadline = time.monotonic() + _READ_TIMEOUT_S
     while True:
         try:
@@ -408,7 +416,7 @@ def _offsets_at_time(consumer: Consumer, topic: str, partitions: Sequence[int], 
                 if one.offset < 0 and time_ms < 0:
                     raise KafkaException(KafkaError(KafkaError.LEADER_NOT_AVAILABLE))
         except KafkaException as error:
-            if error.args[0].code() not in _NO_LEADER_YET or time.monotonic() > deadline:
+            if error.args[0].code() not in transient or time.monotonic() > deadline:
                 raise
             time.sleep(0.02)
         else:
