@@ -54,7 +54,9 @@ def measure(report: Report, folder: Path) -> None:
     with _simulation(port, folder / "simulation.log"), running_platform(data, release={}, settings=settings) as ports:
         options = [f"--request-port={ports['request']}", f"--subscribe-port={ports['subscribe']}"]
         peaks = []
-        with subprocess.Popen([*RELAY, "record", "add", f"--top={_ASSETS}", *options], stdout=sys.stderr) as adding:
+        with subprocess.Popen(
+            [*RELAY, "record", "add", f"--top={_ASSETS}", "--timeout=300", *options], stdout=sys.stderr
+        ) as adding:
             while adding.poll() is None:
                 peaks.append(_peak_gib(data, 1))
         peaks.append(_peak_gib(data, _SECONDS))
@@ -89,7 +91,9 @@ def _proportional_bytes(data: Path) -> Iterator[int]:
 
 def _note_results(report: Report, ports: Mapping[str, str]) -> None:
     status = status_of(ports["ingestor_status"])
-    report.notes["100 assets: feeds by state"] = dict(Counter(one["state"] for one in status["tickers"].values()))
+    states = Counter(one["state"] for one in status["tickers"].values())
+    report.notes["100 assets: feeds by state"] = dict(states)
+    report.ratio("share of their feeds that run", states["UP"] / _ASSETS / len(_DOLLAR_BY_STAND_IN), goal_min=0.95)
     refusals = (count for name, count in status["counters"].items() if name.endswith((".throttled", ".banned")))
     report.notes["100 assets: refused requests"] = sum(refusals)
     with Client(request_port=int(ports["request"]), subscribe_port=int(ports["subscribe"])) as client:
