@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
-from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 
@@ -79,12 +78,15 @@ def polled_quotes(
     """
     quotes = []
     for listing, row in rows:
-        with suppress(*BAD, LookupError, TypeError):
-            if row is not None:
-                quote = Quote.FromString(_polled_levels(Scale.of(listing), *levels(row)))
-                quote.timestamp = time_ns(row) or received_ns
-                quote.received_at = received_ns
-                quotes.append(quote)
+        if row is None:
+            continue
+        try:
+            quote = Quote.FromString(_polled_levels(Scale.of(listing), *levels(row)))
+            quote.timestamp = time_ns(row) or received_ns
+        except (*BAD, LookupError, TypeError):
+            continue
+        quote.received_at = received_ns
+        quotes.append(quote)
     return quotes
 
 

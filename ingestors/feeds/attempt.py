@@ -52,6 +52,7 @@ class Attempt:
 
     Args:
         name: the feed's name.
+        report_state: called when the attempt's problem, its role or the log's refusal may have changed.
     """
 
     def __init__(
@@ -62,6 +63,7 @@ class Attempt:
         shared: FeedDependencies,
         progress: LiveProgress,
         *,
+        report_state: Callable[[], None],
         is_shadow: bool,
     ) -> None:
         self.feed = feed
@@ -71,7 +73,9 @@ class Attempt:
         self._kind = KINDS[split_feed(name)[1]]
         self._shared = shared
         self._progress = progress
-        self._reported: tuple[object, ...] = ()
+        self._report_state = report_state
+        self._reported: tuple[int, int, LoggedPosition] | None = None
+        self._is_reported_as_working = False
         self._subscribed: set[bytes] = set()
         self._is_unread = False
         self._own_connections = market.own_connections
@@ -174,8 +178,11 @@ class Attempt:
         feed.on_alive(alive_ns, lag_ns=lag_ns)
         feed.fault = fault
         feed.heartbeat()
-        if self._is_unchanged():
+        is_working = self.role.is_idle and feed.phase is FeedPhase.UP and not feed.output.refusal()
+        if is_working and self._is_reported_as_working:
+            self._report_progress()
             return
+        self._is_reported_as_working = is_working
         if self._own_connections is not None and not self._kind.has_state:
             # Check whether the connection is silent or late. Otherwise a half-open connection would go unnoticed for
             # longer than a shadow buffers the messages needed to take over.
@@ -185,8 +192,9 @@ class Attempt:
         self.report()
 
     def report(self) -> None:
-        """Report the feed's progress to the worker."""
-        self._progress(self.feed.output.emitted, self.feed.output.newest_ns, self.feed.logged)
+        """Report the feed's progress and the attempt's state to the worker."""
+        self._report_progress()
+        self._report_state()
 
     def status(self) -> dict[str, Any]:
         """Return the attempt's entry on the status page."""
@@ -259,16 +267,12 @@ class Attempt:
             known[key] = connections.alive_ns(ticker), connections.lag_ns(ticker), connections.fault(ticker)
         return known[key]
 
-    def _is_unchanged(self) -> bool:
-        """Return whether the feed works without a handover, and would report what it did at its last heartbeat."""
-        feed = self.feed
-        output = feed.output
-        before = self._reported
-        if not self.role.is_idle or feed.phase is not FeedPhase.UP:
-            self._reported = ()
-            return False
-        self._reported = output.emitted, output.newest_ns, feed.logged, output.refusal()
-        return self._reported == before
+    def _report_progress(self) -> None:
+        output = self.feed.output
+        progress = output.emitted, output.newest_ns, self.feed.logged
+        if progress != self._reported:
+            self._reported = progress
+            self._progress(*progress)
 
     def _drop_standby_after_pause(self) -> None:
         """Stop relying on the standby if the feed is stale just after this process was paused.

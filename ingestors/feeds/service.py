@@ -200,11 +200,13 @@ class LiveService:
         progress: LiveProgress,
         lease_end_ns: Callable[[], int] = unlimited_lease_end_ns,
         is_confirmed: Callable[[], bool] = lambda: True,
+        report_state: Callable[[], None] = lambda: None,
     ) -> JobResult:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
 
         Args:
             lease_end_ns, is_confirmed: the state of the lease. Messages without ids need a confirmed, unexpired one.
+            report_state: see :class:`Attempt`.
 
         Raises:
             RelayError: the ticker is unknown, or the exchange cannot be asked.
@@ -230,7 +232,10 @@ class LiveService:
                 while not is_confirmed():
                     await self._clock.sleep_ns(_BUSY_TURN_NS)
             feed = self._builder.build(listing, market, request, lease_end_ns)
-            attempt = Attempt(name, feed, market, self._shared, progress, is_shadow=request.realtime.is_shadow)
+            is_shadow = request.realtime.is_shadow
+            attempt = Attempt(
+                name, feed, market, self._shared, progress, report_state=report_state, is_shadow=is_shadow
+            )
             self._attempts[name] = attempt
             self._scheduler.add(ticker, feed)
             result = await self._run_attempt(JobKey(request.job_id, request.attempt), ticker, name, attempt)

@@ -277,15 +277,6 @@ class Worker:
 
         def on_live_progress(ticks: int, newest_ns: int, logged: LoggedPosition) -> None:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
-            if self._live is None:
-                return
-            if (attempt := self._live.attempt_of(key)) is None:
-                self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
-                return
-            self._engine.on_notice(key, attempt.problem(), log_error=attempt.feed.output.refusal())
-            self._report_role(key, attempt.role)
-            # Repeat the flag, because the broker may have sent it before the feed started.
-            attempt.set_in_use(is_in_use=self._engine.is_in_use(key))
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
             exchange.learn_from(request)
@@ -295,8 +286,18 @@ class Worker:
                 on_live_progress,
                 partial(self._engine.lease_end_ns, key),
                 partial(self._engine.is_confirmed, key),
+                partial(self._report_state, self._live, key, request),
             )
         return await self._runner.run(request, progress, lambda text: self._engine.on_notice(key, text))
+
+    def _report_state(self, live: LiveService, key: JobKey, request: work_pb2.DataRequest) -> None:
+        if (attempt := live.attempt_of(key)) is None:
+            self._engine.on_notice(key, live.problem(request), log_error=live.log_error(request))
+            return
+        self._engine.on_notice(key, attempt.problem(), log_error=attempt.feed.output.refusal())
+        self._report_role(key, attempt.role)
+        # Repeat the flag, because the broker may have sent it before the feed started.
+        attempt.set_in_use(is_in_use=self._engine.is_in_use(key))
 
     def _report_role(self, key: JobKey, role: AttemptRole) -> None:
         self._engine.on_shadow_buffering(key, role.holds_from)

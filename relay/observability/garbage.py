@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import ctypes
 import gc
-from collections.abc import Iterator
+import mmap
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 __all__ = ["LongLivedObjects", "gc_paused_for_imports", "reduce_gc_frequency"]
 
 _FROZEN_AT_ONCE = 1_000
+_HUGE_PAGE_BYTES = 2 << 20
 
 
 class LongLivedObjects:
@@ -30,6 +33,7 @@ class LongLivedObjects:
         self._unfrozen += 1
         if min(self._unfrozen, self._running) >= _FROZEN_AT_ONCE:
             gc.collect()
+            _advise_huge_pages(gc.get_objects())
             gc.freeze()
             self._unfrozen = 0
             self._is_frozen = True
@@ -43,6 +47,19 @@ class LongLivedObjects:
             self._unfrozen = self._running
             self._ended = 0
             self._is_frozen = False
+
+
+def _advise_huge_pages(objects: Iterable[object]) -> None:
+    """Let Linux move these objects to huge pages, because a pass over thousands of items misses the TLB at each one.
+
+    The kernel does that in the background, and only if it is configured to. A refusal has no consequence.
+    """
+    if not hasattr(mmap, "MADV_HUGEPAGE"):
+        return
+    advise = ctypes.CDLL(None).madvise
+    advise.argtypes = ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int
+    for page in {id(one) // _HUGE_PAGE_BYTES for one in objects}:
+        advise(page * _HUGE_PAGE_BYTES, _HUGE_PAGE_BYTES, mmap.MADV_HUGEPAGE)
 
 
 def reduce_gc_frequency() -> None:

@@ -41,11 +41,17 @@ SILENT = "the connection to the exchange has been silent for 3 s"
 
 
 class TransitTimeTracker:
-    """Measures by the exchange's timestamps how late its messages are. A transit is local time minus timestamp."""
+    """Measures by the exchange's timestamps how late its messages are. A transit is local time minus timestamp.
+
+    Attributes:
+        recent_ns: the longer of the last two transits, so that a single future timestamp has no effect.
+    """
 
     def __init__(self) -> None:
         self._usual_ns: int | None = None
-        self._last_two: deque[int] = deque(maxlen=2)
+        self._transit_ns: int | None = None
+        self._shorter_ns = 0
+        self.recent_ns: int | None = None
         self._newest_ns = 0
         self._last_ns = 0
         self._older_count = 0
@@ -58,20 +64,19 @@ class TransitTimeTracker:
         return self._usual_ns
 
     @property
-    def recent_ns(self) -> int | None:
-        """The longer of the last two transits, so that a single future timestamp has no effect."""
-        return max(self._last_two, default=None)
-
-    @property
     def spread_ns(self) -> int:
         """By how much :attr:`recent_ns` exceeds the shortest transit that is known."""
-        transits = [*self._last_two, *([] if self._usual_ns is None else [self._usual_ns])]
-        return max(self._last_two, default=0) - min(transits, default=0)
+        if self.recent_ns is None:
+            return 0
+        return self.recent_ns - (self._shorter_ns if self._usual_ns is None else min(self._shorter_ns, self._usual_ns))
 
     def take(self, time_ns: int, now_ns: int, *, is_fresh: bool) -> None:
         """Measure a message's transit. Unless ``is_fresh``, its timestamp may be old, and does not update the delay."""
         transit_ns = now_ns - time_ns
-        self._last_two.append(transit_ns)
+        previous_ns = transit_ns if self._transit_ns is None else self._transit_ns
+        self._transit_ns = transit_ns
+        self._shorter_ns = min(previous_ns, transit_ns)
+        recent_ns = self.recent_ns = max(previous_ns, transit_ns)
         has_risen = time_ns > self._last_ns
         self._last_ns = time_ns
         if time_ns <= self._newest_ns:
@@ -88,7 +93,7 @@ class TransitTimeTracker:
         if usual_ns is None:
             usual_ns = self._usual_ns = transit_ns
         elif transit_ns < usual_ns:
-            usual_ns = self._usual_ns = min(usual_ns, max(self._last_two))
+            usual_ns = self._usual_ns = min(usual_ns, recent_ns)
         if transit_ns > usual_ns - SECOND_NS:
             self._newest_ns = time_ns
         self.delay_ns = transit_ns - usual_ns

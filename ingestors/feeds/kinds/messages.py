@@ -63,6 +63,9 @@ class MessageFeed(WitnessedFeed):
         self._unit = self._amount_unit() if self._kind is QUOTE else ""
         self._current = b""
         """The present state with its stamp, for a new subscriber."""
+        self._best: BestLevels | None = None
+        self._best_state: Any = None
+        """The state from which ``_best`` was converted. Witnesses ask for that of a quiet market again and again."""
         self._reported_phase = engine.state
         self._is_resubscribing = False
         if self._kind.has_state:
@@ -161,7 +164,10 @@ class MessageFeed(WitnessedFeed):
     def best(self) -> BestLevels | None:
         if (lane := self.gate.opened) is not None and (levels := lane.native.quote_levels(lane.symbol)):
             return BestLevels.of(*levels)
-        return None if (state := self._engine.present) is None else best_of(state)
+        if (state := self._engine.present) is not self._best_state:
+            self._best_state = state
+            self._best = None if state is None else best_of(state)
+        return self._best
 
     @property
     def is_waiting(self) -> bool:

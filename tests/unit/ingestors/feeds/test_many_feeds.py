@@ -1,10 +1,12 @@
 """What keeps thousands of feeds cheap, and in which order their books start."""
 
 import asyncio
+import re
 from collections import Counter
 from contextlib import nullcontext
 from functools import partial
 from itertools import pairwise
+from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -87,7 +89,7 @@ def test_late_rounds_do_not_grow_and_every_steady_feed_still_has_its_turn():
 def test_full_collections_skip_thousands_of_feeds_until_most_have_ended(monkeypatch):
     calls = []
     steps = {name: partial(calls.append, name) for name in ("collect", "freeze", "unfreeze")}
-    monkeypatch.setattr(garbage, "gc", SimpleNamespace(**steps))
+    monkeypatch.setattr(garbage, "gc", SimpleNamespace(**steps, get_objects=list))
     feeds = garbage.LongLivedObjects()
     for _ in range(2_000):
         feeds.on_added()
@@ -100,6 +102,21 @@ def test_full_collections_skip_thousands_of_feeds_until_most_have_ended(monkeypa
         feeds.on_added()
         feeds.on_ended()
     assert calls[4:] == ["unfreeze"]
+
+
+def test_the_memory_of_frozen_feeds_may_move_to_huge_pages(monkeypatch):
+    if not Path("/sys/kernel/mm/transparent_hugepage").exists():
+        pytest.skip("the kernel has no transparent huge pages")
+    frozen = [[] for _ in range(100_000)]
+    monkeypatch.setattr(garbage, "gc", SimpleNamespace(collect=int, freeze=int, get_objects=lambda: frozen))
+    feeds = garbage.LongLivedObjects()
+    for _ in range(1_000):
+        feeds.on_added()
+    mappings = re.findall(
+        r"^(\w+)-(\w+) .*?^VmFlags:(.*?)$", Path("/proc/self/smaps").read_text(), re.MULTILINE | re.DOTALL
+    )
+    advised = [range(int(start, 16), int(end, 16)) for start, end, flags in mappings if "hg" in flags.split()]
+    assert all(any(id(one) in addresses for addresses in advised) for one in frozen[::1_000])
 
 
 def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
@@ -419,3 +436,24 @@ async def test_the_timers_of_many_feeds_let_the_loop_run_and_begin_with_the_feed
                 attempt.feed.on_activated()
             await elapse(0.2)
     assert steps[:6] == [True, False, "loop", "loop", False, False]
+
+
+@virtually(0.05)
+async def test_an_attempt_reports_its_state_until_it_works_and_again_from_a_fault_on():
+    problems = []
+    with LimitedBinance(1).serving() as server:
+        recorder = Recorder(server, {"tick": 1})
+        attempts = recorder.service.attempts.values()
+        recorder.service.run = partial(
+            recorder.service.run, report_state=lambda: problems.extend(one.problem() for one in attempts)
+        )
+        async with recorder:
+            await elapse(10)
+            [attempt] = attempts
+            assert problems.count("") == 1
+            attempt.on_event(Disconnected(attempt.feed.output.feed_name, LostCause.DISCONNECT))
+            await elapse(2)
+            assert problems[-1].startswith("no connection")
+            attempt.on_event(Connected(attempt.feed.output.feed_name))
+            await elapse(10)
+            assert problems.count("") == 2
