@@ -55,7 +55,7 @@ STREAMING_JOBS: Mapping[str, Callable[[JobContext], StreamJob[Any, Any]]] = {
     "triggers": TriggersJob,
 }
 _LOG = structlog.get_logger()
-_POLL_S = 0.2
+_POLL_S = 0.5
 _EARLY_INTERVAL_SHARE = 0.2
 """The fraction of the sink's commit interval that is used while Spark starts, so that first rows are stored early."""
 

@@ -67,6 +67,8 @@ _BURST = 256
 _RECHECKS = 4
 _TICK_MS = 100
 _POLL_NS = 50_000_000
+_RINGS_POLL_NS = 500_000_000
+"""Listing the segments delays the messages. An ingestor uses its socket until its ring is found."""
 _SUBSCRIPTION_BYTES_MAX = 512
 """The size limit of a subscription. libzmq keeps a trie node for each byte, even if refused: 128 KiB cost 6 MiB."""
 _RECONNECT_NS = 5_000_000_000
@@ -161,6 +163,7 @@ class GatewayLoop:
         self._forward_fast_path = self._choose_fast_path_forwarder()
         self._topics_to_recheck: set[bytes] = set()
         self._poll_due_ns = 0
+        self._rings_due_ns = 0
         self._heartbeats = ReconnectTimer(_RECONNECT_NS)
 
         self._rings = self._open_rings()
@@ -301,7 +304,8 @@ class GatewayLoop:
 
     def _run_periodic_tasks(self, now_ns: int, poller: Poller) -> None:
         """Do the periodic work, which is too costly for each of the thousands of loop iterations a second."""
-        if self._rings is not None:
+        if self._rings is not None and time.monotonic_ns() >= self._rings_due_ns:
+            self._rings_due_ns = time.monotonic_ns() + _RINGS_POLL_NS
             self._poll_rings(self._rings, poller)
         self._poll_due_ns = time.monotonic_ns() + _POLL_NS
         self._execute(self._engine.on_timer(now_ns))

@@ -49,11 +49,14 @@ class PlacementRules:
     Attributes:
         ticks_per_record: the averages of recent micro-batches, which convert a limit in ticks to one in records.
         has_local_task: whether a Spark task on this machine can take records from the driver.
+        intervals: how many of the job's intervals the records have collected for. A sink that commits less often keeps
+            the same rate in the driver.
     """
 
     spec: StreamSpec
     ticks_per_record: Sequence[float]
     has_local_task: bool
+    intervals: int = 1
 
     def is_read_by_driver(self, records: int) -> bool:
         """Return whether the driver's own consumer reads so many records. Otherwise Spark reads them."""
@@ -68,7 +71,8 @@ class PlacementRules:
         """Return where a micro-batch runs."""
         spec = self.spec
         if isinstance(batch, BatchInDriver):
-            is_small = batch.records <= spec.driver_records_max and batch.ticks <= spec.driver_ticks_max
+            ticks_max = spec.driver_ticks_max * self.intervals
+            is_small = batch.records <= spec.driver_records_max and batch.ticks <= ticks_max
             return ExecutionPlace.DRIVER if is_small or not self.has_local_task else ExecutionPlace.LOCAL_TASK
         if not spec.driver_records_max:
             return ExecutionPlace.SPARK_TASKS

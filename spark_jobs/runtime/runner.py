@@ -106,8 +106,8 @@ class StreamRunner:
         for topic, identity in identities.items():
             self._readers[topic] = TopicReader(log, topic, identity, starts[topic], self._counters, spec.name)
         self._inputs = [self._readers[topic] for topic in spec.topics]
+        self._set_patience()
         for reader in self._inputs:
-            reader.is_patient = spec.trigger_ms >= _PATIENT_MS
             if spec.save_seconds and self._has_new_partitions(reader, starts[reader.topic]):
                 _LOG.warning("log_has_grown", topic=reader.topic, partitions=len(reader.cursor.offsets))
                 self._catch_up_grown_topic(reader)
@@ -179,6 +179,14 @@ class StreamRunner:
             is_paced = any(reader.is_at_limit for reader in self._inputs)
         return False
 
+    def _set_patience(self) -> None:
+        """Let the consumers collect records while micro-batches are seconds apart, which saves the log most fetches."""
+        # Fetched rows linger only now and then, and a user's fetch would wait for a patient consumer.
+        linger_ms = self.job.linger_ms if self._spec.topics[0].endswith(LOG_TOPICS) else 0
+        is_patient = max(self._spec.trigger_ms, linger_ms) >= _PATIENT_MS
+        for reader in self._inputs:
+            reader.set_patient(is_patient=is_patient)
+
     def _limit_batch_size(self, each_max: int, *, is_paced: bool) -> None:
         pending = sum(reader.pending for reader in self._inputs)
         records_max = self._part_records_max(pending) if is_paced else pending
@@ -232,6 +240,7 @@ class StreamRunner:
                 self._counters.add(f"{name}.records", before - reader.pending)
             self.newest_ms = max(self.newest_ms, self._stepped_ms)
             self._is_saved = False
+            self._set_patience()
         self._counters.add(f"{name}.batches.{self._place.metric_suffix}")
         self._counters.set(f"{name}.batch.last_ms", round((time.monotonic() - started) * 1000))
         self._report_progress(batch_id, pending - sum(reader.pending for reader in self._inputs), started, refreshed)
@@ -309,7 +318,8 @@ class StreamRunner:
             return skipped
         local = self.local_executor
         has_local_task = local is not None and self._spec.followed_ticks_max > 0 and local.has_room
-        rules = PlacementRules(self._spec, self._ticks_a_record, has_local_task)
+        intervals = max(1, self.job.linger_ms // self._spec.trigger_ms) if self._spec.trigger_ms else 1
+        rules = PlacementRules(self._spec, self._ticks_a_record, has_local_task, intervals)
         records = self._read_inputs() if is_in_driver else self._read_if_few(rules)
         if records is not None:
             return self._step_from_driver(batch_id, records, rules)

@@ -48,7 +48,6 @@ class TopicReader:
     Attributes:
         cursor: after the last processed record.
         end: the topic's end offsets at the last :meth:`refresh`.
-        is_patient: see :meth:`~relay.eventlog.EventLog.follow`.
     """
 
     def __init__(
@@ -62,7 +61,7 @@ class TopicReader:
         self._follower: LogFollower | None = None
         self._trusted_at = 0.0
         self._is_verified_by_refresh = False
-        self.is_patient = False
+        self._is_patient = False
         offsets = {}
         for partition, oldest in enumerate(log.start_offsets(topic)):
             start = starts.get(partition, 0)
@@ -92,6 +91,12 @@ class TopicReader:
     def is_at_limit(self) -> bool:
         """Whether a partition was processed up to where :meth:`limit_pending_fraction` has cut it."""
         return any(count and self.cursor.offsets[p] >= self.end.offsets[p] for p, count in self._deferred.items())
+
+    def set_patient(self, *, is_patient: bool) -> None:
+        """Choose how the consumer waits; see :meth:`~relay.eventlog.EventLog.follow`. A change replaces it."""
+        if is_patient != self._is_patient:
+            self._is_patient = is_patient
+            self.close()
 
     def has_prefetched(self, timeout_s: float = 0.0) -> bool:
         """Return whether the consumer has prefetched records, waiting at most this long."""
@@ -243,7 +248,7 @@ class TopicReader:
 
     def _get_or_create_follower(self) -> LogFollower:
         self._follower = self._follower or self._log.follow(
-            {self.topic: self.cursor.offsets}, is_patient=self.is_patient
+            {self.topic: self.cursor.offsets}, is_patient=self._is_patient
         )
         return self._follower
 

@@ -42,3 +42,8 @@ def test_a_job_that_runs_only_in_tasks_leaves_even_an_empty_batch_to_spark():
 )
 def test_a_batch_is_placed_by_its_size_and_measured_only_if_that_decides(spec, has_local_task, batch, place):
     assert PlacementRules(spec, (), has_local_task).place(batch) is place
+
+
+@pytest.mark.parametrize(("ticks", "place"), [(1_000, ExecutionPlace.DRIVER), (1_001, ExecutionPlace.LOCAL_TASK)])
+def test_a_sink_that_waits_for_two_intervals_keeps_twice_the_ticks_in_the_driver(ticks, place):
+    assert PlacementRules(SINK, (), True, intervals=2).place(BatchInDriver(100, ticks)) is place

@@ -207,3 +207,14 @@ def test_the_lag_counts_the_members_of_bundles(driven):
     append_bundled(driven.job.context.log, TICK_TOPIC, [(b"%d" % number, b"v") for number in range(400)])
     driven.runner.process(0, None)
     assert driven.runner.lag == {TICK_TOPIC: 200}
+
+
+def test_a_consumer_is_patient_while_its_job_lets_records_collect_and_misses_none(driven, monkeypatch):
+    log = driven.job.context.log
+    monkeypatch.setattr(log, "follow", follow := Mock(wraps=log.follow))
+    for linger_ms in (0, 5_000, 5_000, 0, 0):
+        monkeypatch.setattr(OffsetsJob, "linger_ms", linger_ms)
+        append(driven, 2)
+        driven.turn()
+    assert [call.kwargs["is_patient"] for call in follow.call_args_list] == [False, True, False]
+    assert driven.job.seen == list(range(10))
