@@ -30,6 +30,8 @@ __all__ = [
     "live_kinds",
     "no_history_error_prefix",
     "planned_wait_seconds",
+    "recorded_series",
+    "series_added_ns",
     "snapshot_wait_notice",
 ]
 
@@ -119,6 +121,19 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
             code=ErrorCode.INVALID_TOPIC,
         )
     return checked
+
+
+def recorded_series(entry: Recording) -> list[tuple[str, int]]:
+    """Return a recording's data kinds, each with the period 0, and then its periods of bars."""
+    return [*((kind, 0) for kind in entry.kinds), *((BARS, period) for period in entry.periods)]
+
+
+def series_added_ns(entry: Recording, kind: str, period_seconds: int = 0) -> int:
+    """Return when a data kind or a period of bars was added to a recording."""
+    for addition in entry.additions:
+        if addition.kind == kind and addition.period_seconds == period_seconds:
+            return addition.added_at
+    return entry.added_at
 
 
 def live_kinds(entry: Recording) -> list[str]:

@@ -10,7 +10,7 @@ from typing import Any
 from relay.config.forms import split_endpoints
 from relay.model.contracts import matches_market
 from relay.protocol.envelope import EnvelopeError, decode, encode
-from relay.protocol.recordings import BARS
+from relay.protocol.recordings import recorded_series, series_added_ns
 from relay.protocol.registry import Channel
 from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest
 from relay.tables.rows.deleted import Deletion
@@ -27,9 +27,8 @@ def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> b
     for recording in recordings:
         if not matches_market(deletion.ticker, recording.name):
             continue
-        start_ns = recording.since or recording.added_at
-        series = [*((kind, 0) for kind in recording.kinds), *((BARS, period) for period in recording.periods)]
-        for kind, period in series:
+        for kind, period in recorded_series(recording):
+            start_ns = recording.since or series_added_ns(recording, kind, period)
             is_concerned = deletion.concerns(deletion.ticker, kind, period)
             if is_concerned and any(span.end_ns > start_ns for span in deletion.blocked_ranges(kind, period)):
                 return True

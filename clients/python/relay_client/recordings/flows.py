@@ -129,12 +129,11 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
     if not isinstance(entry, Recording):
         raise SettingsError(f"expected a Recording of recordings.list(), got {type(entry).__name__}")
     now_ns = time.time_ns()
-    added_ns = parse_time_ns(entry.added_at)
 
     def read(tables: Tables) -> dict[str, tuple[list[StoredSeries], int, int]]:
         found = {}
         for kind in entry.kinds:
-            start_ns = max(added_ns + _STARTING_NS, now_ns - _RECENT_NS)
+            start_ns = max(parse_time_ns(entry.added_at_of(kind)) + _STARTING_NS, now_ns - _RECENT_NS)
             if entry.since is not None:
                 start_ns = parse_time_ns(entry.since)
             lag_ns = _FETCH_LAG_NS if kind in KINDS and KINDS[kind].no_feed else _STORAGE_LAG_NS
@@ -143,9 +142,10 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
                 start_ns,
                 now_ns - lag_ns,
             )
-        since_ns = added_ns if entry.since is None else parse_time_ns(entry.since)
-        bars = tables.inventory(entry.name, kind=BARS, since_ns=_midnight_ns(since_ns)) if entry.periods else []
+        first_ns = parse_time_ns(entry.since or entry.added_at)
+        bars = tables.inventory(entry.name, kind=BARS, since_ns=_midnight_ns(first_ns)) if entry.periods else []
         for period in entry.periods:
+            since_ns = parse_time_ns(entry.since or entry.added_at_of(BARS, period))
             stored = [one for one in bars if one.period_seconds == period]
             bounds = align_up_ns(since_ns, period), align_down_ns(now_ns - _FETCH_LAG_NS, period)
             found[f"{BARS}:{format_period(period)}"] = stored, *bounds

@@ -111,6 +111,7 @@ class Recording:
         compared_at: when the missing ranges were found; None while they are unknown.
         standby: its feeds are to have a standby.
         feeds_without_standby: how many of them have none now.
+        additions: the kind, period in seconds and time of each series that it has gained after ``added_at``.
     """
 
     name: str
@@ -129,6 +130,12 @@ class Recording:
     compared_at: datetime | None = None
     standby: bool = False
     feeds_without_standby: int = 0
+    additions: tuple[tuple[str, int, datetime], ...] = ()
+
+    def added_at_of(self, kind: str, period_seconds: int = 0) -> datetime:
+        """Return when a data kind was added to it. Bars have the kind "ohlc" and a period."""
+        times = (added_at for *series, added_at in self.additions if series == [kind, period_seconds])
+        return next(times, self.added_at)
 
     @property
     def standby_notice(self) -> str:
@@ -162,6 +169,7 @@ class Recording:
             from_ns(state.holes.compared_at) if state.holes.compared_at else None,
             entry.standby,
             state.feeds_without_standby,
+            tuple((one.kind, one.period_seconds, from_ns(one.added_at)) for one in entry.additions),
         )
 
     @property

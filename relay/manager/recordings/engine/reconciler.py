@@ -317,9 +317,8 @@ class Reconciler:
 
     def interruptions(self, entry: RecordingEntry, after_ns: int) -> dict[RecordedSeries, Sequence[Hole]]:
         """Return the holes of an entry's feeds; see :meth:`SeriesHoles.interruptions`."""
-        start_ns = feed_start_of(entry)
-        known = self._series_with_holes(entry)
-        found = ((one.series, one.interruptions(start_ns, after_ns=after_ns)) for one in known if one.series.is_live)
+        live = (one for one in self._series_with_holes(entry) if one.series.is_live)
+        found = ((one.series, one.interruptions(feed_start_of(entry, one.series), after_ns=after_ns)) for one in live)
         return {series: own for series, own in found if own}
 
     def _series_with_holes(self, entry: RecordingEntry) -> Iterator[SeriesHoles]:

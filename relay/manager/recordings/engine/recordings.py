@@ -18,9 +18,17 @@ from relay.manager.feeds.engine.feed_shares import is_limited_to_share, is_withi
 from relay.model.contracts import matches_market
 from relay.model.kinds.feeds import unserved_text
 from relay.protocol.codes import ErrorCode
-from relay.protocol.recordings import BARS, FROM_SETTINGS, checked_recording, has_fetched_series, live_kinds
+from relay.protocol.recordings import (
+    BARS,
+    FROM_SETTINGS,
+    checked_recording,
+    has_fetched_series,
+    live_kinds,
+    recorded_series,
+    series_added_ns,
+)
 from relay.protocol.topics import feed_name, split_feed
-from relay.protocol.v1.recording_pb2 import Recording
+from relay.protocol.v1.recording_pb2 import Recording, RecordingAddition
 
 __all__ = ["ActiveMarkets", "EndedMarkets", "RecordingEntry", "RecordingList"]
 
@@ -300,7 +308,15 @@ def _recording_key(recording: Recording) -> str:
 
 
 def _carry_over_state(new: Recording, old: Recording) -> None:
-    """Copy the start time and the notification state from a recording's old version to its new one."""
+    """Copy the start times and the notification state from a recording's old version to its new one."""
+    known = recorded_series(old)
+    additions = []
+    for kind, period in recorded_series(new):
+        added_ns = series_added_ns(old, kind, period) if (kind, period) in known else new.added_at
+        if added_ns != old.added_at:
+            additions.append(RecordingAddition(kind=kind, period_seconds=period, added_at=added_ns))
+    new.ClearField("additions")
+    new.additions.extend(additions)
     new.added_at = old.added_at
     new.stalled_since = old.stalled_since
     new.losses_told_until = old.losses_told_until

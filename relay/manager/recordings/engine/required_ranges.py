@@ -10,7 +10,7 @@ from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.model.kinds.registry import KINDS
 from relay.model.periods import align_down_ns, align_up_ns
 from relay.model.ranges import Range
-from relay.protocol.recordings import BARS, STARTING_NS
+from relay.protocol.recordings import BARS, STARTING_NS, series_added_ns
 
 __all__ = ["RecordedSeries", "RequiredRange", "feed_start_of", "required_ranges_of", "required_start_ns", "series_of"]
 
@@ -70,8 +70,10 @@ def required_ranges_of(entries: Iterable[RecordingEntry], *, now_ns: int) -> dic
                 required = shared[key]
             else:
                 required = shared[key] = _required_range(entry, series, now_ns)
-            if required.within:
-                requirements.setdefault(series, required)
+            known = requirements.get(series)
+            # An older recording may have gained this series only later.
+            if required.within and (known is None or required.within.start_ns < known.within.start_ns):
+                requirements[series] = required
     return requirements
 
 
@@ -80,7 +82,7 @@ def _required_range(entry: RecordingEntry, series: RecordedSeries, now_ns: int) 
     if series.period_seconds:
         end_ns = align_down_ns(end_ns, series.period_seconds)
     within = Range(required_start_ns(entry, series), end_ns)
-    return RequiredRange(within, entry.recording.added_at, series.ticker in entry.ended, entry.owner)
+    return RequiredRange(within, _added_ns(entry, series), series.ticker in entry.ended, entry.owner)
 
 
 def series_of(entry: RecordingEntry) -> Iterator[RecordedSeries]:
@@ -92,18 +94,22 @@ def series_of(entry: RecordingEntry) -> Iterator[RecordedSeries]:
             yield RecordedSeries(ticker, BARS, period)
 
 
-def feed_start_of(entry: RecordingEntry) -> int:
-    """Return from when an entry's feeds should have brought rows."""
-    return entry.recording.added_at + STARTING_NS
+def feed_start_of(entry: RecordingEntry, series: RecordedSeries) -> int:
+    """Return from when one of an entry's feeds should have brought rows."""
+    return _added_ns(entry, series) + STARTING_NS
 
 
 def required_start_ns(entry: RecordingEntry, series: RecordedSeries) -> int:
     """Return the time from which a recording requires one of its series."""
-    recording = entry.recording
+    since_ns = entry.recording.since
     if series.is_live:
-        return recording.since or feed_start_of(entry)
+        return since_ns or feed_start_of(entry, series)
     if not series.period_seconds:
-        return recording.since or recording.added_at
-    if recording.since:
-        return align_up_ns(recording.since, series.period_seconds)
-    return align_down_ns(recording.added_at, series.period_seconds)
+        return since_ns or _added_ns(entry, series)
+    if since_ns:
+        return align_up_ns(since_ns, series.period_seconds)
+    return align_down_ns(_added_ns(entry, series), series.period_seconds)
+
+
+def _added_ns(entry: RecordingEntry, series: RecordedSeries) -> int:
+    return series_added_ns(entry.recording, series.kind, series.period_seconds)

@@ -15,10 +15,12 @@ from relay.manager.engine.commands import SendReply
 from relay.manager.engine.quotas import Quotas
 from relay.manager.recordings.engine.reconciler import Reconciler
 from relay.manager.recordings.engine.recordings import RecordingList
+from relay.manager.recordings.engine.required_ranges import required_ranges_of
 from relay.manager.recordings.recorder import Recorder, RecorderReads
 from relay.manager.reports import engine_gauges, recording_failures
 from relay.model.id_series import SERIES_STEP
 from relay.model.ranges import Range, union
+from relay.protocol.recordings import STARTING_NS
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import Recording, RecordingRequest
 from relay.protocol.v1.work_pb2 import WorkHeartbeat
@@ -209,7 +211,47 @@ def test_adding_again_extends_and_keeps_the_start():
     desk.turn(60)
     desk.ask("ADD", BTC, periods=[60], since=NOW - DAY)
     [state] = desk.ask("ADD", "BINANCE:BTC/USDT", periods=[3_600]).states
+    state.recording.ClearField("additions")
     assert state.recording == Recording(name=BTC, kinds=["tick"], periods=[60, 3_600], since=NOW - DAY, added_at=NOW)
+
+
+def required_starts(desk):
+    required = required_ranges_of(desk.list.entries.values(), now_ns=desk.now_ns)
+    return {series[1:]: one.within.start_ns for series, one in required.items() if series.ticker == BTC}
+
+
+def test_a_series_that_is_added_later_is_required_from_then_on_also_after_a_restart():
+    desk = Desk()
+    desk.ask("ADD", BTC)
+    desk.now_ns = NOW + DAY
+    desk.ask("ADD", BTC, kinds=["book"])
+    desk.now_ns = NOW + 2 * DAY
+    desk.ask("ADD", BTC, kinds=["book", "tick"], periods=[1])
+    desk.now_ns += MINUTE
+    desk.restart()
+    expected = {("tick", 0): NOW + STARTING_NS, ("book", 0): NOW + DAY + STARTING_NS, ("ohlc", 1): NOW + 2 * DAY}
+    assert required_starts(desk) == expected
+    desk.ask("ADD", BTC, since=NOW - DAY)
+    assert set(required_starts(desk).values()) == {NOW - DAY}
+
+
+def test_a_kind_that_is_added_to_the_settings_is_required_from_that_start_on():
+    desk = Desk(configured=[RecordingSetting(ticker=BTC)])
+    desk.configured = [RecordingSetting(ticker=BTC, kinds=["trades", "books"])]
+    for desk.now_ns in (NOW + DAY, NOW + 2 * DAY):
+        desk.restart()
+    assert required_starts(desk) == {("tick", 0): NOW + STARTING_NS, ("book", 0): NOW + DAY + STARTING_NS}
+
+
+def test_a_series_of_two_recordings_is_required_from_its_own_first_addition():
+    desk = Desk()
+    desk.ask("ADD", BTC)
+    desk.now_ns = NOW + DAY
+    desk.ask("ADD", "*/USDT.BINANCE", kinds=["book"])
+    desk.now_ns = NOW + 2 * DAY
+    desk.ask("ADD", BTC, kinds=["book"])
+    desk.turn(60)
+    assert required_starts(desk)["book", 0] == NOW + DAY + STARTING_NS
 
 
 @pytest.mark.parametrize(
