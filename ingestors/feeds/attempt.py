@@ -215,8 +215,10 @@ class Attempt:
             return f"the channel is mute: {feed.reason(phase) or 'subscribing again'}"
         if phase not in (FeedPhase.CONNECTING, FeedPhase.DOWN):
             return ""
-        what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
-        return self._snapshot_wait_notice() or f"{what}: {feed.reason(phase) or 'connecting'}"
+        reason = feed.reason(phase) or "connecting"
+        if isinstance(feed, BookFeed):
+            return self._snapshot_wait_notice() or f"no book: {reason}"
+        return reason if reason.startswith("no connection to") else f"no connection to the exchange: {reason}"
 
     def take_over(self, cut: FeedCut) -> bool:
         """Make a shadow continue from its predecessor's cut; return whether it has taken over."""
