@@ -44,6 +44,15 @@ def test_the_overview_leads_to_an_asset_whose_total_says_what_is_missing(page):
     expect(page.locator("#asset-code")).to_contain_text('exclude=["PEPE/USDT:USDT.OKX"]')
 
 
+def test_long_notes_wrap_and_leave_the_overview_in_its_frame(page):
+    page.set_viewport_size({"width": 1440, "height": 900})
+    page.goto("/assets?end=2024-03-01T23:42Z")
+    note = page.locator('#asset-table [data-title="Notes"] span').first
+    expect(note).to_contain_text("missing: OKX")
+    note.evaluate("note => note.append(' · missing: OKX PEPE/USDT:USDT'.repeat(20))")
+    assert page.locator("#asset-table").bounding_box()["width"] <= page.locator("#asset-frame").bounding_box()["width"]
+
+
 def test_the_charts_mark_missing_time_and_listings_and_fit_a_phone(page):
     def of_charts(expression):
         return page.evaluate(f"import('/static/assets/asset.js').then(({{charts}}) => charts?.{expression})")

@@ -29,7 +29,9 @@ export function showAsset(shared, code) {
   charts = new AssetCharts((rows, isPointed) => {
     // The table must not shrink under a pointer that is on the charts, or they would move.
     frame.style.minHeight = isPointed ? `${frame.offsetHeight}px` : "";
-    table.show(rows, "No market is stored in this range. A new recording needs two minutes.");
+    // Rows without a value keep this order, so a contract that is missing stays above the spot markets.
+    const byType = [...rows].sort((one, other) => Number(other.ticker.includes(":")) - Number(one.ticker.includes(":")));
+    table.show(byType, "No market is stored in this range. A new recording needs two minutes.");
     byId("asset-time").textContent = rows.length ? `at ${local(seconds(rows[0].time))}` : "";
     fillFigures("asset-totals", {
       "Open interest": total(rows, "open_interest"),
@@ -39,6 +41,7 @@ export function showAsset(shared, code) {
     });
   });
   poll("assets", last.endsWith("d") || query.end ? 900 : 30, async () => {
+    await code.show(query, "across-code");
     const { rows, notices } = await get("across", query).catch((error) => {
       charts.show([]);
       throw error;
@@ -46,7 +49,6 @@ export function showAsset(shared, code) {
     charts.show(rows);
     const undo = shared.exclude ? [element("li", {}, link("Count the excluded markets again", urlWith({ exclude: "" })))] : [];
     patch(byId("asset-notices"), [...notices.map((text) => element("li", {}, text)), ...undo]);
-    await code.show(query, "across-code");
   });
 }
 

@@ -22,6 +22,7 @@ export function showOverview(shared, code) {
   const query = { ...shared, ...(parameter("end") && { at: parameter("end") }) };
   byId("asset-title").textContent = "Funding spreads";
   poll("assets", 300, async () => {
+    await code.show(query, "funding-spreads-code");
     const { rows } = await get("funding-spreads", query).catch((error) => {
       table.show([], "No funding rates are shown.");
       throw error;
