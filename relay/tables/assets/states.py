@@ -53,10 +53,10 @@ _TRADE_AGE_MAX_NS = 5 * MINUTE_NS
 
 
 def float_column(rows: pa.Table, name: str) -> Floats:
-    """Return a column of numbers as floats."""
+    """Return a column of numbers as floats, which may be read-only."""
     column = rows[name]
     floats = as_floats(column) if pa.types.is_decimal(column.type) else column.cast(pa.float64(), safe=False)
-    return np.array(floats.to_numpy(), np.float64)
+    return np.asarray(floats.to_numpy(), np.float64)
 
 
 def first_known(preferred: Floats, other: Floats) -> Floats:

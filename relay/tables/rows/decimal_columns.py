@@ -42,23 +42,24 @@ def as_scaled(values: pa.Array, decimals_min: int = 0) -> tuple[NDArray[np.int64
 
 def as_floats(column: pa.ChunkedArray) -> pa.ChunkedArray:
     """Return the nearest float of each decimal. Arrow's own cast misses it for about half of all prices."""
-    parts = []
+    floats = np.empty(len(column))
     decimals = 0
     for start in range(0, len(column), _ROWS_AT_ONCE):
         values = column.slice(start, _ROWS_AT_ONCE).combine_chunks()
+        part = floats[start : start + _ROWS_AT_ONCE]
         if values.null_count == len(values):
-            parts.append(pa.nulls(len(values), pa.float64()))
+            part[:] = 0
             continue
         scaled = as_scaled(values, decimals) if pa.types.is_decimal128(values.type) else None
         if scaled is None or scaled[0].max() > 2**53 or scaled[0].min() < -(2**53):
-            parts.append(values.cast("large_string").cast("float64"))
+            part[:] = values.cast("large_string").cast("float64").to_numpy(zero_copy_only=False)
             decimals = 0
             continue
         # Both operands are exact floats, so the quotient is correctly rounded.
         units, decimals = scaled
-        nulls = values.is_null().to_numpy(zero_copy_only=False) if values.null_count else None
-        parts.append(pa.array(units / float(10**decimals), mask=nulls))
-    return pa.chunked_array(parts, pa.float64())
+        np.divide(units, float(10**decimals), out=part)
+    nulls = column.is_null().to_numpy() if column.null_count else None
+    return pa.chunked_array([pa.array(floats, mask=nulls)])
 
 
 def _divide_by_power_of_ten(
@@ -69,7 +70,17 @@ def _divide_by_power_of_ten(
     An exact division is a shift and a multiplication by the inverse of ``5^digits`` modulo 2^64. Any other result is
     wrong by a multiple of 2^64, which floats are precise enough to show.
     """
-    shifted = (low >> np.uint64(digits)) | (high << np.uint64(64 - digits)) if digits else low
-    units = (shifted * np.uint64(pow(5**digits, -1, 2**64))).view(np.int64)
-    error = high.view(np.int64) * 2.0**64 + low - units * 10.0**digits
-    return units, (np.abs(error) < 2.0 ** (62 + digits)) & (low & np.uint64(2**digits - 1) == 0)
+    # The steps work in place, because a new array for each would not stay in the CPU's cache.
+    shifted = low >> np.uint64(digits)
+    if digits:
+        shifted |= high << np.uint64(64 - digits)
+    shifted *= np.uint64(pow(5**digits, -1, 2**64))
+    units = shifted.view(np.int64)
+    # Counted in high words, a wrong result is off by a multiple of 2^digits, and the low word adds less than 1.
+    error = units * (10.0**digits / 2**64)
+    error -= high.view(np.int64)
+    if digits < 2:
+        error -= low / 2.0**64
+    is_exact = np.abs(error, out=error) < 2.0 ** (digits - 1)
+    is_exact &= low & np.uint64(2**digits - 1) == 0
+    return units, is_exact

@@ -27,3 +27,20 @@ def test_they_equal_what_decimal_computes(seed):
         assert (found[0].tolist(), found[1]) == (units, needed)
     else:
         assert found is None
+
+
+@pytest.mark.parametrize("decimals", [0, 1, 15, 16, 17, 18])
+@pytest.mark.parametrize("units", [2**63 - 1, -(2**63), 2**63, -(2**63) - 1, 2**64 + 1, -(2**64) - 1, -1])
+def test_only_units_that_fit_64_bits_are_returned(units, decimals):
+    column = pa.array([Decimal(units).scaleb(-decimals, EXACT)], pa.decimal128(38, 18))
+    found = as_scaled(column, decimals)
+    if -(2**63) <= units < 2**63:
+        assert (found[0].tolist(), found[1]) == ([units], decimals)
+    else:
+        assert found is None
+
+
+def test_floats_of_a_long_column_keep_their_places_and_nulls():
+    numbers = [None] * 40_000 + [Decimal("0.1"), None] * 20_000 + [Decimal("1234567.000000000000000001")] * 3
+    column = pa.chunked_array([numbers[:50_000], numbers[50_000:]], pa.decimal128(38, 18))
+    assert as_floats(column).to_pylist() == [None if n is None else float(n) for n in numbers]
