@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import numpy as np
 
 from relay.errors import SettingsError
+from relay.model.kinds.kind import Kind
 from relay.model.kinds.quote.value import QUOTE_NUMBERS
-from relay.model.kinds.registry import TICK
+from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
 from relay.tables.assets.grid import AssetGrid
@@ -15,10 +18,13 @@ from relay.tables.assets.plan import AssetPlan, AssetReads, without_deleted_time
 from relay.tables.assets.query import AssetQuery
 from relay.tables.assets.states import Readings
 from relay.tables.assets.sums import IntervalSums, trade_terms
+from relay.tables.time_limits import bind_current_time_limit
 
 __all__ = ["ROWS_MAX", "sample_asset"]
 
 ROWS_MAX = 3_000_000
+_MARKETS_AT_ONCE = 2
+"""While one market's rows are converted and summed, which takes one core, those of the other are decoded."""
 
 
 def sample_asset(
@@ -49,11 +55,32 @@ def _sample(reads: AssetReads, plan: AssetPlan, grid: range, *, only_quotes: boo
     times = grid.start + np.arange(len(grid)) * grid.step
     clock = plan.query.clock
     prices = {ticker: reads.sampler(market, clock).prices(times) for ticker, market in plan.converters.items()}
-    if only_quotes:
-        readings = (reads.sampler(market, clock).best_levels(times) for market in plan.markets)
-    else:
-        readings = (_read_market(reads, market, plan.query, grid) for market in plan.markets)
-    return AssetGrid(plan, times, readings, prices)
+
+    def read(market: AssetMarket) -> Readings:
+        with np.errstate(divide="ignore", invalid="ignore"):
+            if only_quotes:
+                return reads.sampler(market, clock).best_levels(times)
+            return _read_market(reads, market, plan.query, grid)
+
+    if _replays_books(plan) or not reads.of(plan.markets[0]).open_tables(_sampled_kinds(plan)):
+        return AssetGrid(plan, times, map(read, plan.markets), prices)
+    pool = ThreadPoolExecutor(_MARKETS_AT_ONCE, "sample")
+    try:
+        return AssetGrid(plan, times, pool.map(bind_current_time_limit(read), plan.markets), prices)
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+def _replays_books(plan: AssetPlan) -> bool:
+    """A replay holds the GIL, so a second thread would only add memory."""
+    with_books = [market for market in plan.markets if BOOK.name in market.series]
+    return any(plan.query.depth_bps or QUOTE.name not in market.series for market in with_books)
+
+
+def _sampled_kinds(plan: AssetPlan) -> list[Kind]:
+    """Return the stored kinds, and those by which any market's exchange clock is estimated."""
+    names = {name for market in plan.markets for name in market.series}
+    return [kind for kind in KINDS.values() if kind.name in names or kind in (TICK, QUOTE, BOOK)]
 
 
 def _read_market(reads: AssetReads, market: AssetMarket, query: AssetQuery, grid: range) -> Readings:
