@@ -84,11 +84,18 @@ class AssetReads:
         self.tables = tables
         self._snapshots: dict[str, SeriesSnapshot | None] = {}
 
-    def cache_groups(self, kind: Kind) -> None:
-        """Decode a row group of a kind once, although it is read for each of many markets."""
-        snapshot = self._snapshots[kind.name] = self.tables.snapshot(kind)
-        if snapshot is not None:
+    def cache_groups(self, *kinds: Kind) -> bool:
+        """Open the newest version of some kinds' tables, and decode a row group once for all its markets.
+
+        Returns:
+            Whether their tables are read directly. Several threads may then read different markets.
+        """
+        for kind in kinds:
+            snapshot = self._snapshots[kind.name] = self.tables.snapshot(kind)
+            if snapshot is None:
+                return False
             snapshot.cache_groups()
+        return True
 
     def may_have_deletions(self, market: AssetMarket, span: Range) -> bool:
         """Return whether the tables read so far record a deletion in a range. A reader process does not tell."""

@@ -54,6 +54,7 @@ def sample_asset(
 def _sample(reads: AssetReads, plan: AssetPlan, grid: range, *, only_quotes: bool) -> AssetGrid:
     times = grid.start + np.arange(len(grid)) * grid.step
     clock = plan.query.clock
+    is_direct = reads.cache_groups(*_sampled_kinds(plan))
     prices = {ticker: reads.sampler(market, clock).prices(times) for ticker, market in plan.converters.items()}
 
     def read(market: AssetMarket) -> Readings:
@@ -62,7 +63,7 @@ def _sample(reads: AssetReads, plan: AssetPlan, grid: range, *, only_quotes: boo
                 return reads.sampler(market, clock).best_levels(times)
             return _read_market(reads, market, plan.query, grid)
 
-    if _replays_books(plan) or not reads.of(plan.markets[0]).open_tables(_sampled_kinds(plan)):
+    if _replays_books(plan) or not is_direct:
         return AssetGrid(plan, times, map(read, plan.markets), prices)
     pool = ThreadPoolExecutor(_MARKETS_AT_ONCE, "sample")
     try:

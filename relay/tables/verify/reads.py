@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -43,13 +43,6 @@ class MarketReads:
         self._snapshots = {} if snapshots is None else snapshots
         self.marks: dict[str, list[CorrectionMark]] = {}
         """By kind, the corrections in the range of the last :meth:`proved`."""
-
-    def open_tables(self, kinds: Iterable[Kind]) -> bool:
-        """Open some tables now, and return whether they are read directly.
-
-        If they are, the reads of markets that share them may fetch their rows in different threads.
-        """
-        return all(self._snapshot(kind) is not None for kind in kinds)
 
     def reader(self, kind: Kind) -> ReadPage:
         """Return the function that reads a range's first page."""
