@@ -105,10 +105,21 @@ class _Groups:
     def _unite(self, one: int, other: int, time_ns: int) -> None:
         joining = min(self._groups[one], self._groups[other], key=lambda group: (len(group), -min(group)))
         united = self._groups[one] | self._groups[other]
-        for index in joining:
-            self._since_ns[index] = time_ns
+        if self._is_unproved(joining, united - joining, time_ns):
+            for index in joining:
+                self._since_ns[index] = time_ns
         for index in united:
             self._groups[index] = united
+
+    def _is_unproved(self, joining: frozenset[int], others: frozenset[int], time_ns: int) -> bool:
+        """Return whether a group counts only from this agreement on.
+
+        The oldest market, and markets that have agreed with each other, keep their past, unless they opened far off.
+        """
+        if len(joining) == 1 and min(joining) > min(others):
+            return True
+        is_new = self._markets[min(joining)].stored.start_ns >= time_ns - _FINAL_NS
+        return is_new and self._have_differed(min(joining), min(others), time_ns)
 
     def _rank(self, group: frozenset[int], span: Range) -> tuple[bool, int, int, bool, int]:
         markets = [self._markets[index] for index in group]

@@ -98,3 +98,19 @@ def test_prices_after_the_range_decide_nothing():
     covered = {"A": [days(1, 55), days(70, 99)], "B": [days(56, 99)]}
     assert matched({"A": 1, "B": 1}, **covered) == {"A": 0}
     assert matched({"A": 1, "B": 1}, days(50, 80), **covered) == {"A": 0, "B": 70 * DAY_NS}
+
+
+def test_markets_that_begin_during_the_outage_of_an_older_one_do_not_erase_its_past():
+    covered = {"A": [days(1, 55), days(57, 99)], "B": [days(56, 99)], "C": [days(56, 99)]}
+    assert matched(dict.fromkeys("ABC", 1), **covered) == {"A": 0, "B": 0, "C": 56 * DAY_NS}
+
+
+def test_markets_that_open_far_off_together_do_not_erase_the_past_of_an_older_one():
+    def opening(at):
+        return 2 if at < 55 * DAY_NS + 100 * SECOND_NS else 1
+
+    assert matched({"A": 1, "B": opening, "C": opening}, B=[days(55, 99)], C=[days(55, 99)])["A"] == 0
+
+
+def test_the_first_market_of_a_new_coin_counts_late_if_it_has_opened_far_off():
+    assert matched({"A": lambda at: 2 if at < DAY_NS + 100 * SECOND_NS else 1, "B": 1, "C": 1})["A"] > DAY_NS
