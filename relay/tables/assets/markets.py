@@ -49,6 +49,7 @@ class AssetMarket:
         since_ns: when its price had agreed with that of the asset's other markets.
         has_open_interest: its derivative tickers are meant to have it.
         size_verdicts: by listed size, whether the exchange's candles confirm it. Unchecked sizes are not in it.
+        earlier_jump: the doubt of a jump of its open interest in the day before the range.
         last_funding: for the live form, the last stored time of the next settlement, and its interval in seconds.
     """
 
@@ -60,6 +61,7 @@ class AssetMarket:
     since_ns: int = 0
     has_open_interest: bool = True
     size_verdicts: Mapping[float, bool] = field(default_factory=dict)
+    earlier_jump: str = ""
     last_funding: tuple[float, float] = (np.nan, np.nan)
 
     @classmethod

@@ -13,12 +13,10 @@ from relay.model.times import format_ns
 from relay.model.venues import usual_unit
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.plan import AssetPlan
+from relay.tables.assets.sizes import jump_notice
 
 __all__ = ["grid_notices", "plan_notices", "value_notices"]
 
-_JUMP_FACTOR = 5
-_SUDDEN_JUMP_FACTOR = 1.8
-_SUDDEN_NS = 5 * MINUTE_NS
 _OUTLIER_FACTOR = 5
 _DOMINANCE_FACTOR = 20
 """The limit for a market whose size is the same as that of all contracts of its exchange."""
@@ -29,8 +27,9 @@ _STALE_ROWS = 30
 
 
 def plan_notices(plan: AssetPlan) -> list[str]:
-    """Return which markets are left out, and which currencies are not converted."""
+    """Return which markets are left out or doubted, and which currencies are not converted."""
     notices = [f"{ticker} is left out: {reason}" for ticker, reason in sorted(plan.left_out.items())]
+    notices += [f"{market.ticker} {market.earlier_jump}" for market in plan.markets if market.earlier_jump]
     if quote := plan.query.quote:
         kept = sorted(set(map(plan.currency_of, plan.markets)) - {quote})
         notices += [f"prices in {one} are not converted: no market of {one} and {quote} is stored" for one in kept]
@@ -43,6 +42,9 @@ def grid_notices(grid: AssetGrid) -> list[str]:
     is_quoted = grid.is_expected("mid")[:, 1:]
     has_interest = grid.is_expected("open_interest").any()
     for index, market in enumerate(grid.plan.markets):
+        if _has_uncounted_rows(grid, index):
+            since = format_ns(market.since_ns)
+            notices.append(f"{market.ticker} is left out before {since}, when its price first agreed with the others'")
         if not grid.counts[index, 1:].any():
             continue
         texts = list(_market_notices(grid, index))
@@ -65,10 +67,19 @@ def value_notices(grid: AssetGrid, *, only_funding: bool = False) -> dict[tuple[
     return notices
 
 
+def _has_uncounted_rows(grid: AssetGrid, index: int) -> bool:
+    """Return whether the totals lack a market for over a minute after its first row, at some time of the grid."""
+    market = grid.plan.markets[index]
+    times = grid.times[1:]
+    return bool(((times > market.stored.start_ns + MINUTE_NS) & (times < market.since_ns)).any())
+
+
 def _market_notices(grid: AssetGrid, index: int) -> Iterator[str]:
     market = grid.plan.markets[index]
     times = grid.times[1:]
     counts = grid.counts[index, 1:]
+    if jump := jump_notice(grid.times, grid.values["open_interest"][index]):
+        yield jump
     diverged = times[grid.is_diverged[index, 1:]]
     if len(diverged):
         yield f"has diverged from the other prices in {len(diverged):,} samples, first at {format_ns(int(diverged[0]))}"
@@ -86,19 +97,6 @@ def _unknown_size(grid: AssetGrid, index: int) -> str:
     if grid.plan.markets[index].sizes:
         return "lacks amounts: the stated value of its candles, trades or open interest contradicts its contract size"
     return "lacks amounts: no market list has its contract size"
-
-
-def _interest_jump(grid: AssetGrid, index: int) -> str:
-    interest = grid.values["open_interest"]
-    known = np.flatnonzero(interest[index] > 0)
-    own = interest[index, known]
-    factors = own[1:] / own[:-1]
-    limits = np.where(np.diff(grid.times[known]) <= _SUDDEN_NS, _SUDDEN_JUMP_FACTOR, _JUMP_FACTOR)
-    jumps = np.flatnonzero(np.maximum(factors, 1 / factors) >= limits)
-    if not len(jumps):
-        return ""
-    at = format_ns(int(grid.times[known[jumps[0] + 1]]))
-    return f"has {factors[jumps[0]]:.3g} times its previous open interest at {at}; check its contract size"
 
 
 def _interest_outlier(grid: AssetGrid, index: int) -> str:
@@ -170,4 +168,4 @@ def _frozen_derivative(grid: AssetGrid, index: int) -> str:
 
 
 _FUNDING_CHECKS = (_stale_derivative, _changed_interval, _unknown_interval)
-_CHECKS = (_unknown_size, _interest_jump, _interest_outlier, _frozen_derivative, *_FUNDING_CHECKS)
+_CHECKS = (_unknown_size, _interest_outlier, _frozen_derivative, *_FUNDING_CHECKS)

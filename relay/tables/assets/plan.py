@@ -21,7 +21,7 @@ from relay.protocol.v1.market_pb2 import Market
 from relay.tables.assets.identity import match_markets
 from relay.tables.assets.markets import AssetMarket, Floats, group_series, unknown_values
 from relay.tables.assets.query import AssetQuery
-from relay.tables.assets.sizes import with_checked_sizes
+from relay.tables.assets.sizes import with_checked_sizes, with_earlier_jump
 from relay.tables.assets.states import StateSampler, first_known
 from relay.tables.port import TableReader
 from relay.tables.read.rows_before import Times
@@ -142,6 +142,7 @@ def plan_asset(tables: TableReader, query: AssetQuery, span: Range) -> AssetPlan
             code=ErrorCode.UNKNOWN_SYMBOL,
         )
     markets = [with_checked_sizes(tables, _with_offered_interest(reads, market), found) for market in plan.markets]
+    markets = [with_earlier_jump(reads.sampler(market, "stored"), market, span.start_ns) for market in markets]
     return replace(plan, markets=markets)
 
 
@@ -149,7 +150,8 @@ def plan_live_asset(tables: TableReader, query: AssetQuery, now_ns: int) -> Asse
     """Like :func:`plan_asset`, for the present."""
     plan = plan_asset(tables, query, Range(now_ns - 60 * MINUTE_NS, now_ns))
     reads = AssetReads(tables)
-    return replace(plan, markets=[_with_last_funding(reads, market) for market in plan.markets])
+    markets = [with_earlier_jump(reads.sampler(market, "stored"), market, now_ns) for market in plan.markets]
+    return replace(plan, markets=[_with_last_funding(reads, market) for market in markets])
 
 
 def without_deleted_time(reads: AssetReads, plan: AssetPlan, span: Range) -> AssetPlan:

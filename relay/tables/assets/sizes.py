@@ -1,4 +1,4 @@
-"""Checks the contract sizes of a market list against the exchange's own candles.
+"""Checks the contract sizes of a market list against the exchange's own candles, and for jumps of open interest.
 
 Recorded trades cannot do that, because their quote amounts are computed from the list.
 """
@@ -8,23 +8,31 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.model.periods import DAY_NS, SECOND_NS
+from relay.model.kinds.registry import DERIVATIVE
+from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
 from relay.model.ranges import Range, intersect
-from relay.model.times import TIME_NS_MAX
-from relay.model.venues import is_inverse_future
-from relay.tables.assets.markets import AssetMarket
-from relay.tables.assets.states import float_column
+from relay.model.times import TIME_NS_MAX, format_ns
+from relay.model.venues import is_inverse_future, usual_unit
+from relay.tables.assets.markets import AssetMarket, Floats
+from relay.tables.assets.states import StateSampler, float_column
 from relay.tables.port import TableReader
+from relay.tables.read.rows_before import Times
 from relay.tables.values import StoredSeries
 
-__all__ = ["with_checked_sizes"]
+__all__ = ["jump_notice", "with_checked_sizes", "with_earlier_jump"]
 
 _CANDLES_MAX = 100
 _TOLERANCE = 1.1
 """Some exchanges round or estimate the quote volume."""
+_JUMP_FACTOR = 5
+_SUDDEN_JUMP_FACTOR = 1.8
+_SUDDEN_NS = 5 * MINUTE_NS
+_DAILY_FACTOR = 1.4
+"""A day in which the open interest has changed less is not searched for a jump."""
 
 
 def with_checked_sizes(tables: TableReader, market: AssetMarket, stored: Sequence[StoredSeries]) -> AssetMarket:
@@ -42,6 +50,43 @@ def with_checked_sizes(tables: TableReader, market: AssetMarket, stored: Sequenc
         if candles is not None:
             verdicts[size] = _is_confirmed(size, candles, is_inverse=is_inverse_future(market.name))
     return replace(market, size_verdicts=verdicts)
+
+
+def with_earlier_jump(sampler: StateSampler, market: AssetMarket, start_ns: int) -> AssetMarket:
+    """Search the day before a range for a jump of open interest. The market list may not show its new size yet."""
+    series = market.series.get(DERIVATIVE.name)
+    is_listed = any(abs(from_ns - start_ns) <= DAY_NS for from_ns, _ in market.sizes[1:])
+    if series is None or is_listed or usual_unit(market.name) is not None:
+        return market
+    # After a further day of recording, the list has been read again.
+    if series.span.end_ns > start_ns + DAY_NS:
+        return market
+    first_ns = max(series.span.start_ns, start_ns - DAY_NS)
+    # The time of the last row itself may not be proved complete.
+    last_ns = min(series.span.end_ns - 2, start_ns)
+    if first_ns >= last_ns:
+        return market
+    first, last = _interests(sampler, np.array([first_ns, last_ns]))
+    if first / _DAILY_FACTOR < last < first * _DAILY_FACTOR:
+        return market
+    times = np.append(np.arange(first_ns, last_ns, MINUTE_NS), last_ns)
+    return replace(market, earlier_jump=jump_notice(times, _interests(sampler, times)))
+
+
+def jump_notice(times: Times, interest: Floats) -> str:
+    """Return the doubt of one market's open interest if it jumps, also across missing time; else an empty text."""
+    known = np.flatnonzero(interest > 0)
+    factors = interest[known[1:]] / interest[known[:-1]]
+    limits = np.where(np.diff(times[known]) <= _SUDDEN_NS, _SUDDEN_JUMP_FACTOR, _JUMP_FACTOR)
+    jumps = np.flatnonzero(np.maximum(factors, 1 / factors) >= limits)
+    if not len(jumps):
+        return ""
+    at = format_ns(int(times[known[jumps[0] + 1]]))
+    return f"has {factors[jumps[0]]:.3g} times its previous open interest at {at}; check its contract size"
+
+
+def _interests(sampler: StateSampler, times: Times) -> Floats:
+    return sampler.last_rows(DERIVATIVE, ["open_interest"], times)["open_interest"]
 
 
 def _first_candles(tables: TableReader, bars: Sequence[StoredSeries], within: Range) -> pa.Table | None:

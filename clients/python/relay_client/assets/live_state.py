@@ -16,6 +16,7 @@ from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import Floats, unknown_values
 from relay.tables.assets.notices import plan_notices, value_notices
 from relay.tables.assets.plan import AssetPlan
+from relay.tables.assets.sizes import jump_notice
 from relay.tables.assets.states import CONTRACT_VALUES, FUNDING_INTERVALS_SECONDS, SETTLING_NS
 from relay.tables.assets.sums import LIQUIDATION_SUMS, TRADE_SUMS, liquidation_terms, trade_terms
 from relay_client.values.feed_events import (
@@ -66,12 +67,16 @@ class LiveAssetState:
         self._traded_sizes: dict[str, float] = {}
         self._changed_ns: dict[str, int] = {}
         """By ticker, the time of the first sample that had its newest derivative ticker."""
+        self._interests: dict[str, tuple[int, float]] = {}
+        """By ticker, the last known open interest with its time."""
+        self._jumps: dict[str, str] = {}
+        """These notices stay, because the plan's contract sizes are never read again."""
         self._notices: dict[tuple[str, str], str] = {}
 
     @property
     def notices(self) -> tuple[str, ...]:
         """Those of the last sample. A lasting one keeps its first text, so that Python shows its warning once."""
-        return *plan_notices(self._plan), *self._notices.values()
+        return *plan_notices(self._plan), *self._jumps.values(), *self._notices.values()
 
     def on_item(self, item: object) -> None:
         """Take a message of a feed."""
@@ -122,8 +127,18 @@ class LiveAssetState:
         self._previous = present
         self._sampled_ns = now_ns
         grid = AssetGrid(self._plan, times, map(readings.__getitem__, self._markets), prices)
+        self._find_jumps(grid, now_ns)
         self._notices = {key: self._notices.get(key, text) for key, text in value_notices(grid).items()}
         return grid
+
+    def _find_jumps(self, grid: AssetGrid, now_ns: int) -> None:
+        """Compare with the last known open interest, since a feed may be down while its contract size changes."""
+        for ticker, interest in zip(grid.tickers, grid.values["open_interest"][:, -1], strict=True):
+            if interest > 0:
+                before_ns, before = self._interests.get(ticker, (now_ns, interest))
+                self._interests[ticker] = now_ns, interest
+                if text := jump_notice(np.array([before_ns, now_ns]), np.array([before, interest])):
+                    self._jumps.setdefault(ticker, f"{ticker} {text}")
 
     def _follow_settlements(self, item: DerivativeTicker) -> None:
         """Learn the funding interval when the time of the next settlement advances."""

@@ -6,6 +6,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pytest
 
@@ -81,6 +82,8 @@ VENUES = [
     listed_as("LARGE", "100"),
     *(Venue(f"{asset}/USDT:USDT.BYBIT", kinds=STATES) for asset in ("SMALL", "LARGE", "FROZEN")),
     Frozen("FROZEN/USDT:USDT.KUCOIN", kinds=STATES),
+    Venue("OFF/USDT:USDT.BYBIT", kinds=STATES),
+    Venue("OFF/USDT:USDT.BINANCE", kinds=STATES, steps=STEPS[30:], factor=lambda step: 1.2 if step < 60 else 1),
     Halved("SPLIT/USDT:USDT.GATE", kinds=STATES),
     Unstated("MOVED/USDT:USDT.MEXC", kinds=STATES, hours=lambda _: 4),
     Mute("MUTE/USDT:USDT.GATE", kinds=STATES, steps=[*STEPS[:61], *STEPS[121:]]),
@@ -139,6 +142,18 @@ def test_an_implausible_open_interest_is_named(client: Client, asset: str, text:
     assert text in notice
 
 
+def test_a_jump_before_the_range_is_named_while_the_market_list_may_be_old(client: Client) -> None:
+    [notice] = client.across("SPLIT", start=at(40), end=at(50), unit="ns").notices
+    assert "GATE has 2.01 times its previous open interest at 2024-03-02T00:00:00Z" in notice
+    assert client.across("SPLIT", start=at(10), end=at(20), unit="ns").notices == ()
+
+
+def test_a_market_that_counts_late_is_named_while_the_totals_lack_it(client: Client) -> None:
+    [notice] = client.across("OFF", **HOUR).notices
+    assert "OFF/USDT:USDT.BINANCE is left out before 2024-03-01T23:46" in notice
+    assert client.across("OFF", start=at(20), end=at(30), unit="ns").notices == ()
+
+
 def test_an_unstated_interval_is_known_from_a_settlement_until_the_next_is_moved(client: Client) -> None:
     rates = {minute: row["funding_rate"] for minute, row in by_minute(client.across("MOVED", **HOUR)).items()}
     assert rates == dict.fromkeys(range(2, 60)) | dict.fromkeys(range(30, 50), near(0.0001))
@@ -190,10 +205,19 @@ def test_the_live_form_begins_with_the_stored_interval_and_follows_the_settlemen
     assert rates == pytest.approx([0.002, float("nan"), 0.008], nan_ok=True)
 
 
-def test_the_live_form_names_a_jump_and_keeps_one_text_for_a_lasting_silence(live: LiveAssetState) -> None:
+def test_the_live_form_keeps_naming_a_jump_across_an_outage(live: LiveAssetState) -> None:
     live_rate(live, 61)
-    live_rate(live, 62, interest="500")
-    assert "100 times its previous open interest" in live.notices[0]
+    live.on_event(StateChanged(STEADY.ticker, FeedState.DOWN, FeedState.UP, "", DERIVATIVE.name))
+    assert np.isnan(live.sample(at(62)).values["open_interest"][0, -1])
+    live.on_event(StateChanged(STEADY.ticker, FeedState.UP, FeedState.DOWN, "", DERIVATIVE.name))
+    for minute in (63, 64):
+        live_rate(live, minute, interest="15")
+        [notice] = live.notices
+        assert "3 times its previous open interest" in notice
+
+
+def test_the_live_form_keeps_one_text_for_a_lasting_silence(live: LiveAssetState) -> None:
+    live_rate(live, 62)
     for minute in (72, 73):
         live.sample(at(minute))
         [notice] = live.notices
