@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from relay.model.books.bars import prices_near_mid
 from relay.model.books.confirmation import StoredQuotes
-from relay.model.books.levels import known_counts
+from relay.model.books.levels import Bounds, PriceLevels, known_counts
 from relay.model.books.samples import cursors_at_times
 from relay.model.books.stored import BookCursor
 from relay.model.kinds.kind import Kind
@@ -32,6 +32,7 @@ __all__ = [
     "SETTLING_NS",
     "Readings",
     "StateSampler",
+    "book_depths",
     "first_known",
     "float_column",
 ]
@@ -95,7 +96,7 @@ class StateSampler:
         is_inverse = is_inverse_future(self._market.name)
         for place, cursor in zip(places, cursors, strict=False):
             if cursor is not None and cursor.is_complete:
-                depths = [one for points in depth_bps for one in _depths(cursor, points, is_inverse=is_inverse)]
+                depths = book_depths(cursor.levels, cursor.bounds, depth_bps, is_inverse=is_inverse)
                 found[place] = [*_best_levels(cursor), *depths]
         return found.T
 
@@ -226,11 +227,17 @@ def _best_levels(cursor: BookCursor) -> list[float]:
     return numbers
 
 
-def _depths(cursor: BookCursor, points: int, *, is_inverse: bool) -> list[float]:
-    """Return the amounts of bids and of asks near the mid. Those of an inverse contract are divided by their prices."""
-    levels = cursor.levels
+def book_depths(levels: PriceLevels, bounds: Bounds, depth_bps: Sequence[int], *, is_inverse: bool) -> list[float]:
+    """Return the amounts of bids and of asks within each distance from the mid; NaN beyond the known range.
+
+    Those of an inverse contract are divided by their prices.
+    """
+    return [one for points in depth_bps for one in _depths(levels, bounds, points, is_inverse=is_inverse)]
+
+
+def _depths(levels: PriceLevels, bounds: Bounds, points: int, *, is_inverse: bool) -> list[float]:
     price_unit, amount_unit = (10**decimals for decimals in levels.decimals)
-    limits = prices_near_mid(levels.best(), cursor.bounds, points)
+    limits = prices_near_mid(levels.best(), bounds, points)
     depths = []
     for is_ask, limit in zip((False, True), limits, strict=True):
         if limit is None:

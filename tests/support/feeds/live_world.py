@@ -136,7 +136,7 @@ class LiveWorld:
     def _topic(message: object) -> str:
         if isinstance(message, market_pb2.Heartbeat):
             return heartbeat_topic(feed_name(message.ticker, message.feed or "tick"))
-        return f"{message.ticker}|{type(message).__name__.lower()}"
+        return f"{message.ticker}|{type(message).__name__.lower().removesuffix('update')}"
 
     def _symbols(self, query: request_pb2.SymbolQuery) -> request_pb2.SymbolReply:
         if query.ticker not in self.known:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable, Generator, Sequence
-from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, suppress
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from relay.errors import PeerError
 from relay.model.periods import SECOND_NS
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from relay.tables.assets.plan import AssetPlan
 
 __all__ = ["LiveSampler"]
+
+_Subscription = TypeVar("_Subscription")
 
 
 class LiveSampler:
@@ -40,23 +42,28 @@ class LiveSampler:
                 code=ErrorCode.UNKNOWN_SYMBOL,
             )
 
-    def samples(self, subscribe: Callable[..., Subscription[Any]]) -> Generator[AssetSamples, None, None]:
+    def samples(
+        self, subscribe: Callable[..., Subscription[Any]], books: Callable[..., Subscription[Any]]
+    ) -> Generator[AssetSamples, None, None]:
         """Yield samples until the generator or the client is closed."""
-        with subscribe(self._state.feeds, repair=False) as subscription:
-            buffer = subscription._core.buffer
+        with ExitStack() as opened:
+            buffers = [opened.enter_context(one)._core.buffer for one in self._subscriptions(subscribe, books)]
+            buffer = buffers[0]
             due_s = time.monotonic() + self._every_s
             while (taken := buffer.take(timeout_s=max(0, due_s - time.monotonic()))) is not None:
                 self._take(taken)
                 if time.monotonic() >= due_s:
-                    sample, due_s = self._sample(buffer, due_s)
+                    sample, due_s = self._sample(buffers, due_s)
                     yield sample
 
     async def async_samples(
-        self, subscribe: Callable[..., AsyncSubscription[Any]]
+        self, subscribe: Callable[..., AsyncSubscription[Any]], books: Callable[..., AsyncSubscription[Any]]
     ) -> AsyncGenerator[AssetSamples, None]:
         """Like :meth:`samples`, in an event loop."""
-        async with subscribe(self._state.feeds, repair=False) as subscription:
-            buffer = subscription._core.buffer
+        async with AsyncExitStack() as opened:
+            subscriptions = self._subscriptions(subscribe, books)
+            buffers = [(await opened.enter_async_context(one))._core.buffer for one in subscriptions]
+            buffer = buffers[0]
             due_s = time.monotonic() + self._every_s
             while True:
                 with suppress(TimeoutError):
@@ -64,8 +71,16 @@ class LiveSampler:
                         while (taken := await take(buffer)) is not None:
                             self._take(taken)
                         return
-                sample, due_s = self._sample(buffer, due_s)
+                sample, due_s = self._sample(buffers, due_s)
                 yield sample
+
+    def _subscriptions(
+        self, subscribe: Callable[..., _Subscription], books: Callable[..., _Subscription]
+    ) -> Iterator[_Subscription]:
+        """Subscribe to the feeds, and then to the books. Those are conflated, so they can wait for a sample."""
+        yield subscribe(self._state.feeds, repair=False)
+        if self._state.book_tickers:
+            yield books(self._state.book_tickers)
 
     def _take(self, items: Sequence[object]) -> None:
         for item in items:
@@ -74,11 +89,12 @@ class LiveSampler:
             else:
                 self._state.on_item(item)
 
-    def _sample(self, buffer: ItemBuffer, due_s: float) -> tuple[AssetSamples, float]:
+    def _sample(self, buffers: Sequence[ItemBuffer], due_s: float) -> tuple[AssetSamples, float]:
         """Return a sample, and when the next is due."""
-        # The buffer is emptied first, so that no sample shows old messages as present ones.
-        while taken := buffer.take(timeout_s=0):
-            self._take(taken)
+        # The buffers are emptied first, so that no sample shows old messages as present ones.
+        for buffer in buffers:
+            while taken := buffer.take(timeout_s=0):
+                self._take(taken)
         now_s = time.monotonic()
         is_on_time = now_s - due_s < self._every_s / 2
         grid = self._state.sample(time.time_ns(), is_on_time=is_on_time)

@@ -11,15 +11,18 @@ from relay.model.kinds.liquidation.value import Liquidation
 from relay.model.kinds.quote.value import QUOTE_NUMBERS, Quote
 from relay.model.kinds.registry import BOOK, DERIVATIVE, LIQUIDATION, OPEN_INTEREST, QUOTE, TICK
 from relay.model.periods import SECOND_NS
+from relay.model.venues import is_inverse_future
 from relay.protocol.topics import feed_name, split_feed
 from relay.tables.assets.grid import AssetGrid
 from relay.tables.assets.markets import Floats, unknown_values
 from relay.tables.assets.notices import plan_notices, value_notices
 from relay.tables.assets.plan import AssetPlan
 from relay.tables.assets.sizes import jump_notice
-from relay.tables.assets.states import CONTRACT_VALUES, FUNDING_INTERVALS_SECONDS, SETTLING_NS
+from relay.tables.assets.states import CONTRACT_VALUES, FUNDING_INTERVALS_SECONDS, SETTLING_NS, book_depths
 from relay.tables.assets.sums import LIQUIDATION_SUMS, TRADE_SUMS, liquidation_terms, trade_terms
+from relay_client.values.book import Book
 from relay_client.values.feed_events import (
+    BookUnavailable,
     CaughtUp,
     FeedEvent,
     FeedState,
@@ -44,6 +47,7 @@ class LiveAssetState:
 
     Attributes:
         feeds: the names of the feeds to subscribe to: of each listed market, those whose values are stored.
+        book_tickers: the markets whose whole books are needed for the depth.
     """
 
     def __init__(self, plan: AssetPlan, now_ns: int, *, only_quotes: bool = False) -> None:
@@ -51,11 +55,15 @@ class LiveAssetState:
         self._markets = {market.ticker: market for market in plan.markets}
         wanted = {QUOTE.name} if only_quotes else {*_STATES, *_SUMS}
         feeds = {feed_name(ticker, QUOTE.name) for ticker in plan.converters}
-        for market in plan.markets:
-            if market.counts_at(np.array([now_ns]))[0]:
-                kinds = wanted & {_LIVE_KINDS.get(kind, kind) for kind in market.series}
-                feeds.update(feed_name(market.ticker, kind) for kind in kinds)
+        listed = [market for market in plan.markets if market.counts_at(np.array([now_ns]))[0]]
+        for market in listed:
+            kinds = wanted & {_LIVE_KINDS.get(kind, kind) for kind in market.series}
+            feeds.update(feed_name(market.ticker, kind) for kind in kinds)
         self.feeds = sorted(feeds)
+        self.book_tickers = [market.ticker for market in listed if plan.query.depth_bps and BOOK.name in market.series]
+        self._books: dict[str, Book] = {}
+        self._with_states: set[str] = set()
+        """The markets that have had a quote or a derivative ticker."""
         self._states: dict[str, object] = {}
         self._sums: dict[str, Floats] = {}
         """Of the feeds that have been whole since the last sample."""
@@ -86,6 +94,8 @@ class LiveAssetState:
             self._states[feed_name(item.ticker, DERIVATIVE.name)] = item
             self._changed_ns.pop(item.ticker, None)
             self._follow_settlements(item)
+        elif isinstance(item, Book):
+            self._books[item.ticker] = item
         elif isinstance(item, Liquidation):
             numbers = _floats(item.price, item.amount, item.position_side == "long", item.is_sample)
             terms = liquidation_terms(self._markets[item.ticker], *numbers)
@@ -98,6 +108,8 @@ class LiveAssetState:
         """Take an event of the subscription."""
         if isinstance(event, StateChanged):
             self._on_state(feed_name(event.ticker, event.kind), event.state)
+        elif isinstance(event, BookUnavailable):
+            self._books.pop(event.ticker, None)
         elif isinstance(event, Lagging):
             self._lagging.add(event.ticker)
             for kind in _SUMS:
@@ -116,11 +128,13 @@ class LiveAssetState:
         """Return the present values, and begin new sums. Those of an overlong interval are unknown."""
         current = {feed for feed in self._up if split_feed(feed)[0] not in self._lagging}
         states = {feed: state for feed, state in self._states.items() if feed in current}
-        sums = self._sums if is_on_time else {}
+        current -= self._feeds_of_silent_markets(states)
+        sums = {feed: own for feed, own in self._sums.items() if is_on_time and feed in current}
         self._sums = {feed: np.zeros(len(_SUMS.get(split_feed(feed)[1], ()))) for feed in current}
         present = {ticker: _values(ticker, states, sums) for ticker in (*self._plan.converters, *self._markets)}
         for ticker in self._markets:
             self._add_history(ticker, present[ticker], now_ns)
+            present[ticker] |= self._depths(ticker)
         readings = {ticker: _pairs(self._previous.get(ticker, {}), values) for ticker, values in present.items()}
         prices = {ticker: (own["bid_price"] + own["ask_price"]) / 2 for ticker, own in readings.items()}
         times = np.array([self._sampled_ns, now_ns])
@@ -130,6 +144,24 @@ class LiveAssetState:
         self._find_jumps(grid, now_ns)
         self._notices = {key: self._notices.get(key, text) for key, text in value_notices(grid).items()}
         return grid
+
+    def _feeds_of_silent_markets(self, states: Mapping[str, object]) -> set[str]:
+        """Return the feeds of sums whose market has lost all its states.
+
+        States are withheld within seconds of an outage. A feed of trades stays up far longer, and would seem quiet.
+        """
+        heard = {split_feed(feed)[0] for feed in states}
+        self._with_states |= heard
+        return {feed_name(ticker, kind) for ticker in self._with_states - heard for kind in _SUMS}
+
+    def _depths(self, ticker: str) -> dict[str, float]:
+        query = self._plan.query
+        book = self._books.get(ticker)
+        if book is None or ticker in self._lagging or not book.is_complete:
+            return dict.fromkeys(query.depth_columns, np.nan)
+        is_inverse = is_inverse_future(self._markets[ticker].name)
+        depths = book_depths(book._levels, book._bounds, query.depth_bps, is_inverse=is_inverse)
+        return dict(zip(query.depth_columns, depths, strict=True))
 
     def _find_jumps(self, grid: AssetGrid, now_ns: int) -> None:
         """Compare with the last known open interest, since a feed may be down while its contract size changes."""

@@ -38,6 +38,7 @@ class AssetCalls:
 
     _context: ClientContext
     subscribe: Callable[..., Subscription[Any]]
+    books: Callable[..., Subscription[Any]]
 
     def across(
         self,
@@ -135,20 +136,24 @@ class AssetCalls:
         *,
         every: SpanLike = "1s",
         quote: str | None = None,
+        depth_bps: int | Iterable[int] = (),
         funding_period: SpanLike = "8h",
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
         timeout: float | None = None,
     ) -> Generator[AssetSamples, None, None]:
-        """Yield the rows of ``across`` for the present, without depth.
+        """Yield the rows of ``across`` for the present.
 
-        It subscribes to the markets and kinds that are stored when it starts, and ends when it is closed.
+        It subscribes to the markets and kinds that are stored when it starts, and ends when it is closed. Volume and
+        liquidations count in the interval in which they reach this client.
         """
-        query = AssetQuery.of(asset, quote=quote, funding_period=funding_period, include=include, exclude=exclude)
+        query = AssetQuery.of(
+            asset, quote=quote, depth_bps=depth_bps, funding_period=funding_period, include=include, exclude=exclude
+        )
         every_ns = parse_interval_ns(every)
         plan, is_simulated = run(read_live_plan(self._context, query, timeout_s=timeout), timeout)
         sampler = LiveSampler(plan, every_ns, is_simulated=is_simulated, only_quotes=False)
-        with closing(sampler.samples(partial(self.subscribe, timeout=timeout))) as samples:
+        with closing(sampler.samples(*_subscribers(self, timeout))) as samples:
             for sample in samples:
                 yield warned(sample)
 
@@ -170,7 +175,7 @@ class AssetCalls:
         every_ns = parse_interval_ns(every)
         plan, is_simulated = run(read_live_plan(self._context, query, timeout_s=timeout), timeout)
         sampler = LiveSampler(plan, every_ns, is_simulated=is_simulated, only_quotes=True)
-        with closing(sampler.samples(partial(self.subscribe, timeout=timeout))) as samples:
+        with closing(sampler.samples(*_subscribers(self, timeout))) as samples:
             for sample in samples:
                 yield warned(sample).best_quotes()
 
@@ -180,6 +185,7 @@ class AsyncAssetCalls:
 
     _context: ClientContext
     subscribe: Callable[..., AsyncSubscription[Any]]
+    books: Callable[..., AsyncSubscription[Any]]
 
     async def across(
         self,
@@ -252,17 +258,20 @@ class AsyncAssetCalls:
         *,
         every: SpanLike = "1s",
         quote: str | None = None,
+        depth_bps: int | Iterable[int] = (),
         funding_period: SpanLike = "8h",
         include: Multipliers | None = None,
         exclude: str | Iterable[str] = (),
         timeout: float | None = None,
     ) -> AsyncGenerator[AssetSamples, None]:
-        """Yield the rows of ``across`` for the present, without depth; see :meth:`relay_client.Client.live_across`."""
-        query = AssetQuery.of(asset, quote=quote, funding_period=funding_period, include=include, exclude=exclude)
+        """Yield the rows of ``across`` for the present; see :meth:`relay_client.Client.live_across`."""
+        query = AssetQuery.of(
+            asset, quote=quote, depth_bps=depth_bps, funding_period=funding_period, include=include, exclude=exclude
+        )
         every_ns = parse_interval_ns(every)
         plan, is_simulated = await run_async(read_live_plan(self._context, query, timeout_s=timeout), timeout)
         sampler = LiveSampler(plan, every_ns, is_simulated=is_simulated, only_quotes=False)
-        async with aclosing(sampler.async_samples(partial(self.subscribe, timeout=timeout))) as samples:
+        async with aclosing(sampler.async_samples(*_subscribers(self, timeout))) as samples:
             async for sample in samples:
                 yield warned(sample)
 
@@ -281,6 +290,10 @@ class AsyncAssetCalls:
         every_ns = parse_interval_ns(every)
         plan, is_simulated = await run_async(read_live_plan(self._context, query, timeout_s=timeout), timeout)
         sampler = LiveSampler(plan, every_ns, is_simulated=is_simulated, only_quotes=True)
-        async with aclosing(sampler.async_samples(partial(self.subscribe, timeout=timeout))) as samples:
+        async with aclosing(sampler.async_samples(*_subscribers(self, timeout))) as samples:
             async for sample in samples:
                 yield warned(sample).best_quotes()
+
+
+def _subscribers(client: AssetCalls | AsyncAssetCalls, timeout: float | None) -> tuple[Callable[..., Any], ...]:
+    return partial(client.subscribe, timeout=timeout), partial(client.books, timeout=timeout)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["command"]
 
-_ONLY_STORED = ("start", "end", "last", "depth_bps", "clock")
+_ONLY_STORED = ("start", "end", "last", "clock")
 _ONLY_WITH_ASSET = ("start", "last", "every", "depth_bps", "clock", "quote", "include", "total", "best", "live")
 
 
@@ -72,9 +72,9 @@ def command(
     period = options.pop("funding_period") if best else options["funding_period"]
     given = {name: value for name, value in options.items() if value}
     with open_client(**address) as client, warnings.catch_warnings(action="ignore", category=AssetWarning):
-        for index, found in enumerate(_results(client, asset, given, is_best=best, is_live=live)):
-            if not index:
-                _print_notices(found)
+        printed: set[str] = set()
+        for found in _results(client, asset, given, is_best=best, is_live=live):
+            _print_new_notices(found, printed)
             shown = found.totals(total) if total and isinstance(found, AssetSamples) else found
             if output is not None:
                 write_rows(shown.to_arrow(), output)
@@ -105,11 +105,14 @@ def _results(
     return [client.best_quotes(asset, **given) if is_best else client.across(asset, **given)]
 
 
-def _print_notices(found: AssetSamples | AssetSummary) -> None:
-    for notice in found.notices if isinstance(found, AssetSamples) else filter(None, [found.warning]):
-        click.echo(notice, err=True)
+def _print_new_notices(found: AssetSamples | AssetSummary, printed: set[str]) -> None:
+    notices = list(found.notices) if isinstance(found, AssetSamples) else [found.warning]
     if found.is_simulated:
-        click.echo("prices are simulated", err=True)
+        notices.append("prices are simulated")
+    for notice in notices:
+        if notice and notice not in printed:
+            printed.add(notice)
+            click.echo(notice, err=True)
 
 
 def _to_json(rows: pa.Table) -> str:

@@ -7,11 +7,12 @@ from contextlib import aclosing, closing
 import pytest
 
 from relay.model.kinds.registry import QUOTE
+from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.market_pb2 import Heartbeat
 from relay_client import AsyncClient
 from tests.support.feeds.live_world import LiveWorld, tick
 from tests.support.processes import wait_until
-from tests.support.stored.assets import REFUNDED, THOUSAND
+from tests.support.stored.assets import INVERSE, REFUNDED, THOUSAND
 
 pytestmark = pytest.mark.filterwarnings("ignore::relay_client.AssetWarning")
 TICKERS = (THOUSAND.ticker, REFUNDED.ticker)
@@ -70,3 +71,40 @@ def test_volume_is_summed_in_coins_and_a_silent_feed_is_missing(world, live):
 
     row = asyncio.run(first_with_volume())
     assert (row["total"], row["partial"] % 7_000, row["absent"]) == (None, 0, [TICKERS[1]])
+
+
+def test_the_volume_of_a_market_that_has_lost_its_states_is_missing_although_its_trades_seem_quiet(client, live):
+    def row_with(absent, *states):
+        publish_quotes(live, states)
+        live.publish(*(Heartbeat(source="INGESTOR", ticker=ticker, attempt=1) for ticker in TICKERS))
+        [row] = next(samples).totals("volume").to_arrow().to_pylist()
+        return row["absent"] == absent and row
+
+    with closing(client.live_across("PEPE", **TWO)) as samples:
+        for _ in range(2):
+            assert wait_until(lambda: row_with([], "UP", "UP"), what="both markets")["total"] == 0
+            assert wait_until(lambda: row_with([TICKERS[1]], "UP", "MUTE"), what="the outage")["total"] is None
+
+
+def test_depth_is_in_coins_within_the_known_range_and_missing_without_a_book(client, live):
+    def depths_after(kind):
+        live.count += 1
+        levels = {
+            "bid_prices": [9_995, -15],
+            "bid_amounts": [9_995, 9_980],
+            "ask_prices": [10_005],
+            "ask_amounts": [20_010],
+        }
+        times = {"timestamp": time.time_ns(), "received_at": time.time_ns()}
+        live.publish(
+            BookUpdate(ticker=INVERSE.ticker, kind=kind, number=live.count, complete_to=10_020, **times, **levels)
+        )
+        [row] = next(samples).to_arrow().to_pylist()
+        return [row[f"{side}_depth_{points}bp"] for points in (10, 50) for side in ("bid", "ask")]
+
+    live.known = {INVERSE.ticker}
+    only = {"include": {INVERSE.ticker: 1}, "exclude": "*", "every": "100ms"}
+    with closing(client.live_across("PEPE", depth_bps=[10, 50], **only)) as samples:
+        # A contract is 10 USD, so each of these bids is 10 coins.
+        wait_until(lambda: depths_after("SNAPSHOT") == [10, 20, 20, None], what="the depth")
+        wait_until(lambda: depths_after("INVALID") == [None] * 4, what="the unavailable book")
