@@ -16,6 +16,7 @@ from relay.model.kinds.registry import DERIVATIVE
 from relay.model.periods import MINUTE_NS
 from relay.model.ranges import Range, intersect, subtract_all
 from relay.model.tickers import parse_ticker
+from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.market_pb2 import Market
 from relay.tables.assets.identity import match_markets
@@ -136,7 +137,7 @@ def plan_asset(tables: TableReader, query: AssetQuery, span: Range) -> AssetPlan
     reads = AssetReads(tables)
     plan = match_stored(reads, query, stored, {ticker: tables.market_changes(ticker) for ticker in stored}, span)
     if not plan.markets:
-        advice = "exclude fewer" if plan.left_out else f"rows come minutes after `relay record add {query.asset}`"
+        advice = "exclude fewer" if plan.left_out else _advice_without_rows(query, found)
         raise PeerError(
             f"expected a market of {query.asset} that is stored before the range's end, found none; {advice}",
             code=ErrorCode.UNKNOWN_SYMBOL,
@@ -236,6 +237,18 @@ class _PriceRatios:
         if key not in self._prices:
             self._prices[key] = self._reads.sampler(market, "stored").prices(np.array([time_ns]))
         return self._prices[key]
+
+
+def _advice_without_rows(query: AssetQuery, found: Sequence[StoredSeries]) -> str:
+    starts = [
+        AssetMarket(ticker, series).stored.start_ns
+        for ticker, series in group_series(found, TIME_NS_MAX).items()
+        if query.is_allowed(ticker) and _may_trade(ticker, query.asset)
+    ]
+    if starts:
+        return f"its first rows are of {format_ns(min(starts))}"
+    asset = query.asset
+    return f"if `relay symbols {asset}` finds it, rows come minutes after `relay record add {asset}`"
 
 
 def _inventory(tables: TableReader, query: AssetQuery) -> list[StoredSeries]:

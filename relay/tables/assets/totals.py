@@ -37,7 +37,8 @@ _NOT_SUMMED = ("mid", "funding_rate")
 def total_rows(grid: AssetGrid, name: str) -> pa.Table:
     """Return the total of a value at each time; one for each currency if the value is in a currency."""
     if name not in (summed := _summed_values(grid)):
-        raise SettingsError(f"expected a value that has a total ({', '.join(summed)}), got {name!a:.80}")
+        advice = "; pass its distance as depth_bps" if "_depth_" in str(name) else ""
+        raise SettingsError(f"expected a value that has a total ({', '.join(summed)}), got {name!a:.80}{advice}")
     expected = grid.is_expected(name)
     if name not in IN_CURRENCY:
         return _totals(grid, name, grid.plan.query.asset, expected)

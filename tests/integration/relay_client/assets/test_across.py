@@ -209,6 +209,7 @@ def test_a_range_without_a_time_of_the_grid_has_no_rows(client):
         ({"asset": "PEPE/USDT.BINANCE"}, SettingsError, "a name such as BTC"),
         ({"asset": "*"}, SettingsError, "a name such as BTC"),
         ({"asset": "PEP"}, PeerError, "relay record add PEP"),
+        ({"start": "2024-01-01", "end": "2024-01-02"}, PeerError, "its first rows are of 2024-03-01T23:30"),
         ({"exclude": "*"}, PeerError, "exclude fewer"),
         ({"include": {"WIFF/USDT.OKX": 1}}, PeerError, "a stored market"),
         ({"include": ["WIF/USDT.OKX"]}, SettingsError, "the coins"),
