@@ -263,8 +263,9 @@ class Recorder:
             self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
             self._looked_up.clear()
             # A delisted market may come back, and its holes are fetched only once the list shows that.
+            # A contract may change its size, which all its amounts depend on.
             entries = self.recordings.entries.values()
-            names |= {one.recording.name for one in entries if "*" in one.recording.name or one.ended}
+            names |= {one.recording.name for one in entries if {"*", ":"} & set(one.recording.name) or one.ended}
         return {exchange for name in names for exchange in self.recordings.exchanges_of(name)}
 
     def _build_reply_page(

@@ -215,6 +215,16 @@ def test_adding_again_extends_and_keeps_the_start():
     assert state.recording == Recording(name=BTC, kinds=["tick"], periods=[60, 3_600], since=NOW - DAY, added_at=NOW)
 
 
+@pytest.mark.parametrize(("name", "refreshed"), [(BTC, []), ("BTC/USDT:USDT.BINANCE", ["BINANCE"])])
+def test_the_market_list_is_fetched_hourly_for_a_contract_whose_size_may_change(name, refreshed):
+    desk = Desk()
+    desk.listed = [name]
+    desk.ask("ADD", name)
+    desk.turn()
+    desk.turn(3_600)
+    assert desk.refreshed == refreshed
+
+
 def required_starts(desk):
     required = required_ranges_of(desk.list.entries.values(), now_ns=desk.now_ns)
     return {series[1:]: one.within.start_ns for series, one in required.items() if series.ticker == BTC}
