@@ -18,6 +18,8 @@ from relay.observability import Counters
 __all__ = ["HostGate", "needed_as", "optional_endpoint"]
 
 _NEED = ContextVar("need", default=Need.FETCH)
+_REQUESTS_AT_ONCE = 16
+"""For each priority class. Together they fit into the HTTP libraries' pools of 100 connections."""
 
 
 class HostGate:
@@ -36,6 +38,7 @@ class HostGate:
         self._setting = setting
         self.plan = RequestScheduler(budget)
         self._waiters: dict[WaitingRequest, asyncio.Event] = {}
+        self._slots = {need: asyncio.Semaphore(_REQUESTS_AT_ONCE) for need in Need}
         self._unexplained_403s = Counter[str]()
         self.budget = budget
         self.host = name
@@ -44,6 +47,14 @@ class HostGate:
         """Extra advice for when the host blocks this location or cannot be reached."""
         self.on_answer: Callable[[str, bytes], None] | None = None
         """Called with the URL and body of every answer."""
+
+    def request_slot(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return the context to hold from before :meth:`admit` until the answer, which limits concurrent requests.
+
+        After a crash, a thousand feeds fill their gaps at once. Waiting in the HTTP library's pool would time them out,
+        and httpcore visits all waiting requests at each change, which can take the whole event loop.
+        """
+        return self._slots[_NEED.get()]
 
     async def admit(self, weight: int) -> None:
         """Wait until the rate budget allows a request, in the priority class that :func:`needed_as` has set.

@@ -152,9 +152,10 @@ class HostClient:
         endpoint = endpoint or path
 
         async def ask(base_url: str) -> JsonResponse:
-            await self.gate.admit(self.budget.weight_of(endpoint, weight))
-            outcome, response = await self._request(base_url + path, params, endpoint, headers, body)
-            self.gate.check(outcome, endpoint)
+            async with self.gate.request_slot():
+                await self.gate.admit(self.budget.weight_of(endpoint, weight))
+                outcome, response = await self._request(base_url + path, params, endpoint, headers, body)
+                self.gate.check(outcome, endpoint)
             return response
 
         if self.is_on_fallback:

@@ -74,6 +74,10 @@ def guard(
         return type(client).on_rest_response(client, status, reason, url, method, headers, body, *request)
 
     async def fetch(url: str, method: str = "GET", headers: object = None, body: str | None = None) -> Any:
+        async with gate.request_slot():
+            return await send(url, method, headers, body)
+
+    async def send(url: str, method: str, headers: object, body: str | None) -> Any:
         if base_url:
             url = base_url + _ORIGIN.sub("", url)
         gate.host = urlsplit(url).hostname or config.name
