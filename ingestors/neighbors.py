@@ -85,7 +85,7 @@ async def sync_budgets_with_neighbors(
                 _LOG.warning("address_not_shared", folder=str(folder), reason=error.strerror)
                 is_reported = True
             _apply_neighbor_usage(others, exchanges, clock.monotonic_ns())
-            await clock.sleep_ns(_EVERY_NS)
+            await clock.sleep_ns(clock.time_to_next_period_ns(_EVERY_NS))
     finally:
         last = _current_usage(exchanges, clock)
         last.has_ended = True

@@ -111,6 +111,7 @@ class Attempt:
     def subscribe(self) -> None:
         """Subscribe to the market. Only a trade feed is also polled by REST while it is silent."""
         feed = self.feed
+        self._shared.urgent.add(feed.output.feed_name)
         if self._own_connections is None:
             self.market.connections.add(self._listing, self.on_event)
         else:
@@ -258,8 +259,11 @@ class Attempt:
         self._update_urgency(self.role)
 
     def _update_urgency(self, role: AttemptRole) -> None:
+        is_urgent = not (self._is_unread and role.is_idle)
+        urgent = self._shared.urgent
+        (urgent.add if is_urgent else urgent.discard)(self.feed.output.feed_name)
         if self._own_connections is not None:
-            self._own_connections.set_urgent(self._ticker, is_urgent=not (self._is_unread and role.is_idle))
+            self._own_connections.set_urgent(self._ticker, is_urgent=is_urgent)
 
     def _connection_progress(self, known: ConnectionProgress) -> tuple[int, int, str]:
         ticker = self._ticker

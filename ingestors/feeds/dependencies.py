@@ -30,6 +30,7 @@ class FeedDependencies:
         topic_prefix: the prefix of the event log's topics.
         lagging_after_ns: a feed that is further behind reports it in its heartbeats.
         is_batched: the log gets tick batches instead of one record for each tick.
+        urgent: the names of the feeds for which more than the sink waits, or which take part in a handover.
     """
 
     sink: TickSink
@@ -43,3 +44,4 @@ class FeedDependencies:
     is_batched: bool = False
     warnings: FeedLog = field(default_factory=FeedLog)
     pauses: PauseWatch = field(default_factory=PauseWatch)
+    urgent: set[str] = field(default_factory=set)

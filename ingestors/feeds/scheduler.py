@@ -33,6 +33,11 @@ class FeedScheduler:
         self._idle_keys: dict[Feed, _IdleKey] = {}
         self._lanes: dict[IngestLanes, dict[str, Feed]] = {}
 
+    @property
+    def has_active(self) -> bool:
+        """Whether any feed needs its timer."""
+        return bool(self._active)
+
     def add(self, ticker: str, feed: Feed) -> None:
         """Register a feed."""
         feed.on_activated = partial(self._active.__setitem__, feed, None)

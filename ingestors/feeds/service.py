@@ -18,6 +18,7 @@ from ingestors.exchanges.registry import segment_name
 from ingestors.feeds.attempt import Attempt, LiveProgress
 from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
 from ingestors.feeds.engine.commands import GapFillRules
+from ingestors.feeds.engine.connections.read_batches import BATCH_NS
 from ingestors.feeds.engine.resumption import takeover_wait_ns
 from ingestors.feeds.engine.roles import OvertakenRole
 from ingestors.feeds.heartbeats import ConnectionProgress, Heartbeats
@@ -249,6 +250,7 @@ class LiveService:
         finally:
             # Nothing is awaited here: a repeated cancellation cannot leave the ticker occupied.
             del self._tasks[name]
+            self._shared.urgent.discard(name)
             if name in self._attempts:
                 self._scheduler.remove(ticker, self._attempts.pop(name).feed)
 
@@ -344,12 +346,17 @@ class LiveService:
                     self._shared.counters.add("live.turns.failed")
                     _LOG.exception("live_turn_failed")
                     await self._clock.sleep_ns(_HEARTBEAT_NS)
-                await self._clock.sleep_ns(
-                    self._clock.time_to_next_period_ns(_TURN_NS) if self._shared.forwarder.is_direct else _BUSY_TURN_NS
-                )
+                await self._clock.sleep_ns(self._time_to_next_iteration_ns())
         finally:
             preparing.cancel()
             heartbeats.cancel()
+
+    def _time_to_next_iteration_ns(self) -> int:
+        """While all feeds are steady, wake up only when their connections do."""
+        if not self._shared.forwarder.is_direct:
+            return _BUSY_TURN_NS
+        has_work = self._shared.urgent or self._scheduler.has_active or self.has_unlogged
+        return self._clock.time_to_next_period_ns(_TURN_NS if has_work else BATCH_NS)
 
     async def _send_heartbeats(self) -> None:
         now_s = 0

@@ -23,6 +23,8 @@ OnDelivery = Callable[[KafkaError | None, Message], None]
 
 _LOG = logging.getLogger(__name__)
 _POLL_S = 0.1
+_IDLE_POLL_S = 1.0
+"""How often a producer without unacknowledged records is polled, for its errors and log lines."""
 _REPLACE_PAUSE_S = 0.5
 _PRODUCER_ERRORS = (
     KafkaError._FATAL,
@@ -53,6 +55,7 @@ class RecoveringProducer:
         self._failure: object = None
         self._lock = threading.Lock()
         self._closing = threading.Event()
+        self._has_work = threading.Event()
         self._thread = threading.Thread(target=self._run_poll_loop, name="kafka-acknowledgements", daemon=True)
         self._thread.start()
 
@@ -82,6 +85,8 @@ class RecoveringProducer:
                     self._record_failure(self.client, error)
                     raise BufferError from error
                 raise
+        if not self._has_work.is_set():
+            self._has_work.set()
 
     def flush(self, timeout_s: float) -> int:
         """Wait for all acknowledgements; return how many are still missing."""
@@ -100,6 +105,7 @@ class RecoveringProducer:
     def close(self) -> None:
         """Stop reporting deliveries."""
         self._closing.set()
+        self._has_work.set()
         self._thread.join()
 
     def _send(self, number: int, topic: str, partition: int, key: bytes, value: bytes) -> None:
@@ -115,10 +121,17 @@ class RecoveringProducer:
     def _record_failure(self, client: Producer, error: object) -> None:
         if client is self.client and self._failure is None:
             self._failure = error
+            self._has_work.set()
+
+    def _wait_for_work(self) -> None:
+        self._has_work.clear()
+        if not self._unacknowledged and self._failure is None and not self._closing.is_set():
+            self._has_work.wait(_IDLE_POLL_S)
 
     def _run_poll_loop(self) -> None:
         while not self._closing.is_set():
-            self._poll_once(_POLL_S)
+            self._wait_for_work()
+            self._poll_once(_POLL_S if self._unacknowledged else 0)
             # The pause keeps a cluster that refuses every producer from being flooded with new ones.
             if self._failure is not None and not self._closing.wait(_REPLACE_PAUSE_S):
                 self._replace()

@@ -177,7 +177,7 @@ class JobQuery:
                 left_s = self._lingers_until_s - time.monotonic()
                 if left_s <= 0 or self._runner.has_control_records():
                     return
-                self._closing.wait(min(left_s, _WAIT_S))
+                self._closing.wait(min(left_s, _WAIT_S) if self._spec.control_topic else left_s)
 
     def _await_records(self) -> bool:
         with self._waiting:
@@ -217,7 +217,8 @@ class JobQuery:
         try:
             if verifies:
                 self._runner.verify_periodically()
-            if time.monotonic() > self._due_s + _TIMER_S and self._runner.is_behind():
+            is_overdue = time.monotonic() > max(self._due_s, self._lingers_until_s) + _TIMER_S
+            if is_overdue and self._runner.is_behind():
                 self._is_behind.set()
         except LogChangedError:
             raise

@@ -182,6 +182,8 @@ def _driver_properties(settings: JobSettings, *, compiler: str, archiving: bool)
     """Return the driver's JVM properties. They have no effect under spark-submit, whose JVM is already running."""
     # Start with a large metaspace: Java's default is 21 MiB, and each increase costs a full garbage collection.
     options = ["-XX:+UseSerialGC", "-XX:MetaspaceSize=160m", *_COMPILERS[compiler]]
+    # The counters for `jstat` wake the JVM twenty times a second.
+    options.append("-XX:-UsePerfData")
     if settings.driver_memory_mebibytes <= _SMALL_HEAP_MEBIBYTES:
         options += _SMALL_HEAP
     if settings.class_archive is not None and (archiving or settings.class_archive.exists()):

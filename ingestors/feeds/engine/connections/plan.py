@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 
 from ingestors.engine.budget import Jitter
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
+from ingestors.engine.timetable import Timetable
 from ingestors.engine.values import Listing
 from ingestors.feeds.engine.connections.address import AddressBudget
 from ingestors.feeds.engine.connections.commands import (
@@ -54,6 +55,7 @@ from ingestors.feeds.engine.values import (
     Subscribed,
     Trades,
 )
+from relay.model.periods import SECOND_NS
 from relay.model.scaled import INT64_MAX
 from relay.protocol.deadlines import STALE_NS
 
@@ -90,6 +92,8 @@ class ConnectionPlan:
         self._tickers_max = min(self._limits.tickers_max, rules.tickers_max)
         self._connections: dict[int, ConnectionState] = {}
         self._watches: dict[str, TickerWatch] = {}
+        self._checks = Timetable()
+        """When each ticker's deadlines need a check. An event that may advance one makes that due at once."""
         self._address = address or AddressBudget(self._limits)
         self._shared_window = self._new_window()
         self._last_number = 0
@@ -222,6 +226,7 @@ class ConnectionPlan:
         if ticker in self._watches:
             return
         self._watches[ticker] = TickerWatch(listing, count, sequence, active_ns=now_ns)
+        self._checks.put(ticker)
         roomy = (one for one in self._connections.values() if one.has_room(self._tickers_max))
         calmest = min(roomy, key=lambda one: one.activity, default=None)
         # If the exchange limits the number of connections, even a busy one is filled first.
@@ -337,6 +342,7 @@ class ConnectionPlan:
         """Record that a lane has published a ticker's trades up to this id."""
         if (watch := self._watches.get(ticker)) is not None:
             watch.on_trades(last_number, now_ns)
+            self._checks.put(ticker)
 
     def on_message(self, number: int, data: bytes, received_ns: int, now_ns: int) -> list[PlanCommand]:
         """Parse a message, and return its events and the commands that it causes."""
@@ -376,11 +382,13 @@ class ConnectionPlan:
         watch = self._watches.get(ticker)
         if watch is not None and last_number is not None:
             watch.on_poll(last_number, now_ns, reached)
+            self._checks.put(ticker)
 
     def on_poll_failed(self, ticker: str) -> None:
         """Record that the poll for a silent market's newest trade has failed."""
         if (watch := self._watches.get(ticker)) is not None:
             watch.on_poll_failed()
+            self._checks.put(ticker)
 
     def on_timer(self, now_ns: int, *, is_behind: bool = False, waited_ns: int = 0) -> list[PlanCommand]:
         """Open, ping, replace and close the connections that are due, and check silent tickers.
@@ -481,9 +489,9 @@ class ConnectionPlan:
     def _due_tickers(self, now_ns: int) -> dict[str, list[ConnectionState]]:
         """Return the tickers of which a deadline may have passed, each with its open connections."""
         connections = [one for one in self._connections.values() if one.phase is ConnectionPhase.OPEN]
-        awaiting = {ticker for one in connections for ticker in one.awaiting}
-        due = [ticker for ticker, watch in self._watches.items() if watch.next_check_ns <= now_ns or ticker in awaiting]
-        found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in due}
+        due = self._checks.take(now_ns // SECOND_NS)
+        due += [ticker for one in connections for ticker in one.awaiting]
+        found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in due if ticker in self._watches}
         for connection in connections:
             for ticker in found.keys() & connection.listings.keys():
                 found[ticker].append(connection)
@@ -493,6 +501,7 @@ class ConnectionPlan:
         self, ticker: str, connections: Sequence[ConnectionState], now_ns: int
     ) -> list[PlanCommand]:
         if not connections:
+            self._checks.put(ticker)
             return []
         watch = self._watches[ticker]
         rules = self._rules
@@ -501,9 +510,10 @@ class ConnectionPlan:
         if is_unconfirmed := is_unconfirmed and not watch.serving:
             watch.fault = watch.fault or "the exchange does not confirm the subscription"
         if is_unconfirmed or watch.is_stalled(now_ns, rules):
+            self._checks.put(ticker)
             return self._resubscribe_stalled_ticker(watch, connections, now_ns)
         poll_ns = watch.next_poll_ns(rules)
-        watch.next_check_ns = poll_ns if watch.behind_ns is None else 0
+        self._checks.put(ticker, poll_ns // SECOND_NS if watch.behind_ns is None else 0)
         if watch.serving and poll_ns <= now_ns:
             watch.polled(now_ns)
             is_urgent = watch.is_busy and watch.polls == 1
@@ -542,6 +552,7 @@ class ConnectionPlan:
         if event.ticker in connection.confirmed:
             newest = max(event.trades[0].number, event.trades[-1].number)
             self._watches[event.ticker].on_trades(newest, now_ns, is_snapshot=event.is_snapshot)
+            self._checks.put(event.ticker)
             commands.append(event)
         return commands
 
@@ -560,6 +571,7 @@ class ConnectionPlan:
             watch = self._watches[event.ticker]
             watch.active_ns = now_ns
             watch.on_exchange_trade_seen(event.last_number, now_ns)
+            self._checks.put(event.ticker)
         return self._on_messages(connection, event, now_ns) if isinstance(event, Messages) else [event]
 
     def _on_messages(self, connection: ConnectionState, event: Messages, now_ns: int) -> list[PlanCommand]:
@@ -619,6 +631,7 @@ class ConnectionPlan:
 
     def _remove_ticker(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
         self._watches.pop(ticker, None)
+        self._checks.discard(ticker)
         commands: list[PlanCommand] = []
         for connection in tuple(self._connections.values()):
             connection.drop(ticker, is_refused=is_refused)

@@ -11,7 +11,7 @@ __all__ = ["BATCH_NS", "ReadBatches", "TimedRead"]
 TimedRead = tuple[list[bytes], int]
 """The messages of one socket read, and the wall time of their receipt."""
 
-BATCH_NS = SECOND_NS // 10
+BATCH_NS = SECOND_NS // 4
 """How long reads are collected. The wait counts as a delay of the connection, so it is far below ``STALE_NS``."""
 _MESSAGES_MAX = 128
 """No socket is read while a batch is processed, so a larger one would distort the next times of receipt."""

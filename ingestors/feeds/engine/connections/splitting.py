@@ -49,7 +49,7 @@ class SplitPolicy:
     def groups_by_traffic(self, connection: ConnectionState, now_ns: int) -> Sequence[Sequence[str]]:
         """Measure a connection's traffic. Return two groups if it should be split now, and otherwise none."""
         traffic = connection.traffic
-        traffic.measure({ticker: self._watches[ticker].count() for ticker in connection.listings}, now_ns)
+        traffic.measure(connection.listings, lambda ticker: self._watches[ticker].count(), now_ns)
         if traffic.may_be_split and self._can_split(connection) and self._is_safe_to_replace(connection, now_ns):
             return traffic.split_by_traffic(list(connection.listings))
         return []

@@ -35,7 +35,6 @@ class TickerWatch:
         stalls: how often it was stalled since the last new trade.
         polls, polled_ns: REST polls since its last trade, and when the last one was.
         is_unanswered: the last poll has failed.
-        next_check_ns: the earliest time at which the ticker needs another check.
         is_assumed: ``newest`` came from a poll while the feed had no trade id of its own, as in a standby.
     """
 
@@ -55,7 +54,6 @@ class TickerWatch:
     polls: int = 0
     polled_ns: int = 0
     is_unanswered: bool = False
-    next_check_ns: int = 0
     is_assumed: bool = False
 
     @property
@@ -67,7 +65,6 @@ class TickerWatch:
         """Record that the socket has delivered trades up to this id."""
         self.active_ns = now_ns
         self.polls = 0
-        self.next_check_ns = 0
         if self.newest is not None and number <= self.newest:
             return
         if self.newest is not None and self.trade_ns:
@@ -107,12 +104,10 @@ class TickerWatch:
     def on_poll_failed(self) -> None:
         """Record a failed poll, so that the next one is sooner."""
         self.is_unanswered = True
-        self.next_check_ns = 0
 
     def on_exchange_trade_seen(self, number: int, now_ns: int) -> None:
         """Record that the exchange has a trade with this number."""
         self.evidence = max(self.evidence, number)
-        self.next_check_ns = 0
         if self.newest is None:
             self.newest = number
         elif number > self.newest and self.behind_ns is None:

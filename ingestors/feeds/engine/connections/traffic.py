@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 
 __all__ = ["BUSY_MESSAGES", "WINDOW_NS", "TrafficMeter"]
 
@@ -27,6 +27,7 @@ class TrafficMeter:
         self._began_ns: int | None = None
         self._earlier_messages = 0
         self._earlier_counts: Mapping[str, int] = {}
+        self._counted_messages = 0
         self._rate = 0
         self._busy_counts: dict[str, int] = {}
         """Each market's messages in the last window in which the connection was busy."""
@@ -45,18 +46,24 @@ class TrafficMeter:
         """Return whether :meth:`measure` is to be called."""
         return self._began_ns is None or now_ns - self._began_ns >= WINDOW_NS
 
-    def measure(self, counts: Mapping[str, int], now_ns: int) -> None:
-        """End a window, and begin the next. ``counts`` has how many messages each market has had so far."""
+    def measure(self, tickers: Collection[str], count_of: Callable[[str], int], now_ns: int) -> None:
+        """End a window, and begin the next. ``count_of`` returns how many messages a market has had so far."""
         if self._began_ns is not None:
             self._rate = (self.messages - self._earlier_messages) * 10**9 // (now_ns - self._began_ns)
+        self._began_ns = now_ns
+        self._earlier_messages = self.messages
+        # The counts may lag by the messages of one busy second, so a quiet connection's markets are seldom visited.
+        if self.messages - self._counted_messages >= BUSY_MESSAGES or len(tickers) != len(self._earlier_counts):
+            self._update_counts({ticker: count_of(ticker) for ticker in tickers})
+
+    def _update_counts(self, counts: Mapping[str, int]) -> None:
         if self.is_busy:
             recent = {ticker: count - self._earlier_counts.get(ticker, count) for ticker, count in counts.items()}
             total = sum(recent.values())
             others = total - max(recent.values(), default=0)
             if others * _PART_SHARE >= total > 0:
                 self._busy_counts = recent
-        self._began_ns = now_ns
-        self._earlier_messages = self.messages
+        self._counted_messages = self.messages
         self._earlier_counts = counts
 
     def split_by_traffic(self, tickers: list[str]) -> tuple[list[str], list[str]]:
