@@ -168,7 +168,8 @@ class RawConnection:
         if received_ns - self._last_frame_ns > SILENCE_NS:
             self.heard(received_ns)
         self._last_frame_ns = received_ns
-        whole = b"".join(messages)
+        # The separator keeps the halves of a character in two messages from passing as text.
+        whole = b" ".join(messages)
         if _LINE_BREAK in whole or not (whole.isascii() or _is_text(whole)):
             messages = list(map(encode_message_line, messages))
         prefix = b"\n%d.%09d: " % divmod(received_ns, 1_000_000_000)

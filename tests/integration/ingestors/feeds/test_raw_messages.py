@@ -63,6 +63,15 @@ def pieces(folder):
     return found
 
 
+def test_binary_messages_that_would_form_a_character_together_are_each_encoded():
+    _, connection = open_stream()
+    connection.take()
+    halves = [b"BTCUSDT\xe5\xb8", b"\x81BTCUSDT"]
+    connection.received(halves, time.time_ns())
+    lines = b"".join(connection.take()).decode().split("\n")[1:]
+    assert [message_of(parse_line(line.encode()).text) for line in lines] == halves
+
+
 def test_one_markets_messages_come_back_without_secrets_and_a_damaged_block_breaks_the_connection(tmp_path):
     stream, connection = open_stream()
     folder = RawFolder(tmp_path, RawRetentionLimits(DAY_NS, 0.5), [b"echoed-key"])
