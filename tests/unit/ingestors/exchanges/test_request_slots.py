@@ -2,12 +2,14 @@
 
 import asyncio
 from collections import Counter
+from types import SimpleNamespace
 
 import httpx
 
 from ingestors.clock import system_clock
 from ingestors.engine.budget import BudgetLimits, HostBudget
 from ingestors.engine.request_plan import Need
+from ingestors.exchanges.ccxt.errors import guard
 from ingestors.exchanges.host_gate import needed_as
 from ingestors.exchanges.http import Dialect, HostClient
 from relay.observability import Counters
@@ -49,3 +51,25 @@ def test_a_thousand_fills_are_sent_sixteen_at_a_time_and_a_snapshot_passes_them(
     asyncio.run(scenario())
     assert most == {"/fill": 16, "/snapshot": 1}
     assert answered == ["/snapshot", *["/fill"] * 1_000]
+
+
+def test_the_requests_of_ccxt_are_sent_sixteen_at_a_time_too():
+    class Library:
+        open_requests = most = 0
+
+        async def fetch(self, *_):
+            self.open_requests += 1
+            self.most = max(self.most, self.open_requests)
+            await asyncio.sleep(0)
+            self.open_requests -= 1
+            return []
+
+    async def scenario():
+        library = Library()
+        config = SimpleNamespace(name="test", url=lambda _: "", proxy_url="", timeout_seconds=10)
+        context = SimpleNamespace(clock=system_clock(), config=config, jitter=lambda _: 0, counters=Counters())
+        guard(library, context, limits=BudgetLimits(10**7, 10**6), weight_of=lambda _: 1)
+        await asyncio.gather(*(library.fetch("http://exchange.invalid/fill") for _ in range(100)))
+        return library.most
+
+    assert asyncio.run(scenario()) == 16

@@ -457,3 +457,43 @@ async def test_an_attempt_reports_its_state_until_it_works_and_again_from_a_faul
             attempt.on_event(Connected(attempt.feed.output.feed_name))
             await elapse(10)
             assert problems.count("") == 2
+
+
+@virtually(0.05)
+async def test_the_service_wakes_four_times_a_second_only_while_every_feed_is_steady():
+    with LimitedBinance(3).serving() as server:
+        async with Recorder(server, {"tick": 3}) as recorder:
+            shared = recorder.service._shared
+            shared.sink.take_subscriptions = wake_ups = Mock(return_value=[])
+
+            async def wake_ups_a_second():
+                await elapse(1)
+                wake_ups.reset_mock()
+                await elapse(4)
+                return round(wake_ups.call_count / 4)
+
+            await elapse(5)
+            attempts = list(recorder.service.attempts.values())
+            assert await wake_ups_a_second() == 20
+            for attempt in attempts:
+                attempt.set_in_use(is_in_use=False)
+            assert await wake_ups_a_second() == 4
+            shared.forwarder.outstanding = 1
+            assert await wake_ups_a_second() == 20
+            shared.forwarder.outstanding = 0
+            attempts[0].set_in_use(is_in_use=True)
+            assert await wake_ups_a_second() == 20
+        assert not shared.urgent
+
+
+@virtually(0.05)
+async def test_a_problem_says_no_connection_once():
+    with LimitedBinance(1).serving() as server:
+        async with Recorder(server, {"tick": 1}) as recorder:
+            await elapse(5)
+            [attempt] = recorder.service.attempts.values()
+            attempt.on_event(Disconnected(attempt.feed.output.feed_name, LostCause.DISCONNECT))
+            attempt.feed.fault = "HTTP 503"
+            assert attempt.problem() == "no connection to the exchange: HTTP 503"
+            attempt.feed.fault = "no connection to example.invalid: refused"
+            assert attempt.problem() == attempt.feed.fault

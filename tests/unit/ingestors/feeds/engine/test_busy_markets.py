@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -48,6 +49,18 @@ def _being_parted():
     exchange.play(TWO_BUSY, 11)
     exchange.told.clear()
     return exchange, old, exchange.open(), exchange.open()
+
+
+def test_a_quiet_connection_does_not_visit_its_markets_and_is_still_split_after_its_first_busy_window():
+    exchange = BusyExchange()
+    exchange.begin()
+    exchange.play({A0: 1, A1: 1, A2: 1, A3: 0}, 20)
+    counts = exchange.counts
+    exchange.counts = Mock(spec=["update"])
+    exchange.play({A0: 1, A1: 1, A2: 1, A3: 0}, 300)
+    exchange.counts = counts
+    exchange.play(TWO_BUSY, 14, confirms=True)
+    assert exchange.parts() == [[A0], [A1, A2, A3]]
 
 
 def test_two_busy_markets_get_a_connection_each_without_an_interruption():
