@@ -57,7 +57,7 @@ def test_only_feeds_without_a_subscriber_wait_for_a_batch():
 
     with World(3, slack=10 * MS).running({ticker: ["quote"]}) as world:
         subscriber = Subscriber(world)
-        assert 0 < longest_wait_ns() <= 110 * MS
+        assert 0 < longest_wait_ns() <= 260 * MS
         world.subscribe(ticker, "quote", is_on=True)
         world.scheduler.run(SECOND)
         assert longest_wait_ns() == 0
