@@ -177,7 +177,7 @@ class JobQuery:
                 left_s = self._lingers_until_s - time.monotonic()
                 if left_s <= 0 or self._runner.has_control_records():
                     return
-                self._closing.wait(min(left_s, _WAIT_S) if self._spec.control_topic else left_s)
+                self._closing.wait(min(left_s, _WAIT_S))
 
     def _await_records(self) -> bool:
         with self._waiting:
