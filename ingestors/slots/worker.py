@@ -52,8 +52,7 @@ from relay.transport.sockets import SendOutcome, key_of, receive, send
 __all__ = ["Worker"]
 
 _LOG = structlog.get_logger(__name__)
-_TICK_NS = 250_000_000
-_TICK_SECONDS = _TICK_NS / 1e9
+_TICK_SECONDS = 0.25
 _OFFERS_UNSENT_MAX = 200
 """Offers are dropped above this many unsent ones: the broker is unreachable, and they are repeated anyway."""
 _ROUNDS_UNSENT_MAX = 2
@@ -224,7 +223,7 @@ class Worker:
 
     async def _run_once(self) -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._clock.time_to_next_period_ns(_TICK_NS) / 1e9):
+            async with asyncio.timeout(_TICK_SECONDS):
                 await self._changed.wait()
         self._changed.clear()
         self._execute(self._engine.on_timer(self._clock.monotonic_ns()))

@@ -26,7 +26,7 @@ def _missing_after_kill(tickers, age_s, seed, *, has_marks=True):
         world.scheduler.run(SECOND // 10)
         run_until(world, lambda: len(_books(second)) == len(tickers))
         if has_marks:
-            run_until(world, lambda: len(world.manager.service._realtime.with_standby) == len(tickers), 6 * SECOND)
+            run_until(world, lambda: len(world.manager.service._realtime.with_standby) == len(tickers), 5 * SECOND)
         world.scheduler.run(age_s * SECOND)
         killed_ns = world.scheduler.now
         world.ingestors[0].kill()
