@@ -1,5 +1,6 @@
 """The released data folders, and checks that a client reads from their tables what the release read."""
 
+import csv
 import hashlib
 import json
 import tarfile
@@ -16,6 +17,7 @@ FOLDERS = {
     "v4": ("v4/data.tar.xz", "v4/expected.json"),
     "v8": ("v8/data.tar.xz", "v8/expected.json"),
     "v11": ("v11/data.tar.xz", "v11/expected.json"),
+    "v16": ("v16/data.tar.xz", "v16/expected.json"),
 }
 """The oldest first."""
 SERIES = {
@@ -41,8 +43,13 @@ def unpack(name, parent):
         if path.exists():
             read |= json.loads(path.read_text())
     read["standby"] = read["found"].pop("standby", [])
-    verified = (HERE / data).with_name("verified.json")
-    read["verified"] = json.loads(verified.read_text()) if verified.exists() else {}
+    for part in ("verified", "compared"):
+        path = (HERE / data).with_name(f"{part}.json")
+        read[part] = json.loads(path.read_text()) if path.exists() else {}
+    if read["compared"]:
+        # Each compared market has a recording, which was added after series.json had listed the others.
+        compared = {row["ticker"] for row in csv.DictReader(read["compared"]["comparison"])}
+        read["recordings"] += sorted(compared - set(read["standby"]))
     return folder, SimpleNamespace(**read)
 
 
@@ -135,4 +142,21 @@ def check_verified(client, expected):
     }
 
 
-TABLE_CHECKS = (check_bars, check_ticks, check_series, check_fetched, check_verified)
+def check_compared(client, expected):
+    """What 0.6.0 added: the rows of declared exchanges, and the comparison of an asset's markets."""
+    if not expected.compared:
+        return
+    period = expected.compared["period"]
+    found = {"period": period}
+    for ticker in ("SOL/USDT:USDT.GATE", "SOL/USDT:USDT.KUCOIN"):
+        for call in ("ticks", "quotes"):
+            rows = getattr(client, call)(ticker, **period)
+            missing = [[hole.start_ns, hole.end_ns] for hole in rows.missing]
+            found[f"{call} of {ticker}"] = [len(rows), rows.digest, missing]
+    frame = client.across("SOL", every="10s", **period).to_df()
+    columns = frame[["mid", "funding_rate", "open_interest", "volume"]]
+    found["comparison"] = columns.sort_index().to_csv(float_format="%.9g").splitlines()
+    assert found == expected.compared
+
+
+TABLE_CHECKS = (check_bars, check_ticks, check_series, check_fetched, check_verified, check_compared)

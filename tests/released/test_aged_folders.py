@@ -22,7 +22,7 @@ from tests.support.stored.lake import lake_in
 DAY_NS = 86_400 * 10**9
 DAYS = 40
 OLD = "OLD/USDT.BINANCE"
-BETWEEN = ("v3-embedded", "v4", "v8")
+BETWEEN = ("v3-embedded", "v4", "v8", "v11")
 
 
 def age(settings):
@@ -47,7 +47,7 @@ def age(settings):
     return [OLD, *pc.unique(rows["ticker"]).to_pylist()], noon_ns
 
 
-@pytest.mark.parametrize("name", ["v1", *(pytest.param(one, marks=pytest.mark.release) for one in BETWEEN), "v11"])
+@pytest.mark.parametrize("name", ["v1", *(pytest.param(one, marks=pytest.mark.release) for one in BETWEEN), "v16"])
 def test_each_file_is_read_once_until_maintenance_has_stored_its_summary(name, tmp_path, monkeypatch):
     def counted(table, tasks, names):
         reads.update(task.file.file_path for task in tasks)

@@ -46,8 +46,9 @@ def test_the_transport_package_keeps_its_released_exports():
     )
 
 
-def test_the_names_that_extensions_and_pickles_of_0_5_0_use_are_imported_from_the_current_modules():
-    for line in (Path(__file__).parent / "v11" / "imports.txt").read_text().splitlines():
+@pytest.mark.parametrize("release", ["v11", "v16"])
+def test_the_names_that_extensions_and_pickles_use_are_imported_from_the_current_modules(release):
+    for line in (Path(__file__).parent / release / "imports.txt").read_text().splitlines():
         path, *names = line.split()
         module = import_module(path)
         assert module.__name__.replace(".", "/") in module.__file__, "it was loaded a second time"

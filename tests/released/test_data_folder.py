@@ -25,7 +25,9 @@ def released(request, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         # The trigger that fired and the user event must not age out of the job table.
         patch.setenv("RELAY_MANAGER_RETENTION_DAYS", "3650")
-        if expected.recordings:
+        if expected.compared:
+            patch.setenv("RELAY_UP_EXCHANGES", "BINANCE,KRAKEN,COINBASE,OKX,BYBIT,GATE,KUCOIN")
+        elif expected.recordings:
             patch.setenv("RELAY_UP_EXCHANGES", "BINANCE,KRAKEN,COINBASE,OKX,BYBIT")
         if expected.standby:
             # Its recordings would fetch all trades since it was written, which are more each day.
