@@ -26,13 +26,13 @@ x-build: &build
 
 x-platform: &platform
   <<: *confined
-  image: market-relay:${MARKET_RELAY_VERSION:-0.6.0}
+  image: market-relay:${MARKET_RELAY_VERSION:-0.7.0}
   read_only: true
   tmpfs: [/tmp]
 
 x-spark: &spark
   <<: *confined
-  image: market-relay-spark:${MARKET_RELAY_VERSION:-0.6.0}
+  image: market-relay-spark:${MARKET_RELAY_VERSION:-0.7.0}
 
 x-healthy: &healthy
   interval: 5s

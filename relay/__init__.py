@@ -4,6 +4,6 @@ from relay.released import MOVED, RENAMED, alias_modules
 
 __all__ = ["__version__"]
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 alias_modules(__name__, MOVED, RENAMED)
