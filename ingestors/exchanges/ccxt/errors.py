@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from ingestors.engine.budget import BudgetLimits, HostBudget
 from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.ccxt.settings import CcxtSettings
+from ingestors.exchanges.ccxt.throttle import Throttle
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.network import trust_store
@@ -56,13 +57,14 @@ def guard(
 ) -> HostGate:
     """Route every HTTP request of a client through a new gate, and return the gate.
 
-    One ccxt call may make several requests, so the client's ``fetch`` is replaced. ccxt's own throttle stays on,
-    because it knows the weights of the endpoints.
+    One ccxt call may make several requests, so the client's ``fetch`` is replaced. Requests are also spaced by
+    ccxt's costs, because only ccxt knows the weights of the endpoints.
     """
     clock = context.clock
     config = context.config
     base_url = config.url("base_url").rstrip("/")
-    per_minute = max(1, int(60_000 / max(1, getattr(client, "rateLimit", 1_000))))
+    unit_ms = max(1, getattr(client, "rateLimit", 1_000))
+    per_minute = max(1, int(60_000 / unit_ms))
     budget = HostBudget(limits or BudgetLimits(per_minute, max(1, per_minute // 60)), jitter=context.jitter)
     gate = HostGate(config.name, budget, clock=clock, counters=context.counters)
 
@@ -107,6 +109,7 @@ def guard(
 
     client.on_rest_response = on_response
     client.fetch = fetch
+    client.throttle = Throttle(unit_ms)
     # Trust the same certificate authorities as for other exchanges; ccxt's own context ignores SSL_CERT_FILE.
     client.ssl_context = trust_store()
     client.timeout = config.timeout_seconds * 1_000

@@ -17,6 +17,17 @@ from relay.model.times import from_unit
 __all__ = ["OwnMarketsAdapter"]
 
 
+class _Market(dict[str, Any]):
+    """A market in which an absent key reads as None.
+
+    ccxt's parsers add keys for their own exchange, and any release may read a new one. ccxt is translated from
+    TypeScript, where an absent key is undefined, so its code takes None for the ordinary case.
+    """
+
+    def __missing__(self, key: str) -> None:
+        return None
+
+
 class OwnMarketsAdapter(CcxtAdapter, ABC):
     """A ccxt adapter that reads the exchange's market list itself.
 
@@ -34,12 +45,20 @@ class OwnMarketsAdapter(CcxtAdapter, ABC):
         listings.with_aliases = True
         await self._read_markets(listings)
         if listings:
-            self.client.set_markets([self._ccxt_market(one) for one in (*listings.values(), *listings.twins)])
+            self._register([self._ccxt_market(one) for one in (*listings.values(), *listings.twins)])
         return listings
 
     @abstractmethod
     async def _read_markets(self, listings: Listings) -> None:
         """Fetch the exchange's markets and add them to ``listings``."""
+
+    def _register(self, markets: list[dict[str, Any]]) -> None:
+        client = self.client
+        client.set_markets(markets)
+        # ccxt has copied the markets into plain dictionaries.
+        client.markets = {symbol: _Market(market) for symbol, market in client.markets.items()}
+        for same_id in client.markets_by_id.values():
+            same_id[:] = [client.markets[market["symbol"]] for market in same_id]
 
     def _spot(self, market_id: str, base: str, quote: str) -> Listing:
         return self._build_listing(market_id, base, quote, "")
