@@ -27,6 +27,7 @@ _PATHS = (
     "web",
     "tables.history_latency",
     "tables.history_scale",
+    "tables.beside_backfill",
     "server.first_up",
     "server.memory",
     "server.small",

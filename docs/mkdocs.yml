@@ -21,6 +21,7 @@ nav:
   - Guides:
       - docs/record-for-months.md
       - docs/recordings.md
+      - docs/fetches.md
       - docs/verify.md
       - docs/notifications.md
       - docs/history.md

@@ -14,6 +14,7 @@ from typing import Any
 import relay_client
 from relay import errors
 from relay.protocol.codes import ErrorCode
+from relay_client.fetches.api import AsyncFetches, Fetches
 from relay_client.pattern_builder import BarField, SeriesSubject, Subject
 from relay_client.recordings.api import AsyncRecordings, Recordings
 
@@ -23,8 +24,8 @@ _SECTION = re.compile(r"^(Args|Attributes|Raises|Returns|Yields):\n((?:(?: {4}.*
 # A member keeps its class; without it, "see Subscription.add" would point at the method that says so.
 _ROLE = re.compile(r":\w+:`~?(?:[a-z_]\w*\.)*([^`]+)`")
 _FIRST = ("Client", "AsyncClient")
-_RETURNED = (AsyncRecordings, BarField, Recordings, SeriesSubject, Subject)
-"""Not exported, but users call their methods: those of ``client.recordings``, ``when(…)`` and ``CLOSE``."""
+_RETURNED = (AsyncFetches, AsyncRecordings, BarField, Fetches, Recordings, SeriesSubject, Subject)
+"""Not exported, but users call their methods, such as those of ``client.recordings``, ``when(…)`` and ``CLOSE``."""
 _USUAL_CALLS = {
     "history": "get bars",
     "ticks": "get stored or past trades, also with their quotes and markouts",

@@ -34,6 +34,7 @@ from relay.observability import StatusServer, configure_logging, new_counters, w
 from relay.observability.footprint import keep_pandas_out
 from relay.observability.garbage import reduce_gc_frequency
 from relay.protocol.codes import ErrorCode
+from relay.protocol.fetches import RESERVED_SLOTS
 from relay.transport import new_context, shorten_time_slice
 
 __all__ = ["command", "serve"]
@@ -114,7 +115,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     engine = SlotEngine(
         ingestor_id=ingestor_id,
         ingestor_epoch=epoch,
-        slots=[ExchangeSlots(n, settings.slots_of(n), live_slots(settings, n)) for n in exchanges],
+        slots=[ExchangeSlots(n, settings.slots_of(n), live_slots(settings, n), RESERVED_SLOTS) for n in exchanges],
     )
     runner = JobRunner(
         exchanges=exchanges,

@@ -72,7 +72,7 @@ class IngestorSettings(_Base):
     historical_slots: dict[ExchangeName, SlotCount] = Field(
         default_factory=lambda: {name: definition_of(name).historical_slots for name in registered_exchanges()}
     )
-    """Concurrent history jobs, by exchange."""
+    """Concurrent history jobs, by exchange. Short requests and other priorities can run beside them."""
     other_historical_slots: SlotCount = 1
     """Concurrent history jobs for an exchange that ``historical_slots`` does not name."""
     bar_settling_seconds: dict[ExchangeName, SettlingSeconds] = Field(default_factory=dict)

@@ -1,16 +1,18 @@
 """Prioritizes a host's requests by how much data a delay loses, without starving any class (decision 0088).
 
-The classes that wait divide the budget by their shares (self-clocked fair queuing). Within a class the oldest is next.
+The classes that wait divide the budget by their shares (self-clocked fair queuing). Within a class the highest
+priority is next, and of that the oldest request.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from dataclasses import dataclass, field
 from enum import Enum
 
 from ingestors.engine.budget import HostBudget
 from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.protocol.fetches import FetchPriority
 
 __all__ = ["Need", "RequestScheduler", "WaitingRequest"]
 
@@ -38,6 +40,8 @@ _RECURRING = (Need.WITNESS, Need.POLL)
 _RECURRING_BURST_NS = SECOND_NS
 _SPARE_SHARE = 6
 """Limits how long optional requests yield to other processes, so that they still get 1/N of the rate budget."""
+_PASSES_MAX = dict.fromkeys(FetchPriority, 8) | {FetchPriority.REQUEST: 2}
+"""How many requests of higher priorities may go before one of each priority gets its turn."""
 
 
 @dataclass(slots=True, eq=False)
@@ -46,13 +50,49 @@ class WaitingRequest:
 
     need: Need
     weight: int
+    priority: FetchPriority
+
+
+class _Tickets:
+    """The waiting requests of one class."""
+
+    def __init__(self) -> None:
+        self._by_priority: dict[FetchPriority, deque[WaitingRequest]] = {}
+        self._passes = Counter[FetchPriority]()
+
+    def __bool__(self) -> bool:
+        return bool(self._by_priority)
+
+    @property
+    def first(self) -> WaitingRequest:
+        """The request to send next."""
+        overdue = [one for one in self._by_priority if self._passes[one] >= _PASSES_MAX[one]]
+        return self._by_priority[min(overdue or self._by_priority)][0]
+
+    @property
+    def priorities(self) -> list[FetchPriority]:
+        return sorted(self._by_priority)
+
+    def append(self, ticket: WaitingRequest) -> None:
+        self._by_priority.setdefault(ticket.priority, deque()).append(ticket)
+
+    def remove(self, ticket: WaitingRequest) -> None:
+        self._by_priority[ticket.priority].remove(ticket)
+        if not self._by_priority[ticket.priority]:
+            del self._by_priority[ticket.priority]
+            del self._passes[ticket.priority]
+
+    def count_sent(self, ticket: WaitingRequest) -> None:
+        del self._passes[ticket.priority]
+        self._passes.update(one for one in self._by_priority if one > ticket.priority)
 
 
 @dataclass(slots=True)
 class _Queue:
     """One class's requests. ``tag`` is the virtual time at which the first is due; ``since_ns`` is when it was set."""
 
-    tickets: deque[WaitingRequest] = field(default_factory=deque)
+    tickets: _Tickets = field(default_factory=_Tickets)
+    head: WaitingRequest | None = None
     tag: int = 0
     since_ns: int = 0
     paced_until_ns: int = 0
@@ -73,8 +113,13 @@ class RequestScheduler:
 
     @property
     def firsts(self) -> list[WaitingRequest]:
-        """The oldest request of each priority class: the only candidates to be sent next when a request is removed."""
-        return [queue.tickets[0] for queue in self._queues.values() if queue.tickets]
+        """The first request of each class: the only candidates to be sent next when a request is removed."""
+        return [queue.head for queue in self._queues.values() if queue.head is not None]
+
+    @property
+    def waiting_fetches(self) -> list[FetchPriority]:
+        """The priorities of the fetches that wait, the highest first."""
+        return self._queues[Need.FETCH].tickets.priorities
 
     def allotted_weight_per_minute(self, need: Need) -> int:
         """Return the weight per minute that a class gets, given the classes that are waiting now."""
@@ -83,13 +128,18 @@ class RequestScheduler:
         competing = {need, *(one.need for one in self.firsts if one.need in (Need.FEED, Need.POLL, Need.FETCH))}
         return max(1, self._budget.free_per_minute * _SHARES[need] // sum(_SHARES[one] for one in competing))
 
-    def add(self, need: Need, weight: int, now_ns: int) -> WaitingRequest:
+    def add(
+        self, need: Need, weight: int, now_ns: int, priority: FetchPriority = FetchPriority.REPAIR
+    ) -> WaitingRequest:
         """Queue a request. :meth:`remove` must follow."""
-        ticket = WaitingRequest(need, weight)
+        ticket = WaitingRequest(need, weight, priority)
         queue = self._queues[need]
         queue.tickets.append(ticket)
-        if len(queue.tickets) == 1:
+        if queue.head is None:
             self._schedule_queue_head(queue, now_ns)
+        else:
+            # A request that overtakes the head inherits its turn, for which the other classes may be waiting.
+            queue.head = queue.tickets.first
         return ticket
 
     def wait_ns(self, ticket: WaitingRequest, now_ns: int) -> int | None:
@@ -98,7 +148,7 @@ class RequestScheduler:
         0 means that it may be sent now, and None that another request is ahead of it.
         """
         queue = self._queues[ticket.need]
-        if queue.tickets[0] is not ticket:
+        if queue.head is not ticket:
             return None
         if not queue.is_ready and (held_ns := self._pacing_wait_ns(ticket, now_ns)):
             return held_ns
@@ -113,6 +163,7 @@ class RequestScheduler:
         queue = self._queues[ticket.need]
         self._budget.take(ticket.weight, now_ns)
         self._tag = max(self._tag, queue.tag)
+        queue.tickets.count_sent(ticket)
         if ticket.need in _RECURRING:
             pause_ns = 3 * ticket.weight * MINUTE_NS // (2 * self._budget.process_share_per_minute)
             queue.paced_until_ns = max(queue.paced_until_ns, now_ns - _RECURRING_BURST_NS) + pause_ns
@@ -120,13 +171,14 @@ class RequestScheduler:
     def remove(self, ticket: WaitingRequest, now_ns: int) -> None:
         """Remove a request that was sent or cancelled."""
         queue = self._queues[ticket.need]
-        was_first = queue.tickets[0] is ticket
         queue.tickets.remove(ticket)
-        if was_first and queue.tickets:
+        if not queue.tickets:
+            queue.head = None
+        elif queue.head is ticket:
             self._schedule_queue_head(queue, now_ns)
 
     def _schedule_queue_head(self, queue: _Queue, now_ns: int) -> None:
-        first = queue.tickets[0]
+        first = queue.head = queue.tickets.first
         queue.tag = self._tag + first.weight * _TAG_UNIT // _SHARES[first.need]
         queue.since_ns = now_ns
         queue.is_ready = not self._pacing_wait_ns(first, now_ns)

@@ -8,18 +8,28 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import replace
+from functools import partial
+from itertools import product
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import HostBudget
 from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, ExchangeError, OutcomeKind, blocked
 from ingestors.engine.request_plan import Need, RequestScheduler, WaitingRequest
+from ingestors.exchanges.activity import current_activity
 from relay.observability import Counters
+from relay.protocol.fetches import FetchPriority
 
 __all__ = ["HostGate", "needed_as", "optional_endpoint"]
 
 _NEED = ContextVar("need", default=Need.FETCH)
 _REQUESTS_AT_ONCE = 16
-"""For each priority class. Together they fit into the HTTP libraries' pools of 100 connections."""
+"""For each class and priority. Slots keep fetches below it, so all fit into the HTTP pools of 100 connections."""
+_WORK_AHEAD = {
+    FetchPriority.REPAIR: "repairs of live feeds",
+    FetchPriority.REQUEST: "short requests",
+    FetchPriority.LONG_REQUEST: "long requests",
+    FetchPriority.UPDATE: "updates of recordings",
+}
 
 
 class HostGate:
@@ -38,7 +48,7 @@ class HostGate:
         self._setting = setting
         self.plan = RequestScheduler(budget)
         self._waiters: dict[WaitingRequest, asyncio.Event] = {}
-        self._slots = {need: asyncio.Semaphore(_REQUESTS_AT_ONCE) for need in Need}
+        self._slots = {key: asyncio.Semaphore(_REQUESTS_AT_ONCE) for key in product(Need, FetchPriority)}
         self._unexplained_403s = Counter[str]()
         self.budget = budget
         self.host = name
@@ -54,7 +64,7 @@ class HostGate:
         After a crash, a thousand feeds fill their gaps at once. Waiting in the HTTP library's pool would time them out,
         and httpcore visits all waiting requests at each change, which can take the whole event loop.
         """
-        return self._slots[_NEED.get()]
+        return self._slots[_NEED.get(), current_activity().priority]
 
     async def admit(self, weight: int) -> None:
         """Wait until the rate budget allows a request, in the priority class that :func:`needed_as` has set.
@@ -62,16 +72,13 @@ class HostGate:
         Raises:
             ExchangeError: BANNED, without a request, for as long as a ban lasts.
         """
-        ticket = self.plan.add(_NEED.get(), weight, self._clock.monotonic_ns())
+        activity = current_activity()
+        ticket = self.plan.add(_NEED.get(), weight, self._clock.monotonic_ns(), activity.priority)
         try:
             if (wait_ns := self._wait_ns(ticket)) != 0:
                 self._counters.add(f"{self._name}.waits")
-            while wait_ns != 0:
-                if wait_ns is None:
-                    await self._waiters.setdefault(ticket, asyncio.Event()).wait()
-                else:
-                    await self._clock.sleep_ns(wait_ns)
-                wait_ns = self._wait_ns(ticket)
+                with activity.waiting(partial(self._describe_wait, ticket)):
+                    await self._wait_for_turn(ticket, wait_ns)
             self.plan.take(ticket, self._clock.monotonic_ns())
         finally:
             self._waiters.pop(ticket, None)
@@ -109,6 +116,24 @@ class HostGate:
         if outcome.kind is OutcomeKind.BANNED:
             self.budget.ban(outcome.wait_ns or 0, now_ns)
         raise ExchangeError(outcome)
+
+    async def _wait_for_turn(self, ticket: WaitingRequest, wait_ns: int | None) -> None:
+        while wait_ns != 0:
+            if wait_ns is None:
+                await self._waiters.setdefault(ticket, asyncio.Event()).wait()
+            else:
+                await self._clock.sleep_ns(wait_ns)
+            wait_ns = self._wait_ns(ticket)
+
+    def _describe_wait(self, ticket: WaitingRequest) -> str:
+        exchange = self._name.upper()
+        if self.budget.is_paused(self._clock.monotonic_ns()):
+            return f"the end of a pause that {exchange} has demanded"
+        ahead = [_WORK_AHEAD[one] for one in self.plan.waiting_fetches if one < ticket.priority]
+        if any(one.need in (Need.FEED, Need.POLL) and one is not ticket for one in self.plan.firsts):
+            ahead.insert(0, "snapshots and polls")
+        behind = f", behind {' and '.join(ahead)}" if ahead else ""
+        return f"the rate limit of {exchange}{behind}"
 
     def _wait_ns(self, ticket: WaitingRequest) -> int | None:
         now_ns = self._clock.monotonic_ns()

@@ -156,8 +156,9 @@ class JobRunner:
         return await self._run_history_job(exchange, request, attempt)
 
     async def _run_symbols_job(self, exchange: Exchange, attempt: AttemptLog, *, listing_id: str) -> JobResult:
+        call = partial(self._call, attempt=attempt)
         try:
-            lists, failures = await fetch_from_all_segments(exchange, self._call, lambda one, ask: ask(one.markets.all))
+            lists, failures = await fetch_from_all_segments(exchange, call, lambda one, ask: ask(one.markets.all))
         except RelayError as error:
             return _error_to_job_result(error)
         count = sum(len(listings) for _, listings in lists)

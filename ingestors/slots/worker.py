@@ -12,6 +12,7 @@ import structlog
 from google.protobuf.message import Message
 
 from ingestors.clock import Clock
+from ingestors.exchanges.activity import FetchActivity, set_activity
 from ingestors.exchanges.corrections import match_counter
 from ingestors.exchanges.exchange import Exchange
 from ingestors.feeds.engine.roles import AttemptRole
@@ -40,6 +41,7 @@ from relay.model.ranges import Range
 from relay.observability import Counters, is_orphaned
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import EnvelopeError, decode, encode
+from relay.protocol.fetches import FetchPriority
 from relay.protocol.leader import LeaderTracker
 from relay.protocol.recordings import changed_channel
 from relay.protocol.registry import Channel
@@ -111,6 +113,7 @@ class Worker:
         self._unsent_offers = 0
         self._outbox: asyncio.Queue[Message] = asyncio.Queue(_UNSENT_MAX)
         self._jobs: dict[JobKey, asyncio.Task[JobResult]] = {}
+        self._activities: dict[JobKey, FetchActivity] = {}
         self._is_over = False
         self._refusal = ""
         self._is_hurried = False
@@ -226,6 +229,8 @@ class Worker:
             async with asyncio.timeout(_TICK_SECONDS):
                 await self._changed.wait()
         self._changed.clear()
+        for key, activity in self._activities.items():
+            self._engine.on_activity(key, waits_for=activity.waits_for, downloaded_bytes=activity.downloaded_bytes)
         self._execute(self._engine.on_timer(self._clock.monotonic_ns()))
         if self._clock.monotonic_ns() >= self._progress_ns and (progress := self._handover_progress()):
             self._progress_ns = self._clock.monotonic_ns() + _PROGRESS_NS
@@ -288,6 +293,8 @@ class Worker:
                 partial(self._engine.is_confirmed, key),
                 partial(self._report_state, self._live, key, request),
             )
+        self._activities[key] = FetchActivity(FetchPriority.from_wire(request.priority))
+        set_activity(self._activities[key])
         return await self._runner.run(request, progress, lambda text: self._engine.on_notice(key, text))
 
     def _report_state(self, live: LiveService, key: JobKey, request: work_pb2.DataRequest) -> None:
@@ -308,6 +315,7 @@ class Worker:
 
     def _on_job_done(self, key: JobKey, ticker: str, task: asyncio.Task[JobResult]) -> None:
         self._jobs.pop(key, None)
+        self._activities.pop(key, None)
         self._changed.set()
         exchange = ticker.rpartition(".")[2]
         now_ns = self._clock.monotonic_ns()

@@ -12,7 +12,7 @@ from relay.patterns.compile import check_registration
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import has_fetched_series, live_kinds
 from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, without_broadcast_prefix
-from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2
+from relay.protocol.v1 import fetch_pb2, recording_pb2, request_pb2, trigger_pb2
 
 __all__ = ["RequestRate", "authorize_request", "authorize_subscription"]
 
@@ -75,14 +75,8 @@ def authorize_request(caller: Caller, message: Message) -> None:
                 caller.require_own_id(private_id)
         case request_pb2.RequestStatusQuery():
             caller.require_own_id(message.request_id)
-        case request_pb2.ReplayRequest() if message.topic.startswith("CEP:"):
-            authorize_subscription(caller, message.topic.encode())
         case request_pb2.ReplayRequest():
-            # The role SUBSCRIBE is enough, because subscribers use replay requests to recover messages that they
-            # missed.
-            if Role.SUBSCRIBE not in caller.user.roles:
-                caller.require(Role.READ)
-            _require_market_topic(caller, message.topic)
+            _authorize_replay(caller, message.topic)
         case request_pb2.StatsQuery():
             caller.require(Role.READ)
             _require_market_topic(caller, f"{message.exchange}|ticker24h")
@@ -93,6 +87,8 @@ def authorize_request(caller: Caller, message: Message) -> None:
             _authorize_trigger(caller, message)
         case recording_pb2.RecordingRequest():
             _authorize_recording(caller, message)
+        case fetch_pb2.FetchRequest():
+            _narrow_to_own_fetches(caller, message)
         case _:
             caller.require(Role.ADMIN)
 
@@ -126,6 +122,22 @@ def _require_market_topic(caller: Caller, topic: str) -> None:
         is_allowed = False
     if not is_allowed:
         raise caller.outside_ticker_list_error(topic)
+
+
+def _authorize_replay(caller: Caller, topic: str) -> None:
+    if topic.startswith("CEP:"):
+        authorize_subscription(caller, topic.encode())
+        return
+    # The role SUBSCRIBE is enough, because subscribers use replay requests to recover messages that they missed.
+    if Role.SUBSCRIBE not in caller.user.roles:
+        caller.require(Role.READ)
+    _require_market_topic(caller, topic)
+
+
+def _narrow_to_own_fetches(caller: Caller, message: fetch_pb2.FetchRequest) -> None:
+    # The web server's key acts for the user whom it names.
+    if not caller.has_any((Role.ADMIN, Role.PROXY)):
+        message.owner_mark = caller.user.mark
 
 
 def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest) -> None:

@@ -25,6 +25,7 @@ OVERVIEW = {
     "Stored data": {
         "record": "Record markets while no client is connected.",
         "data": "List, fetch or delete stored data.",
+        "fetches": "List or cancel running and waiting fetches.",
         "across": "Compare an asset over exchanges.",
         "sql": "Query stored data with SQL.",
         "export": "Write stored data to files.",

@@ -20,7 +20,7 @@ from relay.manager.publisher import Publisher
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import encode
-from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2, work_pb2
+from relay.protocol.v1 import fetch_pb2, recording_pb2, request_pb2, trigger_pb2, work_pb2
 from relay.transport import SendOutcome, Socket, send
 
 __all__ = ["CommandExecutor"]
@@ -135,8 +135,8 @@ def _to_storage_refusal(message: Message) -> Message:
             error_code=ErrorCode.STORAGE,
             error_message=_UNSTORED,
         )
-    is_recording = isinstance(message, recording_pb2.RecordingReply) and message.action
-    if is_recording or (isinstance(message, trigger_pb2.CEPTriggerAck) and message.status in _DURABLE_ACKS):
+    is_change = isinstance(message, recording_pb2.RecordingReply | fetch_pb2.FetchReply) and message.action
+    if is_change or (isinstance(message, trigger_pb2.CEPTriggerAck) and message.status in _DURABLE_ACKS):
         return request_pb2.SubmitResponse(
             status=request_pb2.SubmitResponse.ERROR, error_code=ErrorCode.STORAGE, error_message=_UNSTORED
         )

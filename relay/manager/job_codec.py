@@ -43,7 +43,7 @@ _SINCE_FORMAT_4 = ("trade_number", "trade_ns")
 """Fields that are omitted where unused, so that an older manager in the cluster can still read the job."""
 _SINCE_FORMAT_6 = ("data_kind", "released_type")
 _LATER_OF_LIVE_JOBS = {"kind": TICK.name, "resume_until_ns": 0, "shadow_attempt": 0}
-_NEVER_STORED = ("partial_code", "expected_ns")
+_NEVER_STORED = ("partial_code", "expected_ns", "is_repair")
 
 
 def encode_job(job: Job) -> str:

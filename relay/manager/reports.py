@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import structlog
 
@@ -20,7 +20,7 @@ from relay.model.times import format_ns
 from relay.observability import Counters
 from relay.protocol.reasons import reason_grouping_key
 
-__all__ = ["engine_gauges", "recording_failures", "report_job_end", "report_refused_periods"]
+__all__ = ["engine_gauges", "market_list_status", "recording_failures", "report_job_end", "report_refused_periods"]
 
 _log = structlog.get_logger(__name__)
 _FAILURES_MAX = 100
@@ -43,6 +43,16 @@ def report_job_end(counters: Counters, job: Job) -> None:
     _log.info(
         "job_ended", job_id=job.job_id, ticker=job.ticker, attempts=job.attempts_counted, error_code=job.error_code
     )
+
+
+def market_list_status(failures: Mapping[str, str], stored: Collection[str]) -> dict[str, object]:
+    """Return the status fields for market lists that cannot be fetched. ``stored`` are the exchanges that have one."""
+    status: dict[str, object] = {}
+    if missing := {name: why for name, why in failures.items() if name not in stored}:
+        status["missing_market_lists"] = missing
+    if outdated := {name: why for name, why in failures.items() if name in stored}:
+        status["outdated_market_lists"] = outdated
+    return status
 
 
 def recording_failures(recorder: Recorder, now_ns: int) -> list[dict[str, object]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from relay.access.owners import extract_owner_tag
 from relay.errors import AccessError, PeerError, RetryableError, StorageError
 from relay.manager.engine.commands import Command, PublishOutcome, SendReply
 from relay.manager.engine.driver_leases import DriverLeases
@@ -17,6 +18,7 @@ from relay.manager.engine.requests import (
     read_request,
 )
 from relay.manager.feeds.engine.repair import RepairQuery, parse_replay_request
+from relay.manager.fetch_list import FetchList
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.engine.outcomes import pending, unknown_request_notification
 from relay.manager.fetches.lookups import SymbolsLookup
@@ -29,7 +31,7 @@ from relay.observability import Counters
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import Envelope, EnvelopeError, EnvelopeLimits, decode
 from relay.protocol.registry import Channel
-from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2, work_pb2
+from relay.protocol.v1 import fetch_pb2, recording_pb2, request_pb2, trigger_pb2, work_pb2
 
 __all__ = ["RequestHandler"]
 
@@ -111,7 +113,7 @@ class RequestHandler:
             case request_pb2.SubmitHistoricalRequest():
                 commands = self._submit(message, routing, now_ns=now_ns)
             case request_pb2.RequestStatusQuery():
-                commands = [self._status(message.request_id, routing)]
+                commands = [self._status(message.request_id, routing, now_ns=now_ns)]
             case request_pb2.SymbolQuery():
                 question = self._symbols.ask(message, routing)
                 if isinstance(question, SendReply):
@@ -128,6 +130,8 @@ class RequestHandler:
                 commands = self._triggers.handle(message, routing, now_ns=now_ns)
             case recording_pb2.RecordingRequest() if self._recorder is not None:
                 commands = self._recorder.handle(message, routing, now_ns=now_ns)
+            case fetch_pb2.FetchRequest() if self._recorder is not None:
+                commands = FetchList(self._table, self._recorder).handle(message, routing, now_ns=now_ns)
             case work_pb2.LeaderQuery():
                 commands = [SendReply(routing, self._leases.answer(message, now_ns=now_ns))]
             case _:
@@ -186,13 +190,15 @@ class RequestHandler:
             return [duplicate]
         return [duplicate, PublishOutcome(known.outcome)]
 
-    def _status(self, request_id: str, routing: Route) -> SendReply:
+    def _status(self, request_id: str, routing: Route, *, now_ns: int) -> SendReply:
         known = self._find_request(request_id)
         if known is None:
             return SendReply(routing, unknown_request_notification(request_id))
         if known.outcome is None:
             self._table.mark(known.request.job_id)
-            return SendReply(routing, pending(known.request, self._table.notices.get(known.request.job_id, "")))
+            job = self._table.jobs.get(known.request.job_id)
+            text = "" if job is None else self._table.status_text(job, extract_owner_tag(request_id), now_ns=now_ns)
+            return SendReply(routing, pending(known.request, text))
         return SendReply(routing, request_pb2.HistoryReadyNotification.FromString(known.outcome.notification))
 
     def _find_request(self, request_id: str) -> StoredRequest | None:

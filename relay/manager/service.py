@@ -40,7 +40,13 @@ from relay.manager.publisher import Publisher
 from relay.manager.recordings.engine.reconciler import Reconciler
 from relay.manager.recordings.engine.recordings import RecordingList
 from relay.manager.recordings.recorder import Recorder, RecorderReads
-from relay.manager.reports import engine_gauges, recording_failures, report_job_end, report_refused_periods
+from relay.manager.reports import (
+    engine_gauges,
+    market_list_status,
+    recording_failures,
+    report_job_end,
+    report_refused_periods,
+)
 from relay.manager.request_handler import RequestHandler
 from relay.manager.settings import ManagerSettings
 from relay.manager.sockets import ManagerSockets
@@ -53,6 +59,7 @@ from relay.model.periods import DAY_NS, HOUR_NS, MILLISECOND_NS, SECOND_NS
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode
+from relay.protocol.recordings import FROM_SETTINGS
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
 from relay.protocol.v1.work_pb2 import ChannelChange
@@ -148,6 +155,7 @@ class ManagerService:
         self._notifier = TriggerNotifier(settings, pool, self._inbox, now_ns)
         self._next_heartbeat_ns = self._next_prune_ns = 0
         self._failing_recordings: list[dict[str, object]] = []
+        self._market_lists: dict[str, object] = {}
         self._clock_offset_ns: int | None = None
         self._turned_ns = now_ns
         self._exchanges = set(settings.exchanges)
@@ -199,6 +207,7 @@ class ManagerService:
         self._recordings = recordings = RecordingList(
             state.recordings, exchanges=self._exchanges, quotas=self._quotas, running=self._realtime.active_feeds
         )
+        self._formerly_configured = recordings.find("", FROM_SETTINGS)
         self._configured = recordings.configure([one.message() for one in self._settings.recordings], now_ns=now_ns)
         self._shares = shares = FeedShares()
         self._realtime.why_excluded = lambda feed: self._imported.reason(feed) or shares.reasons.get(feed, "")
@@ -356,6 +365,9 @@ class ManagerService:
         due = self._table.refuse(self._imported.tickers, text=IMPORTED_REASON, now_ns=now_ns)
         due = [*due, *self._configured, *self._recorder.tick(now_ns)]
         self._configured = []
+        if self._formerly_configured:
+            due += self._recorder.cancel_unwanted(self._formerly_configured, now_ns=now_ns)
+            self._formerly_configured = []
         self._realtime.standby_feeds = self._recordings.standby_feeds
         if self._imported.poll(now_ns) | self._recorder.take_demand_change():
             due += self._realtime.demand(self._admitted_feeds(), now_ns=now_ns)
@@ -388,6 +400,7 @@ class ManagerService:
             "unfinished_jobs": len(self._table.jobs) - self._table.refetch_count,
             "failing_recordings": self._failing_recordings,
             "log_failure": self._log_watch.failure,
+            **self._market_lists,
         }
 
     def _run_periodic(self, *, now_ns: int) -> None:
@@ -395,6 +408,9 @@ class ManagerService:
             self._next_heartbeat_ns = now_ns + self._settings.heartbeat_seconds * SECOND_NS
             served = served_exchanges(self._broker.slots.without_feed(), now_ns=now_ns)
             self._execute(self._symbols.tick(served, now_ns=now_ns), now_ns=now_ns)
+            self._market_lists = market_list_status(
+                self._symbols.failures(served, now_ns=now_ns), self._names.exchanges
+            )
             self._publisher.heartbeat(now_ns=now_ns)
             self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
             report_refused_periods(self._counters, self._publisher.periods_refused)

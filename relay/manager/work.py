@@ -97,7 +97,7 @@ class WorkEngine:
             if self._realtime.has_job(lease.job_id):
                 commands += self._feeds.on_assigned(lease, slot, now_ns=now_ns)
             else:
-                commands += self._fetches.on_assigned(lease, slot)
+                commands += self._fetches.on_assigned(lease, slot, now_ns=now_ns)
         return commands + self._handovers.assign(now_ns)
 
     def _owner_of(self, lease_name: str) -> LeaseOwner:

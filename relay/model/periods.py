@@ -32,6 +32,7 @@ __all__ = [
     "bar_count",
     "check_bar_count",
     "check_period",
+    "format_duration",
     "format_period",
     "origin_seconds",
     "parse_period",
@@ -60,6 +61,7 @@ WEEK_ORIGIN_SECONDS = 345_600
 PERIOD_SECONDS_MAX = 52 * WEEK_SECONDS
 BARS_MAX = 100_000_000
 """The most bars of one ticker in a read or a recording: three years of 1 s bars, or two centuries of 1 min bars."""
+_SECONDS_SHOWN_MAX = 120
 WANTED_PERIODS_MAX = 64
 """The most periods of one ticker's bars that can be subscribed at once (0010). Each costs work at every trade."""
 
@@ -152,3 +154,11 @@ def check_bar_count(start_ns: int, end_ns: int, period_seconds: int) -> None:
             "choose a later start or a longer period",
             code=ErrorCode.TOO_MANY_ROWS,
         )
+
+
+def format_duration(seconds: int) -> str:
+    """Return a duration for people to read, such as "40 s" or "2 h 5 min"."""
+    if seconds < _SECONDS_SHOWN_MAX:
+        return f"{seconds} s"
+    hours, minutes = divmod(seconds // 60, 60)
+    return f"{hours} h {minutes} min" if hours else f"{minutes} min"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
 from relay.errors import PeerError
 from relay.model.books.validity import DELISTED
@@ -32,6 +33,9 @@ __all__ = [
     "planned_wait_seconds",
     "recorded_series",
     "series_added_ns",
+    "series_since_ns",
+    "set_series_since",
+    "since_by_series",
     "snapshot_wait_notice",
 ]
 
@@ -134,6 +138,28 @@ def series_added_ns(entry: Recording, kind: str, period_seconds: int = 0) -> int
         if addition.kind == kind and addition.period_seconds == period_seconds:
             return addition.added_at
     return entry.added_at
+
+
+def series_since_ns(entry: Recording, kind: str, period_seconds: int = 0) -> int:
+    """Return how far back a recording wants a data kind or a period of bars; 0 if it wants none of its past."""
+    for start in entry.starts:
+        if start.kind == kind and start.period_seconds == period_seconds:
+            return start.since
+    return entry.since
+
+
+def since_by_series(entry: Recording) -> dict[tuple[str, int], int]:
+    """Return :func:`series_since_ns` for each of :func:`recorded_series`."""
+    return {series: series_since_ns(entry, *series) for series in recorded_series(entry)}
+
+
+def set_series_since(entry: Recording, since: Mapping[tuple[str, int], int]) -> None:
+    """Store how far back each series reaches. The field ``since`` gets the earliest time, as older clients expect."""
+    entry.since = min(filter(None, since.values()), default=0)
+    entry.ClearField("starts")
+    for (kind, period), since_ns in sorted(since.items()):
+        if since_ns != entry.since:
+            entry.starts.add(kind=kind, period_seconds=period, since=since_ns)
 
 
 def live_kinds(entry: Recording) -> list[str]:

@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 from relay.model.kinds.registry import KINDS
 from relay.protocol.v1 import (
     contract_pb2,
+    fetch_pb2,
     market_pb2,
     read_pb2,
     recording_pb2,
@@ -56,6 +57,7 @@ class MessageType(IntEnum):
     PROBE = 0x14
     PROBE_REPLY = 0x15
     REQUEST_STATUS_QUERY = 0x16
+    FETCH_REQUEST = 0x17
     REPLAY_REQUEST = 0x18
     REPLAY_RESPONSE = 0x19
     SYMBOL_QUERY = 0x1A
@@ -74,6 +76,7 @@ class MessageType(IntEnum):
     LEADER_REPLY = 0x27
     LEASE_RENEWAL = 0x28
     CHANNEL_CHANGE = 0x29
+    FETCH_REPLY = 0x2A
     READ_REQUEST = 0x2C
     READ_PART = 0x2D
     READ_MORE = 0x2E
@@ -148,6 +151,8 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.STATS_QUERY: request_pb2.StatsQuery,
         _T.RECORDING_REQUEST: recording_pb2.RecordingRequest,
         _T.RECORDING_REPLY: recording_pb2.RecordingReply,
+        _T.FETCH_REQUEST: fetch_pb2.FetchRequest,
+        _T.FETCH_REPLY: fetch_pb2.FetchReply,
         _T.HEARTBEAT: market_pb2.Heartbeat,
         _T.READ_REQUEST: read_pb2.ReadRequest,
         _T.READ_PART: read_pb2.ReadPart,
@@ -177,6 +182,7 @@ _REQUESTS = (
     _T.SYMBOL_QUERY,
     _T.STATS_QUERY,
     _T.RECORDING_REQUEST,
+    _T.FETCH_REQUEST,
 )
 _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
     {
@@ -192,6 +198,7 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
             _T.REPLAY_RESPONSE,
             _T.SYMBOL_REPLY,
             _T.RECORDING_REPLY,
+            _T.FETCH_REPLY,
         ),
         Channel.MARKET_DATA: (*_PUBLISHED, _T.REFUSAL),
         Channel.FAST_PATH: _FEED_TYPE_IDS,

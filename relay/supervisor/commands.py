@@ -46,6 +46,7 @@ from relay.supervisor.status_page import (
     describe_parts,
     disk_lines,
     is_working,
+    part_warnings,
     recent_crash_lines,
     status_tables,
     verdict,
@@ -268,7 +269,7 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
     elif disk is None:
         click.echo(f"not ok: {_not_running_message(folder, overrides['data_folder'], config)}")
     else:
-        warnings = list(filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))))
+        warnings = list(filter(None, (disk.warning, *(text for part in parts for text in part_warnings(part)))))
         click.echo(verdict(parts, warnings, is_disk_full=disk.is_full))
         if is_restarting:
             click.echo("a restart is replacing the parts one at a time; each is not ready during its turn")

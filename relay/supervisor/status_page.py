@@ -16,7 +16,7 @@ from rich.table import Table
 
 from relay.access.redaction import escape_control_codes
 from relay.disk.usage import LOG_FOLDERS, DiskState
-from relay.model.periods import DAY_NS
+from relay.model.periods import DAY_NS, format_duration
 from relay.model.times import format_ns
 from relay.observability.memory import tree_memory_bytes
 from relay.supervisor.children import get_json
@@ -28,19 +28,28 @@ __all__ = [
     "describe_parts",
     "disk_lines",
     "is_working",
+    "part_warnings",
     "query_errors",
     "recent_crash_lines",
     "status_tables",
     "verdict",
 ]
 
-_STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings", "log_failure")
+_STATUS_FIELDS = (
+    "queries",
+    "tickers",
+    "cluster",
+    "warnings",
+    "failing_recordings",
+    "log_failure",
+    "missing_market_lists",
+    "outdated_market_lists",
+)
 _NO_STATUS_PAGE = (403, 404)
 """HTTP statuses that mean that a process has no status page, like the simulation and the web server.
 
 Behind a proxy, the web server answers 403 to all but its health check.
 """
-_SECONDS_SHOWN_MAX = 120
 _FOLDERS_SHOWN = 4
 _DEATH_SHOWN_NS = DAY_NS
 _CONTENTS = {
@@ -153,7 +162,7 @@ def _queries_table(parts: Iterable[Mapping[str, Any]], *, shows_all: bool) -> Ta
 def _format_lag(query: Mapping[str, Any]) -> str:
     """Describe a job's lag: its newest stored row's age, and its backlog, since age alone may mean a quiet topic."""
     age_s = query.get("newest_age_seconds")
-    age = "unknown" if age_s is None else _format_duration(age_s)
+    age = "unknown" if age_s is None else format_duration(age_s)
     waiting = query.get("waiting")
     if waiting is None:
         return age
@@ -161,13 +170,6 @@ def _format_lag(query: Mapping[str, Any]) -> str:
         return "nothing waits" if age_s is None else f"{age}; nothing waits"
     text = f"{age}; {waiting:,} records wait"
     return f"[red]{text}[/red]" if query.get("is_behind") else text
-
-
-def _format_duration(seconds: int) -> str:
-    if seconds < _SECONDS_SHOWN_MAX:
-        return f"{seconds} s"
-    hours, minutes = divmod(seconds // 60, 60)
-    return f"{hours} h {minutes} min" if hours else f"{minutes} min"
 
 
 def recent_crash_lines(parts: Iterable[Mapping[str, Any]], now_ns: int) -> list[str]:
@@ -194,6 +196,16 @@ def disk_lines(folder: Path, disk: DiskState, sizes: Mapping[str, int], growth: 
     if disk.budget is not None and disk.budget.raw_bytes_max == 0:
         lines.append("  the budget leaves no room for raw messages, so none are kept")
     return lines
+
+
+def part_warnings(part: Mapping[str, Any]) -> list[str]:
+    """Return a process's own warnings, and why market lists cannot be fetched."""
+    warnings = list(part.get("warnings", ()))
+    for exchange, reason in part.get("missing_market_lists", {}).items():
+        warnings.append(f"{exchange} has no market list: {escape_control_codes(reason)}")
+    for exchange, reason in part.get("outdated_market_lists", {}).items():
+        warnings.append(f"the market list of {exchange} could not be renewed: {escape_control_codes(reason)}")
+    return warnings
 
 
 def is_working(part: Mapping[str, Any]) -> bool:
@@ -225,6 +237,8 @@ def _fault_descriptions(part: Mapping[str, Any]) -> list[str]:
         faults.append(escape_control_codes(failure))
     if recordings := {one["name"] for one in part.get("failing_recordings", ())}:
         faults.append(f"failing recordings: {len(recordings)}")
+    if exchanges := part.get("missing_market_lists"):
+        faults.append(f"no market list: {', '.join(exchanges)}")
     if feeds := count_failing_feeds(part):
         faults.append(f"failing feeds: {feeds}")
     return faults

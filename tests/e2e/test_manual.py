@@ -26,6 +26,7 @@ PAGES = (
     "docs/events.md",
     "docs/research.md",
     "docs/recordings.md",
+    "docs/fetches.md",
 )
 
 

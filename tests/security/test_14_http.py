@@ -217,3 +217,16 @@ def test_the_page_shows_an_administrator_every_recording_and_tells_them_of_stall
     for name in (BTC, ETH):
         assert web.delete("/api/recordings", params={"name": name}, headers=root).status_code == 204
     assert not relay.client(key).recordings.list()
+
+
+def test_the_page_shows_and_cancels_a_fetch_only_for_its_owner_and_an_administrator(web, root, relay, new_user):
+    client = relay.client(relay.user())
+    client.recordings.add(BTC, since="2024-01-01")
+    [fetch] = client.fetches.list()
+    stranger = new_user("stranger")
+    assert web.get("/api/fetches", headers=stranger).json() == []
+    assert web.delete("/api/fetches", params={"name": fetch.fetch_id}, headers=stranger).status_code == 404
+    assert relay.client(relay.user()).fetches.cancel(fetch) == []
+    assert web.delete("/api/fetches", params={"name": fetch.fetch_id}, headers=root).status_code == 204
+    assert client.recordings.list()[0].since is None
+    client.recordings.remove(BTC)

@@ -18,7 +18,7 @@ from relay.model.periods import SECOND_NS, align_down_ns
 from relay.model.ranges import Range, to_wire
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
-from relay.protocol.v1 import market_pb2, recording_pb2, request_pb2, trigger_pb2
+from relay.protocol.v1 import fetch_pb2, market_pb2, recording_pb2, request_pb2, trigger_pb2
 from relay.tables.catalog import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS
@@ -129,6 +129,7 @@ class ScriptedManager:
     repairs: Callable[[request_pb2.ReplayRequest], request_pb2.ReplayResponse] | None = None
     triggers: Callable[[trigger_pb2.CEPTriggerRequest], object] | None = None
     recordings: Callable[[recording_pb2.RecordingRequest], recording_pb2.RecordingReply] | None = None
+    fetches: Callable[[fetch_pb2.FetchRequest], fetch_pb2.FetchReply] = lambda _: fetch_pb2.FetchReply()
 
     def __post_init__(self) -> None:
         self.hold = threading.Event()
@@ -205,6 +206,8 @@ class ScriptedManager:
                 return self.triggers(message)
             case recording_pb2.RecordingRequest() if self.recordings is not None:
                 return self.recordings(message)
+            case fetch_pb2.FetchRequest():
+                return self.fetches(message)
             case request_pb2.ReplayRequest() if self.repairs is not None:
                 return self.repairs(message)
         raise AssertionError(f"unexpected {message}")

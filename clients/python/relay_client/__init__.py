@@ -78,6 +78,7 @@ from relay_client.values.feed_events import (
     Skipped,
     StateChanged,
 )
+from relay_client.values.fetch import Fetch
 from relay_client.values.recording import HoleTotal, Recording, RecordingHole, RecordingProblem
 from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics, TickerStatistics, UsdRate
@@ -127,6 +128,7 @@ __all__ = [
     "FeedEvent",
     "FeedItem",
     "FeedState",
+    "Fetch",
     "Funding",
     "Gap",
     "Histories",

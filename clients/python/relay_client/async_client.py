@@ -25,6 +25,7 @@ from relay_client.common.settings import ClientSettings, Encoding, Idle, Transpo
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import AsyncEventCalls
+from relay_client.fetches.api import AsyncFetches
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.core import Item
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Policy, SubscriptionPlan, TopicsLike, new_plan
@@ -104,6 +105,11 @@ class AsyncClient(
     def recordings(self) -> AsyncRecordings:
         """Standing recordings; see :attr:`relay_client.Client.recordings`."""
         return AsyncRecordings(self, self._context)
+
+    @property
+    def fetches(self) -> AsyncFetches:
+        """The running and waiting fetches; see :attr:`relay_client.Client.fetches`."""
+        return AsyncFetches(self, self._context)
 
     async def inventory(
         self,

@@ -23,6 +23,7 @@ from relay_client.common.settings import ClientSettings, Encoding, Idle, Transpo
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import EventCalls
+from relay_client.fetches.api import Fetches
 from relay_client.live.core import Item
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Policy, SubscriptionPlan, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
@@ -110,6 +111,11 @@ class Client(AssetCalls, BarCalls, BookCalls, ContractCalls, FetchCalls, StoredC
     def recordings(self) -> Recordings:
         """Standing recordings: ``add``, ``list``, ``remove`` and ``completeness``."""
         return Recordings(self, self._context)
+
+    @property
+    def fetches(self) -> Fetches:
+        """The running and waiting fetches: ``list`` and ``cancel``."""
+        return Fetches(self, self._context)
 
     def inventory(
         self,

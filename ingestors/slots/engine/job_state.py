@@ -53,11 +53,16 @@ class JobResult:
 
 @dataclass(frozen=True, slots=True)
 class ExchangeSlots:
-    """How many jobs of an exchange may run at once; one realtime job is one ticker."""
+    """How many jobs of an exchange may run at once; one realtime job is one ticker.
+
+    Attributes:
+        reserved_slots: further slots for fetches, which the broker uses so that no priority waits behind another.
+    """
 
     exchange: str
     historical_slots: int
     realtime_slots: int = 0
+    reserved_slots: int = 0
 
 
 @dataclass(slots=True)
@@ -71,12 +76,17 @@ class WorkerSlot:
 
     slot_id: int
     exchange: str
-    is_realtime: bool = False
+    slot_type: work_pb2.WorkerReady.SlotType
     offer_sequence: int = 1
     job: JobKey | None = None
     offered_ns: int | None = None
     first_offered_ns: int | None = None
     is_retired: bool = False
+
+    @property
+    def is_realtime(self) -> bool:
+        """Whether it runs feeds."""
+        return self.slot_type == work_pb2.WorkerReady.REALTIME
 
     def renew(self) -> None:
         """Free the slot, and start a new offer."""
@@ -97,6 +107,7 @@ class RunningJob:
         rows, covered: what the log has acknowledged.
         logged: a realtime job's position up to which all trades are logged or declared unfillable.
         notice: why a job is slow, or why a feed receives nothing.
+        waits_for, downloaded_bytes: what holds back a fetch's next request, and how much it has got from archives.
         faults_reported: how many notices were sent early since the feed last worked.
         log_error: why the event log refuses a feed's records.
         has_changed: its next heartbeat differs from the last one in more than its progress.
@@ -122,6 +133,8 @@ class RunningJob:
     is_realtime: bool = False
     logged: LoggedPosition = NOT_LOGGED
     notice: str = ""
+    waits_for: str = ""
+    downloaded_bytes: int = 0
     faults_reported: int = 0
     log_error: str = ""
     has_changed: bool = True

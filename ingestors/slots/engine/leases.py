@@ -228,6 +228,16 @@ class SlotEngine:
         job.notice = text
         job.log_error = log_error
 
+    def on_activity(self, key: JobKey, *, waits_for: str, downloaded_bytes: int) -> None:
+        """Record what a fetch is doing between its rows, for its next heartbeat."""
+        if (job := self._jobs.get(key)) is None:
+            return
+        # The first heartbeat is sent early, because a caller's timeout may be shorter than its interval.
+        if waits_for and job.heartbeat_ns == job.previous_heartbeat_ns:
+            self._reports.mark_due_now(job)
+        job.waits_for = waits_for
+        job.downloaded_bytes = downloaded_bytes
+
     def on_shadow_buffering(self, key: JobKey, from_ns: int | None) -> None:
         """Record from when a shadow holds messages; None if it is not ready."""
         if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
@@ -666,7 +676,7 @@ class SlotEngine:
     def _offer(self, slot: WorkerSlot) -> work_pb2.WorkerReady:
         return work_pb2.WorkerReady(
             exchange=slot.exchange,
-            slot_type=work_pb2.WorkerReady.REALTIME if slot.is_realtime else work_pb2.WorkerReady.HISTORICAL,
+            slot_type=slot.slot_type,
             takes_over=slot.is_realtime,
             ingestor_id=self._ingestor_id,
             ingestor_epoch=self._ingestor_epoch,

@@ -181,6 +181,8 @@ def build_heartbeat(job: RunningJob, now_ns: int) -> work_pb2.WorkHeartbeat:
         attempt=job.key.attempt,
         progress_rows=job.rows,
         notice=job.notice,
+        waits_for=job.waits_for,
+        downloaded_bytes=job.downloaded_bytes,
         last_event_at=job.last_event_ns,
         covered=to_wire(job.covered),
         last_logged_trade_id=job.logged.trade_id,

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from ingestors.slots.engine.job_state import ExchangeSlots, JobKey, WorkerSlot
+from relay.protocol.v1.work_pb2 import WorkerReady
 
 __all__ = ["LIVE_OFFERS_MAX", "OFFERS_MAX", "SlotTable"]
 
@@ -23,14 +24,19 @@ class _SlotGroup:
         taken: how many were taken since one was last released, or an offer had to be repeated.
     """
 
+    slot_type: WorkerReady.SlotType
     wanted: int = 0
     taken: int = 0
     free: dict[int, WorkerSlot] = field(default_factory=dict)
     busy: dict[int, WorkerSlot] = field(default_factory=dict)
 
     @property
-    def live_offers(self) -> int:
-        """How many live slots are on offer: more while many feeds start, since each batch takes a round trip."""
+    def offers(self) -> int:
+        """How many free slots are on offer: more live ones while many feeds start, since a batch takes a round trip."""
+        if self.slot_type == WorkerReady.HISTORICAL:
+            return self.wanted
+        if self.slot_type == WorkerReady.RESERVED:
+            return 1
         return min(max(LIVE_OFFERS_MAX, self.taken // LIVE_OFFERS_MAX), OFFERS_MAX)
 
 
@@ -45,8 +51,9 @@ class SlotTable:
 
     def __init__(self, slots: Iterable[ExchangeSlots]) -> None:
         self._slots: dict[int, WorkerSlot] = {}
-        self._kinds: dict[tuple[str, bool], _SlotGroup] = {}
+        self._kinds: dict[tuple[str, int], _SlotGroup] = {}
         self._released: dict[int, WorkerSlot] = {}
+        self._reserved_counts: dict[str, int] = {}
         self._next_slot_id = 0
         self._parked_until_ns: dict[str, int] = {}
         for wanted in slots:
@@ -54,8 +61,9 @@ class SlotTable:
 
     @property
     def free(self) -> int:
-        """The number of slots without a job."""
-        return sum(group.wanted - len(group.busy) for group in self._kinds.values())
+        """The number of slots without a job, apart from the reserved ones."""
+        groups = (group for group in self._kinds.values() if group.slot_type != WorkerReady.RESERVED)
+        return sum(group.wanted - len(group.busy) for group in groups)
 
     def count_slots_in_group(self, slot: WorkerSlot) -> int:
         """Return how many slots of this one's exchange and type there are, busy or free."""
@@ -120,9 +128,9 @@ class SlotTable:
                 if slot.exchange == exchange and slot.job is None:
                     slot.renew()
         offered = dict(self._released)
-        for (exchange, is_realtime), group in self._kinds.items():
-            self._make_slots(exchange, is_realtime=is_realtime)
-            offered.update(islice(group.free.items(), group.live_offers if is_realtime else None))
+        for (exchange, _), group in self._kinds.items():
+            self._make_slots(exchange, group)
+            offered.update(islice(group.free.items(), group.offers))
         due = [
             slot
             for slot in offered.values()
@@ -141,16 +149,19 @@ class SlotTable:
 
     def resize(self, wanted: ExchangeSlots) -> None:
         """Make as many slots of an exchange as wanted; a running job is never taken away."""
-        self._resize(wanted.exchange, wanted.historical_slots, is_realtime=False)
-        self._resize(wanted.exchange, wanted.realtime_slots, is_realtime=True)
+        self._resize(wanted.exchange, wanted.historical_slots, WorkerReady.HISTORICAL)
+        self._resize(wanted.exchange, wanted.realtime_slots, WorkerReady.REALTIME)
+        # The broker's messages do not name reserved slots, so their first count lasts.
+        reserved = self._reserved_counts.setdefault(wanted.exchange, wanted.reserved_slots)
+        self._resize(wanted.exchange, reserved if wanted.historical_slots else 0, WorkerReady.RESERVED)
 
     def _group_of(self, slot: WorkerSlot) -> _SlotGroup:
-        return self._kinds[slot.exchange, slot.is_realtime]
+        return self._kinds[slot.exchange, slot.slot_type]
 
-    def _resize(self, exchange: str, count: int, *, is_realtime: bool) -> None:
-        group = self._kinds.setdefault((exchange, is_realtime), _SlotGroup())
+    def _resize(self, exchange: str, count: int, slot_type: WorkerReady.SlotType) -> None:
+        group = self._kinds.setdefault((exchange, slot_type), _SlotGroup(slot_type))
         group.wanted = count
-        self._make_slots(exchange, is_realtime=is_realtime)
+        self._make_slots(exchange, group)
         slots = [*group.free.values(), *group.busy.values()]
         for slot in slots[: max(0, len(slots) - count)]:
             if slot.job is None:
@@ -161,11 +172,10 @@ class SlotTable:
                 del group.busy[slot.slot_id]
                 slot.is_retired = True
 
-    def _make_slots(self, exchange: str, *, is_realtime: bool) -> None:
-        group = self._kinds[exchange, is_realtime]
+    def _make_slots(self, exchange: str, group: _SlotGroup) -> None:
         free = group.wanted - len(group.busy)
-        for _ in range((min(free, group.live_offers) if is_realtime else free) - len(group.free)):
-            slot = WorkerSlot(self._next_slot_id, exchange, is_realtime)
+        for _ in range(min(free, group.offers) - len(group.free)):
+            slot = WorkerSlot(self._next_slot_id, exchange, group.slot_type)
             self._slots[slot.slot_id] = slot
             group.free[slot.slot_id] = slot
             self._next_slot_id += 1

@@ -6,7 +6,7 @@ DataRequest is sent. Specification: ``proto/spec/0006-work.md``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from relay.manager.engine.fair_queue import FairQueue
@@ -16,6 +16,7 @@ from relay.manager.engine.placement import LiveFeed, Placement
 from relay.manager.engine.slots import Slot, SlotKey, SlotRegistry, SlotState
 from relay.model.periods import SECOND_NS
 from relay.protocol.deadlines import LEASE_NS
+from relay.protocol.fetches import RUNNING_MIN, FetchPriority
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["Attempt", "Broker", "BrokerLimits", "Lease", "OfferResult"]
@@ -26,6 +27,8 @@ _INGESTORS_MAX = 4_096
 
 Attempt = tuple[str, int]
 """(job_id, attempt)."""
+_QueueKey = tuple[FetchPriority, str, int]
+"""(priority, exchange, slot type)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +80,11 @@ class Broker:
         self._limits = limits
         self._slots = SlotRegistry()
         self._leases = LeaseTable()
-        self._queues: dict[tuple[str, int], FairQueue] = {}
-        self._queue_of: dict[str, tuple[str, int]] = {}
+        self._queues: dict[_QueueKey, FairQueue] = {}
+        """Sorted, so that a free slot goes to the highest priority."""
+        self._queue_of: dict[str, _QueueKey] = {}
+        self._fetching: dict[str, dict[str, FetchPriority]] = {}
+        """The running fetches, by exchange and job id."""
         self._feeds: dict[str, LiveFeed] = {}
         """The feed of each queued live job, by job id."""
         self._has_room: dict[str, bool] = {}
@@ -120,21 +126,33 @@ class Broker:
         client_id: str,
         created_ns: int,
         not_before_ns: int = 0,
-        is_background: bool = False,
+        priority: FetchPriority = FetchPriority.REQUEST,
         feed: LiveFeed | None = None,
     ) -> None:
         """Let a job wait for a slot; ``attempt`` is the number that its next attempt gets."""
         if feed is not None:
             self._feeds[job_id] = feed
-        self._queue_of[job_id] = key = (exchange, slot_type)
-        self._queues.setdefault(key, FairQueue()).push(
+        self._register(job_id, (priority, exchange, slot_type)).push(
             job_id,
             attempt=attempt,
             client_id=client_id,
             created_ns=created_ns,
             not_before_ns=not_before_ns,
-            is_background=is_background,
         )
+
+    def _register(self, job_id: str, key: _QueueKey) -> FairQueue:
+        self._queue_of[job_id] = key
+        if key not in self._queues:
+            self._queues = dict(sorted((self._queues | {key: FairQueue()}).items()))
+        return self._queues[key]
+
+    def running_fetches(self, exchange: str) -> Mapping[str, FetchPriority]:
+        """Return the priority of each job that is fetching from an exchange, the longest running first."""
+        return self._fetching.get(exchange, {})
+
+    def count_ahead(self, job_id: str) -> int:
+        """Return how many waiting jobs of its priority get a slot before this one."""
+        return self._queues[self._queue_of[job_id]].count_ahead(job_id) if job_id in self._queue_of else 0
 
     def withdraw(self, job_id: str, *, now_ns: int) -> Lease | None:
         """Remove an ended job from the queue.
@@ -321,10 +339,12 @@ class Broker:
     def assign(self, now_ns: int) -> list[tuple[Lease, Assignment]]:
         """Match waiting jobs with free slots; every pair is a new lease and a consumed offer."""
         made: list[tuple[Lease, Assignment]] = []
-        for (exchange, slot_type), queue in self._queues.items():
+        for (priority, exchange, slot_type), queue in self._queues.items():
             while (entry := queue.peek(now_ns)) is not None:
                 feed = self._feeds.get(entry.job_id)
-                if feed is None or feed.has_failed:
+                if slot_type == work_pb2.WorkerReady.HISTORICAL:
+                    slot = self._slot_for_fetch(exchange, priority, now_ns=now_ns)
+                elif feed is None or feed.has_failed:
                     slot = next(self._slots.usable_slots(exchange, slot_type, now_ns=now_ns), None)
                 else:
                     slot = self._best_slot_for_feed(feed, exchange, lambda _: True, now_ns=now_ns)
@@ -338,6 +358,14 @@ class Broker:
             if slot_type == work_pb2.WorkerReady.REALTIME:
                 self._has_room[exchange] = bool(queue) and len(queue) <= self._free_live_count(exchange)
         return made
+
+    def _slot_for_fetch(self, exchange: str, priority: FetchPriority, *, now_ns: int) -> Slot | None:
+        """Return a free slot for fetches, or a reserved one if too few fetches of this priority are running."""
+        slot = next(self._slots.usable_slots(exchange, work_pb2.WorkerReady.HISTORICAL, now_ns=now_ns), None)
+        running = sum(one is priority for one in self.running_fetches(exchange).values())
+        if slot is not None or running >= RUNNING_MIN[priority]:
+            return slot
+        return next(self._slots.usable_slots(exchange, work_pb2.WorkerReady.RESERVED, now_ns=now_ns), None)
 
     def has_room_for_feeds(self, exchange: str) -> bool:
         """Return whether the ingestors that run feeds had a slot for each queued one at the last :meth:`assign`."""
@@ -385,9 +413,18 @@ class Broker:
         return lease
 
     def restore(
-        self, job_id: str, attempt: int, assignment: Assignment, *, now_ns: int, feed: LiveFeed | None = None
+        self,
+        job_id: str,
+        attempt: int,
+        assignment: Assignment,
+        *,
+        now_ns: int,
+        feed: LiveFeed | None = None,
+        priority: FetchPriority | None = None,
     ) -> None:
         """Give a stored attempt a new lease after the manager's restart, so that its ingestor has time to report."""
+        if priority is not None:
+            self._register(job_id, (priority, assignment.exchange, work_pb2.WorkerReady.HISTORICAL))
         self._epochs[assignment.ingestor_id] = assignment.ingestor_epoch
         self._grant_lease(job_id, attempt, Slot(assignment, (), SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
 
@@ -413,6 +450,9 @@ class Broker:
             offer = slot.assignment
             self._placement.add(job_id, feed, offer)
             self._placement.on_taken(offer, slot_count=self._slots.reported_count(offer), now_ns=now_ns)
+        elif job_id in self._queue_of:
+            priority, exchange, _ = self._queue_of[job_id]
+            self._fetching.setdefault(exchange, {})[job_id] = priority
         lease = Lease(job_id, attempt, slot.key, slot.route, now_ns + self._limits.lease_ns)
         self._leases.put(lease)
         self._slots.put(
@@ -434,6 +474,8 @@ class Broker:
 
     def _release_lease(self, job_id: str) -> Lease:
         self._placement.remove(job_id)
+        for running in self._fetching.values():
+            running.pop(job_id, None)
         return self._leases.pop(job_id)
 
     def _end_lease_as_lapsed(self, lease: Lease, *, now_ns: int) -> Lease:

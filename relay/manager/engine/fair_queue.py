@@ -7,8 +7,6 @@ from dataclasses import dataclass, field
 
 __all__ = ["FairQueue", "QueueEntry"]
 
-_BACKGROUND_TAG = 2**63
-
 
 @dataclass(frozen=True, slots=True, order=True)
 class QueueEntry:
@@ -50,10 +48,9 @@ class FairQueue:
         client_id: str,
         created_ns: int,
         not_before_ns: int = 0,
-        is_background: bool = False,
     ) -> None:
-        """Add a job, or put it back. Background jobs are served only when no other is due."""
-        tag = _BACKGROUND_TAG if is_background else self._tags.get(job_id)
+        """Add a job, or put it back."""
+        tag = self._tags.get(job_id)
         if tag is None:
             tag = max(self._served_tag, self._client_tags.get(client_id, 0)) + 1
             self._tags[job_id] = self._client_tags[client_id] = tag
@@ -75,9 +72,13 @@ class FairQueue:
         if entry is not None:
             heapq.heappop(self._ready)
             del self._entries[entry.job_id]
-            if entry.tag != _BACKGROUND_TAG:
-                self._served_tag = max(self._served_tag, entry.tag)
+            self._served_tag = max(self._served_tag, entry.tag)
         return entry
+
+    def count_ahead(self, job_id: str) -> int:
+        """Return how many jobs are served before this one."""
+        own = self._entries.get(job_id)
+        return 0 if own is None else sum(entry.tag < own.tag for entry in self._entries.values())
 
     def remove(self, job_id: str) -> bool:
         """Take a job out (its heap entry is skipped later)."""

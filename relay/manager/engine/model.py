@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from relay.model.kinds.registry import KINDS, TICK
-from relay.model.periods import SECOND_NS
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range
+from relay.protocol.fetches import FetchPriority
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import Recording
 
@@ -32,6 +33,7 @@ __all__ = [
 NOTHING = Range(0, 0)
 Route = tuple[bytes, ...]
 """The routing frames of a peer, echoed unchanged; empty if the peer has not been heard since the start."""
+_SHORT_ROWS_MAX = 5_000
 
 
 class JobKind(StrEnum):
@@ -123,6 +125,7 @@ class Job:
         partial_code: why a successful SYMBOLS job lacks a market segment. Never stored.
         data_kind: the data kind to fetch, for PAST and PAST_COST.
         expected_ns: for PAST, when a source is expected to publish more of the missing time. Never stored.
+        is_repair: it fetches time that a recorded feed has missed. Never stored.
     """
 
     job_id: str
@@ -157,6 +160,7 @@ class Job:
     partial_code: str = ""
     data_kind: str = ""
     expected_ns: int = 0
+    is_repair: bool = False
 
     @property
     def bars(self) -> int:
@@ -182,6 +186,21 @@ class Job:
     def is_refetch(self) -> bool:
         """Whether the manager started it. No client waits for it, so it runs at low priority."""
         return self.refetch_round > 0
+
+    @property
+    def priority(self) -> FetchPriority:
+        """Its priority, by who wants it and how long it will probably take."""
+        if self.is_repair:
+            return FetchPriority.REPAIR
+        if self.ends_on_completion:
+            return FetchPriority.REQUEST
+        is_dense = self.data_kind in KINDS and not KINDS[self.data_kind].no_feed
+        # Any range of a book needs a whole day's file.
+        is_long = self.data_kind == BOOK.name or (is_dense and self.fetch.end_ns - self.fetch.start_ns > HOUR_NS)
+        if self.is_refetch:
+            return FetchPriority.BACKFILL if is_long else FetchPriority.UPDATE
+        rows = min(self.bars, self.limit or self.bars)
+        return FetchPriority.LONG_REQUEST if is_long or rows > _SHORT_ROWS_MAX else FetchPriority.REQUEST
 
 
 @dataclass(frozen=True, slots=True)

@@ -187,6 +187,10 @@ class SlotRegistry:
         key = (ingestor_id, exchange)
         self._parked[key] = max(until_ns, self._parked.get(key, 0))
 
+    def banned_until_ns(self, exchange: str) -> int:
+        """Return when the first of an exchange's bans ends; 0 if it has banned no ingestor."""
+        return min((until_ns for (_, name), until_ns in self._parked.items() if name == exchange), default=0)
+
     def park_slot(self, key: SlotKey, *, until_ns: int) -> None:
         """Do not use this slot before a time."""
         slot = self._slots.get(key)

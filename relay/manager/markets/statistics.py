@@ -162,15 +162,7 @@ class StatisticsService:
         for waiting in before:
             is_late = is_due(waiting.until_ns, now_ns=now_ns, most_ns=self._rules.wait_ns)
             (late if is_late else self._waiting).append(waiting)
-        commands: list[Command] = [
-            _refusal_reply(
-                w.routing,
-                _Response.UNAVAILABLE,
-                ErrorCode.UNAVAILABLE,
-                f"the 24 h statistics of {w.exchange} are being fetched; ask again",
-            )
-            for w in late
-        ]
+        commands: list[Command] = [self._still_fetching_reply(waiting, now_ns) for waiting in late]
         if self._read is None or not is_due(self._next_poll_ns, now_ns=now_ns, most_ns=_POLL_NS):
             return commands
         self._next_poll_ns = now_ns + _POLL_NS
@@ -182,6 +174,12 @@ class StatisticsService:
         for exchange in self._schedule.due(served - self._unread.keys(), now_ns=now_ns):
             commands += self._fetch(exchange, now_ns=now_ns)
         return commands
+
+    def _still_fetching_reply(self, waiting: _WaitingQuery, now_ns: int) -> SendReply:
+        text = f"the 24 h statistics of {waiting.exchange} are being fetched; ask again"
+        if wait := self._table.exchange_fetch_status(JobKind.STATISTICS, waiting.exchange, now_ns=now_ns):
+            text += f"; {wait}"
+        return _refusal_reply(waiting.routing, _Response.UNAVAILABLE, ErrorCode.UNAVAILABLE, text)
 
     def _fetch(self, exchange: str, *, now_ns: int) -> list[Command]:
         if exchange in self._fetched:

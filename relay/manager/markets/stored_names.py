@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 import structlog
 
@@ -38,6 +38,11 @@ class StoredNames:
         self._started_ns = now_ns
         self._has_answer = False
         self._has_failed = False
+
+    @property
+    def exchanges(self) -> Collection[str]:
+        """The exchanges that have a stored market."""
+        return self._names.keys()
 
     def blocks_dispatch(self, now_ns: int) -> bool:
         """Return whether jobs must wait for the first read. The wait is short: live data do not need the tables."""

@@ -25,6 +25,8 @@ _ARRIVAL_NS = 600 * SECOND_NS
 """The longest wait for fetched markets to reach the table. It is bounded because some may never arrive."""
 _FULL_LIST_WAIT_NS = 30 * SECOND_NS
 """The longest wait for the rest of a list, once a search has results."""
+_OVERDUE_NS = 30 * SECOND_NS
+"""A fetch that takes longer is reported, because its retries may go on for minutes."""
 
 
 class SymbolService:
@@ -87,6 +89,18 @@ class SymbolService:
             is_partial = job.partial_code not in ("", ErrorCode.BLOCKED)
             self._schedule.answered(job.exchange, is_partial=is_partial, now_ns=now_ns)
 
+    def failures(self, served: Collection[str], *, now_ns: int) -> dict[str, str]:
+        """Return the served exchanges whose last fetch has failed or is overdue, each with the reason."""
+        failures = {}
+        for exchange in sorted(served):
+            last = self._last_jobs.get(exchange)
+            running = self._table.exchange_fetch(JobKind.SYMBOLS, exchange)
+            if last is not None and last.error_code:
+                failures[exchange] = f"{last.error_code}: {last.error_message}"
+            elif running is not None and now_ns - running.created_ns >= _OVERDUE_NS:
+                failures[exchange] = self._table.status_text(running, "", now_ns=now_ns) or "no answer has come"
+        return failures
+
     def ask(self, query: request_pb2.SymbolQuery, routing: Route) -> SymbolsLookup | SendReply:
         """Return the table read for a query, or an error reply if the query is invalid."""
         asked = request_pb2.SymbolQuery()
@@ -134,6 +148,10 @@ class SymbolService:
                 self._requested.add(exchange)
                 commands += self._fetch(exchange, now_ns=now_ns)
         text = f"symbols of {', '.join(exchanges) or 'no exchange'} are being fetched; ask again in a few seconds"
+        if last is not None and last.error_code:
+            text += f"; the last fetch has failed: {last.error_message}"
+        elif wait := self._table.exchange_fetch_status(JobKind.SYMBOLS, question.exchange, now_ns=now_ns):
+            text += f"; {wait}"
         return [*commands, _reply(question.routing, _Reply.PENDING, "", text)]
 
     def fail(self, failed: FailedLookup) -> list[Command]:
@@ -221,7 +239,7 @@ class SymbolService:
         return known_ns is not None and now_ns - known_ns < self._schedule.every_ns + _ARRIVAL_NS
 
     def _is_fetch_running(self, exchange: str) -> bool:
-        return any(j.kind is JobKind.SYMBOLS and j.exchange == exchange for j in self._table.jobs.values())
+        return self._table.exchange_fetch(JobKind.SYMBOLS, exchange) is not None
 
     def _fetch(self, exchange: str, *, now_ns: int) -> list[Command]:
         if not self._is_due(exchange, now_ns=now_ns):

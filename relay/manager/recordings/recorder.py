@@ -10,7 +10,8 @@ import structlog
 
 from relay.errors import PeerError, RelayError
 from relay.manager.engine.commands import Command, EndJob, SaveRecording, SendReply
-from relay.manager.engine.model import JobKind, Route
+from relay.manager.engine.model import Job, JobKind, Route
+from relay.manager.recordings.engine.backfills import Backfill, unfinished_backfills
 from relay.manager.recordings.engine.change_notices import ChangeNotices
 from relay.manager.recordings.engine.lost_time import LostTimeNotifier
 from relay.manager.recordings.engine.reconciler import FeedVersions, Reconciler
@@ -24,7 +25,7 @@ from relay.manager.workers import SerialQueue
 from relay.model.periods import DAY_SECONDS, HOUR_NS, SECOND_NS, align_down_ns
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
-from relay.protocol.recordings import live_kinds
+from relay.protocol.recordings import live_kinds, set_series_since, since_by_series
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
 from relay.protocol.v1.request_pb2 import SubmitResponse
@@ -177,18 +178,39 @@ class Recorder:
                 commands = [saved]
             elif request.action == RecordingRequest.REMOVE:
                 entries, commands = self.recordings.remove(asked.name, asked.owner_mark)
+                commands += self.cancel_unwanted(entries, now_ns=now_ns)
             else:
                 raise PeerError(f"expected action 0 LIST, 1 ADD or 2 REMOVE, got {request.action}")
         except PeerError as error:
             refusal = SubmitResponse(status=SubmitResponse.INVALID, error_code=error.code, error_message=str(error))
             return [SendReply(routing, refusal)]
         if commands:
-            self._version = self._version + 1
-            self._read_due_ns = 0
-            self.recordings.resolve(self._markets, self._ended)
-            added = entries if request.action == RecordingRequest.ADD else []
-            self._reconciler.changed(added, has_entries=bool(self.recordings.entries))
+            self._on_changed(entries if request.action == RecordingRequest.ADD else [])
         return [*commands, SendReply(routing, self._build_reply_page(request, entries, now_ns))]
+
+    def backfills(self, jobs: Iterable[Job], owner_mark: str) -> list[Backfill]:
+        """Return a user's unfinished back-fills, each with those of ``jobs`` that belong to it."""
+        return list(unfinished_backfills(self.recordings.find("", owner_mark), jobs, self._reconciler.series_holes))
+
+    def cancel_backfills(self, backfills: Iterable[Backfill], *, now_ns: int) -> list[Command]:
+        """Take the past out of recordings, which would otherwise fetch it again, and cancel its jobs."""
+        entries = {}
+        for backfill in backfills:
+            recording = backfill.entry.recording
+            set_series_since(recording, since_by_series(recording) | {(backfill.kind, backfill.period_seconds): 0})
+            entries[backfill.entry.key] = backfill.entry
+        self._on_changed([])
+        return [*map(RecordingEntry.saved, entries.values()), *self.cancel_unwanted(entries.values(), now_ns=now_ns)]
+
+    def cancel_unwanted(self, former: Iterable[RecordingEntry], *, now_ns: int) -> list[Command]:
+        """Cancel the jobs of recordings that were removed or changed, unless a present recording requires them."""
+        return self._reconciler.cancel_unwanted(list(former), self.recordings.entries.values(), now_ns=now_ns)
+
+    def _on_changed(self, added: Iterable[RecordingEntry]) -> None:
+        self._version = self._version + 1
+        self._read_due_ns = 0
+        self.recordings.resolve(self._markets, self._ended)
+        self._reconciler.changed(added, has_entries=bool(self.recordings.entries))
 
     def tick(self, now_ns: int) -> list[Command]:
         """Start the reads and the jobs that are due."""

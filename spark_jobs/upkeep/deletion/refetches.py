@@ -10,7 +10,7 @@ from typing import Any
 from relay.config.forms import split_endpoints
 from relay.model.contracts import matches_market
 from relay.protocol.envelope import EnvelopeError, decode, encode
-from relay.protocol.recordings import recorded_series, series_added_ns
+from relay.protocol.recordings import recorded_series, series_added_ns, series_since_ns
 from relay.protocol.registry import Channel
 from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest
 from relay.tables.rows.deleted import Deletion
@@ -28,7 +28,7 @@ def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> b
         if not matches_market(deletion.ticker, recording.name):
             continue
         for kind, period in recorded_series(recording):
-            start_ns = recording.since or series_added_ns(recording, kind, period)
+            start_ns = series_since_ns(recording, kind, period) or series_added_ns(recording, kind, period)
             is_concerned = deletion.concerns(deletion.ticker, kind, period)
             if is_concerned and any(span.end_ns > start_ns for span in deletion.blocked_ranges(kind, period)):
                 return True

@@ -31,7 +31,7 @@ def plugin_path(tmp_path_factory):
 def platform(tmp_path_factory, plugin_path):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONPATH", plugin_path, prepend=os.pathsep)
-        patch.setenv("RELAY_UP_EXCHANGES", "BINANCE,KRAKEN,COINBASE,BYBIT,TOY")
+        patch.setenv("RELAY_UP_EXCHANGES", "BINANCE,KRAKEN,COINBASE,BYBIT,OKX,TOY")
         patch.setenv("RELAY_INGESTOR_PUBLIC_DATA", "bybit-archive")
         patch.setenv("RELAY_GATEWAY_UDP_UNICAST_CLIENTS", "4")
         running = Platform(tmp_path_factory.mktemp("data"), "--event-log", "embedded")

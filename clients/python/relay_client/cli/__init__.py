@@ -5,6 +5,7 @@ from relay_client.cli.book import command as book
 from relay_client.cli.data import command as data
 from relay_client.cli.events import command as events
 from relay_client.cli.export import command as export
+from relay_client.cli.fetches import command as fetches
 from relay_client.cli.history import command as history
 from relay_client.cli.record import command as record
 from relay_client.cli.repair import command as repair
@@ -25,6 +26,7 @@ __all__ = [
     "data",
     "events",
     "export",
+    "fetches",
     "history",
     "record",
     "repair",

@@ -16,6 +16,7 @@ from relay.errors import PeerError, RelayError, RetryableError, StorageError
 from relay.model.feed_limits import RecordedFeeds, limit_warnings
 from relay.model.kinds.registry import kind_word
 from relay.model.periods import format_period
+from relay.protocol.recordings import BARS
 from relay_client.assets.recording import is_asset_name
 from relay_client.cli.data import percent
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
@@ -59,7 +60,7 @@ def command() -> None:
     help="Data kinds, such as trades,quotes,books; may be repeated. [default: trades, unless --bars is given]",
 )
 @click.option("--bars", multiple=True, metavar="PERIODS", help="Keep these bars fetched: 1m, or 1m,1h,1d.")
-@click.option("--since", help="Also fetch the past, back to this date or time.")
+@click.option("--since", help="Also fetch the past of the kinds and bars named here, back to this date or time.")
 @click.option("--standby", is_flag=True, help="Keep a second connection in another ingestor, which takes over.")
 @click.option("--dry-run", is_flag=True, help="Only show the markets, their bytes a day and how long the disk lasts.")
 @connection_options
@@ -109,6 +110,8 @@ def add(
             _show_problems(entry)
         for line in estimate_lines(client, entries, before):
             click.echo(line)
+        if since and not dry_run:
+            click.echo("`relay fetches list` shows how far the back-fill has come")
         note_simulation(client)
 
 
@@ -148,7 +151,10 @@ def _preview_recordings(
 @click.argument("tickers", nargs=-1, required=True)
 @connection_options
 def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
-    """Stop the recordings that were added as TICKERS, or those of an asset's single markets. Their data is kept."""
+    """Stop the recordings that were added as TICKERS, or those of an asset's single markets.
+
+    Fetches that nobody else wants are cancelled. The stored data is kept.
+    """
     with open_client(**options) as client:
         unknown = []
         for name in tickers:
@@ -288,10 +294,14 @@ def _show_problems(entry: Recording) -> None:
 
 
 def _format_recorded_kinds(entry: Recording) -> str:
-    bars = f"bars of {', '.join(map(format_period, entry.periods))}" if entry.periods else ""
-    since = f" since {entry.since:%Y-%m-%d %H:%M}" if entry.since else ""
     standby = ", with a standby" if entry.standby else ""
-    return "; ".join(filter(None, (*entry.kinds, bars))) + since + standby
+    if entry.starts:
+        named = [(kind, entry.since_of(kind)) for kind in entry.kinds]
+        named += [(f"bars of {format_period(period)}", entry.since_of(BARS, period)) for period in entry.periods]
+        return "; ".join(f"{name} (since {since:%Y-%m-%d %H:%M})" if since else name for name, since in named) + standby
+    bars = f"bars of {', '.join(map(format_period, entry.periods))}" if entry.periods else ""
+    start = f" since {entry.since:%Y-%m-%d %H:%M}" if entry.since else ""
+    return "; ".join(filter(None, (*entry.kinds, bars))) + start + standby
 
 
 def _split_on_commas(values: Sequence[str]) -> list[str]:

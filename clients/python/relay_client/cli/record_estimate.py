@@ -127,11 +127,13 @@ def _bytes_per_day(found: Mapping[EstimatedSeries, Estimate], series: Iterable[E
 def _estimate_backfill_bytes(
     entries: Iterable[Recording], found: Mapping[EstimatedSeries, Estimate], now_s: float
 ) -> int:
-    return sum(
-        round(_bytes_per_day(found, _recorded_series([entry])) * (now_s - entry.since.timestamp()) / DAY_SECONDS)
-        for entry in entries
-        if entry.since is not None
-    )
+    total = 0.0
+    for entry in entries:
+        for series in _recorded_series([entry]):
+            since = entry.since_of(series.kind, series.period_seconds)
+            if since is not None:
+                total += _bytes_per_day(found, [series]) * (now_s - since.timestamp()) / DAY_SECONDS
+    return round(total)
 
 
 def _format_days_until_full(room_bytes: int, daily_bytes: int, is_whole: bool) -> str:

@@ -102,5 +102,7 @@ def _as_text(outcome: Outcome) -> str:
         lines.append(f"{outcome.row_count} bars at snapshot {outcome.snapshot_id}")
     if outcome.error_code:
         lines.append(f"{outcome.error_code}: {outcome.error_message}")
+    elif outcome.error_message:
+        lines.append(outcome.error_message)
     lines += [f"missing {format_ns(r.start_ns)} to {format_ns(r.end_ns)}" for r in outcome.missing]
     return "\n".join(lines)

@@ -37,7 +37,7 @@ class Recordings:
             ticker: a ticker, or a pattern such as ``*/USDT.BINANCE``, which follows new listings.
             kinds: data kinds to record, such as ``"tick"``. Those without a feed, such as ``"funding"``, are fetched.
             bars: periods to fetch from the exchange, such as ``["1m", "1d"]``.
-            since: also fetch the past, back to this time.
+            since: also fetch the past of these kinds and bars, back to this time.
             standby: keep a second connection in another ingestor, which takes over without a gap.
             notify_user: who gets its stall events. With keys, a user whom you may not notify is replaced by you.
 
@@ -59,7 +59,7 @@ class Recordings:
         )
 
     def remove(self, ticker: str, *, timeout: float | None = None) -> bool:
-        """Stop the recording of that name, keeping its data; return False if there is none."""
+        """Stop the recording of that name and its fetches, keeping its data; return False if there is none."""
         return run(flows.remove(self._context, ticker, timeout_s=timeout), timeout)
 
     def completeness(self, recording: Recording, *, timeout: float | None = None) -> dict[str, float | None]:

@@ -134,18 +134,18 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
         found = {}
         for kind in entry.kinds:
             start_ns = max(parse_time_ns(entry.added_at_of(kind)) + _STARTING_NS, now_ns - _RECENT_NS)
-            if entry.since is not None:
-                start_ns = parse_time_ns(entry.since)
+            if (since := entry.since_of(kind)) is not None:
+                start_ns = parse_time_ns(since)
             lag_ns = _FETCH_LAG_NS if kind in KINDS and KINDS[kind].no_feed else _STORAGE_LAG_NS
             found[kind] = (
                 list(tables.inventory(entry.name, kind=kind, since_ns=_midnight_ns(start_ns))),
                 start_ns,
                 now_ns - lag_ns,
             )
-        first_ns = parse_time_ns(entry.since or entry.added_at)
+        first_ns = parse_time_ns(min(entry.since or entry.added_at, entry.added_at))
         bars = tables.inventory(entry.name, kind=BARS, since_ns=_midnight_ns(first_ns)) if entry.periods else []
         for period in entry.periods:
-            since_ns = parse_time_ns(entry.since or entry.added_at_of(BARS, period))
+            since_ns = parse_time_ns(entry.since_of(BARS, period) or entry.added_at_of(BARS, period))
             stored = [one for one in bars if one.period_seconds == period]
             bounds = align_up_ns(since_ns, period), align_down_ns(now_ns - _FETCH_LAG_NS, period)
             found[f"{BARS}:{format_period(period)}"] = stored, *bounds

@@ -198,7 +198,7 @@ def fetched_records(
         try:
             warning = (yield from fetch_rows(context, ticker, checked_kind(kind), span, timeout_s=timeout_s)).warning
         except (PeerError, RetryableError) as error:
-            if error.code == ErrorCode.TIMEOUT:
+            if error.code in (ErrorCode.TIMEOUT, ErrorCode.CANCELLED):
                 raise
             failure = error
             warning = f"{error.code}: {error}"

@@ -8,8 +8,10 @@ from typing import Any
 from google.protobuf.message import Message
 
 from relay.access.owners import extract_owner_tag, new_id
+from relay.errors import RetryableError
 from relay.model.ranges import Range
 from relay.observability.progress import is_interactive, progress_bar
+from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification, SubmitHistoricalRequest
 from relay_client.common.acting import ACTING_MARK
 from relay_client.common.flow import Flow, call, result_of, wait_for_one
@@ -91,6 +93,7 @@ class RequestRun:
         """Wait until fewer than ``count`` requests are running, and report progress meanwhile."""
         while True:
             running = [one.future for one in watches if not one.future.done()]
+            _raise_if_cancelled(watches)
             elapsed_s = self._deadline.elapsed_s()
             if self._on_progress is not None and self._covered_ns is not None and elapsed_s >= self._quiet_s:
                 covered_ns = yield from call(self._covered_ns)
@@ -99,3 +102,11 @@ class RequestRun:
             if len(running) < count:
                 return None
             yield from wait_for_one(running, timeout_s=PROGRESS_S if self._on_progress is not None else None)
+
+
+def _raise_if_cancelled(watches: Sequence[PendingResult[HistoryReadyNotification]]) -> None:
+    """End a call of which a request was cancelled, so that it does not go on with its other ranges."""
+    for future in (one.future for one in watches):
+        if future.done() and future.exception() is None and future.result().error_code == ErrorCode.CANCELLED:
+            end = future.result()
+            raise RetryableError(f"{end.ticker}: {end.error_message}", code=ErrorCode.CANCELLED)

@@ -101,7 +101,7 @@ class Recording:
         name: a ticker, or a pattern with ``*``.
         kinds: the data kinds that are recorded.
         periods: the periods of the fetched bars, in seconds.
-        since: from when everything is to be stored; None for ``added_at``.
+        since: the earliest time from which any of its series is to be stored; see :meth:`since_of`.
         user: who added it and is notified when it stalls; empty for an entry of the settings.
         tickers: the markets that it matches now.
         problems: the oldest 100 of ``problem_count``.
@@ -112,6 +112,7 @@ class Recording:
         standby: its feeds are to have a standby.
         feeds_without_standby: how many of them have none now.
         additions: the kind, period in seconds and time of each series that it has gained after ``added_at``.
+        starts: the same for each series that does not reach back to ``since``, with its own time or None.
     """
 
     name: str
@@ -131,11 +132,17 @@ class Recording:
     standby: bool = False
     feeds_without_standby: int = 0
     additions: tuple[tuple[str, int, datetime], ...] = ()
+    starts: tuple[tuple[str, int, datetime | None], ...] = ()
 
     def added_at_of(self, kind: str, period_seconds: int = 0) -> datetime:
         """Return when a data kind was added to it. Bars have the kind "ohlc" and a period."""
         times = (added_at for *series, added_at in self.additions if series == [kind, period_seconds])
         return next(times, self.added_at)
+
+    def since_of(self, kind: str, period_seconds: int = 0) -> datetime | None:
+        """Return how far back the past of a data kind is fetched; None if it is recorded from when it was added."""
+        times = (since for *series, since in self.starts if series == [kind, period_seconds])
+        return next(times, self.since)
 
     @property
     def standby_notice(self) -> str:
@@ -170,6 +177,7 @@ class Recording:
             entry.standby,
             state.feeds_without_standby,
             tuple((one.kind, one.period_seconds, from_ns(one.added_at)) for one in entry.additions),
+            tuple((one.kind, one.period_seconds, from_ns(one.since) if one.since else None) for one in entry.starts),
         )
 
     @property

@@ -156,6 +156,11 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         if feed["state"] != "UP"
     ]
     recordings = [_recording_failure(one) for page in answers for one in page.get("failing_recordings", ())]
+    market_lists = [
+        FeedFailure(feed=exchange, state="NO MARKET LIST", reason=reason)
+        for page in answers
+        for exchange, reason in page.get("missing_market_lists", {}).items()
+    ]
 
     def sum_counter(name: str) -> int | None:
         counters = (page.get("counters", {}) for page in answers if page.get("role", "leader") == "leader")
@@ -172,7 +177,7 @@ def summarize(pages: Mapping[str, Mapping[str, Any] | None]) -> SystemReport:
         queued_jobs=sum_counter("manager.jobs.queued"),
         messages=sum(published) if feeds else None,
         rows=sum(archived) if archived else None,
-        failures=[*recordings, *failures][:_FAILURES_MAX],
+        failures=[*market_lists, *recordings, *failures][:_FAILURES_MAX],
     )
 
 

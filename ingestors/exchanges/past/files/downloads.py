@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import httpx
 
+from ingestors.exchanges.activity import current_activity
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.http import transport_for
 from ingestors.exchanges.network import USER_AGENT, describe_failure
@@ -81,14 +82,24 @@ class Downloads:
         self._transport = transport
         self._has_checksums = has_checksums
         self._cached: Download | None = None
+        self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     async def get(self, url: str) -> Download:
-        """Download a whole file, unless it is the cached one.
+        """Download a whole file, unless it is the cached one. Fetches that want it at the same time share it.
 
         Raises:
             ArchiveError: the file is absent or damaged.
             PeerError: the host or the disk has failed, perhaps temporarily.
         """
+        lock = self._locks.setdefault(url, asyncio.Lock())
+        with current_activity().waiting(lambda: f"another fetch's download of {name_of(url)}"):
+            await lock.acquire()
+        try:
+            return await self._cached_or_downloaded(url)
+        finally:
+            lock.release()
+
+    async def _cached_or_downloaded(self, url: str) -> Download:
         if self._cached is not None and self._cached.url == url:
             return self._cached
         try:
@@ -176,6 +187,7 @@ async def _download_with_resume(http: httpx.AsyncClient, url: str, target: IO[by
                     version = response.headers.get("ETag", "")
                 async for chunk in response.aiter_bytes(_CHUNK_BYTES):
                     await asyncio.to_thread(target.write, chunk)
+                    current_activity().downloaded_bytes += len(chunk)
                     if target.tell() > _FILE_BYTES_MAX:
                         raise ArchiveError(f"it is larger than {_FILE_BYTES_MAX >> 30} GiB")
         except httpx.TransportError:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from relay.access.owners import extract_owner_tag
 from relay.manager.engine.broker import Broker
@@ -13,10 +14,12 @@ from relay.manager.engine.model import HistoryRequest, Job, JobKind, JobState
 from relay.manager.engine.requests import RequestRules, new_history_job
 from relay.manager.fetches.engine.lookup_schedule import LookupSchedule
 from relay.manager.fetches.engine.outcomes import build_outcome
+from relay.manager.fetches.engine.progress import AttemptReport, unfetched_ns
 from relay.manager.fetches.engine.refetch import next_refetch
 from relay.manager.fetches.engine.unknown_ranges import UnknownRanges
+from relay.manager.fetches.engine.waits import describe_attempt, describe_wait
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import Range, intersect, union
+from relay.model.ranges import Range, from_wire, intersect, subtract, union
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import market_pb2, work_pb2
@@ -64,8 +67,8 @@ class JobTable:
         self._by_request: dict[str, HistoryRequest] = {}
         self._lookups = LookupSchedule()
         self._unknown = UnknownRanges()
-        self.notices: dict[str, str] = {}
-        """By job, why its ingestor says that it is slow."""
+        self.reports: dict[str, AttemptReport] = {}
+        """By job, what its latest attempt has reported."""
 
     @property
     def jobs(self) -> Mapping[str, Job]:
@@ -90,6 +93,34 @@ class JobTable:
         """Return the requests that a job answers."""
         return self._requests.get(job_id, [])
 
+    def owners_of(self, job: Job) -> set[str]:
+        """Return the id tags of the users who want a job. The empty tag stands for the platform itself."""
+        ids = [request.request_id for request in self.requests_of(job.job_id)]
+        return set(map(extract_owner_tag, ids or [job.client_id]))
+
+    def is_visible(self, job: Job, owner_mark: str | None) -> bool:
+        """Return whether a user may see a job. The empty tag sees all, and None only the jobs without an owner."""
+        if owner_mark is None:
+            return self.owners_of(job) == {""}
+        return not owner_mark or owner_mark in self.owners_of(job)
+
+    def status_text(self, job: Job, owner_mark: str | None, *, now_ns: int) -> str:
+        """Return what a job waits for, or why it is slow, as the user with this tag may know it."""
+        if job.state is JobState.DISPATCHED:
+            return describe_attempt(self.reports[job.job_id])
+        is_visible = partial(self.is_visible, owner_mark=owner_mark)
+        return describe_wait(job, self._jobs, self._broker, is_visible=is_visible, now_ns=now_ns)
+
+    def exchange_fetch(self, kind: JobKind, exchange: str) -> Job | None:
+        """Return the unfinished fetch of an exchange's symbols or statistics."""
+        key = Job("", kind, exchange, exchange, 0).deduplication_key
+        return self._jobs.get(self._by_key.get(key, ""))
+
+    def exchange_fetch_status(self, kind: JobKind, exchange: str, *, now_ns: int) -> str:
+        """Return the status text of :meth:`exchange_fetch`, which any user may read; empty if there is none."""
+        job = self.exchange_fetch(kind, exchange)
+        return "" if job is None else self.status_text(job, None, now_ns=now_ns)
+
     def restore(self, jobs: Iterable[Job], requests: Iterable[HistoryRequest], *, now_ns: int) -> None:
         """Restore the stored jobs. Running attempts get a new lease, and waiting jobs are queued again."""
         for request in requests:
@@ -99,7 +130,8 @@ class JobTable:
             job = self._clamp_waits_to_clock(stored, now_ns)
             self._add(job)
             if job.state is JobState.DISPATCHED and job.assignment is not None:
-                self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns)
+                self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns, priority=job.priority)
+                self.reports[job.job_id] = AttemptReport(now_ns, unfetched_ns(job), now_ns)
             elif job.state is JobState.QUEUED:
                 self._enqueue(job)
         self.mark_all_for_lookup()
@@ -185,6 +217,29 @@ class JobTable:
         """Replace a job's state, and return the command that stores it."""
         self._jobs[job.job_id] = job
         return SaveJob(job)
+
+    def dispatched(self, job: Job, *, now_ns: int) -> SaveJob:
+        """Record the start of an attempt. Its wait for a slot does not count against its deadline."""
+        self.reports[job.job_id] = AttemptReport(now_ns, unfetched_ns(job), now_ns)
+        return self.save(self._with_new_deadline(job, now_ns))
+
+    def record_heartbeat(self, job: Job, heartbeat: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
+        """Record an attempt's report. Rows and downloads renew its deadline, and a wait postpones it."""
+        report = self.reports[job.job_id]
+        has_downloaded = heartbeat.downloaded_bytes > report.downloaded_bytes
+        waited_ns = now_ns - report.heard_ns if heartbeat.waits_for else 0
+        report.heard_ns = now_ns
+        report.notice = heartbeat.notice[:500]
+        report.waits_for = heartbeat.waits_for[:200]
+        report.downloaded_bytes = heartbeat.downloaded_bytes
+        covered = from_wire(heartbeat.covered)
+        if progress := self.record_progress(job, rows=heartbeat.progress_rows, covered=covered, now_ns=now_ns):
+            return progress
+        if has_downloaded:
+            return [self.save(self._with_new_deadline(job, now_ns))]
+        if waited_ns > 0 and job.deadline_ns and job.kind is not JobKind.RUNNING_BAR:
+            return [self.save(replace(job, deadline_ns=job.deadline_ns + waited_ns))]
+        return []
 
     def record_progress(self, job: Job, *, rows: int, covered: Iterable[Range], now_ns: int) -> list[Command]:
         """Record an attempt's progress, so that logged ranges are not fetched again, and extend the deadline."""
@@ -294,7 +349,8 @@ class JobTable:
             return []
         verdict = decide_job_action(job, evidence, attempts_max=self._rules.attempts_max)
         if verdict is JobDecision.END:
-            return [*self._end(job, evidence, now_ns=now_ns), *self._start_older_deadlines(job, now_ns=now_ns)]
+            ended = self._end(job, evidence, now_ns=now_ns)
+            return [*ended, *self._start_older_deadlines(job, now_ns=now_ns), *self._share_stored(job, evidence)]
         return [] if verdict is JobDecision.WAIT else self._fetch_rest(job, evidence, verdict, now_ns=now_ns)
 
     def _fetch_rest(self, job: Job, evidence: JobEvidence, verdict: JobDecision, *, now_ns: int) -> list[Command]:
@@ -320,13 +376,34 @@ class JobTable:
         if self._checked_ns < now_ns < self._checked_ns + (len(self._jobs) - 1) * _CHECK_NS_PER_JOB:
             return []
         self._checked_ns = now_ns
-        late = [j for j in self._jobs.values() if not j.closing and j.deadline_ns and j.deadline_ns <= now_ns]
+        # A waiting job's deadline is renewed halfway, so that a moment without a running fetch does not end it.
+        soon_ns = now_ns + self._rules.deadline_ns // 2
+        ending = [j for j in self._jobs.values() if not j.closing and j.deadline_ns and j.deadline_ns <= soon_ns]
+        held = {job.job_id for job in ending if self._is_held_back(job, now_ns)}
         commands: list[Command] = []
-        for job in late:
-            code = job.error_code or ErrorCode.DEADLINE
-            text = job.error_message or "no progress before the deadline; submit the missing ranges again"
-            commands += self.close(job, code=code, text=text, now_ns=now_ns)
+        for job in ending:
+            if job.job_id in held:
+                commands.append(self.save(self._with_new_deadline(job, now_ns)))
+            elif job.deadline_ns and job.deadline_ns <= now_ns:
+                commands += self._time_out(job, now_ns)
         return commands
+
+    def _is_held_back(self, job: Job, now_ns: int) -> bool:
+        """Return whether a job waits for other fetches or for the end of a ban."""
+        if job.state is not JobState.QUEUED or job.kind is JobKind.RUNNING_BAR:
+            return False
+        is_banned = self._broker.slots.banned_until_ns(job.exchange) > now_ns
+        return is_banned or bool(self._broker.running_fetches(job.exchange))
+
+    def _with_new_deadline(self, job: Job, now_ns: int) -> Job:
+        # A running bar keeps its deadline, because nobody needs a late one.
+        return job if job.kind is JobKind.RUNNING_BAR else replace(job, deadline_ns=now_ns + self._rules.deadline_ns)
+
+    def _time_out(self, job: Job, now_ns: int) -> list[Command]:
+        status = self.status_text(job, None, now_ns=now_ns)
+        cause = f" ({status})" if status else ""
+        text = job.error_message or f"no progress before the deadline{cause}; submit the missing ranges again"
+        return self.close(job, code=job.error_code or ErrorCode.DEADLINE, text=text, now_ns=now_ns)
 
     def refuse(self, tickers: frozenset[str], *, text: str, now_ns: int) -> list[Command]:
         """Close the jobs of tickers that must not be fetched; their requests end with what is stored."""
@@ -350,7 +427,7 @@ class JobTable:
         del self._jobs[job.job_id]
         self._stop_sharing(job)
         self._lookups.forget(job.job_id)
-        self.notices.pop(job.job_id, None)
+        self.reports.pop(job.job_id, None)
         self._unknown.note(job, evidence, now_ns=now_ns)
         requests = self._requests.pop(job.job_id, [])
         for request in requests:
@@ -376,6 +453,19 @@ class JobTable:
             if j.state is JobState.DELIVERED and j.deadline_ns is None and j.delivered_ns < ended.delivered_ns
         ]
         return [self.save(replace(j, deadline_ns=now_ns + self._rules.deadline_ns)) for j in older]
+
+    def _share_stored(self, ended: Job, evidence: JobEvidence) -> list[Command]:
+        """Tell the waiting fetches of a series what a request has stored, because it may have overtaken them."""
+        if ended.is_refetch or ended.ends_on_completion:
+            return []
+        settled = [part for span in evidence.covered for part in subtract(span, evidence.provisional)]
+        commands: list[Command] = []
+        for job in [one for one in self._jobs.values() if one.ticker == ended.ticker and one.kind is ended.kind]:
+            is_same = (job.data_kind, job.period_seconds) == (ended.data_kind, ended.period_seconds)
+            may_skip = job.state is JobState.QUEUED and not job.refresh and job.limit is None
+            if is_same and may_skip and (shared := intersect(job.fetch, settled)):
+                commands.append(self.save(replace(job, stored=tuple(union((*job.stored, *shared))))))
+        return commands
 
     def _withdraw_and_cancel(self, job: Job, *, now_ns: int) -> list[Command]:
         lease = self._broker.withdraw(job.job_id, now_ns=now_ns)
@@ -415,5 +505,5 @@ class JobTable:
             client_id=extract_owner_tag(job.client_id) or job.client_id,
             created_ns=job.created_ns,
             not_before_ns=job.not_before_ns,
-            is_background=job.is_refetch,
+            priority=job.priority,
         )

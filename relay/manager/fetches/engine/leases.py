@@ -39,7 +39,7 @@ class FetchLeases(LeaseOwner):
         self._quotas = quotas
         self._lease_ms = lease_ms
 
-    def on_assigned(self, lease: Lease, slot: Assignment) -> list[Command]:
+    def on_assigned(self, lease: Lease, slot: Assignment, *, now_ns: int) -> list[Command]:
         """Store a new attempt, and send its DataRequest."""
         queued = self._table.jobs[lease.job_id]
         job = replace(
@@ -52,7 +52,7 @@ class FetchLeases(LeaseOwner):
             progress_rows=0,
             assignment=slot,
         )
-        return [self._table.save(job), self._data_request(job, slot, lease)]
+        return [self._table.dispatched(job, now_ns=now_ns), self._data_request(job, slot, lease)]
 
     def resend(self, lease: Lease) -> list[Command]:
         job = self._table.jobs.get(lease.job_id)
@@ -63,10 +63,7 @@ class FetchLeases(LeaseOwner):
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
         job = self._table.jobs.get(message.job_id)
         if job is not None and self._broker.on_heartbeat(message.job_id, message.attempt, route, now_ns=now_ns):
-            self._table.notices[job.job_id] = message.notice[:500]
-            commands = self._table.record_progress(
-                job, rows=message.progress_rows, covered=from_wire(message.covered), now_ns=now_ns
-            )
+            commands = self._table.record_heartbeat(job, message, now_ns=now_ns)
             if refusal := self._charge_trade_quota(job, message.progress_rows, now_ns=now_ns):
                 progressed = self._table.jobs[job.job_id]
                 commands += self._table.close(progressed, code=ErrorCode.QUOTA, text=str(refusal), now_ns=now_ns)
@@ -145,6 +142,7 @@ class FetchLeases(LeaseOwner):
             lease_ms=self._lease_ms,
             slot_id=slot.slot_id,
             offer_sequence=slot.offer_sequence,
+            priority=job.priority,
         )
         if job.kind not in (JobKind.SYMBOLS, JobKind.STATISTICS):
             _fill_data_request(job, message)

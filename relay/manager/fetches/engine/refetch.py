@@ -13,7 +13,7 @@ from relay.model.ranges import Range, subtract, union
 from relay.protocol.codes import ErrorCode
 from relay.tables.port import CoverageRow, PrematureRange
 
-__all__ = ["ROUNDS_MAX", "next_refetch", "provisional_ranges_and_settle_ns", "repair_jobs"]
+__all__ = ["ROUNDS_MAX", "may_replace_bars", "next_refetch", "provisional_ranges_and_settle_ns", "repair_jobs"]
 
 ROUNDS_MAX = 30
 """The most refetches of a range, which take about a day. The range then stays uncovered until a client asks for it."""
@@ -46,7 +46,8 @@ def next_refetch(ended: Job, evidence: JobEvidence, *, now_ns: int) -> Job | Non
     code = ended.error_code or (evidence.last.error_code if evidence.last else "")
     # Old time without data is not refetched, or the years after a delisting would be requested in every round.
     is_absent = code == ErrorCode.NO_DATA and not ended.refresh and ended.fetch.end_ns < now_ns - _LATE_NS
-    if ended.is_refetch and code not in _PERMANENT and not is_absent:
+    is_cancelled = ended.error_code == ErrorCode.CANCELLED
+    if ended.is_refetch and code not in _PERMANENT and not is_absent and not is_cancelled:
         left = union([*left, *subtract(ended.fetch, evidence.covered)])
     if not left or ended.refetch_round >= ROUNDS_MAX:
         return None
@@ -63,6 +64,12 @@ def next_refetch(ended: Job, evidence: JobEvidence, *, now_ns: int) -> Job | Non
         refresh=ended.refresh,
         refetch_round=ended.refetch_round + 1,
     )
+
+
+def may_replace_bars(job: Job) -> bool:
+    """Return whether a job of the manager may replace bars that were stored too early, whoever has fetched them."""
+    earliest_ns = job.created_ns - _LATE_NS - job.period_seconds * SECOND_NS
+    return job.kind is JobKind.HISTORICAL and (job.refresh or job.fetch.start_ns >= earliest_ns)
 
 
 def repair_jobs(

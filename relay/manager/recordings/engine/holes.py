@@ -8,6 +8,7 @@
     the sources lack it                          LOST          when it is twice as old, after a day at the earliest
     there is no source for the series            LOST          after a day, with one request for all its holes
     it has failed                                WAITING       after a minute, doubling to six hours
+    a user has cancelled it                      WAITING       after a day
     it was refused six times in a row            LOST          as if the sources lacked it
 """
 
@@ -72,6 +73,13 @@ class FetchEnd(NamedTuple):
     expected_ns: int = 0
 
 
+class BackfillStart(NamedTuple):
+    """When the first job for the past of a series has started, and what was missing then."""
+
+    time_ns: int
+    missing: RangeArray
+
+
 class SeriesHoles:
     """The holes of one series.
 
@@ -91,6 +99,7 @@ class SeriesHoles:
         self.fingerprint: int | None = None
         self.stride = 1
         self.is_served = False
+        self.backfill_start: BackfillStart | None = None
         self._missing = _NO_RANGES
         self._unfilled = UnfilledRanges()
         self._fetches: dict[str, Fetch] = {}
@@ -106,6 +115,15 @@ class SeriesHoles:
     @property
     def is_fetching(self) -> bool:
         return any(one.is_due for one in self._fetches.values())
+
+    @property
+    def is_repairing(self) -> bool:
+        """Whether a job is fetching time that the feed has missed."""
+        return any(one.is_due and self.is_missed(one.span) for one in self._fetches.values())
+
+    def is_missed(self, span: Range) -> bool:
+        """Return whether a feed should have brought this time, which is not so for the past before its recording."""
+        return self.series.is_live and span.start_ns >= self.required.added_ns
 
     @property
     def failure(self) -> str:
@@ -163,6 +181,18 @@ class SeriesHoles:
             self._summaries[start_ns] = self._summarize(start_ns)
         return self._summaries[start_ns]
 
+    def unfetched_ns(self, within: Range) -> int:
+        """Return how much of a range is missing and not lost."""
+
+        def from_time(start_ns: int) -> int:
+            return sum(one.length_ns for state, one in self.summary(start_ns).items() if state is not HoleState.LOST)
+
+        return from_time(within.start_ns) - from_time(within.end_ns)
+
+    def missing_ns(self, spans: Sequence[Range], within: Range) -> int:
+        """Return how much of some disjoint ranges is missing and lies within another."""
+        return sum(self._missing.inside(span).inside(within).length_ns for span in spans)
+
     def interruptions(self, start_ns: int, *, after_ns: int) -> Sequence[Hole]:
         """Return the holes that end after ``after_ns`` and lie between stored time of a feed that began at
         ``start_ns``.
@@ -183,10 +213,17 @@ class SeriesHoles:
             self._interruptions[start_ns] = part, holes
         return holes[bisect_right(holes, after_ns, key=lambda one: one.span.end_ns) :]
 
-    def started(self, job_id: str, span: Range) -> None:
+    def started(self, job_id: str, span: Range, *, now_ns: int) -> None:
         """Record that a job has started."""
+        if self.backfill_start is None and span.start_ns < self.required.added_ns:
+            self.backfill_start = BackfillStart(now_ns, self._missing)
         self._fetches[job_id] = Fetch(span)
         self._end_pause()
+        self._invalidate_caches()
+
+    def withdrawn(self, job_id: str) -> None:
+        """Forget a job that its recording has ceased to want. Another recording may ask for its time at once."""
+        self._fetches.pop(job_id, None)
         self._invalidate_caches()
 
     def hold(self, reason: str, *, now_ns: int) -> None:
@@ -199,7 +236,10 @@ class SeriesHoles:
         self._fetches.pop(job_id, None)
         left = subtract(outcome.asked, outcome.covered)
         tries = 1 + self._unfilled.tries(left, with_failures=not outcome.expected_ns)
-        unfilled = [self._classify_unfilled_range(span, outcome, tries, now_ns) for span in left]
+        if outcome.code == ErrorCode.CANCELLED:
+            unfilled = [UnfilledRange(span, HoleState.WAITING, outcome.text, now_ns + DAY_NS, tries=0) for span in left]
+        else:
+            unfilled = [self._classify_unfilled_range(span, outcome, tries, now_ns) for span in left]
         # Remove duplicates: if the series has no source, each missing range gives the same entry, which spans all time.
         unfilled = list({one.span: one for one in unfilled}.values())
         self._unfilled.replace(_ALL_TIME if self._has_no_source else outcome.asked, unfilled)
@@ -213,6 +253,7 @@ class SeriesHoles:
         """Forget the earlier fetches' results, so that all missing time is fetched again."""
         self._unfilled = UnfilledRanges()
         self._pause = None
+        self.backfill_start = None
         self._invalidate_caches()
 
     def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
@@ -315,9 +356,10 @@ class SeriesHoles:
         self._idle_until_ns = 0
 
     def _summarize(self, start_ns: int) -> Mapping[HoleState, HoleSummary]:
-        if not self._missing:
+        if not self._missing or self._missing.ends[-1] <= start_ns:
             return {}
-        if (hole := self._only_hole()) is not None and hole.span.start_ns >= start_ns:
+        if (hole := self._only_hole()) is not None:
+            hole = hole._replace(span=Range(max(hole.span.start_ns, start_ns), hole.span.end_ns))
             return {hole.state: HoleSummary(1, hole.span.end_ns - hole.span.start_ns, [hole])}
         return self._table(self._missing).summary(start_ns)
 

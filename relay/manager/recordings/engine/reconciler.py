@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections import OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -15,21 +15,25 @@ from relay.manager.engine.evidence import JobEvidence
 from relay.manager.engine.model import Job, JobKind
 from relay.manager.engine.quotas import Quotas
 from relay.manager.fetches.engine.jobs import JobTable
+from relay.manager.fetches.engine.refetch import may_replace_bars
 from relay.manager.recordings.engine.holes import LISTED_MAX, Fetch, FetchEnd, Hole, HoleState, SeriesHoles
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import (
     RecordedSeries,
     RequiredRange,
     feed_start_of,
+    names_series,
     required_start_ns,
     series_of,
+    series_of_job,
 )
 from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_SECONDS, HOUR_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
-from relay.protocol.recordings import BARS, is_no_history_error
+from relay.protocol.fetches import FetchPriority
+from relay.protocol.recordings import is_no_history_error
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import RecordingHoles
 from relay.tables.port import FeedVersion
@@ -40,7 +44,7 @@ FeedVersions = Mapping[str, Mapping[str, FeedVersion]]
 """By data kind and ticker."""
 
 _JOBS_MAX = 8
-"""The most jobs that run at once for each exchange, unless they are short."""
+"""The most jobs that run at once for each exchange and priority, unless they are short."""
 _SHORT_JOB_NS = HOUR_NS
 _SHORT_JOBS_MAX = 512
 _STEPS_MAX = 500
@@ -61,11 +65,12 @@ _TURNS_MAX = 5
 
 A series is read at least once in this many comparisons.
 """
+_UNWANTED = "no recording wants it"
 
 
 @dataclass(slots=True)
 class _ExchangeFetches:
-    """The fetches from one exchange.
+    """The fetches of one priority from one exchange. Each has its own room, so a back-fill cannot delay a repair.
 
     Attributes:
         turns: the series that may have something to fetch, the next one first.
@@ -110,7 +115,7 @@ class Reconciler:
         self._new_id = new_id
         self._received_ns = received_ns
         self._series: dict[RecordedSeries, SeriesHoles] = {}
-        self._exchanges: defaultdict[str, _ExchangeFetches] = defaultdict(_ExchangeFetches)
+        self._groups = defaultdict[tuple[str, FetchPriority], _ExchangeFetches](_ExchangeFetches)
         self._with_holes: dict[str, dict[RecordedSeries, SeriesHoles]] = {}
         """By ticker."""
         self._versions: FeedVersions = {}
@@ -169,9 +174,9 @@ class Reconciler:
         """Update the holes from the stored ranges of each question, which include deleted time."""
         fetches: defaultdict[RecordedSeries, dict[str, Fetch]] = defaultdict(dict)
         for job in self._table.jobs.values():
-            if not job.ends_on_completion:
+            if not job.ends_on_completion and job.error_message != _UNWANTED:
                 is_due = job.attempt > 0 or job.not_before_ns <= now_ns
-                fetches[_series_of(job)][job.job_id] = Fetch(job.fetch, is_due)
+                fetches[series_of_job(job)][job.job_id] = Fetch(job.fetch, is_due)
         self._series = {
             series: self._get_or_create_holes(series, required) for series, required in requirements.items()
         }
@@ -206,10 +211,16 @@ class Reconciler:
         for series, holes in self._series.items():
             if holes.has_holes:
                 self._with_holes.setdefault(series.ticker, {})[series] = holes
-            if holes.due(now_ns):
-                self._exchanges[series.exchange].turns[series] = holes
+            self._give_turn(holes, now_ns)
             if holes.failure:
                 self._note_failure(holes)
+
+    def _give_turn(self, holes: SeriesHoles, now_ns: int) -> None:
+        if due := holes.due(now_ns):
+            self._groups[holes.series.exchange, _priority_of(holes, due)].turns.setdefault(holes.series, holes)
+
+    def _groups_of(self, exchange: str) -> list[_ExchangeFetches]:
+        return [fetches for (name, _), fetches in self._groups.items() if name == exchange]
 
     def _version_of(self, series: RecordedSeries) -> FeedVersion | None:
         return self._versions[series.kind].get(series.ticker) if series.kind in self._versions else None
@@ -225,7 +236,7 @@ class Reconciler:
                 break
 
     def _clear_turns(self) -> None:
-        for fetches in self._exchanges.values():
+        for fetches in self._groups.values():
             fetches.turns.clear()
             fetches.running.intersection_update(self._table.jobs)
 
@@ -241,23 +252,49 @@ class Reconciler:
             if series in self._series:
                 self._series[series].retry_all()
 
+    def cancel_unwanted(
+        self, former: Collection[RecordingEntry], present: Collection[RecordingEntry], *, now_ns: int
+    ) -> list[Command]:
+        """Cancel the jobs of removed or shortened recordings, except those that a present one requires in full."""
+        own_ids = {job_id for fetches in self._groups.values() for job_id in fetches.running}
+        commands: list[Command] = []
+        for job in [one for one in self._table.jobs.values() if one.is_refetch and not one.closing]:
+            series = series_of_job(job)
+            if not any(names_series(entry, series) for entry in former):
+                continue
+            if job.job_id not in own_ids and may_replace_bars(job):
+                continue
+            starts = (required_start_ns(entry, series) for entry in present if names_series(entry, series))
+            if not any(start_ns <= job.fetch.start_ns for start_ns in starts):
+                commands += self._table.close(job, code=ErrorCode.CANCELLED, text=_UNWANTED, now_ns=now_ns)
+        return commands
+
+    def series_holes(self, series: RecordedSeries) -> SeriesHoles | None:
+        """Return the holes of a series; None until its first comparison has begun."""
+        return self._series.get(series)
+
     def start(self, now_ns: int) -> list[Command]:
         """Schedule jobs as far as there is room. The series take turns, so each gets its newest rows first."""
         self._run_steps(now_ns)
         if self._steps:
             return []
-        return [command for fetches in self._exchanges.values() for command in self._start_jobs(fetches, now_ns)]
+        groups = list(self._groups.items())
+        return [one for (_, priority), fetches in groups for one in self._start_jobs(fetches, priority, now_ns)]
 
-    def _start_jobs(self, fetches: _ExchangeFetches, now_ns: int) -> list[Command]:
+    def _start_jobs(self, fetches: _ExchangeFetches, priority: FetchPriority, now_ns: int) -> list[Command]:
         commands: list[Command] = []
         while fetches.turns and fetches.has_room(now_ns):
             series, holes = fetches.turns.popitem(last=False)
-            if (job := self._next_job(holes, now_ns)) is None:
+            due = holes.due(now_ns)
+            if not due or _priority_of(holes, due) is not priority:
+                self._give_turn(holes, now_ns)
+                continue
+            if (job := self._next_job(holes, due, now_ns)) is None:
                 continue
             if not (scheduled := self._table.schedule_refetch(job)):
                 continue
             commands += scheduled
-            holes.started(job.job_id, job.fetch)
+            holes.started(job.job_id, job.fetch, now_ns=now_ns)
             fetches.running.add(job.job_id)
             fetches.turns[series] = holes
             if not _is_short(job):
@@ -266,19 +303,21 @@ class Reconciler:
 
     def ended(self, job: Job, evidence: JobEvidence, *, now_ns: int) -> None:
         """Record a job's outcome. A client's job is not applied, because it may have a limit or be cancelled."""
-        if job.job_id in self._exchanges[job.exchange].running:
-            fetches = self._exchanges[job.exchange]
+        for fetches in (one for one in self._groups_of(job.exchange) if job.job_id in one.running):
             fetches.running.remove(job.job_id)
             if _is_short(job) and not job.error_code:
                 fetches.short_ends_ns.append(now_ns)
-        if job.is_refetch and _series_of(job) in self._series:
+        if job.is_refetch and series_of_job(job) in self._series:
             self._ended.append((job, evidence))
             if not self._steps:
                 self._run_steps(now_ns)
 
     def _apply_outcome(self, job: Job, evidence: JobEvidence, now_ns: int) -> None:
-        holes = self._series.get(_series_of(job))
+        holes = self._series.get(series_of_job(job))
         if holes is None:
+            return
+        if job.error_message == _UNWANTED:
+            holes.withdrawn(job.job_id)
             return
         last = evidence.last
         outcome = FetchEnd(
@@ -294,7 +333,7 @@ class Reconciler:
         if outcome.code == ErrorCode.NOT_IMPLEMENTED and is_no_history_error(outcome.text):
             self._share_missing_source(holes.series, outcome, now_ns)
         if self._all_compared_ns:
-            self._exchanges[job.exchange].turns.setdefault(holes.series, holes)
+            self._give_turn(holes, now_ns)
 
     def holes_of(self, entry: RecordingEntry) -> RecordingHoles:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
@@ -333,10 +372,10 @@ class Reconciler:
     def _share_missing_source(self, series: RecordedSeries, outcome: FetchEnd, now_ns: int) -> None:
         """Apply the result "no source" to the waiting markets of the same type, which saves a fetch for each."""
         group = _source_group_key(series)
-        turns = self._exchanges[series.exchange].turns
-        for other in [one for one in turns if one.kind == series.kind and _source_group_key(one) == group]:
-            if not turns[other].is_fetching:
-                self._steps.append(partial(self._apply_missing_source, turns.pop(other), outcome, now_ns))
+        for turns in (fetches.turns for fetches in self._groups_of(series.exchange)):
+            for other in [one for one in turns if one.kind == series.kind and _source_group_key(one) == group]:
+                if not turns[other].is_fetching:
+                    self._steps.append(partial(self._apply_missing_source, turns.pop(other), outcome, now_ns))
 
     def _apply_missing_source(self, holes: SeriesHoles, outcome: FetchEnd, now_ns: int) -> None:
         if due := holes.due(now_ns):
@@ -358,10 +397,14 @@ class Reconciler:
         else:
             self.failures.pop(holes.series, None)
 
-    def _next_job(self, holes: SeriesHoles, now_ns: int) -> Job | None:
-        # Until a fetch of the series has worked, only one runs at a time.
-        if (holes.is_fetching and not holes.is_served) or not (due := holes.due(now_ns)):
+    def _next_job(self, holes: SeriesHoles, due: RangeArray, now_ns: int) -> Job | None:
+        is_repair = holes.is_missed(due[-1])
+        # Until a fetch of the series has worked, only one runs at a time. A repair does not wait for a back-fill.
+        is_busy = holes.is_repairing if is_repair else holes.is_fetching
+        if is_busy and not holes.is_served:
             return None
+        if is_repair:
+            due = due[due.starts >= holes.required.added_ns]
         series = holes.series
         owner = holes.required.owner
         # Each job gets a distinct creation time, because the queue would order equal ones by their random ids.
@@ -378,6 +421,7 @@ class Reconciler:
             not_before_ns=now_ns,
             refetch_round=1,
             data_kind="" if series.period_seconds else series.kind,
+            is_repair=is_repair,
         )
         if owner is not None and (limit := self._charge_or_name_limit(owner, job, now_ns)):
             holes.hold(str(owner.over_limit_error(limit, "the rest follows later")), now_ns=now_ns)
@@ -396,8 +440,11 @@ def _is_short(job: Job) -> bool:
     return job.fetch.end_ns - job.fetch.start_ns <= _SHORT_JOB_NS
 
 
-def _series_of(job: Job) -> RecordedSeries:
-    return RecordedSeries(job.ticker, job.data_kind or BARS, job.period_seconds)
+def _priority_of(holes: SeriesHoles, due: RangeArray) -> FetchPriority:
+    """Return the group of fetches in which a series waits, by its newest hole."""
+    if not holes.series.is_live:
+        return FetchPriority.UPDATE
+    return FetchPriority.REPAIR if holes.is_missed(due[-1]) else FetchPriority.BACKFILL
 
 
 def _source_group_key(series: RecordedSeries) -> tuple[str, str]:

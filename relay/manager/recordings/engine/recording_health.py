@@ -19,6 +19,7 @@ from relay.protocol.recordings import (
     is_market_ended_notice,
     live_kinds,
     planned_wait_seconds,
+    series_since_ns,
 )
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
@@ -176,7 +177,7 @@ class RecordingHealth:
             for kind in entry.kinds_of(ticker):
                 place = ProblemScope(ticker, kind)
                 problem = self._feed_problem(entry, place, now_ns) if kind in live else None
-                is_fetched = recording.since or kind not in live
+                is_fetched = series_since_ns(recording, kind) or kind not in live
                 if problem is not None:
                     yield problem
                 elif is_fetched and (reason := self._fetch_failures.get(RecordedSeries(ticker, kind))):

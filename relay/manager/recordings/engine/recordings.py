@@ -26,6 +26,8 @@ from relay.protocol.recordings import (
     live_kinds,
     recorded_series,
     series_added_ns,
+    set_series_since,
+    since_by_series,
 )
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import Recording, RecordingAddition
@@ -206,11 +208,16 @@ class RecordingList:
     def _merge_with_existing(self, new: Recording) -> RecordingEntry:
         if (known := self.entries.get(_recording_key(new))) is not None:
             old = known.recording
+            since = since_by_series(old)
+            for series in recorded_series(new):
+                since[series] = min(filter(None, (since.get(series), new.since)), default=0)
             new.kinds[:] = sorted({*old.kinds, *new.kinds})
             new.periods[:] = sorted({*old.periods, *new.periods})
-            new.since = min(filter(None, (old.since, new.since)), default=0)
+            # Each start has been checked with its own periods, and may be too early for a shorter one.
+            new.since = 0
             new.standby |= old.standby
             new = checked_recording(new, now_ns=new.added_at)
+            set_series_since(new, since)
             _carry_over_state(new, old)
         return RecordingEntry(new)
 
@@ -273,7 +280,7 @@ def _ended_markets(entry: RecordingEntry, ended: EndedMarkets) -> dict[str, int]
     if "*" not in recording.name:
         matching = [recording.name] if recording.name in ended else []
     else:
-        start_ns = recording.since or recording.added_at
+        start_ns = min(recording.since or recording.added_at, recording.added_at)
         matching = [one for one in ended if ended[one] > start_ns and matches_market(one, recording.name)]
     allowed = [ticker for ticker in matching if owner is None or owner.may_use(ticker)]
     return {ticker: ended[ticker] for ticker in _fitting_tickers(allowed)}

@@ -6,13 +6,24 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from relay.access.table import Caller
+from relay.manager.engine.model import Job
 from relay.manager.recordings.engine.recordings import RecordingEntry
+from relay.model.contracts import matches_market
 from relay.model.kinds.registry import KINDS
 from relay.model.periods import align_down_ns, align_up_ns
 from relay.model.ranges import Range
-from relay.protocol.recordings import BARS, STARTING_NS, series_added_ns
+from relay.protocol.recordings import BARS, STARTING_NS, recorded_series, series_added_ns, series_since_ns
 
-__all__ = ["RecordedSeries", "RequiredRange", "feed_start_of", "required_ranges_of", "required_start_ns", "series_of"]
+__all__ = [
+    "RecordedSeries",
+    "RequiredRange",
+    "feed_start_of",
+    "names_series",
+    "required_ranges_of",
+    "required_start_ns",
+    "series_of",
+    "series_of_job",
+]
 
 
 class RecordedSeries(NamedTuple):
@@ -94,6 +105,18 @@ def series_of(entry: RecordingEntry) -> Iterator[RecordedSeries]:
             yield RecordedSeries(ticker, BARS, period)
 
 
+def series_of_job(job: Job) -> RecordedSeries:
+    """Return the series that a job fetches."""
+    return RecordedSeries(job.ticker, job.data_kind or BARS, job.period_seconds)
+
+
+def names_series(entry: RecordingEntry, series: RecordedSeries) -> bool:
+    """Return whether a recording includes a series. This works before the list of markets is read."""
+    name = entry.recording.name
+    is_match = matches_market(series.ticker, name) if "*" in name else series.ticker == name
+    return is_match and (series.kind, series.period_seconds) in recorded_series(entry.recording)
+
+
 def feed_start_of(entry: RecordingEntry, series: RecordedSeries) -> int:
     """Return from when one of an entry's feeds should have brought rows."""
     return _added_ns(entry, series) + STARTING_NS
@@ -101,7 +124,7 @@ def feed_start_of(entry: RecordingEntry, series: RecordedSeries) -> int:
 
 def required_start_ns(entry: RecordingEntry, series: RecordedSeries) -> int:
     """Return the time from which a recording requires one of its series."""
-    since_ns = entry.recording.since
+    since_ns = series_since_ns(entry.recording, series.kind, series.period_seconds)
     if series.is_live:
         return since_ns or feed_start_of(entry, series)
     if not series.period_seconds:

@@ -34,6 +34,8 @@ _CORRELATIONS = 2**32
 _WINDOW_NS = 1_000_000_000
 """How long an unanswered request counts against the limit of requests in flight. A refusal would arrive sooner."""
 _HELD_RETRY_NS = 10_000_000
+_LAST_QUERY_NS = 500_000_000
+"""A request's status is asked for this long before its deadline, so that the timeout can say what it waits for."""
 _EXCHANGE_FAILURES = (ErrorCode.EXCHANGE_ERROR, ErrorCode.MAINTENANCE, ErrorCode.RATE_LIMITED)
 """The codes with which a pending request's status text begins while the ingestor retries a failed exchange call."""
 _Submit = request_pb2.SubmitHistoricalRequest
@@ -124,8 +126,13 @@ class RequestTracker:
 
         With ``fails_fast``, the wait fails once two status answers in a row report a failure of the exchange.
         """
-        query_due_ns = now_ns if submitted is None else now_ns + self._times.status_ns
+        query_due_ns = now_ns if submitted is None else self._next_query_ns(deadline_ns, now_ns)
         self._watches[key] = _HistoryRequestWaiter(key, request_id, deadline_ns, query_due_ns, submitted, fails_fast)
+
+    def _next_query_ns(self, deadline_ns: int, now_ns: int) -> int:
+        regular_ns = now_ns + self._times.status_ns
+        last_ns = deadline_ns - _LAST_QUERY_NS
+        return last_ns if now_ns < last_ns < regular_ns else regular_ns
 
     def forget(self, key: int) -> None:
         """Cancel the query or the wait that a key identifies."""
@@ -227,7 +234,7 @@ class RequestTracker:
             )
             return [Fail(watch.key, error)]
         if now_ns >= watch.query_due_ns:
-            watch.query_due_ns = now_ns + self._times.status_ns
+            watch.query_due_ns = self._next_query_ns(watch.deadline_ns, now_ns)
             if not any(ask.request_id == watch.request_id for ask in self._pending.values()):
                 query = _Query(request_id=watch.request_id)
                 self.ask(INTERNAL_KEY, query, deadline_ns=watch.deadline_ns, now_ns=now_ns)

@@ -26,6 +26,7 @@ from relay_client.web.problems import ApiError, attribute_errors_to_parameter
 from relay_client.web.queries import KindSpan, SeriesQuery, SpanQuery
 from relay_client.web.rights import require_access
 from relay_client.web.routes.code_routes import code_routes
+from relay_client.web.routes.fetch_routes import fetch_list_routes
 from relay_client.web.routes.verdict_routes import verdict_routes
 from relay_client.web.stored_time import (
     Cell,
@@ -148,6 +149,7 @@ def data_routes(client: AsyncClient) -> APIRouter:
     router.include_router(code_routes(client))
     router.include_router(verdict_routes(client))
     router.include_router(_fetch_routes(client))
+    router.include_router(fetch_list_routes(client))
     router.include_router(_recording_routes(client))
     return router
 

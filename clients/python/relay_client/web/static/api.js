@@ -17,7 +17,7 @@ export async function send(method, path, body) {
  * @typedef {{history: Bars, repaired: TimeRange[], symbols: {rows: Market[]}, triggers: Trigger[], firings: Firing[],
  *   statistics: {generated_at: string, rows: Statistics[]}, system: SystemReport, session: Session,
  *   ticks: {rows: Tick[]}, events: UserEvent[], inventory: Inventory, recordings: Recording[], spans: Spans,
- *   records: {missing: TimeRange[], rows: ContractRow[]}, "system-history": SystemPoint[],
+ *   records: {missing: TimeRange[], rows: ContractRow[]}, fetches: PendingFetch[], "system-history": SystemPoint[],
  *   moment: Moment, code: Snippets, "book-code": Snippets, verdicts: {days: DayVerdict[], differences: Difference[]},
  *   across: {rows: AssetRow[], notices: string[]}, "funding-spreads": {rows: FundingSpread[]},
  *   "across-code": Snippets, "funding-spreads-code": Snippets, "depth-map": DepthColumn[],

@@ -1,8 +1,9 @@
-// The data view: a calendar of what is stored, a chosen range, and the recordings.
+// The data view: a calendar of what is stored, a chosen range, the fetches and the recordings.
 import { Calendar } from "./data/calendar.js";
 import { field, onSubmit, poll } from "./dom.js";
 import { parameter, remember } from "./location.js";
 import { chooseRange, refreshSpans, showRange } from "./data/range.js";
+import { showFetches } from "./data/fetches.js";
 import { showRecordings } from "./data/recordings.js";
 
 /** @param {Session} session */
@@ -16,5 +17,6 @@ export function show({ roles }) {
   showRange(roles.includes("submit"), () => calendar.draw());
   poll("inventory", 15, () => calendar.draw());
   poll("spans", 15, refreshSpans);
+  if (roles.includes("submit")) showFetches();
   if (roles.includes("admin")) showRecordings();
 }

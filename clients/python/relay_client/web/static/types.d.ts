@@ -39,6 +39,10 @@ interface Difference { ticker: string; kind: string; time: string; witness: stri
 interface Recording {
   name: string; kinds: string[]; periods: number[]; standby: boolean; markets: number; problems: string[]; hole_summary: string; holes: Hole[];
 }
+interface PendingFetch {
+  fetch_id: string; purpose: "request" | "repair" | "update" | "backfill"; name: string; kind: string; period_seconds: number;
+  start: string | null; end: string | null; state: string; progress: number | null; seconds_left: number | null; reason: string;
+}
 interface Hole { ticker: string; kind: string; period_seconds: number; start: string; end: string; state: "fetching" | "waiting" | "lost"; expected: string | null; reason: string }
 interface Market {
   ticker: string; status: string; price_increment: string; amount_increment: string; contract_size: string | null; contract_asset: string | null;

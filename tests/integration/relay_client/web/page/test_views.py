@@ -4,6 +4,7 @@ import re
 
 from playwright.sync_api import expect
 
+from relay.protocol.v1.fetch_pb2 import FetchReply, FetchState
 from tests.support.client_world import BTC
 
 
@@ -158,3 +159,18 @@ def test_the_logic_of_numbers_ladder_panes_heat_map_and_firings(page):
     late = firing("late", is_replayed=False)
     second = call(page, "unread", "receive", first["after"], [late, firing("old", is_replayed=True), before])
     assert (first["fresh"], second["fresh"], second["after"]["unread"]) == ([], [late], 1)
+
+
+def test_a_fetch_shows_its_progress_and_is_cancelled(page, world, monkeypatch):
+    running = FetchState(fetch_id="0123abcd", purpose="BACKFILL", name=BTC, kind="tick", state="RUNNING", end=10**18)
+    running.MergeFrom(FetchState(progress=0.256, seconds_left=600, reason="<b>slow</b>"))
+    fetches = {running.fetch_id: running}
+
+    def answer(request):
+        return FetchReply(fetches=[fetches.pop(one) for one in request.fetch_ids] or fetches.values())
+
+    monkeypatch.setattr(world.manager, "fetches", answer)
+    page.goto("/data")
+    expect(page.locator("#fetch-list td")).to_contain_text(["trades, back-fill", "25.6%", "10 min", "<b>slow</b>"])
+    page.get_by_role("button", name=f"Cancel trades of {BTC}").click()
+    expect(page.locator("#fetch-list")).to_have_text("Nothing is being fetched.")

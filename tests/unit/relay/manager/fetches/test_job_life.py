@@ -578,8 +578,8 @@ def test_a_pending_request_says_why_its_ingestor_is_slow(world: World) -> None:
     asked = world.submit(request())
     data = world.dispatch()
     world.tell(work_pb2.WorkHeartbeat(job_id=data.job_id, attempt=1, notice="built from trades"))
-    status = pending(asked, world.table.notices[data.job_id])
+    status = pending(asked, world.table.status_text(world.table.jobs[data.job_id], "", now_ns=world.now_ns))
     assert (status.status, status.error_message) == (Notification.PENDING, "built from trades")
     world.complete(data)
     world.show(data, minutes(0, 10))
-    assert not world.table.notices
+    assert not world.table.reports

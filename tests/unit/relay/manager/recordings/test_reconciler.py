@@ -34,7 +34,7 @@ class Lake(MemoryTables):
         return [subtract(one.within, self.holes[one.ticker, one.kind]) for one in wanted]
 
     def deleted_of(self, wanted):
-        return [intersect(one.within, self.deleted[one.ticker, one.kind]) for one in wanted]
+        return [intersect(one.within, self.deleted[one.ticker, getattr(one, "kind", "ohlc")]) for one in wanted]
 
     def fill(self, ticker, kind, span):
         self.holes[ticker, kind] = [rest for hole in self.holes[ticker, kind] for rest in subtract(hole, [span])]

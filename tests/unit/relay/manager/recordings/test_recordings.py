@@ -11,7 +11,7 @@ from relay.access.policy import authorize_request
 from relay.access.table import AccessTable, Caller, User, UserLimits
 from relay.config.recordings import RecordingSetting
 from relay.errors import AccessError, RetryableError
-from relay.manager.engine.commands import SendReply
+from relay.manager.engine.commands import SaveRecording, SendReply
 from relay.manager.engine.quotas import Quotas
 from relay.manager.recordings.engine.reconciler import Reconciler
 from relay.manager.recordings.engine.recordings import RecordingList
@@ -24,6 +24,8 @@ from relay.protocol.recordings import STARTING_NS
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import Recording, RecordingRequest
 from relay.protocol.v1.work_pb2 import WorkHeartbeat
+from relay_client import Recording as ListedRecording
+from relay_client.common.times import from_ns
 from tests.unit.relay.manager.feeds.test_realtime import BTC, ETH, LiveWorld
 from tests.unit.relay.manager.world import MINUTE, NOW, SECOND
 
@@ -183,7 +185,7 @@ def test_a_pattern_skips_what_a_market_does_not_serve_and_records_the_rest():
     desk.ask("ADD", "*/USDT.BINANCE", kinds=["tick"], periods=[3_600], since=NOW - DAY)
     desk.turn()
     assert list(desk.ask("LIST").states[0].tickers) == [BTC]
-    desk.ask("ADD", "*/USDT.BINANCE", kinds=["book"])
+    desk.ask("ADD", "*/USDT.BINANCE", kinds=["book"], since=NOW - DAY)
     desk.turn()
     assert desk.list.feeds == {BTC, feed_name(BTC, "book"), feed_name(ETH, "book")}
     assert {job.data_kind for job in desk.table.jobs.values() if job.ticker == ETH} == {"book"}
@@ -212,6 +214,7 @@ def test_adding_again_extends_and_keeps_the_start():
     desk.ask("ADD", BTC, periods=[60], since=NOW - DAY)
     [state] = desk.ask("ADD", "BINANCE:BTC/USDT", periods=[3_600]).states
     state.recording.ClearField("additions")
+    state.recording.ClearField("starts")
     assert state.recording == Recording(name=BTC, kinds=["tick"], periods=[60, 3_600], since=NOW - DAY, added_at=NOW)
 
 
@@ -242,7 +245,40 @@ def test_a_series_that_is_added_later_is_required_from_then_on_also_after_a_rest
     expected = {("tick", 0): NOW + STARTING_NS, ("book", 0): NOW + DAY + STARTING_NS, ("ohlc", 1): NOW + 2 * DAY}
     assert required_starts(desk) == expected
     desk.ask("ADD", BTC, since=NOW - DAY)
-    assert set(required_starts(desk).values()) == {NOW - DAY}
+    assert required_starts(desk) == expected | {("tick", 0): NOW - DAY}
+
+
+def test_since_belongs_to_the_series_that_are_named_with_it():
+    desk = Desk()
+    desk.ask("ADD", BTC, kinds=["tick"])
+    desk.ask("ADD", BTC, periods=[60], since=NOW - 3_000 * DAY)
+    desk.ask("ADD", BTC, kinds=["book"], periods=[60], since=NOW - DAY)
+    # So many bars of a second would be refused.
+    desk.ask("ADD", BTC, periods=[1])
+    desk.now_ns += MINUTE
+    desk.restart()
+    expected = {
+        ("tick", 0): NOW + STARTING_NS,
+        ("book", 0): NOW - DAY,
+        ("ohlc", 60): NOW - 3_000 * DAY,
+        ("ohlc", 1): NOW,
+    }
+    assert required_starts(desk) == expected
+    seen = ListedRecording.of(desk.ask("LIST").states[0])
+    assert (seen.since_of("tick"), seen.since_of("book")) == (None, from_ns(NOW - DAY))
+    assert seen.since == seen.since_of("ohlc", 60) == from_ns(NOW - 3_000 * DAY)
+
+
+def test_the_since_of_a_recording_of_0_6_0_holds_for_all_that_it_had():
+    desk = Desk()
+    old = Recording(name=BTC, kinds=["book", "tick"], since=NOW - 9 * DAY, added_at=NOW - 2 * DAY)
+    old.additions.add(kind="book", added_at=NOW - DAY)
+    desk.run([SaveRecording(f"{BTC} ", old.SerializeToString())])
+    desk.restart()
+    desk.ask("ADD", BTC, kinds=["quote", "tick"])
+    desk.now_ns += MINUTE
+    expected = {("tick", 0): NOW - 9 * DAY, ("book", 0): NOW - 9 * DAY, ("quote", 0): NOW + STARTING_NS}
+    assert required_starts(desk) == expected
 
 
 def test_a_kind_that_is_added_to_the_settings_is_required_from_that_start_on():
