@@ -7,6 +7,11 @@ DIST ?= dist
 TIERS ?= quick,test
 MINUTES ?= 60
 RUN := $(BIN)/python -m tests.runner
+# Without the extra `tested`, which would hold every package at its old version, and without the
+# requirement of `wheel`, which only refuses later Pythons.
+RESOLVE := echo wheel | $(BIN)/uv pip compile --universal --no-annotate --no-header --python-version 3.11 \
+	--excludes /dev/stdin --extra all pyproject.toml clients/python/pyproject.toml \
+	--no-emit-package market-relay --no-emit-package market-relay-client --no-emit-package relay-accel
 READY := $(VENV)/.ready
 SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pyproject.toml clients/python/pyproject.toml requirements.lock \
 	accelerator/pyproject.toml accelerator/Cargo.lock $(shell find accelerator/*/src -name "*.rs" -not -path "*/tunnel/*")
@@ -84,8 +89,9 @@ compose-test: $(READY) ## the same platform in containers: alone, with Spark wor
 jars: $(READY)   ## fetch the jars of Kafka and Spark
 	@$(BIN)/relay doctor --fetch
 
-lock:            ## resolve the dependencies again into requirements.lock
-	@$(BIN)/uv pip compile -q --universal --generate-hashes --no-annotate --no-header --python-version 3.11 --all-extras --group dev pyproject.toml clients/python/pyproject.toml --no-emit-package market-relay --no-emit-package market-relay-client --no-emit-package relay-accel -o requirements.lock
+lock:            ## resolve the dependencies again into requirements.lock, and from it into the extra `tested`
+	@$(RESOLVE) -q --generate-hashes --extra accelerator --group dev -o requirements.lock $(ARGS)
+	@$(RESOLVE) --constraint requirements.lock | $(BIN)/python pin_tested.py
 
 clean:           ## remove the environment and what was built (never data)
 	@rm -rf $(VENV) relay/protocol/v1 .mypy_cache .ruff_cache .pytest_cache .import_linter_cache build dist

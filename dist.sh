@@ -5,13 +5,7 @@ python="$1"
 dist="$2"
 tools=build/tools
 
-if [ ! -x "$tools/bin/uv" ]; then
-    "$python" -m venv "$tools" || {
-        echo "expected Python 3.11 or later with the module venv as '$python'; on Debian: apt-get install python3-venv" >&2
-        exit 2
-    }
-    "$tools/bin/python" -m pip install -q --disable-pip-version-check "uv==0.13.9"
-fi
+sh ./environment.sh "$python" "$tools"
 packages=". clients/python"
 if command -v "${CARGO:-cargo}" >/dev/null 2>&1; then
     packages="$packages accelerator"

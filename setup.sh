@@ -5,33 +5,7 @@ python="$1"
 venv="$2"
 needs_jars="${3:-}"
 
-version=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null) || {
-    echo "expected Python 3.11 or later as '$python', found none; install it or run make PYTHON=/path/to/python" >&2
-    exit 2
-}
-case "$version" in
-3.1[1-9]) ;;
-*)
-    echo "expected Python 3.11 or later, '$python' is $version; run make PYTHON=/path/to/python3.11" >&2
-    exit 2
-    ;;
-esac
-if ! "$python" -c 'import venv, ensurepip' 2>/dev/null; then
-    echo "Python $version lacks the modules venv and ensurepip; on Debian: apt-get install python3-venv" >&2
-    exit 2
-fi
-if [ ! -x "$venv/bin/python" ]; then
-    echo "creating the environment in $venv"
-    "$python" -m venv "$venv"
-fi
-if [ ! -x "$venv/bin/uv" ]; then
-    # An environment that other tools made may have no pip.
-    "$venv/bin/python" -m pip --version >/dev/null 2>&1 || "$venv/bin/python" -m ensurepip >/dev/null
-    "$venv/bin/python" -m pip install -q --disable-pip-version-check "uv==0.13.9" || {
-        echo "could not install uv; is the package index reachable? Run the same command again later" >&2
-        exit 4
-    }
-fi
+sh ./environment.sh "$python" "$venv"
 install() { "$venv/bin/uv" pip install -q --python "$venv/bin/python" "$@"; }
 
 # Downloads wait for the network and the compiler for the CPU, so the two run side by side.

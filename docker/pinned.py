@@ -46,6 +46,8 @@ def pinned(extras: Iterable[str], *, root: Path = _ROOT) -> list[str]:
         locked.setdefault(name, []).append(rest.strip())
     found: dict[str, None] = {}
     for requirement in [*project["dependencies"], *_expanded(extras, groups)]:
+        if "==0+" in requirement:
+            continue  # it only refuses an unsupported Python
         match = _REQUIREMENT.match(requirement)
         if match is None or match["name"] not in locked:
             raise SystemExit(f"expected {requirement!r} in requirements.lock, but it is not there; run make lock")

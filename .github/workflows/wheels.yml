@@ -44,5 +44,5 @@ jobs:
       - name: Install, and fetch bars from the simulated exchange
         run: |
           python3 -m venv venv
-          venv/bin/pip install --find-links dist "$(ls dist/market_relay-*.whl)[all,accelerator]"
+          venv/bin/pip install --find-links dist "$(ls dist/market_relay-*.whl)[tested,accelerator]"
           venv/bin/relay up --once --event-log embedded

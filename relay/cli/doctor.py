@@ -14,7 +14,9 @@ from typing import NamedTuple
 
 import click
 from rich.console import Console
+from rich.markup import escape
 
+from relay.cli.doctor_versions import installed_packages
 from relay.config import load_settings
 from relay.config.known import APPLICATIONS, CONFIG_FILE_VARIABLE, read_tables
 from relay.errors import RelayError, SettingsError
@@ -24,7 +26,7 @@ __all__ = ["command"]
 
 class _Finding(NamedTuple):
     name: str
-    state: str  # ok, missing, wrong
+    state: str  # ok; absent and differs, which only warn; missing and wrong
     text: str
 
 
@@ -52,6 +54,7 @@ def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False,
         _check_python,
         _check_zeromq,
         _check_packages,
+        _check_versions,
         lambda: _check_java_and_jars(fetch),
         _check_accelerator,
         _check_disk,
@@ -64,9 +67,10 @@ def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False,
     else:
         console = Console(highlight=False)
         for finding in findings:
-            color = {"ok": "green", "absent": "yellow"}.get(finding.state, "red")
-            console.print(f"[{color}]{finding.state:8}[/{color}] {finding.name:12} {finding.text}", soft_wrap=True)
-    raise SystemExit(0 if all(finding.state in ("ok", "absent") for finding in findings) else 1)
+            color = {"ok": "green", "absent": "yellow", "differs": "yellow"}.get(finding.state, "red")
+            text = escape(finding.text)
+            console.print(f"[{color}]{finding.state:8}[/{color}] {finding.name:12} {text}", soft_wrap=True)
+    raise SystemExit(0 if all(finding.state in ("ok", "absent", "differs") for finding in findings) else 1)
 
 
 def _check_exchanges(config: Path | None, record: Path | None, *, as_json: bool) -> int:
@@ -106,8 +110,8 @@ def _run_check(check: Callable[[], list[_Finding]]) -> list[_Finding]:
 
 def _check_python() -> list[_Finding]:
     found = ".".join(map(str, sys.version_info[:3]))
-    state = "ok" if sys.version_info >= (3, 11) else "wrong"
-    return [_Finding("python", state, f"{found} at {sys.executable} (3.11 or later)")]
+    state = "ok" if (3, 11) <= sys.version_info < (3, 15) else "wrong"
+    return [_Finding("python", state, f"{found} at {sys.executable} (3.11 to 3.14)")]
 
 
 def _check_zeromq() -> list[_Finding]:
@@ -134,6 +138,20 @@ def _check_packages() -> list[_Finding]:
         except PackageNotFoundError:
             findings.append(_Finding(package, "missing", f"install market-relay[{extra}]"))
     return findings
+
+
+def _check_versions() -> list[_Finding]:
+    """Another version only warns, because users may raise ccxt when an exchange changes."""
+    packages = installed_packages()
+    if not packages:
+        return [_Finding("versions", "absent", "the installation names no tested versions; install it again")]
+    remedy = "if something fails, install market-relay[tested]"
+    findings = [
+        _Finding("versions", "differs", f"{name} is {installed}, and {tested} was tested; {remedy}")
+        for name, installed, tested in packages
+        if installed != tested
+    ]
+    return findings or [_Finding("versions", "ok", f"all {len(packages)} packages have the tested version")]
 
 
 def _check_java_and_jars(fetch: bool) -> list[_Finding]:

@@ -1,69 +1,117 @@
 """The commands of docs/install.md, in empty environments outside the checkout."""
 
+import json
 import os
 import re
 import subprocess
 import sys
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
-from packaging.requirements import Requirement
 
-import relay
-from relay.supervisor.settings import Ports
-from tests.support.processes import free_port
+from ingestors.exchanges.registry import definition_of
+from ingestors.simulation.stand_in import stand_ins
+from relay.config.exchanges import registered_exchanges
+from tests.support.installation import ROOT, Installation
+from tests.support.manual import blocks_of
 
-ROOT = Path(__file__).resolve().parents[2]
-WHEELS, GIT, PIP = re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / "install.md").read_text(), re.DOTALL)
-VERSION = f"{relay.__version__}+local"
+pytestmark = [pytest.mark.release, pytest.mark.timeout(3_600)]
 
-
-def test_our_packages_need_each_other_only_by_a_version_that_no_public_index_accepts():
-    folders = (".", "clients/python", "accelerator")
-    projects = [tomllib.loads((ROOT / folder / "pyproject.toml").read_text())["project"] for folder in folders]
-    assert {project["version"] for project in projects} == {VERSION}
-    pins = [
-        str(needed.specifier)
-        for project in projects
-        for group in (project["dependencies"], *project["optional-dependencies"].values())
-        for needed in map(Requirement, group)
-        if needed.name in {other["name"] for other in projects if other is not project}
-    ]
-    assert set(pins) == {f"=={VERSION}"}
-    assert VERSION in WHEELS
+WHEELS, GIT, PIP, RAISE_WITH_UV, RAISE_WITH_PIP = (code for kind, code in blocks_of("docs/install.md") if kind == "sh")
+UV = Path(sys.executable).with_name("uv")
+ADAPTER_TESTS = ("tests/conformance/test_adapters.py", "tests/unit/ingestors/exchanges/test_ccxt_releases.py")
 
 
 @pytest.fixture
-def cheap_builds(monkeypatch, tmp_path_factory):
-    """Each installation compiles the accelerator, and none depends on its speed."""
-    monkeypatch.setenv("CARGO_TARGET_DIR", str(tmp_path_factory.getbasetemp() / "install-target"))
-    for name, value in {"LTO": "off", "OPT_LEVEL": "0", "CODEGEN_UNITS": "16"}.items():
-        monkeypatch.setenv(f"CARGO_PROFILE_RELEASE_{name}", value)
+def installation(tmp_path, tmp_path_factory, monkeypatch):
+    return Installation(tmp_path, tmp_path_factory.getbasetemp() / "install-target", monkeypatch)
 
 
-@pytest.mark.release
-@pytest.mark.usefixtures("cheap_builds")
-@pytest.mark.timeout(3_600)
-@pytest.mark.parametrize("script", [WHEELS, GIT, PIP], ids=["wheels", "git", "pip"])
-def test_the_documented_installation_starts_the_platform(tmp_path, script):
-    if script is WHEELS:
-        subprocess.run(["make", "dist", f"DIST={tmp_path}/dist"], cwd=ROOT, check=True)
-    subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
-    environment = os.environ | {f"RELAY_UP_PORTS__{name.upper()}": str(free_port()) for name in Ports.model_fields}
-    environment |= {
-        "PATH": f"{tmp_path}/venv/bin:{Path(sys.executable).parent}:{os.environ['PATH']}",
-        "UV_PYTHON": sys.executable,
-        "UV_TOOL_DIR": str(tmp_path / "tools"),
-        "UV_TOOL_BIN_DIR": str(tmp_path / "venv" / "bin"),
-        "REPO": ROOT.as_uri().replace("://", "://localhost"),
-    }
-    done = subprocess.run(
-        ["sh", "-ec", script], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stdout[-3_000:] + done.stderr[-3_000:]
-    assert "BTC/USDT.BINANCE" in done.stdout
-    python = tmp_path / ("venv" if script is PIP else "tools/market-relay") / "bin" / "python"
-    listing = ["uv", "pip", "list", "--format=freeze", "--python", python]
-    installed = subprocess.check_output(listing, env=environment, text=True).split()
-    assert {line.partition("==")[2] for line in installed if "relay" in line} == {VERSION}
+def test_uv_installs_the_tested_versions_from_wheels(installation, monkeypatch):
+    installation.run("make dist CARGO=none DIST=~/dist", installation.clone)
+    check_installation(installation, WHEELS, monkeypatch)
+    check_raising_ccxt(installation, RAISE_WITH_UV)
+
+
+def test_uv_installs_the_tested_versions_from_git(installation, monkeypatch):
+    check_installation(installation, GIT, monkeypatch)
+
+
+def test_pip_installs_the_tested_versions_from_git(installation, monkeypatch):
+    installation.run("python3 -m venv ~/venv")
+    check_installation(installation, PIP, monkeypatch)
+    check_raising_ccxt(installation, RAISE_WITH_PIP)
+
+
+def check_installation(installation, script, monkeypatch):
+    assert "BTC/USDT.BINANCE" in installation.run(script)
+    installation.check_versions()
+    assert [finding["state"] for finding in version_findings(installation)] == ["ok"]
+
+    exchanges = sorted(registered_exchanges())
+    assert len(exchanges) >= 15
+    monkeypatch.setenv("RELAY_UP_EXCHANGES", ",".join(exchanges))
+    with closing(installation.start()) as platform:
+        with ThreadPoolExecutor(len(exchanges)) as pool:
+            checks = {exchange: pool.submit(check_exchange, platform, exchange) for exchange in exchanges}
+        assert {exchange: check.exception() for exchange, check in checks.items() if check.exception()} == {}
+        installation.check_isolation(platform)
+
+
+def check_exchange(platform, exchange):
+    """Ask for the markets, and for the candles and live trades of a busy one."""
+    symbol = definition_of(exchange).busy_symbol
+    ticker = f"{symbol}.{exchange}"
+    for name, (served, stand_in) in stand_ins().items():
+        if served == exchange and stand_in.serves(symbol):
+            platform.simulation("/control/drive", {"exchange": name, "symbols": [symbol], "per_second": 2})
+    with platform.client() as client:
+        assert ticker in [market.ticker for market in client.symbols(exchange=exchange, contracts=True, timeout=300)]
+        assert len(client.history(ticker, last="2h", period="1m", timeout=300)) > 0
+        with client.subscribe(ticker, timeout=300) as trades:
+            assert trades.next(timeout=300).price > 0
+
+
+def check_raising_ccxt(installation, script):
+    before = installation.versions()
+    installation.run(script)
+    after = installation.versions()
+    assert after["ccxt"] == resolved_ccxt(installation.home, "highest")
+    assert (after["pyarrow"], after["pydantic"]) == (before["pyarrow"], before["pydantic"])
+    changed = {name for name in before if after[name] != before[name]}
+    named = {one["text"].split()[0] for one in version_findings(installation) if one["state"] == "differs"}
+    assert named == changed
+
+
+def version_findings(installation):
+    # The exit code also depends on the machine's disk and memory.
+    findings = json.loads(installation.run("relay doctor --json || true"))
+    return [finding for finding in findings if finding["name"] == "versions"]
+
+
+def resolved_ccxt(folder, resolution):
+    """Return the lowest or highest version that our own range allows."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    [allowed] = project["optional-dependencies"]["ccxt"]
+    command = [UV, "pip", "compile", "--python", sys.executable, "--no-deps", "--resolution", resolution, "-"]
+    resolved = subprocess.check_output(command, input=allowed, cwd=folder, text=True)
+    return re.search(r"^ccxt==(\S+)", resolved, re.MULTILINE)[1]
+
+
+@pytest.mark.parametrize("resolution", ["lowest", "highest"])
+def test_the_adapters_work_with_both_ends_of_the_range_of_ccxt(tmp_path, resolution):
+    version = resolved_ccxt(tmp_path, resolution)
+    install = [UV, "pip", "install", "-q", "--python", sys.executable, "--target", "packages", f"ccxt=={version}"]
+    subprocess.run(install, cwd=tmp_path, check=True)
+    run = partial(subprocess.run, cwd=ROOT, capture_output=True, text=True, check=False)
+    environment = os.environ | {"PYTHONPATH": str(tmp_path / "packages")}
+    imported = run([sys.executable, "-c", "import ccxt; print(ccxt.__version__)"], env=environment)
+    assert imported.stdout.strip() == version, imported.stderr
+
+    done = run([sys.executable, "-m", "pytest", *ADAPTER_TESTS], env=environment)
+    sys.stdout.write(f"ccxt {version}: {done.stdout[-5_000:]}")
+    assert done.returncode == 0

@@ -1,5 +1,6 @@
-"""A live platform records, verifies and reads back real traffic of Binance, which is played on loopback.
+"""An installed platform records, verifies and reads back real traffic of Binance, which is played on loopback.
 
+It is installed as in docs/record-for-months.md.
 The exchange and the expected values share no code with the simulation.
 """
 
@@ -16,10 +17,11 @@ import pytest
 from aiohttp import web
 
 from relay.model.times import format_ns
-from tests.support.platform import Platform
+from tests.support.installation import Installation
+from tests.support.manual import blocks_of, steps_of
 from tests.support.processes import eventually, free_port, wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_800)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(3_600)]
 
 TICKER = "BTC/USDT.BINANCE"
 SYMBOL = "BTCUSDT"
@@ -30,16 +32,27 @@ DEPTH = 10
 SLOW = {"deadline_s": 480, "every_s": 2}
 
 
-def test_a_played_capture_is_recorded_agrees_and_reads_back_exactly(recorded_data, tmp_path, monkeypatch):
+@pytest.fixture
+def installation(tmp_path, tmp_path_factory, monkeypatch):
+    installation = Installation(tmp_path, tmp_path_factory.getbasetemp() / "install-target", monkeypatch)
+    _, commands = blocks_of("docs/record-for-months.md")[0]
+    for command, _ in steps_of(commands):
+        installation.run(command, installation.clone)
+    installation.check_versions()
+    return installation
+
+
+def test_a_played_capture_is_recorded_agrees_and_reads_back_exactly(recorded_data, installation, monkeypatch):
     with closing(PlayedBinance(recorded_data / "books" / "binance-spot-btcusdt-2024.gz")) as exchange:
         for name, value in exchange.environment.items():
             monkeypatch.setenv(name, value)
-        with closing(Platform(tmp_path, "--live", "--event-log", "embedded")) as platform, platform.client() as client:
+        with closing(installation.start("--live", "--event-log", "embedded")) as platform, platform.client() as client:
             start_ms, end_ms = record(client, exchange)
             check_verdicts(platform, start_ms, end_ms)
             check_trades(client, exchange, start_ms, end_ms)
             check_quotes(client, exchange, start_ms, end_ms)
             check_books(client, exchange, start_ms, end_ms)
+            installation.check_isolation(platform)
 
 
 def record(client, exchange):

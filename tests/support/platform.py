@@ -45,9 +45,13 @@ class Platform:
         arguments: further arguments of ``relay up``.
         cluster_port: the first port of a cluster whose folders already name their addresses.
         is_demo: with the busy market that users get in a new folder. Other tests set a rate where they need one.
+        program: the `relay` command of another installation, instead of this checkout's.
     """
 
-    def __init__(self, folder: Path, *arguments: str, cluster_port: int = 0, is_demo: bool = False) -> None:
+    def __init__(
+        self, folder: Path, *arguments: str, cluster_port: int = 0, is_demo: bool = False, program: Path | None = None
+    ) -> None:
+        self._relay = RELAY if program is None else [str(program)]
         self.folder, self.arguments = folder, arguments
         folder.mkdir(parents=True, exist_ok=True)
         if not is_demo and not any(folder.iterdir()):
@@ -77,7 +81,7 @@ class Platform:
 
     def start(self, *more: str) -> Process:
         """Start (again) and wait until all parts are ready."""
-        command = [*RELAY, "up", *(more or ("--no-first-request",)), *self.arguments]
+        command = [*self._relay, "up", *(more or ("--no-first-request",)), *self.arguments]
         process = Process(command, log=self.folder / "up.log", environment=self.environment)
         self.process = process
         if not more:
@@ -224,10 +228,10 @@ class Platform:
             is_forked: False if it must import everything itself, as for the plugins of its environment.
         """
         environment = {**os.environ, **self.environment, "RELAY_CONFIG": str(self.folder / "run" / "relay.toml")}
-        if is_forked:
+        if is_forked and self._relay is RELAY:
             return run_forked(arguments, environment=environment, deadline_s=deadline_s)
         return subprocess.run(
-            [*RELAY, *arguments], env=environment, capture_output=True, text=True, timeout=deadline_s, check=False
+            [*self._relay, *arguments], env=environment, capture_output=True, text=True, timeout=deadline_s, check=False
         )
 
     def close(self) -> int:
