@@ -10,6 +10,8 @@ RUN groupadd --gid 10001 relay \
  && install -d -m 700 -o relay -g relay keys keys/parts keys/audit own own/gateway own/manager own/reader own/job own/ingestor own/web notify
 # A named volume takes the owner of the folder that it is first mounted over: no container ever has to be root.
 COPY docker/healthy docker/with-market-model docker/with-tick-records /usr/local/bin/
+# A checkout on Windows has no execute bits.
+RUN cd /usr/local/bin && chmod 755 healthy with-market-model with-tick-records
 # The official Python image ships no bytecode, and a read-only container cannot keep any: each start would compile anew.
 RUN python3 -m compileall -q -x '/(tests?|site-packages)/' "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 ENV PATH=/opt/relay/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
@@ -17,8 +19,9 @@ WORKDIR /var/lib/relay
 
 FROM ${BASE_IMAGE} AS installer
 ENV UV_LINK_MODE=copy UV_NO_CACHE=1 PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
-RUN python3 -m venv /build/tools && /build/tools/bin/pip install -q uv==0.13.9
 WORKDIR /build/source
+COPY environment.sh ./
+RUN sh environment.sh python3 /build/tools
 COPY requirements.lock ./
 
 FROM installer AS tools

@@ -116,10 +116,7 @@ services:
       POSTGRES_DB: lake
       POSTGRES_USER: relay
       POSTGRES_PASSWORD: ${CATALOG_PASSWORD:-local-only-catalog}
-      CATALOG_READER_PASSWORD: ${CATALOG_READER_PASSWORD:-local-only-reader}
-    volumes:
-      - catalog:/var/lib/postgresql/data
-      - ./docker/catalog:/docker-entrypoint-initdb.d:ro
+    volumes: ["catalog:/var/lib/postgresql/data"]
     networks: [inside, edge]
     ports: ["127.0.0.1:${CATALOG_PORT:-5432}:5432"]
     shm_size: 64m
@@ -130,6 +127,26 @@ services:
     deploy:
       resources:
         limits: {cpus: "1", memory: 256M}
+
+  reader-role:
+    # Runs at each start: creates the role with which the manager and the reader read the catalog.
+    <<: *platform
+    restart: "no"
+    entrypoint: [python, /setup/reader.py]
+    environment:
+      PGHOST: catalog
+      PGDATABASE: lake
+      PGUSER: relay
+      PGPASSWORD: ${CATALOG_PASSWORD:-local-only-catalog}
+      CATALOG_READER_PASSWORD: ${CATALOG_READER_PASSWORD:-local-only-reader}
+    volumes: ["./docker/catalog:/setup:ro"]
+    networks: [inside]
+    depends_on:
+      catalog: {condition: service_healthy}
+    healthcheck: {disable: true}
+    deploy:
+      resources:
+        limits: {cpus: "1", memory: 64M}
 
   bucket:
     # Runs once: creates the bucket, which is a folder, and gives the store's volumes their owner.
@@ -189,7 +206,7 @@ services:
 
   simulation:
     <<: *platform
-    profiles: [simulated]
+    extends: {file: docker/profiles.yml, service: "simulation-if-simulated-${SIMULATED:-unset}"}
     entrypoint: [with-market-model, /var/lib/relay/ingestor, relay]
     command: [simulation, --host, 0.0.0.0, --port, "8080", --seed, "${SEED:-1}"]
     volumes: ["ingestor:/var/lib/relay/ingestor"]
@@ -260,6 +277,8 @@ services:
     depends_on:
       kafka: {condition: service_healthy}
       catalog: {condition: service_healthy}
+      # A table that is being made while the role gets its rights would stay unreadable.
+      reader-role: {condition: service_completed_successfully}
       objects: {condition: service_healthy}
     healthcheck:
       <<: *healthy
@@ -277,7 +296,8 @@ services:
     restart: "no"
     user: "0:0"
     cap_add: [CHOWN, FOWNER]
-    entrypoint: [sh, -c, "chgrp 10001 /files && chmod g+rwx /files"]
+    # A folder that is shared from macOS or Windows may have no owner to change, and is then open to every container.
+    entrypoint: [sh, -c, "chgrp 10001 /files && chmod g+rwx /files || echo 'the rights of ./files stay as they are'"]
     volumes: ["./files:/files"]
     network_mode: none
     healthcheck: {disable: true}
@@ -468,7 +488,7 @@ services:
 
   ingestor:
     <<: *ingestor
-    profiles: [simulated]
+    extends: {file: docker/profiles.yml, service: "simulation-if-simulated-${SIMULATED:-unset}"}
     environment:
       <<: *ingestor-environment
       RELAY_INGESTOR_INGESTOR_ID: simulated
@@ -481,7 +501,7 @@ services:
 
   ingestor-live:
     <<: *ingestor
-    profiles: [live]
+    extends: {file: docker/profiles.yml, service: "live-if-simulated-${SIMULATED:-unset}"}
     environment:
       <<: *ingestor-environment
       RELAY_INGESTOR_INGESTOR_ID: live

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The same variables and start scripts as the published image: makes the database once, then becomes the server.
+# The same variables as the published image: makes the database once, then becomes the server.
 set -eu
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
     printf '%s' "$POSTGRES_PASSWORD" >/tmp/password
@@ -8,9 +8,6 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
     echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
     pg_ctl -D "$PGDATA" -w -o "-c listen_addresses=''" start >/dev/null
     createdb -U "$POSTGRES_USER" "$POSTGRES_DB"
-    for script in /docker-entrypoint-initdb.d/*.sh; do
-        if [ -x "$script" ]; then "$script"; else . "$script"; fi
-    done
     pg_ctl -D "$PGDATA" -w stop >/dev/null
 fi
 exec postgres -D "$PGDATA" -c listen_addresses='*'

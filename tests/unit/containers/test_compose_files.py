@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import re
 import runpy
-import shutil
 import subprocess
 import sys
 from copy import deepcopy
@@ -29,10 +27,11 @@ from relay_client.web.settings import WebSettings
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
 from tests.support.exchanges.stand_in import in_loop, refusing, stand_in
+from tests.unit.containers.configuration import configured_services
 
 ROOT = Path(__file__).resolve().parents[3]
 SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY", "S3_READER_SECRET_KEY")
-ONE_SHOT = ("bucket", "reader-account", "files", "commands")
+ONE_SHOT = ("bucket", "reader-account", "reader-role", "files", "commands")
 CLUSTER = ("spark-master", "spark-worker")
 OURS = (
     *ONE_SHOT,
@@ -69,12 +68,6 @@ def compose(**variables: str) -> dict[str, Any]:
 
 def services() -> list[Any]:
     return [pytest.param(name, service, id=name) for name, service in compose()["services"].items()]
-
-
-def compose_works() -> bool:
-    if shutil.which("docker") is None:
-        return False
-    return subprocess.run(["docker", "compose", "version"], capture_output=True, check=False).returncode == 0
 
 
 @pytest.mark.parametrize(("name", "service"), services())
@@ -174,9 +167,10 @@ def test_the_network_between_the_parts_has_no_way_out():
 
 def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own():
     by_profile = {name: s.get("profiles") for name, s in compose()["services"].items() if s.get("profiles")}
-    assert by_profile == {"simulation": ["simulated"], "ingestor": ["simulated"], "ingestor-live": ["live"]} | {
-        name: ["cluster"] for name in CLUSTER
-    } | {"commands": ["commands"], "files": ["commands"], "notify": ["notify"]} | {
+    assert by_profile == {name: ["cluster"] for name in CLUSTER} | {
+        "commands": ["commands"],
+        "files": ["commands"],
+        "notify": ["notify"],
         "ingestor-spare": ["spare"],
         "ingestor-live-spare": ["live-spare"],
     }
@@ -309,29 +303,15 @@ def test_an_image_holds_what_the_lock_names_at_the_locked_version():
         pinned(["nonsense"])
 
 
-@pytest.mark.skipif(not compose_works(), reason="no docker compose on this machine")
-@pytest.mark.parametrize("more", [(), ("-f", "docker/compose.offline.yml")], ids=["published", "offline"])
+@pytest.mark.parametrize("more", ["", "-f docker/compose.offline.yml"], ids=["published", "offline"])
 @pytest.mark.parametrize("profile", ["simulated", "live", "cluster"])
 def test_compose_takes_the_files(more, profile):
-    command = ["docker", "compose", "-f", "docker-compose.yml", *more, "--profile", profile, "config", "--quiet"]
-    done = subprocess.run(
-        command, cwd=ROOT, env={**os.environ, "STANDINS": "standins"}, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stderr
+    assert configured_services(f"-f docker-compose.yml {more} --profile {profile}", STANDINS="standins")
 
 
 def test_the_server_override_publishes_only_keyed_ports_and_gives_each_part_its_own_key():
-    program = (
-        ["docker", "compose"]
-        if compose_works()
-        else [shutil.which("docker-compose") or pytest.skip("no docker compose on this machine")]
-    )
-    arguments = "-f docker-compose.yml -f docker/compose.server.yml --profile * config --format json"
-    merged = json.loads(
-        subprocess.check_output(
-            [*program, *arguments.split()], cwd=ROOT, env=os.environ | {"PUBLIC_HOST": "relay.test"}
-        )
-    )["services"]
+    arguments = "-f docker-compose.yml -f docker/compose.server.yml --profile *"
+    merged = configured_services(arguments, PUBLIC_HOST="relay.test")
     assert {name for name, one in merged.items() if "build" in one} == {"keys", "history"}
     ports = {port["target"]: port.get("host_ip") for one in merged.values() for port in one.get("ports", ())}
     assert ports == {5558: None, 5559: None, 5562: None, 5571: None, 5500: "127.0.0.1"}
