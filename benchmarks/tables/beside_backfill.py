@@ -21,7 +21,7 @@ from tests.support.platform import Platform
 __all__ = ["run"]
 
 _MARKETS = {"OKX": "USDT", "BINANCE": "USDT", "COINBASE": "USD", "KRAKEN": "USD"}
-_ASSETS = ("ETH", "SOL", "BTC")
+_ASSETS = ("ETH", "BTC")
 _HOURS = range(2, 11)
 """How many hours ago the requests begin. Kraken serves candles of a minute for only twelve hours."""
 _PAUSE_S = 1.3
@@ -44,7 +44,7 @@ def run(*, quick: bool) -> Report:
         platform.client() as client,
     ):
         for exchange in exchanges:
-            _measure(report, platform, client, exchange, count=3 if quick else 11)
+            _measure(report, platform, client, exchange, count=3 if quick else 8)
     return report
 
 

@@ -10,6 +10,7 @@ from relay.manager.fetches.engine.progress import seconds_left, unfetched_ns
 from relay.manager.fetches.engine.waits import fetched_kind
 from relay.manager.recordings.engine.backfills import Backfill
 from relay.manager.recordings.recorder import Recorder
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.fetches import FETCHES_AT_ONCE, short_id
 from relay.protocol.recordings import FROM_SETTINGS
@@ -89,6 +90,9 @@ class FetchList:
             job = min(fetch.jobs, key=lambda one: (one.state is not JobState.DISPATCHED, one.created_ns))
             state.state = _STATES.get(job.state, FetchState.WAITING)
             state.reason = self._table.status_text(job, owner_mark, now_ns=now_ns)
+            if state.reason and job.state is JobState.DISPATCHED:
+                # An attempt's figures are those of its own range, and not of the whole back-fill.
+                state.reason = f"{job.ticker} on {format_ns(job.fetch.start_ns)[:10]}: {state.reason}"
         return state
 
     def _job_state(self, job: Job, owner_mark: str, now_ns: int) -> FetchState:

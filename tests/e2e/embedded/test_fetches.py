@@ -31,7 +31,7 @@ def test_a_long_request_gives_way_is_named_in_a_timeout_and_stops_when_it_is_can
         call = pool.submit(client.fetch_ticks, TICKER, **month, timeout=500)
         fetch = wait_until(lambda: fetch_of(client, TICKER), what="progress")
         assert len(hour_of_bars(client, 10)) == 60
-        year = client.submit("SOL/USDT.OKX", start="2023-01-01", end="2024-01-01")
+        year = client.submit("ETH/USDT.OKX", start="2023-01-01", end="2024-01-01")
 
         def timeout_text():
             with pytest.raises(RetryableError) as timeout:

@@ -12,8 +12,9 @@ from relay.manager.fetches.engine.progress import seconds_left, unfetched_ns
 from relay.manager.recordings.engine.holes import HoleState, SeriesHoles
 from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import RecordedSeries, required_start_ns, series_of, series_of_job
-from relay.model.periods import align_down_ns
+from relay.model.periods import align_down_ns, align_up_ns
 from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.protocol.recordings import series_added_ns, since_by_series
 from relay.protocol.v1.fetch_pb2 import FetchState
 
@@ -58,8 +59,10 @@ class Backfill:
         if (start := holes.backfill_start) is not None:
             self.began_ns = min(self.began_ns or start.time_ns, start.time_ns)
             self.done_ns += start.missing.inside(within).length_ns - max(0, left_ns)
-        if waiting := holes.summary(within.start_ns).get(HoleState.WAITING):
-            self.reason = waiting.newest[0].reason
+        waiting = holes.summary(within.start_ns).get(HoleState.WAITING)
+        if waiting and waiting.newest[0].span.start_ns < within.end_ns:
+            hole = waiting.newest[0]
+            self.reason = f"it asks for the rest again at {format_ns(align_up_ns(hole.expected_ns, 1))}: {hole.reason}"
 
     def state(self, now_ns: int) -> FetchState:
         """Return it as clients see it while it has no job."""

@@ -305,6 +305,7 @@ class SeriesHoles:
         if code == ErrorCode.BEFORE_LISTING and self.series.period_seconds and span.start_ns == outcome.asked.start_ns:
             return replace(lost, span=Range(0, span.end_ns))
         settling_ns = self._settling_ns(age_ns)
+        waiting = replace(waiting, reason=reason if outcome.text else "the exchange may still publish rows for it")
         return replace(waiting, retry_ns=now_ns + settling_ns, tries=0) if settling_ns else lost
 
     def _settling_ns(self, age_ns: int) -> int:
