@@ -21,6 +21,7 @@ from ingestors.engine.outcomes import (
     classify,
     http_date_ns,
 )
+from ingestors.exchanges.deadline import answer_deadline
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.network import USER_AGENT, describe_failure, trust_store, without_credentials
 from ingestors.exchanges.numbers import decode_json, decode_large_json
@@ -37,6 +38,8 @@ _FALLBACK_NS = HOUR_NS
 _UNREACHABLE_NS = 300 * SECOND_NS
 """How long the fallback host is used after a failed connect, which is more often temporary than a block."""
 _LARGE_BYTES = 1024 * 1024
+_TIMEOUTS_PER_ANSWER = 3
+"""Connecting, the TLS handshake and the first byte each have a timeout of their own, which names the cause better."""
 _LOG = structlog.get_logger(__name__)
 
 
@@ -102,6 +105,7 @@ class HostClient:
             mounts={} if transport else _fallback_mount(base_url, fallback_url, proxy_url),
             headers={"Accept": "application/json", "User-Agent": USER_AGENT, **dict(dialect.headers)},
         )
+        self._answer_seconds = _TIMEOUTS_PER_ANSWER * timeout_seconds
         self._base_url = base_url.rstrip("/")
         self._fallback_url = fallback_url.rstrip("/")
         self._fallback_until_ns = 0
@@ -233,12 +237,16 @@ class HostClient:
         host_ns: int | None = None
         try:
             method = "GET" if query is None else "POST"
-            async with self._http.stream(method, url, params=params, headers=sent, json=query) as response:
+            async with (
+                answer_deadline(self._answer_seconds) as on_bytes,
+                self._http.stream(method, url, params=params, headers=sent, json=query) as response,
+            ):
                 used_weight = self._used_weight(response.headers)
                 if used_weight is not None:
                     host_ns = http_date_ns(response.headers.get("date", "")) or self._clock.wall_ns()
                 body = bytearray()
                 async for chunk in response.aiter_bytes():
+                    on_bytes(len(chunk))
                     body += chunk
                     if len(body) > _BODY_BYTES_MAX:
                         raise httpx.DecodingError(f"more than {_BODY_BYTES_MAX} bytes")

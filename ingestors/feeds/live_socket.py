@@ -93,6 +93,11 @@ class LiveSocket(WSListener):
         self._ending = ""
         self._end: asyncio.Task[None] | None = None
 
+    @property
+    def has_opened(self) -> bool:
+        """Whether the handshake has succeeded. The connection may have ended since."""
+        return self._transport is not None
+
     def on_ws_connected(self, transport: WSTransport) -> None:
         self._transport = transport
         self._end = asyncio.get_running_loop().create_task(_wait_for_disconnect(transport))
@@ -265,6 +270,9 @@ async def open_socket(
         text = f"no connection to {describe_failure(error, url, proxy)}"
         # Behind a proxy that has answered, it is not known whether the exchange has seen the attempt.
         return CallOutcome(OutcomeKind.TRANSIENT, text, is_unreachable=not has_connected)
+    if not socket.has_opened:
+        # picows returns normally if the peer closes before it has answered the upgrade.
+        return CallOutcome(OutcomeKind.TRANSIENT, "no WebSocket answer: the connection was closed in the handshake")
     return None
 
 

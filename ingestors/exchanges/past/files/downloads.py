@@ -8,7 +8,8 @@ import shutil
 import tempfile
 import time
 import weakref
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path, PurePosixPath
 from typing import IO, Any
 from urllib.parse import urlsplit
@@ -17,6 +18,7 @@ import httpx
 
 from ingestors.exchanges.activity import current_activity
 from ingestors.exchanges.archives import ArchiveError
+from ingestors.exchanges.deadline import answer_deadline
 from ingestors.exchanges.http import transport_for
 from ingestors.exchanges.network import USER_AGENT, describe_failure
 from ingestors.exchanges.past.files.unproved import UnprovedNotes
@@ -30,8 +32,10 @@ __all__ = ["AbsentFileError", "Download", "Downloads", "name_of"]
 
 _FILE_BYTES_MAX = 32 * 2**30
 _CHUNK_BYTES = 2**20
+_CHUNK_SECONDS = 300
 _TRIES = 3
 _FIRST_BYTES = {"Range": "bytes=0-255"}
+_FIRST_BYTES_SECONDS = 90
 _CACHE_SECONDS = 600
 _ABANDONED_SECONDS = 86_400
 
@@ -138,8 +142,7 @@ class Downloads:
     async def version_of(self, url: str) -> str:
         """Return a file's present ``ETag``, with one small request. It raises as :meth:`get` does."""
         try:
-            async with self._client(url) as http, http.stream("GET", url, headers=_FIRST_BYTES) as response:
-                _check_status(response)
+            async with self._client(url) as http, _beginning_of(http, url) as response:
                 return str(response.headers.get("ETag", ""))
         except httpx.HTTPError as error:
             raise self._unreachable_error(error, url) from error
@@ -179,13 +182,17 @@ async def _download_with_resume(http: httpx.AsyncClient, url: str, target: IO[by
     for tries_left in reversed(range(_TRIES)):
         headers = {"Range": f"bytes={target.tell()}-", "If-Range": version} if version else {}
         try:
-            async with http.stream("GET", url, headers=headers) as response:
+            async with (
+                answer_deadline(_CHUNK_SECONDS) as on_bytes,
+                http.stream("GET", url, headers=headers) as response,
+            ):
                 _check_status(response)
                 if response.status_code == httpx.codes.OK:
                     target.seek(0)
                     target.truncate()
                     version = response.headers.get("ETag", "")
                 async for chunk in response.aiter_bytes(_CHUNK_BYTES):
+                    on_bytes(len(chunk))
                     await asyncio.to_thread(target.write, chunk)
                     current_activity().downloaded_bytes += len(chunk)
                     if target.tell() > _FILE_BYTES_MAX:
@@ -198,9 +205,15 @@ async def _download_with_resume(http: httpx.AsyncClient, url: str, target: IO[by
     return version
 
 
-async def _first_bytes(http: httpx.AsyncClient, url: str) -> bytes:
-    async with http.stream("GET", url, headers=_FIRST_BYTES) as response:
+@asynccontextmanager
+async def _beginning_of(http: httpx.AsyncClient, url: str) -> AsyncIterator[httpx.Response]:
+    async with answer_deadline(_FIRST_BYTES_SECONDS), http.stream("GET", url, headers=_FIRST_BYTES) as response:
         _check_status(response)
+        yield response
+
+
+async def _first_bytes(http: httpx.AsyncClient, url: str) -> bytes:
+    async with _beginning_of(http, url) as response:
         async for chunk in response.aiter_bytes(256):
             return chunk
     return b""

@@ -39,12 +39,14 @@ class Server:
     """Answers subscriptions; the rest is up to the test.
 
     Attributes:
-        refusals: answers to the first handshakes.
+        drops: how many of the first handshakes end without an answer.
+        refusals: answers to the next ones.
         streams: subscribed ones, by connection.
         arrivals: time of each message in seconds of the loop's clock, by connection.
         control: what came besides texts.
     """
 
+    drops: int = 0
     refusals: list[web.Response] = field(default_factory=list)
     autoping: bool = True
     talks: bool = True
@@ -58,6 +60,9 @@ class Server:
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         self.handshakes += 1
+        if self.handshakes <= self.drops:
+            request.transport.close()
+            return web.Response()
         if self.refusals:
             return self.refusals.pop(0)
         socket = web.WebSocketResponse(autoping=False, timeout=0.1)
@@ -167,6 +172,19 @@ def test_handshakes_refused_by_429_503_and_pages_of_html_are_tried_again_case_56
             assert server.handshakes == 6
             assert client.counters.get("live.binance.connects.failed") == 5
             assert asyncio.get_running_loop().time() - began >= 1.0
+
+    _play(scenario)
+
+
+def test_a_connection_that_is_closed_before_the_upgrade_is_a_failed_attempt() -> None:
+    async def scenario() -> None:
+        server = Server(drops=2)
+        # The deadline for opening would hide the fault after its time.
+        async with _running(server, rules=replace(RULES, open_ns=3_600 * SECOND_NS)) as client:
+            client.connections.add(MARKET)
+            await eventually(lambda: client.events, what="the connection")
+            assert client.events == [Connected(TICKER)]
+            assert (server.handshakes, client.counters.get("live.binance.connects.failed")) == (3, 2)
 
     _play(scenario)
 
