@@ -49,6 +49,9 @@ class AliasedConnections:
         for group in self._groups:
             group.process_batches()
 
+    def after_reads(self, ticker: str, call: Callable[[], None]) -> None:
+        self._connections_for_ticker(ticker).after_reads(ticker, call)
+
     def resubscribe(self, ticker: str) -> None:
         self._connections_for_ticker(ticker).resubscribe(ticker)
 

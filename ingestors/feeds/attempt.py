@@ -106,6 +106,7 @@ class Attempt:
             passed_ns=self.feed.passed_ns,
             clock_lead_ns=market.clock_lead_ns,
             note=partial(self._own_connections.note, self._ticker),
+            after_reads=partial(self._own_connections.after_reads, self._ticker),
         )
 
     def subscribe(self) -> None:

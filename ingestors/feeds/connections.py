@@ -209,6 +209,12 @@ class LiveConnections:
         for number in self._batches.connections:
             self._process_batch(number)
 
+    def after_reads(self, ticker: str, call: Callable[[], None]) -> None:
+        """Call a function once all that a market's connections have read until now is processed."""
+        for number in self._plan.connection_numbers(ticker):
+            self._process_batch(number)
+        self._backlog.put(lambda *_: call(), 0, [], self._clock.wall_ns())
+
     def resubscribe(self, ticker: str) -> None:
         """Unsubscribe a market and subscribe it again."""
         self._execute(self._plan.resubscribe(ticker, self._clock.monotonic_ns()))

@@ -31,7 +31,7 @@ def test_a_storm_of_faults_leaves_a_true_archive_and_working_feeds(seed):
     assert world.tables.complete_time("BUSY/USDT.BINANCE")
 
 
-@pytest.mark.release
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", [719904784, 828012033, 1610735115, 1937048172, 1952186786, 2877393475, 3780778076])
 def test_seeds_that_have_found_a_fault(seed):
     _storm_and_calm(seed, minutes=10)

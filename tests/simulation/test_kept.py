@@ -1,5 +1,6 @@
 """Pauses and connections that fall behind cost no delivered message."""
 
+import asyncio
 from collections import Counter
 from contextlib import contextmanager
 
@@ -9,7 +10,7 @@ from relay.model.ranges import Range, subtract
 from relay_client import Quote, Tick
 from tests.simulation import checks
 from tests.simulation.deliveries import sequence_of
-from tests.simulation.scheduler import MINUTE, SECOND
+from tests.simulation.scheduler import DAY, MINUTE, MS, SECOND
 from tests.simulation.steps import run_until, subscribed
 from tests.simulation.world import World
 
@@ -117,3 +118,23 @@ def test_connections_to_an_exchange_that_is_late_itself_are_replaced_ever_less_o
             world.scheduler.run(SECOND // 10)
         assert 2 <= Counter(socket.kind for socket in seen)["book"] // 2 <= 5
         assert [*world.scheduler.errors, *checks.safety(world), *world.live_books.violations] == []
+
+
+def test_a_first_quote_from_rest_does_not_overtake_quotes_that_wait_in_a_batch():
+    ticker = "QUIET/USDT.BINANCE"
+    world = World(3, slack=10 * MS, pace=DAY // SECOND, has_quote_times=False)
+    exchange = world.exchanges["BINANCE"]
+    exchange.rest_latency = 0
+    best_prices = exchange.best_prices
+
+    async def just_after_two_changes(wanted):
+        await asyncio.sleep(10)
+        while len(exchange.markets[ticker].books) < 3:
+            exchange._change_book(exchange.markets[ticker])
+        await asyncio.sleep(0.03)
+        return await best_prices(wanted)
+
+    exchange.best_prices = just_after_two_changes
+    with world.running({ticker: ["quote"]}):
+        world.scheduler.run(30 * SECOND)
+    assert [sequence_of(row) for _, row in sorted(world.tables.rows[f"{ticker}|quote"].items())] == [2, 3]

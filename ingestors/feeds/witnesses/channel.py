@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -25,6 +26,7 @@ class WatchedChannel:
         passed_ns: returns the wall time up to which all of the connection's messages have arrived.
         clock_lead_ns: returns by how much the wall clock is ahead of the exchange's at most.
         note: stores an annotation among the raw messages, so that parsing them again gives the same rows.
+        after_reads: calls a function once the messages that wait in a batch or in the backlog have reached the feed.
     """
 
     listing: Listing
@@ -38,6 +40,7 @@ class WatchedChannel:
     passed_ns: Callable[[], int]
     clock_lead_ns: Callable[[], int]
     note: Callable[[Mapping[str, object]], None]
+    after_reads: Callable[[Callable[[], None]], None] = operator.call
 
 
 @dataclass(slots=True, eq=False)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import structlog
 
@@ -366,8 +367,14 @@ class MuteChannelMonitor:
         sibling = None if other is None or other.channel.feed.is_stale else other.channel.feed.best
         sighting = one.watch.on_answer(one.levels, best_of(quote), asked_ns, now_ns, sibling=sibling)
         if sighting is WitnessResult.PRESENT_STATE and channel.begins_empty and not channel.feed.is_stale:
-            channel.note({"quote": quote.SerializeToString()})
-            channel.deliver(Messages(one.ticker, [quote]))
+            channel.after_reads(partial(_deliver_first_state, channel, quote, one.heard))
+
+
+def _deliver_first_state(channel: WatchedChannel, quote: Quote, heard: int | None) -> None:
+    """Begin a run with REST's quote, unless the stream has sent one meanwhile, which would repeat or predate it."""
+    if channel.feed.heard() == heard:
+        channel.note({"quote": quote.SerializeToString()})
+        channel.deliver(Messages(str(channel.listing.ticker), [quote]))
 
 
 def _compare_prices(one: ChannelEvidence, shown: BestLevels, asked_ns: int, now_ns: int) -> None:
