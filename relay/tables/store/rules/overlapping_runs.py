@@ -24,7 +24,7 @@ from relay.tables.read.matching import unambiguous_content_keys
 __all__ = ["DeduplicatedRows", "interrupted_tickers", "without_overlaps"]
 
 _AHEAD_NS = 2 * SECOND_NS
-"""How far the older attempt may be ahead of the newer one in the log."""
+"""How far the older attempt is usually ahead of the newer one in the log, at most."""
 _ROWS_PER_CALL = 200
 """Computing content keys has a fixed cost of about this many rows."""
 _LATE_NS = MINUTE_NS
@@ -189,12 +189,22 @@ class _TickerRuns:
             first_ns = self._times[theirs].min()
             last_ns = self._times[theirs].max()
             if other.start > run.start:
-                # Also drop rows just past the newer run's end, or the older attempt would store a fragment in each
-                # micro-batch.
-                is_just_ahead = first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS
-                is_in_other_run |= (times > first_ns) & ((times < last_ns) | is_just_ahead)
+                is_in_other_run |= (times > first_ns) & (times < last_ns)
+                if self._kind.has_state and first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS:
+                    is_in_other_run |= self._is_unmatchable(run, from_ns=last_ns)
             is_in_other_run |= self._has_duplicates(run, theirs, is_later=other.start < run.start)
         return is_in_other_run
+
+    def _is_unmatchable(self, run: slice, *, from_ns: int) -> Any:
+        """Return which states from a time on have neither an exchange time nor a sequence.
+
+        The newer run's copies of them could not be recognized, so each micro-batch would store some twice. Other rows
+        past the newer run's end are kept, because that run may never bring them.
+        """
+        is_unmatchable = self._times[run] >= from_ns
+        keys = self._content_keys(np.flatnonzero(is_unmatchable) + run.start)
+        is_unmatchable[is_unmatchable] = keys.is_null().to_numpy(zero_copy_only=False)
+        return is_unmatchable
 
     def _has_duplicates(self, run: slice, theirs: Any, *, is_later: bool) -> Any:
         has_duplicates = np.zeros(run.stop - run.start, bool)

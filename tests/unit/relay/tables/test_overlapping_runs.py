@@ -104,15 +104,43 @@ def test_a_late_spill_fills_only_the_time_before_the_successors_start():
     assert sink.proved() == [Range(times[0] + 1, times[29]), Range(times[30] + 1, times[99])]
 
 
-def test_the_successors_run_stays_whole_although_the_old_attempt_is_ahead():
+@pytest.mark.parametrize("kind", ["quote", "tick"])
+def test_rows_by_which_the_old_attempt_is_ahead_are_kept_when_its_successor_ends(kind):
+    sink = Sink(kind)
+    times = every(S // 10, 100)
+    old = run_of(kind, times)
+    sink.take(old[:60], run_of(kind, times, 20, 50))
+    sink.take(old[60:])
+    assert sink.sequences() == list(range(100))
+
+
+@pytest.mark.parametrize("kind", ["quote", "tick"])
+def test_an_old_attempt_that_stays_ahead_costs_only_the_moments_between_the_runs(kind):
+    sink = Sink(kind)
+    times = every(S // 10, 500)
+    old = run_of(kind, times)
+    new = run_of(kind, times, 100)
+    sink.take(old.slice(0, 103))
+    for start in range(0, 400, 50):
+        sink.take(old.slice(103 + start, 50), new.slice(start, 50))
+    assert [index for index in sink.sequences() if index != 100] == [*range(100), *range(101, 500)]
+    assert sum(one.end_ns - one.start_ns for one in sink.proved()) > 48 * S
+
+
+def test_states_that_cannot_be_matched_are_left_to_the_successor_while_the_old_attempt_is_ahead():
+    def without_sequence(rows):
+        place = rows.schema.get_field_index("sequence")
+        return rows.set_column(place, rows.schema.field(place), pa.nulls(len(rows), pa.int64()))
+
     sink = Sink("quote")
     times = every(S // 10, 500)
-    old = run_of("quote", times)
-    new = run_of("quote", times, 100)
+    old = without_sequence(run_of("quote", times, is_dated=False))
+    new = without_sequence(run_of("quote", times, 100, is_dated=False))
     sink.take(old.slice(0, 100))
     for start in range(0, 400, 50):
         sink.take(old.slice(103 + start, 50), new.slice(start, 50))
-    assert len(sink.proved()) == 2
+    # Both have the state with which the successor began.
+    assert (len(sink.rows), len(sink.proved())) == (501, 2)
 
 
 def test_a_row_that_only_one_connection_had_costs_no_more_than_its_own_moment():
@@ -122,8 +150,8 @@ def test_a_row_that_only_one_connection_had_costs_no_more_than_its_own_moment():
 
 
 @pytest.mark.parametrize(("kind", "is_dated"), [("tick", True), ("quote", True), ("quote", False)])
-@pytest.mark.parametrize("seed", range(12))
-def test_each_row_is_stored_once_or_lies_in_missing_time(kind, is_dated, seed):
+@pytest.mark.parametrize("seed", range(40))
+def test_each_row_is_stored_once(kind, is_dated, seed):
     chance = Random(seed)
     pause = chance.choice([S // 10, S, 20 * S])
     times = sorted(START + step * MS for step in chance.sample(range(60 * pause // MS), 60))
@@ -143,10 +171,7 @@ def test_each_row_is_stored_once_or_lies_in_missing_time(kind, is_dated, seed):
         # The state with which the second subscription began.
         stored.remove(first)
     assert stored == sorted(set(stored))
-    lacking = set(range(60)) - set(stored)
-    assert len(lacking) <= 2 * S // pause + 5
-    if is_dated:
-        assert not [index for index in lacking if any(times[index] in range(*one) for one in sink.proved())]
+    assert set(stored) == set(range(60))
 
 
 def test_the_table_remembers_between_commits_that_a_ticker_is_contested(tmp_path):
