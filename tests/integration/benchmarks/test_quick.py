@@ -11,10 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from benchmarks.feeds.limits import _MARKETS
+
 # Some first compile a Rust program.
 pytestmark = [pytest.mark.release, pytest.mark.timeout(3600)]
 
 ROOT = Path(__file__).resolve().parents[3]
+LIMITS_CASES = 5 + 4 * len(_MARKETS)
+"""Five cases of Binance alone, and four of each exchange: its start, two outages, and five starts in a row."""
 needs_accelerator = pytest.mark.skipif(
     not importlib.util.find_spec("relay_accel") or not shutil.which("cc"),
     reason="the accelerator is not built, or there is no C compiler for the floors to compare it with",
@@ -31,7 +35,7 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         ("churn", 10, "proxy_rate_to_relay_subscribing_200_topics"),
         ("web", 4, "http_to_sdk_1440_bars"),
         ("import_files", 4, "read_to_pyarrow"),
-        ("limits", 33, "snapshots to what the rest allows"),
+        ("limits", LIMITS_CASES, "snapshots to what the rest allows"),
         ("live_parse", 16, "time_Binance_to_plain"),
         pytest.param("rings", 42, "in_turn_ours_to_ceiling", marks=needs_accelerator),
         pytest.param("udp", 8, "pyzmq_to_python_rate", marks=[needs_accelerator, needs_cargo]),

@@ -40,8 +40,9 @@ def test_archive_and_bars_in_one_driver_work_off_a_full_micro_batch(history_job)
     def is_done():
         assert "OutOfMemory" not in (job.folder / "job.log").read_text()
         counters = job.counters()
-        return all(counters.get(f"{name}.batches.in_executors") for name in JOBS)
+        return counters.get("ticks.rows", 0) >= count * ROWS_MAX and counters.get("bars.records", 0) >= count
 
     wait_until(is_done, what="the backlog", deadline_s=600)
     counters = job.counters()
     assert (counters["ticks.rows"], counters["bars.records"]) == (count * ROWS_MAX, count)
+    assert all(counters.get(f"{name}.batches.in_executors") for name in JOBS)

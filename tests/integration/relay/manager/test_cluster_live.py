@@ -37,10 +37,15 @@ class Feeds:
     """An ingestor whose exchange sends one trade for each ticker. ``running`` holds where each feed resumed."""
 
     has_unlogged = False
+    changes = ()
 
     def __init__(self):
         self.running, self.is_over = {}, False
         self.engine = SlotEngine(ingestor_id="one", ingestor_epoch=1, slots=[ExchangeSlots("BINANCE", 0, 2)])
+
+    def leases_ns(self, jobs):
+        """Return when the leases end. One renewal for the whole ingestor extends them, and not the jobs' own times."""
+        return [self.engine._reports.lease_until_ns(job) for job in jobs]
 
     def problem(self, request):
         return ""
@@ -51,7 +56,7 @@ class Feeds:
     def attempt_of(self, key):
         return None
 
-    async def run(self, request, progress, lease_end_ns, is_confirmed):
+    async def run(self, request, progress, lease_end_ns, is_confirmed, report_state):
         self.running[request.ticker] = request.realtime.resume_after_trade_id
         progress(1, 1, LoggedPosition("7", 1))
         try:
@@ -71,7 +76,6 @@ class Feeds:
         self.is_over = True
 
 
-@pytest.mark.release
 @pytest.mark.timeout(600)
 def test_feeds_and_triggers_outlive_a_leader_and_a_lost_majority(tmp_path):
     def expect_event(number):
@@ -114,13 +118,13 @@ def test_feeds_and_triggers_outlive_a_leader_and_a_lost_majority(tmp_path):
         expect_event(2)
         jobs = list(feeds.engine.running.values())
         for _ in range(2):
-            until_ns = max(job.lease_until_ns for job in jobs)
-            wait_until(lambda old=until_ns: all(job.lease_until_ns > old for job in jobs), what="renewed leases")
+            until_ns = max(feeds.leases_ns(jobs))
+            wait_until(lambda old=until_ns: min(feeds.leases_ns(jobs)) > old, what="renewed leases")
         assert (feeds.running, feeds.engine.counts.started) == ({BTC: "", ETH: ""}, 2)
 
         cluster.processes.pop(cluster.leader()).kill()
-        wait_until(lambda: all(job.lease_until_ns < time.monotonic_ns() for job in jobs), what="the leases to end")
+        wait_until(lambda: max(feeds.leases_ns(jobs)) < time.monotonic_ns(), what="the leases to end")
         cluster.start(first)
         expect_event(3)
-        wait_until(lambda: all(job.lease_until_ns > time.monotonic_ns() for job in jobs), what="new leases")
+        wait_until(lambda: min(feeds.leases_ns(jobs)) > time.monotonic_ns(), what="new leases")
         assert (feeds.running, feeds.engine.counts.started) == ({BTC: "", ETH: ""}, 2)

@@ -3,6 +3,7 @@
 import gzip
 import json
 import random
+from collections import Counter
 from decimal import Decimal
 
 import pyarrow.parquet as pq
@@ -46,7 +47,10 @@ def test_no_recording_differs(tmp_path, recorded_data):
     paths = sorted((recorded_data / "books").glob("*-20[0-9][0-9].gz"))
     days = verified(tmp_path, *(ImportRequest([path], None) for path in paths if "-v1-" not in path.name))
     assert [one for day in days for one in day.differences] == []
-    assert sum(day.verdict == "agrees" for day in days) >= 15
+    # Only Binance's captures have a witness of values: quotes and a book, from two channels. No candles are imported.
+    agreeing = Counter((day.ticker, day.kind) for day in days if day.verdict == "agrees")
+    days_with_both = {SPOT: 2, "BTC/USDT:USDT.BINANCE": 1, "AKRO/USDT:USDT.BINANCE": 1, "SUSHI/USDT:USDT.BINANCE": 1}
+    assert agreeing == {(ticker, kind): count for ticker, count in days_with_both.items() for kind in ("book", "quote")}
 
 
 def test_swapped_sides_and_best_bids_that_are_wrong_for_a_second(tmp_path, recorded_data):
