@@ -16,7 +16,7 @@ from hypothesis import Phase, settings
 from tests.support.servers.kafka import RunningKafka
 from tests.support.servers.log_server import RunningLogServer
 
-pytest_plugins = ["tests.runner.journal", "tests.runner.tiers", "tests.support.seeds"]
+pytest_plugins = ["tests.runner.journal", "tests.runner.tiers", "tests.runner.results", "tests.support.seeds"]
 
 # The same examples each time; MARKET_RELAY_RANDOM_EXAMPLES=1 looks for new ones.
 # No example is too slow: a busy machine is no fault of the code.

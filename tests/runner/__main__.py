@@ -1,4 +1,4 @@
-"""Runs tiers of tests in lanes side by side: ``python -m tests.runner TIERS [--minutes N] [pytest's arguments]``."""
+"""Runs tiers of tests in lanes side by side. Arguments that it does not know go to pytest."""
 
 from __future__ import annotations
 
@@ -7,23 +7,22 @@ import contextlib
 import os
 import secrets
 import shlex
-import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from tests.runner import report
+from tests.runner import report, results
 from tests.runner.journal import Entry, read_journal
 from tests.runner.placement import LANES, PLATFORM_LANES, SOAK_LANES, TIMED_LANE
-from tests.runner.tiers import TIERS, USUAL, is_under, may_hold
+from tests.runner.tiers import TIERS, USUAL, is_under, look_up, may_hold
 
 COSTS = Path("build/test-costs.tsv")
+RUNS = Path("build/test-runs")
 _LANES_AT_ONCE = 4
 _RELEASE_LANES_AT_ONCE = 3
 """Most of these tests run a platform, which uses CPU for as long as it is up. More at once would only add work."""
@@ -80,6 +79,11 @@ class Lane:
             # Python ends in several ways if it is interrupted while it starts.
             return bool(entries) and self.process.returncode not in _EXITS_INTERRUPTED
         return self.process.returncode not in _EXITS_OK or bool(report.unfinished(entries))
+
+    def mark_if_broken(self) -> None:
+        """Any test may have broken a lane in which none has failed, so a later run must repeat them all."""
+        if self.is_broken() and not any(entry.outcome == "failed" for entry in self.entries()):
+            self._journal.with_suffix(results.BROKEN).touch()
 
     def entries(self) -> list[Entry]:
         return read_journal(self._journal, has_ended=not self.is_running())
@@ -157,24 +161,28 @@ class Run:
         self.to_the_end()
         say("Covered:", *report.covered(self._entries()))
 
-    def conclude(self) -> int:
-        """Write the costs, print the totals, and return the exit code."""
+    def conclude(self, earlier: str = "") -> int:
+        """Write the costs, print the totals, and return the exit code.
+
+        Args:
+            earlier: what was left out because it has passed in earlier runs.
+        """
         entries = self._entries()
         rows = ["\t".join(map(str, row)) for row in (report.COST_COLUMNS, *report.costs(entries))]
         COSTS.parent.mkdir(exist_ok=True)
         COSTS.write_text("\n".join(rows) + "\n")
         broken = [lane.name for lane in self._lanes if lane.is_broken()]
-        if not any(entry.outcome in ("passed", "failed") for entry in entries):
+        if not earlier and not any(entry.outcome in ("passed", "failed") for entry in entries):
             say(f"expected a test that runs to its end, found none with {shlex.join(self._arguments)}")
             broken.append("the selection")
         if not broken and not self._is_cancelled:
             say(f"The costliest files, of those in {COSTS}:", *rows[: _COSTLIEST_SHOWN + 1])
         say(*(f"FAILED {entry.test}" for entry in entries if entry.outcome == "failed"), report.counts(entries))
         if self._is_cancelled:
-            say(report.totals(entries, self._elapsed_s(), "CANCELLED"))
+            say(report.totals(entries, self._elapsed_s(), "CANCELLED") + earlier)
             return 130
         verdict = f"FAILED in {', '.join(broken)}" if broken else "OK"
-        say(report.totals(entries, self._elapsed_s(), verdict))
+        say(report.totals(entries, self._elapsed_s(), verdict) + earlier)
         return int(bool(broken))
 
     def _step(self) -> bool:
@@ -188,6 +196,7 @@ class Run:
                 running.append(lane)
             if lane.process and lane not in running and lane.name not in self._shown:
                 self._shown.add(lane.name)
+                lane.mark_if_broken()
                 was_stopped_at_start = lane.interrupted_s is not None and not lane.entries()
                 if lane.process.returncode != _EXIT_NO_TESTS and not was_stopped_at_start:
                     say(f"--- {lane.name}, after {report.clock(self._elapsed_s())}", lane.output().rstrip())
@@ -231,36 +240,61 @@ def names_tests(arguments: Sequence[str]) -> bool:
     return any(Path(os.path.realpath(word)).is_relative_to(Path("tests").resolve()) for word in given)
 
 
+def _run_tiers(options: argparse.Namespace, arguments: Sequence[str], folder: Path) -> int:
+    wanted = TIERS if options.tiers == "all" else options.tiers.split(",")
+    names = {name for prefix, name in LANES.items() if may_hold(prefix, wanted)}
+    sources = results.sources_digest()
+    arguments = [f"--tiers={options.tiers}", *arguments]
+    earlier = ""
+    if options.failed:
+        failed = results.tests_with("failed", results.read_results(folder))
+        if not failed:
+            say(f"expected a failed test in {folder}, found none; --continue runs the tests that have not run yet")
+            return 1
+        names = {look_up(LANES, test) for test in failed}
+        arguments.append(f"--failed-in={folder.resolve()}")
+    elif options.continues:
+        earlier = report.passed_earlier(results.read_results(folder), sources)
+        arguments.append(f"--unless-passed-in={folder.resolve()}")
+    journals = results.new_run(folder, sources, keeps_earlier=options.failed or options.continues)
+    run = Run(journals, arguments, _RELEASE_LANES_AT_ONCE if "release" in wanted else _LANES_AT_ONCE)
+    for name, selection in selections(LANES).items():
+        if name in names:
+            run.add(name, selection, takes_turns=name in PLATFORM_LANES and "release" not in wanted)
+    run.to_the_end()
+    return run.conclude(earlier)
+
+
+def _search(options: argparse.Namespace, arguments: Sequence[str], folder: Path) -> int:
+    seconds = options.minutes * 60
+    os.environ["MARKET_RELAY_RANDOM_EXAMPLES"] = "1"
+    os.environ.setdefault("MARKET_RELAY_SOAK_SECONDS", str(int(max(seconds - _FEED_MARGIN_S, 60))))
+    journals = results.new_run(folder, results.sources_digest(), keeps_earlier=False)
+    # Uncaptured, so that the seeds of tests that pass or are stopped are printed too.
+    run = Run(journals, [f"--tiers={options.tiers}", "--capture=no", *arguments])
+    run.search(seconds, {"selected": []} if names_tests(arguments) else selections(SOAK_LANES))
+    return run.conclude()
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument("tiers")
-    parser.add_argument("--minutes", type=float, help="search for so long")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--minutes", type=float, help="search for so long")
+    mode.add_argument("--failed", action="store_true", help="run only the tests that have failed")
+    mode.add_argument("--continue", action="store_true", dest="continues", help="run all that have not passed yet")
     options, arguments = parser.parse_known_args()
     tiers = options.tiers
-    has_paths = names_tests(arguments)
-    if has_paths and options.minutes is None:
+    if names_tests(arguments) and options.minutes is None:
+        if options.failed or options.continues:
+            parser.error("expected no path beside --failed or --continue, found one; select with -k instead")
         tiers = ",".join(USUAL) if set(tiers.split(",")) <= set(USUAL) else tiers
         os.execv(sys.executable, [sys.executable, "-m", "tests.runner.lane", "-rfEs", f"--tiers={tiers}", *arguments])
-    folder = Path(tempfile.mkdtemp(prefix="market-relay-lanes-"))
-    try:
-        if options.minutes is None:
-            wanted = TIERS if tiers == "all" else tiers.split(",")
-            lanes_at_once = _RELEASE_LANES_AT_ONCE if "release" in wanted else _LANES_AT_ONCE
-            run = Run(folder, [f"--tiers={tiers}", *arguments], lanes_at_once)
-            for name, selection in selections(LANES).items():
-                if any(may_hold(prefix, wanted) for prefix, lane in LANES.items() if lane == name):
-                    run.add(name, selection, takes_turns=name in PLATFORM_LANES and "release" not in wanted)
-            run.to_the_end()
-        else:
-            seconds = options.minutes * 60
-            os.environ["MARKET_RELAY_RANDOM_EXAMPLES"] = "1"
-            os.environ.setdefault("MARKET_RELAY_SOAK_SECONDS", str(int(max(seconds - _FEED_MARGIN_S, 60))))
-            # Uncaptured, so that the seeds of tests that pass or are stopped are printed too.
-            run = Run(folder, [f"--tiers={tiers}", "--capture=no", *arguments])
-            run.search(seconds, {"selected": []} if has_paths else selections(SOAK_LANES))
-        return run.conclude()
-    finally:
-        shutil.rmtree(folder)
+    if not set(tiers.split(",")) <= {*TIERS, "all"}:
+        parser.error(f"expected some of the tiers {','.join(TIERS)}, or all, found {tiers}")
+    folder = RUNS / tiers
+    with results.locked(folder):
+        return (_run_tiers if options.minutes is None else _search)(options, arguments, folder)
 
 
 if __name__ == "__main__":

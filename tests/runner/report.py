@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
 from tests.runner.journal import Entry
+from tests.runner.results import Result
 
 COST_COLUMNS = ("cpu_s", "waiting_s", "tests", "file")
 
@@ -72,3 +73,12 @@ def totals(entries: Sequence[Entry], elapsed_s: float, verdict: str) -> str:
     if reasons:
         line += f" ({'; '.join(f'{count}: {reason}' for reason, count in reasons.most_common())})"
     return line
+
+
+def passed_earlier(results: Mapping[str, Result], sources: str) -> str:
+    """Return the end of a continued run's last line; empty if no test has passed before it."""
+    passed = [result for result in results.values() if result.outcome == "passed"]
+    if not passed:
+        return ""
+    outdated = sum(not sources or result.sources != sources for result in passed)
+    return f"; {len(passed)} passed earlier" + (f", {outdated} of them with other sources" if outdated else "")

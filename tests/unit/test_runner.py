@@ -27,7 +27,7 @@ sys.exit(runner.main())
 """
 SETTINGS = """
 [pytest]
-addopts = -q -p no:cacheprovider -p tests.runner.journal -p tests.runner.tiers
+addopts = -q -p no:cacheprovider -p tests.runner.journal -p tests.runner.tiers -p tests.runner.results
 markers =
     ci
     release
@@ -58,7 +58,7 @@ def start(tmp_path):
 
     def start_runner(*arguments, **files):
         (tmp_path / "pytest.ini").write_text(SETTINGS)
-        (tmp_path / "suite").mkdir()
+        (tmp_path / "suite").mkdir(exist_ok=True)
         for name, text in files.items():
             (tmp_path / "suite" / f"test_{name}.py").write_text(
                 f"import os, signal, subprocess, sys, pytest\nfrom pathlib import Path\n{text}"
@@ -124,6 +124,52 @@ def test_a_test_that_ends_its_pytest_is_named_and_leaves_no_process(start, tmp_p
     assert (named, counts) == ("FAILED suite/test_a.py::test_crashes", "1 not run, 0 passed, 1 failed, 0 skipped")
     assert runner.returncode == 1
     assert not psutil.pid_exists(int((tmp_path / "pid").read_text()))
+
+
+def last_line(runner):
+    return runner.communicate()[0].splitlines()[-1]
+
+
+def test_only_failed_tests_and_files_run_again_until_they_pass(start, tmp_path):
+    mended_later = "def test_passes(): Path('again').touch()\ndef test_fails(): assert Path('mended').exists()"
+    assert last_line(start("ci", a=mended_later, b="import nothing_of_that_name")).startswith("FAILED in a, others")
+    (tmp_path / "again").unlink()
+    assert last_line(start("ci", "--failed", b="def test_imports(): pass")).endswith("1 passed, 1 failed, 0 skipped")
+    (tmp_path / "mended").touch()
+    assert last_line(start("ci", "--failed")).endswith(": 1 passed, 0 failed, 0 skipped")
+    assert not (tmp_path / "again").exists()
+    assert "found none; --continue" in last_line(start("ci", "--failed"))
+
+
+def test_a_stopped_run_is_continued_and_says_which_results_are_of_other_sources(start, tmp_path):
+    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    (tmp_path / ".gitignore").write_text("build\nbegun\n__pycache__\n")
+    stopped_once = """
+def test_passes(): pass
+def test_is_stopped():
+    if not Path("begun").exists():
+        Path("begun").touch()
+        signal.pause()
+def test_follows(): pass
+"""
+    runner = start("ci", a=stopped_once)
+    wait_until((tmp_path / "begun").exists, what="the second test")
+    other = start("ci", "--continue")
+    assert other.wait() == 1, "a second runner would replace the journals"
+    runner.terminate()
+    assert last_line(runner).startswith("CANCELLED")
+    assert last_line(start("ci", "--continue")).endswith(": 2 passed, 0 failed, 0 skipped; 1 passed earlier")
+    runner = start("ci", "--continue", b="")
+    assert last_line(runner).endswith(": 0 passed, 0 failed, 0 skipped; 3 passed earlier, 3 of them with other sources")
+    assert runner.returncode == 0
+    assert last_line(start("ci")).endswith(": 3 passed, 0 failed, 0 skipped")
+
+
+@pytest.mark.parametrize("option", ["--failed", "--continue"])
+def test_a_lane_that_has_failed_without_a_failed_test_is_repeated(start, option):
+    crash_at_exit = "import atexit\ndef test_passes(): atexit.register(os._exit, 3)"
+    assert last_line(start("ci", a=crash_at_exit)).startswith("FAILED in a after")
+    assert last_line(start("ci", option)).startswith("FAILED in a after")
 
 
 def test_a_lane_with_platforms_starts_when_the_other_has_ended(start, monkeypatch):
