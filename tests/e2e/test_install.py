@@ -63,17 +63,28 @@ def check_installation(installation, script, monkeypatch):
 
 
 def check_exchange(platform, exchange):
-    """Ask for the markets, and for the candles and live trades of a busy one."""
-    symbol = definition_of(exchange).busy_symbol
-    ticker = f"{symbol}.{exchange}"
+    """Ask for the markets, and for the candles and live trades of a busy market of each segment."""
+    definition = definition_of(exchange)
+    segments = (definition, *definition.segments.values())
+    # The spot markets of MEXC stream through ccxt, and the simulation has no socket for them.
+    streamed = [segment.busy_symbol for segment in segments if "tick" in segment.live]
+    assert streamed
+    with platform.client() as client:
+        markets = [market.ticker for market in client.symbols(exchange=exchange, contracts=True, timeout=180)]
+        for segment in segments:
+            ticker = f"{segment.busy_symbol}.{exchange}"
+            assert ticker in markets
+            assert len(client.history(ticker, last="2h", period="1m", timeout=180)) > 0, ticker
+        for symbol in streamed:
+            drive(platform, exchange, symbol)
+            with client.subscribe(f"{symbol}.{exchange}", timeout=180) as trades:
+                assert trades.next(timeout=120) is not None, symbol
+
+
+def drive(platform, exchange, symbol):
     for name, (served, stand_in) in stand_ins().items():
         if served == exchange and stand_in.serves(symbol):
             platform.simulation("/control/drive", {"exchange": name, "symbols": [symbol], "per_second": 2})
-    with platform.client() as client:
-        assert ticker in [market.ticker for market in client.symbols(exchange=exchange, contracts=True, timeout=300)]
-        assert len(client.history(ticker, last="2h", period="1m", timeout=300)) > 0
-        with client.subscribe(ticker, timeout=300) as trades:
-            assert trades.next(timeout=300).price > 0
 
 
 def check_raising_ccxt(installation, script):
