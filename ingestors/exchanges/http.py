@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 import httpx
 import structlog
 
+from ingestors.answer_deadline import answer_deadline
 from ingestors.clock import Clock
 from ingestors.engine.budget import HostBudget
 from ingestors.engine.outcomes import (
@@ -21,7 +22,6 @@ from ingestors.engine.outcomes import (
     classify,
     http_date_ns,
 )
-from ingestors.exchanges.deadline import answer_deadline
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.network import USER_AGENT, describe_failure, trust_store, without_credentials
 from ingestors.exchanges.numbers import decode_json, decode_large_json

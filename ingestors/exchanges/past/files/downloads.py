@@ -16,9 +16,9 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from ingestors.exchanges.activity import current_activity
+from ingestors.answer_deadline import answer_deadline
+from ingestors.exchanges.activity import current_activity, taking_turns
 from ingestors.exchanges.archives import ArchiveError
-from ingestors.exchanges.deadline import answer_deadline
 from ingestors.exchanges.http import transport_for
 from ingestors.exchanges.network import USER_AGENT, describe_failure
 from ingestors.exchanges.past.files.unproved import UnprovedNotes
@@ -96,12 +96,8 @@ class Downloads:
             PeerError: the host or the disk has failed, perhaps temporarily.
         """
         lock = self._locks.setdefault(url, asyncio.Lock())
-        with current_activity().waiting(lambda: f"another fetch's download of {name_of(url)}"):
-            await lock.acquire()
-        try:
+        async with taking_turns(lock, f"another fetch's download of {name_of(url)}"):
             return await self._cached_or_downloaded(url)
-        finally:
-            lock.release()
 
     async def _cached_or_downloaded(self, url: str) -> Download:
         if self._cached is not None and self._cached.url == url:
