@@ -155,7 +155,7 @@ def _with_a_fault(fault, seed):
 
 
 @pytest.mark.parametrize(
-    "fault", [*_FAULTS[:3], *(pytest.param(one, marks=pytest.mark.release) for one in (*_FAULTS[3:], *_MORE_FAULTS))]
+    "fault", [*_FAULTS[:3], *(pytest.param(one, marks=pytest.mark.ci) for one in (*_FAULTS[3:], *_MORE_FAULTS))]
 )
 def test_a_fault_during_the_handover_doubles_nothing_and_hides_nothing(fault):
     _with_a_fault(fault, 2)

@@ -26,6 +26,7 @@ from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport.broadcast import record_of
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
+from tests.support.accelerator import accelerator
 from tests.support.feeds.in_memory import NullForwarder, NullSink
 from tests.support.feeds.lane_frames import SYMBOL
 
@@ -74,6 +75,7 @@ class Ingestor(NullSink, NullForwarder):
 
     def __init__(self, ticker, kind, *, is_native, is_batched=True, is_in_use=True, own=None, unit=None, exchange=None):
         super().__init__()
+        accelerator()
         self.published = []
         self.records = []
         self.counters = Counters()

@@ -7,8 +7,10 @@ PROGRAM = """
 import importlib, pkgutil, sys
 sys.modules.update(dict.fromkeys(("sqlalchemy", "psycopg2", "pyiceberg_core")))
 import relay_client
+# These need other extras.
+optional = ("relay_client.web", "relay_client.ccxt", "relay_client.connection.sbe_decoder")
 for module in pkgutil.walk_packages(relay_client.__path__, "relay_client."):
-    if not module.name.startswith(("relay_client.web", "relay_client.ccxt")):
+    if not module.name.startswith(optional):
         importlib.import_module(module.name)
 for name in ("decimal_columns", "digests", "merge", "receipts", "sized_bars", "trade_sums"):
     importlib.import_module(f"relay.tables.rows.{name}")

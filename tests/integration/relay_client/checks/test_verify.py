@@ -243,7 +243,6 @@ def test_fetch_asks_for_the_candles_of_the_traded_time_and_goes_on_without_them(
     assert (done.returncode, "EXCHANGE_ERROR" in done.stderr, "differs 0" in done.stdout) == (0, True, True)
 
 
-@pytest.mark.release
 @pytest.mark.timeout(900)
 def test_maintenance_verifies_once_a_day_in_a_process_of_its_own_and_leaves_a_note(tmp_path):
     tables = lake_in(tmp_path)

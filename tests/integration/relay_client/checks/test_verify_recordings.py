@@ -13,7 +13,7 @@ from relay.model.tickers import parse_ticker
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.client_world import ready_world
 
-pytestmark = [pytest.mark.release, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 SECOND = 10**9
 SPOT = "BTC/USDT.BINANCE"
 SPOT_START_S = 1_723_161_270

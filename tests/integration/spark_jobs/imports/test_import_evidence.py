@@ -96,7 +96,7 @@ def test_a_captured_trade_has_the_values_of_a_live_one(lake):
     assert rows == [{"quote_amount": Decimal("3.625"), "sequence": 91, "exchange_trade_id": "a-1"}]
 
 
-@pytest.mark.parametrize("ticker", [BYBIT, *(pytest.param(one, marks=pytest.mark.release) for one in OTHERS)])
+@pytest.mark.parametrize("ticker", [BYBIT, *OTHERS])
 def test_an_archives_trades_are_the_same_by_fetch_and_by_import(tmp_path, ticker):
     fetched = ArchiveLake(tmp_path / "fetched")
     imported = ArchiveLake(tmp_path / "imported")

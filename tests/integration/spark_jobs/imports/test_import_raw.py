@@ -382,8 +382,6 @@ FEEDS = {
     "okx": ("BTC/USDT:USDT.OKX", ["tick", "book", "quote", "derivative"], {}),
     "kraken": ("BTC/USD.KRAKEN", ["tick", "book", "quote"], {}),
     "coinbase-advanced": ("BTC/USD.COINBASE", ["tick", "book", "quote"], {"coinbase_api": "advanced"}),
-}
-SLOW_FEEDS = {
     "bybit-liquidations": ("BTC/USDT:USDT.BYBIT", ["liquidation"], {}),
     "coinbase": ("BTC/USD.COINBASE", ["tick", "book", "quote"], {}),
     "deribit": ("BTC/USDT.DERIBIT", ["tick", "book", "quote"], {}),
@@ -391,10 +389,10 @@ SLOW_FEEDS = {
 }
 
 
-@pytest.mark.parametrize("api", [*FEEDS, *(pytest.param(one, marks=pytest.mark.release) for one in SLOW_FEEDS)])
+@pytest.mark.parametrize("api", FEEDS)
 @in_loop
 async def test_two_ingestors_that_overlap_give_each_row_of_the_feeds_once(tmp_path, api):
-    ticker, kinds, more = (FEEDS | SLOW_FEEDS)[api]
+    ticker, kinds, more = FEEDS[api]
     if "sbe" in api:
         pytest.importorskip("relay_accel")
     symbol, _, exchange = ticker.rpartition(".")

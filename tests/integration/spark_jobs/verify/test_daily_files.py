@@ -57,7 +57,7 @@ def stored_verdict(lake):
     [
         ("bybit", "BTC/USDT:USDT.BYBIT"),
         ("binance-usdm", "BTC/USDT:USDT.BINANCE"),
-        pytest.param("okx", "BTC/USDT:USDT.OKX", marks=pytest.mark.release),
+        ("okx", "BTC/USDT:USDT.OKX"),
     ],
 )
 @in_loop
