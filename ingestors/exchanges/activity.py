@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 
 from relay.protocol.fetches import FetchPriority
 
-__all__ = ["FetchActivity", "current_activity", "set_activity"]
+__all__ = ["FetchActivity", "current_activity", "set_activity", "taking_turns"]
 
 
 class FetchActivity:
@@ -45,3 +46,14 @@ def set_activity(activity: FetchActivity) -> None:
 def current_activity() -> FetchActivity:
     """Return the activity of this task's fetch. Requests outside any fetch are those of live feeds, and go first."""
     return _ACTIVITY.get() or FetchActivity(FetchPriority.REPAIR)
+
+
+@asynccontextmanager
+async def taking_turns(lock: asyncio.Lock, other_work: str) -> AsyncIterator[None]:
+    """Hold a lock. Until it is free, this task's fetch reports that it waits for the other work."""
+    with current_activity().waiting(lambda: other_work):
+        await lock.acquire()
+    try:
+        yield
+    finally:
+        lock.release()

@@ -11,6 +11,7 @@ from ingestors.clock import Clock
 from ingestors.engine.markets.names import MarketNames, StoredName
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
+from ingestors.exchanges.activity import taking_turns
 from relay.errors import PeerError
 from relay.model.kinds.feeds import unserved_text
 from relay.model.market_names import did_you_mean_hint
@@ -145,7 +146,7 @@ class MarketList:
                 200.
         """
         before = self._as_listed
-        async with self._lock:
+        async with taking_turns(self._lock, "another fetch's request for the market list"):
             return await self._refresh() if self._as_listed is before else self._listings
 
     async def _refresh(self) -> Listings:
@@ -166,7 +167,7 @@ class MarketList:
 
     async def recent(self) -> Listings:
         """Return the list, fetched again when it is old."""
-        async with self._lock:
+        async with taking_turns(self._lock, "another fetch's request for the market list"):
             if self._fetched_ns is None or self._age_ns() > FRESH_NS:
                 await self._refresh()
             return self._listings
@@ -177,7 +178,7 @@ class MarketList:
         Raises:
             PeerError: UNKNOWN_SYMBOL; NOT_IMPLEMENTED if the exchange does not serve ``kind`` for the market.
         """
-        async with self._lock:
+        async with taking_turns(self._lock, "another fetch's request for the market list"):
             # Jobs that start together share one fetch.
             is_old = self._fetched_ns is None or self._age_ns() > FRESH_NS
             if is_old or (ticker not in self._listings and self._age_ns() > REFRESH_FLOOR_NS):

@@ -16,7 +16,7 @@ from relay.protocol.fetches import series_words, short_id
 from relay_client.cli.data import percent
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.common.flow import run
-from relay_client.fetches.flows import cancel_listed, select
+from relay_client.fetches.flows import backfills_including, cancel_listed, select
 from relay_client.values.fetch import Fetch
 
 __all__ = ["command"]
@@ -70,6 +70,11 @@ def cancel(names: Sequence[str], timeout: int | None, **options: Any) -> None:
         click.echo("the recording goes on; `relay record add` with --since continues its back-fill")
     if purposes & {"repair", "update"}:
         click.echo("a recording asks for its missing time again after a day, a restart or `relay record add`")
+    going_on = [fetch for fetch in listed if fetch not in chosen]
+    for name in names:
+        for fetch in backfills_including(going_on, name):
+            advice = f"`relay fetches cancel {short_id(fetch.fetch_id)}` ends it for all its markets"
+            click.echo(f"{name} is still being fetched by the back-fill of {fetch.name}; {advice}")
     if unknown := [name for name, own in named.items() if not own]:
         faults.append(f"no unfinished fetch is named {', '.join(unknown)}; `relay fetches list` shows them")
     if faults:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from fnmatch import fnmatchcase
 
 from relay.errors import PeerError, SettingsError
+from relay.model.contracts import matches_market
 from relay.protocol.codes import ErrorCode
 from relay.protocol.fetches import FETCHES_AT_ONCE
 from relay.protocol.v1.fetch_pb2 import FetchReply, FetchRequest
@@ -16,7 +16,7 @@ from relay_client.connection.context import ClientContext, unexpected_reply_erro
 from relay_client.stored.outcome import Request
 from relay_client.values.fetch import Fetch
 
-__all__ = ["FetchNames", "cancel", "cancel_listed", "find", "select"]
+__all__ = ["FetchNames", "backfills_including", "cancel", "cancel_listed", "find", "select"]
 
 FetchNames = str | Fetch | Request | Iterable[str | Fetch | Request]
 _ID = re.compile(r"[0-9a-f]{8}[0-9a-f-]{0,28}")
@@ -84,7 +84,13 @@ def select(listed: Sequence[Fetch], name: object) -> list[Fetch]:
         expected = "expected a ticker, a pattern, or at least 8 characters of a fetch's id"
         raise SettingsError(f"{expected}, got {word[:80]!r}; `relay fetches list` shows the ids") from error
     # A market list and statistics have no range, and belong to no market.
-    return [one for one in listed if one.end and fnmatchcase(one.name, pattern)]
+    return [one for one in listed if one.end and (pattern in ("*", one.name) or matches_market(one.name, pattern))]
+
+
+def backfills_including(listed: Sequence[Fetch], ticker: str) -> list[Fetch]:
+    """Return the back-fills of the recordings whose pattern includes a market."""
+    patterns = (one for one in listed if one.purpose == "backfill" and "*" in one.name)
+    return [one for one in patterns if matches_market(ticker.strip().upper(), one.name)]
 
 
 def _with_id(listed: Sequence[Fetch], start: str) -> list[Fetch]:

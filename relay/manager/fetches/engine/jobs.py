@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -22,6 +23,7 @@ from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, from_wire, intersect, subtract, union
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
+from relay.protocol.fetches import FetchPriority
 from relay.protocol.v1 import market_pb2, work_pb2
 
 __all__ = ["JobRules", "JobTable"]
@@ -47,6 +49,7 @@ class JobRules:
     requests: RequestRules = field(default_factory=RequestRules)
 
 
+_LONG_REQUESTS_MAX = 1_000
 _PROMPT_JOBS_MAX = 8
 """With more jobs, those that no client waits for are read only together, in the periodic read of all jobs."""
 _STORE_NS_PER_TRADE = 10_000
@@ -69,6 +72,8 @@ class JobTable:
         self._unknown = UnknownRanges()
         self.reports: dict[str, AttemptReport] = {}
         """By job, what its latest attempt has reported."""
+        self.long_requests: deque[Job] = deque(maxlen=_LONG_REQUESTS_MAX)
+        """The new jobs of long requests for past rows. The recordings take them, and leave their time to them."""
 
     @property
     def jobs(self) -> Mapping[str, Job]:
@@ -163,6 +168,8 @@ class JobTable:
         self._add(job)
         if job.state is JobState.QUEUED:
             self._enqueue(job)
+        if job.kind is JobKind.PAST and job.priority is FetchPriority.LONG_REQUEST:
+            self.long_requests.append(job)
         self.mark(job.job_id, is_urgent=True)
         return [AddJob(job), AddRequest(request)]
 
@@ -402,7 +409,8 @@ class JobTable:
     def _time_out(self, job: Job, now_ns: int) -> list[Command]:
         status = self.status_text(job, None, now_ns=now_ns)
         cause = f" ({status})" if status else ""
-        text = job.error_message or f"no progress before the deadline{cause}; submit the missing ranges again"
+        advice = "" if job.ends_on_completion else "; submit the missing ranges again"
+        text = job.error_message or f"no progress before the deadline{cause}{advice}"
         return self.close(job, code=job.error_code or ErrorCode.DEADLINE, text=text, now_ns=now_ns)
 
     def refuse(self, tickers: frozenset[str], *, text: str, now_ns: int) -> list[Command]:

@@ -138,6 +138,10 @@ class SeriesHoles:
             return False
         return now_ns - version.end_ns < _TAIL_NS and not self.required.has_ended
 
+    def fetched_until_ns(self, before_ns: int) -> int:
+        """Return the last end, before a time, of an unfinished job's range; 0 if there is none."""
+        return max((one.span.end_ns for one in self._fetches.values() if one.span.end_ns < before_ns), default=0)
+
     def compare(
         self, read: Range, stored: Sequence[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
     ) -> None:
@@ -222,7 +226,7 @@ class SeriesHoles:
         self._invalidate_caches()
 
     def withdrawn(self, job_id: str) -> None:
-        """Forget a job that its recording has ceased to want. Another recording may ask for its time at once."""
+        """Forget a job that was not needed any more. What is still missing of its time may be fetched at once."""
         self._fetches.pop(job_id, None)
         self._invalidate_caches()
 

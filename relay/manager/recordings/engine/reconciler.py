@@ -12,7 +12,7 @@ from relay.access.owners import user_id
 from relay.access.table import Caller
 from relay.manager.engine.commands import Command
 from relay.manager.engine.evidence import JobEvidence
-from relay.manager.engine.model import Job, JobKind
+from relay.manager.engine.model import Job, JobKind, JobState
 from relay.manager.engine.quotas import Quotas
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.engine.refetch import may_replace_bars
@@ -30,7 +30,7 @@ from relay.manager.recordings.engine.required_ranges import (
 from relay.model.kinds.registry import TICK
 from relay.model.periods import DAY_SECONDS, HOUR_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.range_array import RangeArray
-from relay.model.ranges import Range
+from relay.model.ranges import Range, intersect, subtract
 from relay.protocol.codes import ErrorCode
 from relay.protocol.fetches import FetchPriority
 from relay.protocol.recordings import is_no_history_error
@@ -65,7 +65,7 @@ _TURNS_MAX = 5
 
 A series is read at least once in this many comparisons.
 """
-_UNWANTED = "no recording wants it"
+_UNWANTED = "no recording needs it"
 
 
 @dataclass(slots=True)
@@ -278,8 +278,30 @@ class Reconciler:
         self._run_steps(now_ns)
         if self._steps:
             return []
-        groups = list(self._groups.items())
-        return [one for (_, priority), fetches in groups for one in self._start_jobs(fetches, priority, now_ns)]
+        commands: list[Command] = []
+        while self._table.long_requests:
+            commands += self._leave_to(self._table.long_requests.popleft(), now_ns)
+        for (_, priority), fetches in list(self._groups.items()):
+            commands += self._start_jobs(fetches, priority, now_ns)
+        return commands
+
+    def _leave_to(self, request: Job, now_ns: int) -> list[Command]:
+        """Withdraw the back-fill's jobs for time that a long request fetches too. New ones take the rest of theirs."""
+        series = series_of_job(request)
+        holes = self._series.get(series)
+        if holes is None or request.job_id not in self._table.jobs:
+            return []
+        holes.started(request.job_id, request.fetch, now_ns=now_ns)
+        commands: list[Command] = []
+        for job in [one for one in self._table.jobs.values() if one.ticker == series.ticker]:
+            if job.priority is not FetchPriority.BACKFILL or job.state is JobState.DELIVERED:
+                continue
+            # A file that is being downloaded is shared with the request.
+            is_downloading = job.job_id in self._table.reports and self._table.reports[job.job_id].downloaded_bytes
+            both_want = intersect(request.fetch, subtract(job.fetch, (*job.stored, *job.logged)))
+            if series_of_job(job) == series and both_want and not is_downloading:
+                commands += self._table.close(job, code=ErrorCode.CANCELLED, text=_UNWANTED, now_ns=now_ns)
+        return commands
 
     def _start_jobs(self, fetches: _ExchangeFetches, priority: FetchPriority, now_ns: int) -> list[Command]:
         commands: list[Command] = []
@@ -318,6 +340,8 @@ class Reconciler:
             return
         if job.error_message == _UNWANTED:
             holes.withdrawn(job.job_id)
+            if self._all_compared_ns:
+                self._give_turn(holes, now_ns)
             return
         last = evidence.last
         outcome = FetchEnd(
@@ -471,6 +495,7 @@ def _next_fetch_range(holes: SeriesHoles, due: RangeArray) -> Range:
             earliest_ns = align_down_ns(end_ns - 1, DAY_SECONDS) - (holes.stride - 1) * DAY_SECONDS * SECOND_NS
         else:
             earliest_ns = align_down_ns(end_ns - holes.stride * _JOB_ROWS_MAX * row_ns, DAY_SECONDS)
+        earliest_ns = max(earliest_ns, holes.fetched_until_ns(end_ns))
         start_ns = max(due[due.ends > earliest_ns][0].start_ns, earliest_ns)
     if owner is not None:
         start_ns = max(start_ns, end_ns - owner.user.limits.rows_per_day * row_ns)

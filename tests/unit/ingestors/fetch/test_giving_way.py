@@ -8,6 +8,7 @@ import httpx
 from ingestors.engine.budget import BudgetLimits, HostBudget
 from ingestors.exchanges.activity import FetchActivity, set_activity
 from ingestors.exchanges.host_gate import HostGate
+from ingestors.exchanges.market_list import MarketList
 from ingestors.exchanges.past.files.downloads import Downloads
 from ingestors.exchanges.settings import ExchangeConfig, ExchangeSettings
 from relay.observability import Counters
@@ -83,3 +84,19 @@ def test_fetches_that_need_one_file_at_the_same_time_download_it_once(tmp_path):
 
     assert [one.path.read_bytes() for one in asyncio.run(both())] == [b"rows"] * 2
     assert (counters.get("archive.files"), activity.downloaded_bytes) == (1, 4)
+
+
+@virtually(0.05)
+async def test_a_fetch_says_that_it_waits_for_the_market_list_which_another_is_fetching():
+    markets = MarketList(asyncio.Event().wait, clock=CLOCK)
+    activities = [FetchActivity(FetchPriority.REQUEST) for _ in range(2)]
+
+    async def find(activity):
+        set_activity(activity)
+        await markets.find("BTC/USDT.OKX")
+
+    tasks = [asyncio.create_task(find(activity)) for activity in activities]
+    await elapse(1)
+    assert [activity.waits_for for activity in activities] == ["", "another fetch's request for the market list"]
+    for task in tasks:
+        task.cancel()

@@ -1,11 +1,13 @@
 """Fetches are listed with their progress, and end when they are cancelled or nobody wants them."""
 
+from dataclasses import replace
+
 import pytest
 
 from relay.config.recordings import RecordingSetting
 from relay.errors import SettingsError
 from relay.model.ranges import Range
-from relay_client.fetches.flows import select
+from relay_client.fetches.flows import backfills_including, select
 from tests.unit.relay.manager.fetches.fetching import Fetching
 from tests.unit.relay.manager.recordings.test_recordings import DAY, user
 from tests.unit.relay.manager.world import BTC, MINUTE, NOW, minutes, request
@@ -153,6 +155,10 @@ def test_a_fetch_is_named_by_its_id_its_request_or_its_market():
     for name in (listed[0], asked.job_id[:8].upper(), asked.request_id, BTC.lower(), "*.BINANCE", "*"):
         assert select(listed, name) == listed
     assert select(listed, "ETH/*") == []
+    contracts = [replace(listed[0], name="BTC/USDT:USDT.BINANCE")]
+    assert [select(contracts, name) for name in ("*.BINANCE", "*:USDT.BINANCE", "*")] == [[], contracts, contracts]
+    patterns = [replace(listed[0], name=name, purpose="backfill") for name in ("B*.BINANCE", "E*.BINANCE")]
+    assert backfills_including([*listed, *patterns], BTC.lower()) == patterns[:1]
     with pytest.raises(SettingsError, match="at least 8 characters"):
         select(listed, "abc")
     with pytest.raises(SettingsError, match="give the whole id"):

@@ -8,7 +8,7 @@ import pytest
 from relay.manager.engine.exchange_schedule import ExchangeSchedule
 from relay.manager.markets.symbols import SymbolService
 from relay.manager.reports import market_list_status
-from relay.model.ranges import Range, from_wire
+from relay.model.ranges import Range, from_wire, intersect, union
 from relay.protocol.fetches import RUNNING_MIN
 from relay.supervisor.status_page import part_warnings, verdict
 from tests.support.seeds import seeds
@@ -147,3 +147,23 @@ def test_status_names_an_exchange_whose_market_list_hangs_or_fails():
     world.complete(world.dispatch())
     symbols.ended(world.ended[-1], now_ns=world.now_ns)
     assert status() == ("ok", [])
+
+
+@pytest.mark.parametrize("is_downloading", [False, True])
+def test_a_backfill_leaves_its_time_to_a_long_request_for_the_same_trades(is_downloading):
+    desk = Fetching()
+    desk.backfill(days=3)
+    desk.finish("BACKFILL")
+    running = desk.table.jobs[desk.key_of("BACKFILL").job_id]
+    desk.table.reports[running.job_id].downloaded_bytes = int(is_downloading)
+    asked = Range(running.fetch.start_ns + 30 * MINUTE, running.fetch.start_ns + 120 * MINUTE)
+    desk.trades(asked)
+    desk.settle(10)
+    assert (running.job_id in desk.table.jobs) == is_downloading
+    fetched = []
+    while own := [priority for priority in desk.running() if priority != "LONG_REQUEST"]:
+        fetched.append(desk.table.jobs[desk.key_of(own[0]).job_id].fetch)
+        desk.finish(own[0])
+    assert bool(intersect(asked, union(fetched))) == is_downloading
+    desk.finish("LONG_REQUEST")
+    assert desk.tables.holes[BTC, "tick"] == [Range(0, NOW - 3 * DAY)]
