@@ -26,9 +26,9 @@ __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 _WHOLE_BYTES_MAX = 24 << 20
 """A shard larger than this is decoded and written one ticker bucket at a time, which needs far less memory."""
 _LATE_NS = MINUTE_NS
-"""Only feed rows older than this can already be stored from a file.
+"""Only feed rows older than this can already be stored from a file or a fetch.
 
-Daily files appear later, and a fill skips the last five minutes.
+Daily files appear later, a fill skips the last five minutes, and ``TradePages`` the last 65 s.
 """
 
 

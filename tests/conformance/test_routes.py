@@ -42,6 +42,8 @@ FETCHED_BY = {
     ("BINANCE", True, "tick"): ("api", "archive", "file"),
     ("COINBASE", False, "tick"): ("api",),
     ("KRAKEN", False, "tick"): ("api",),
+    ("KRAKENFUTURES", True, "tick"): ("api",),
+    **{(name, one, "tick"): ("api",) for name in ("GATE", "BITGET") for one in (False, True)},
     ("DERIBIT", True, "tick"): ("archive",),
     **{("OKX", is_contract, "tick"): ("api", "archive", "file") for is_contract in (False, True)},
     **{("BYBIT", is_contract, "tick"): ("archive", "file") for is_contract in (False, True)},
@@ -52,6 +54,7 @@ WITHOUT_ARCHIVE = {"binance-coinm"}
 BYBITS_FILES = {"sequence", "is_block"}
 ABSENT = {
     ("coinbase", "tick", "api"): {"sequence"},
+    **{(name, "tick", "api"): {"sequence", "is_block"} for name in ("gate", "krakenfutures")},
     **{("bybit", "tick", route): BYBITS_FILES for route in ("archive", "file")},
     **{("okx", "book", route): {"sequence"} for route in ("archive", "file")},
     # A feed polls these, and a capture's answers are not read for them.
@@ -62,15 +65,14 @@ ABSENT = {
 
 
 def markets():
-    """Return a market of each segment of each stand-in. Those after the first with the most kinds are for releases."""
+    """Return a market of each segment of each stand-in."""
     cases = []
     for api, (exchange, stand_in) in stand_ins().items():
         tickers = [f"{symbol}.{exchange}" for symbol in stand_in.symbols]
         # The APIs of one exchange share their tickers, and so would share their rows.
         tickers = tickers[1:] if api in OTHER_APIS else tickers
         own = {segment_of(one): one for one in reversed(tickers) if definition(one).live}.values()
-        first, *others = sorted(own, key=lambda one: -len(definition(one).live))
-        cases += [(api, first), *(pytest.param(api, one, marks=pytest.mark.release) for one in others)]
+        cases += [(api, one) for one in sorted(own, key=lambda one: -len(definition(one).live))]
     return cases
 
 
@@ -114,7 +116,6 @@ def proved(routes, route, ticker, kind, within):
     return intersect(within, routes.lakes[route].proved_of(ticker, kind, within))
 
 
-@pytest.mark.release
 def test_raw_messages_tell_the_minute_of_an_altered_row_of_each_kind(tmp_path, routes):
     own = Routes(tmp_path)
     ticker = "BTC/USDT.KRAKEN"
@@ -175,6 +176,8 @@ def check_values(api, market, kind, route, live, found):
     if (api, kind) == ("bybit", "book") and route not in OF_TRAFFIC:
         # The stand-in's files sum up updates, and so count them anew.
         ignored.add("sequence")
+    if (api, route) == ("bitget", "api"):
+        live = live | {"time_ns": [time_ns // S * S for time_ns in live["time_ns"]]}
     for name in live.keys() - ignored:
         expected = [None] * len(live[name]) if name in absent else live[name]
         assert found[name] == expected, (kind, route, name)
@@ -185,8 +188,8 @@ def check_values(api, market, kind, route, live, found):
     [
         ("binance-usdm", "ETH/USDT:USDT.BINANCE", "funding"),
         ("binance-usdm", "ETH/USDT:USDT.BINANCE", "openinterest"),
-        pytest.param("binance-usdm", "ETH/USDT:USDT.BINANCE", "mark", marks=pytest.mark.release),
-        pytest.param("binance-usdm", "ETH/USDT:USDT.BINANCE", "index", marks=pytest.mark.release),
+        ("binance-usdm", "ETH/USDT:USDT.BINANCE", "mark"),
+        ("binance-usdm", "ETH/USDT:USDT.BINANCE", "index"),
         ("okx", "ETH/USDT:USDT.OKX", "funding"),
     ],
 )
@@ -209,7 +212,6 @@ def test_a_kind_without_a_feed_is_the_same_from_the_api_the_archive_and_its_file
         assert proofs == [[within]] * 3
 
 
-@pytest.mark.release
 def test_binances_spot_trades_are_the_same_from_the_api_the_archive_and_its_files(routes, tmp_path):
     exchange = BinanceWithFiles(TRADES)
     paths = []

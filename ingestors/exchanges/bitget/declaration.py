@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from decimal import Context
+from typing import cast
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.bitget.older_channels import older_feeds
@@ -18,6 +20,7 @@ from ingestors.exchanges.declared.declaration import (
     DeclaredSegment,
     DeclaredTrades,
     ErrorReply,
+    PastTradesCall,
     RestCall,
     SocketApi,
 )
@@ -88,12 +91,25 @@ _RECENT = RestCall(
     rows_max=100,
 )
 
+# Only API v2 has past trades. Their times are whole seconds, and the case of their sides varies.
+_PAST_SIDE = replace(_SIDE, read=lambda word: cast("Callable[[str], bool]", _SIDE.read)(str(word).lower()))
+_PAST_TRADE = {
+    "tradeId": f.TRADE_ID,
+    "price": f.PRICE,
+    "size": f.AMOUNT,
+    "side": _PAST_SIDE,
+    "ts": replace(_TIME, write=lambda time_ns: str(time_ns // SECOND_NS * 1_000)),
+}
+
 _LEVELS = {"a": f.ASKS, "b": f.BIDS, "seq": f.SEQUENCE, "ts": _TIME, **unread("pseq checksum maxDepth maxdepth")}
 _BOOKS = DeclaredChannel(
     "books",
     _push("update", {**_LEVELS, "pseq": replace(f.PREVIOUS, read=_read_previous)}),
-    snapshot=_push("snapshot", _LEVELS),
+    snapshot=_push("snapshot", {**_LEVELS, "maxdepth": f.DEPTH.quoted.optional}),
+    # Bitget has been seen to close a connection that asks for 25 books at once.
+    symbols_max=10,
 )
+_DEPTH_MAX = 1_000
 _BEST = {"bid1Price": f.BID_PRICE, "bid1Size": f.BID_AMOUNT, "ask1Price": f.ASK_PRICE, "ask1Size": f.ASK_AMOUNT}
 _TICKERS_URL = "/api/v3/market/tickers?category=$category"
 
@@ -125,12 +141,26 @@ _LIQUIDATIONS = DeclaredChannel(
 )
 
 
+def _past_trades(*, is_spot: bool) -> PastTradesCall:
+    market = "spot/market/fills-history?" if is_spot else "mix/market/fills-history?productType=$category&"
+    return PastTradesCall(
+        f"/api/v2/{market}symbol=$symbol&limit=1000&startTime=$since_ms&endTime=$until_ms",
+        {"data": [_PAST_TRADE]},
+        # This call allows half as many requests as the others.
+        weight=2,
+        rows_max=1_000,
+        cursor="idLessThan=$before_id",
+        kept_days=90,
+        advice="load Bitget's downloads with `relay import`",
+    )
+
+
 def segment(category: str) -> DeclaredSegment:
     """Return the feeds of "SPOT", "USDT-FUTURES" or "USDC-FUTURES"."""
     is_spot = category == "SPOT"
     feeds: list[DeclaredFeed] = [
-        DeclaredTrades(_SOCKET, _TRADES, recent=_RECENT),
-        DeclaredBooks(_SOCKET, _BOOKS),
+        DeclaredTrades(_SOCKET, _TRADES, recent=_RECENT, past=_past_trades(is_spot=is_spot)),
+        DeclaredBooks(_SOCKET, _BOOKS, depth=_DEPTH_MAX, may_exceed_depth=True),
         DeclaredQuotes(_SOCKET, DeclaredChannel("books1", _push("snapshot", _LEVELS)), ordering=Rising),
     ]
     if not is_spot:

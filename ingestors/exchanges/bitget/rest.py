@@ -47,6 +47,15 @@ class BitgetAdapter(OwnMarketsAdapter):
         "TONCOIN": "TON",
     }
 
+    def __init__(self, client: Any, **others: Any) -> None:
+        super().__init__(client, **others)
+        self._stock_tokens: set[str] = set()
+
+    def _ccxt_market(self, listing: Listing) -> dict[str, Any]:
+        """Mark stock tokens, for which ccxt asks API v3. Version 2 refuses their candles."""
+        is_stock = not listing.segment and listing.listed_as in self._stock_tokens
+        return super()._ccxt_market(listing) | {"stock": is_stock}
+
     async def _read_markets(self, listings: Listings) -> None:
         listings.read(await self._rows("SPOT"), self._parse_spot_market, name_key="symbol")
         for category in _CONTRACT_CATEGORIES:
@@ -70,6 +79,8 @@ class BitgetAdapter(OwnMarketsAdapter):
 
     # {"symbol": "BTCUSDT", "baseCoin": "BTC", "quoteCoin": "USDT", "pricePrecision": "2", "status": "online", …}
     def _parse_spot_market(self, row: Mapping[str, Any]) -> Listing:
+        if str(row.get("isReality")).lower() == "yes":
+            self._stock_tokens.add(row["symbol"])
         return _with_trading_rules(self._spot(row["symbol"], row["baseCoin"], row["quoteCoin"]), row)
 
     def _parse_contract_market(self, row: Mapping[str, Any]) -> Listing:

@@ -13,6 +13,7 @@ from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.feeds.engine.ordering import DistinctEvents, Latest, Merged, Sequencer
 from ingestors.feeds.engine.values import LiveLimits
 from relay.model.books.levels import PriceLevels
+from relay.model.periods import SECOND_NS
 
 __all__ = [
     "DeclaredBooks",
@@ -24,6 +25,7 @@ __all__ = [
     "DeclaredSegment",
     "DeclaredTrades",
     "ErrorReply",
+    "PastTradesCall",
     "RestCall",
     "SocketApi",
 ]
@@ -98,6 +100,7 @@ class DeclaredChannel:
         snapshot: the first message after subscribing, if it has another form: a whole book or state, or old trades.
         variants: further forms of ``message``.
         request, acknowledgement: if they differ from the socket's.
+        symbols_max: the most markets in a request, if that is fewer than for the socket's other channels.
         is_newest_first: the order of a message's rows. In a snapshot of trades, either order is recognised.
         serves: returns whether a market has this channel.
         shared_as: for a subscription that markets share, returns its ``$symbol``. A message goes to the market that it
@@ -112,6 +115,7 @@ class DeclaredChannel:
     variants: Sequence[object] = ()
     request: object = None
     acknowledgement: object = None
+    symbols_max: int | None = None
     is_newest_first: bool = False
     serves: Callable[[Listing], bool] = lambda _: True
     shared_as: Callable[[Listing], str] | None = None
@@ -146,6 +150,28 @@ class RestCall:
 
 
 @dataclass(frozen=True, eq=False)
+class PastTradesCall(RestCall):
+    """Returns the newest trades before a time, with the ids that the stream gives them.
+
+    Its URL names that time as ``$until_s``, ``$until_ms`` or ``$until_iso``. If the exchange needs a start too, that is
+    ``$since_s`` or ``$since_ms``, up to a week earlier.
+
+    Attributes:
+        cursor: is added to the query where one instant has more trades than a page holds. It has ``$before_id``, below
+            which the trades are wanted, or the ``$offset`` of the first wanted one.
+        step_ns: a second if the URL's or the answer's times are whole seconds, or else a millisecond.
+        kept_days: how far back it reaches, if the exchange says so.
+        advice: tells the user why older trades are absent, or where they can be had.
+    """
+
+    _: KW_ONLY
+    cursor: str = ""
+    step_ns: int = SECOND_NS
+    kept_days: int | None = None
+    advice: str = ""
+
+
+@dataclass(frozen=True, eq=False)
 class DeclaredFeed:
     """How an exchange delivers one data kind.
 
@@ -176,11 +202,13 @@ class DeclaredTrades(DeclaredFeed):
 
     Attributes:
         recent: with ``TRADE_ID``, the newest trades, which fill a short gap.
+        past: with ``recent``, the source of past trades, and of those in a longer gap.
         filler: with ``TRADE_NUMBER``, opens the source of the trades in a gap, given the ``AdapterContext``.
     """
 
     kind = "tick"
     recent: RestCall | None = None
+    past: PastTradesCall | None = None
     filler: Callable[[Any, HostClient], LiveFiller] | None = None
 
 
@@ -191,7 +219,7 @@ class DeclaredBooks(DeclaredFeed):
     A lost update is noticed by ``COUNTER``, by ``SEQUENCE`` with ``PREVIOUS`` or ``FIRST``, or by ``CHECKSUM``.
 
     Attributes:
-        depth: the number of levels that the channel maintains; 0 for all.
+        depth: the number of levels that the channel maintains, unless a snapshot states its ``DEPTH``; 0 for all.
         may_exceed_depth: the exchange itself removes the levels beyond ``depth``, but not at once. They are kept,
             because it does not send them again.
         snapshot: if the channel sends none. It is joined with the updates by ``SEQUENCE``, or else by time.

@@ -125,7 +125,7 @@ class _BookBuilder(EventBuilder):
                 _move_level_to_side(row)
             time_ns = row.time_ns or row.sent_ns or received_ns
             previous = None if row.is_snapshot else row.previous
-            depth = self._depth if row.is_snapshot else self._update_depth
+            depth = (row.depth or self._depth) if row.is_snapshot else self._update_depth
             change = BookChange(
                 scale.ticker, row.bids, row.asks, time_ns, received_ns, row.is_snapshot, row.sequence, previous, depth
             )

@@ -75,6 +75,7 @@ class MessageRow(msgspec.Struct, gc=False):
     sequence: int | None = None
     previous: int | None = None
     checksum: int = 0
+    depth: int = 0
     bids: bytes = b""
     asks: bytes = b""
     price: str = ""
@@ -220,6 +221,8 @@ FIRST = MessageField("previous", lambda first: first - 1, lambda previous: previ
 """The number of the message's first change."""
 COUNTER = MessageField("sequence previous", lambda count: (count, count - 1), lambda count, _: count, SequenceNumber)
 """A number that rises by one with each message of a book."""
+DEPTH = MessageField("depth", json_type=int)
+"""The most levels on a side of the book that a snapshot begins."""
 CHECKSUM = MessageField("checksum", json_type=int)
 
 BID_PRICE = MessageField("bid_price", str)

@@ -7,6 +7,7 @@ import re
 import time
 import zlib
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.declared.events import builder_of
@@ -33,7 +34,9 @@ class DeclaredProtocol:
 
     def __init__(self, forms: FeedForms, wall_ns: Callable[[], int] = time.time_ns) -> None:
         self.forms = forms
-        self._unpack = forms.feed.socket.unpack
+        socket = forms.feed.socket
+        self._limits = replace(socket.limits, replaces_subscriptions=socket.replaces_subscriptions)
+        self._unpack = socket.unpack
         self._requests = ConnectionRequests(forms, wall_ns)
         self._builder = builder_of(forms)
         self._readers = [(form, self._requests.markets[form.channel]) for form in forms.data]
@@ -41,7 +44,7 @@ class DeclaredProtocol:
 
     @property
     def limits(self) -> LiveLimits:
-        return self.forms.feed.socket.limits
+        return self._limits
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
         return self.forms.path

@@ -1,4 +1,4 @@
-"""Makes the declared REST calls: the newest trades, a book's snapshot, and best prices."""
+"""Makes the declared REST calls: recent and past trades, a book's snapshot, and best prices."""
 
 from __future__ import annotations
 
@@ -6,20 +6,25 @@ import re
 import string
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import cast
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
 from ingestors.clock import Clock
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
-from ingestors.exchanges.declared.declaration import RestCall
+from ingestors.exchanges.declared.declaration import PastTradesCall, RestCall
 from ingestors.exchanges.declared.events import position_of, quote_of, trade_of
 from ingestors.exchanges.declared.fields import MessageRow
 from ingestors.exchanges.declared.templates import FIELD_ERRORS, MessageTemplate, MismatchError, TextPattern
 from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.past.trade_pages import PageCursor
 from ingestors.exchanges.trade_paging import read_recent
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.feeds.engine.values import BookChange, LiveTrade
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["RestCaller", "snapshot_of", "symbol_in_url"]
@@ -62,7 +67,28 @@ class RestCaller:
 
     async def recent_trades(self, listing: Listing) -> Sequence[LiveTrade]:
         """Return the newest trades, oldest first."""
-        rows = await self._rows(self._call.url, listing.socket_symbol)
+        return self._trades(await self._rows(self._call.url, listing.socket_symbol), listing)
+
+    async def past_trades(self, listing: Listing, window: Range, cursor: PageCursor | None) -> Sequence[LiveTrade]:
+        """Return the newest trades of a range, oldest first. The call must be a ``PastTradesCall``."""
+        call = cast("PastTradesCall", self._call)
+        if cursor is not None and not call.cursor:
+            return ()
+        values: dict[str, object] = {
+            "since_s": window.start_ns // SECOND_NS,
+            "since_ms": window.start_ns // MILLISECOND_NS,
+            "until_s": window.end_ns // SECOND_NS,
+            "until_ms": window.end_ns // MILLISECOND_NS,
+            "until_iso": format_ns(window.end_ns),
+        }
+        url = call.url
+        if cursor is not None:
+            url += f"&{call.cursor}"
+            values |= {"before_id": quote(cursor.before_id), "offset": cursor.offset}
+        filled = string.Template(url).safe_substitute(values)
+        return self._trades(await self._rows(filled, listing.socket_symbol), listing)
+
+    def _trades(self, rows: list[MessageRow | None], listing: Listing) -> Sequence[LiveTrade]:
         times_ns = [row.time_ns for row in rows if row is not None]
         if times_ns and times_ns[0] < times_ns[-1]:
             rows.reverse()

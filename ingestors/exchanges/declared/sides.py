@@ -16,6 +16,7 @@ from ingestors.exchanges.declared.declaration import (
     DeclaredQuotes,
     DeclaredSegment,
     DeclaredTrades,
+    PastTradesCall,
     RestCall,
 )
 from ingestors.exchanges.declared.forms import forms_of
@@ -34,8 +35,10 @@ from ingestors.exchanges.definition import (
     SteadyState,
 )
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.past.trade_pages import TradePages
 from ingestors.exchanges.settings import SettingsT
 from ingestors.feeds.engine.values import LiveTrade
+from relay.model.periods import DAY_NS
 
 __all__ = ["declared_definition"]
 
@@ -52,7 +55,29 @@ def declared_definition(
         live[DeclaredQuotes.kind] = live[DeclaredBooks.kind]
     if segment.best_prices is not None:
         others["best_prices"] = partial(_open_best_prices, segment, segment.best_prices)
+    for feed in segment.feeds:
+        if isinstance(feed, DeclaredTrades) and feed.past is not None:
+            if feed.recent is None:
+                raise ValueError(f"expected recent trades beside the past ones of {feed.socket.name}, found none")
+            open_pages = partial(_open_trade_pages, segment, feed.past, feed.recent)
+            others["past"] = {**others.get("past", {}), feed.kind: open_pages}
     return ExchangeDefinition(settings, open_rest, live=live, declaration=segment, **others)
+
+
+def _open_trade_pages(
+    segment: DeclaredSegment, past: PastTradesCall, recent: RestCall, context: AdapterContext[Any], rest: RestSide
+) -> list[TradePages]:
+    host = cast("HostClient", rest.host)
+    caller = partial(RestCaller, variables=segment.variables, host=host, clock=context.clock)
+    pages = TradePages(
+        caller(past).past_trades,
+        caller(recent).recent_trades,
+        reached_ns=lambda: context.clock.wall_ns() - host.clock_lead_ns(),
+        step_ns=past.step_ns,
+        kept_ns=None if past.kept_days is None else past.kept_days * DAY_NS,
+        advice=past.advice,
+    )
+    return [pages]
 
 
 def _open_best_prices(

@@ -125,7 +125,10 @@ class ConnectionRequests:
             groups.setdefault(template if template.repeats("channel") else topic.channel, []).append(topic)
         requests = []
         for group in groups.values():
-            size = self._socket.symbols_max if self._forms.requests[group[0].channel].repeats("symbol") else 1
+            channel = group[0].channel
+            size = 1
+            if self._forms.requests[channel].repeats("symbol"):
+                size = channel.symbols_max or self._socket.symbols_max
             if self._socket.replaces_subscriptions:
                 size = len(group)
             requests += [self._request(group[at : at + size], is_on=is_on) for at in range(0, len(group), size)]

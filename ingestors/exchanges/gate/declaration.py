@@ -17,6 +17,7 @@ from ingestors.exchanges.declared.declaration import (
     DeclaredSegment,
     DeclaredTrades,
     ErrorReply,
+    PastTradesCall,
     RestCall,
     SocketApi,
 )
@@ -142,12 +143,21 @@ _SPOT_TRADE = {
     "price": f.PRICE,
     **unread("create_time id_market range"),
 }
+_SPOT_TRADES_URL = "/api/v4/spot/trades?currency_pair=$symbol&limit=1000"
+_DOWNLOADS = "load Gate's downloads with `relay import`"
 SPOT = DeclaredSegment(
     [
         DeclaredTrades(
             _SPOT_SOCKET,
-            DeclaredChannel("spot.trades", _update(_SPOT_TRADE)),
-            recent=RestCall("/api/v4/spot/trades?currency_pair=$symbol&limit=1000", [_SPOT_TRADE], rows_max=1_000),
+            DeclaredChannel("spot.trades", _update({**_SPOT_TRADE, "id_market": f.COUNTER.optional})),
+            recent=RestCall(_SPOT_TRADES_URL, [_SPOT_TRADE], rows_max=1_000),
+            past=PastTradesCall(
+                f"{_SPOT_TRADES_URL}&from=$since_s&to=$until_s",
+                [_SPOT_TRADE],
+                rows_max=1_000,
+                cursor="last_id=$before_id&reverse=true",
+                advice=_DOWNLOADS,
+            ),
         ),
         _books(_SPOT_SOCKET, "spot", 400),
         _quotes(_SPOT_SOCKET, "spot"),
@@ -165,6 +175,8 @@ _CONTRACTS = "/api/v4/futures/usdt"
 _FILL = {"contract": "$symbol", "price": f.PRICE, "size": _SIGNED_SIZE}
 # An internal trade is the takeover of a liquidated position. Like a block trade, it is in neither book nor candles.
 _TRADE = {**_FILL, "id": f.TRADE_ID.unquoted, "create_time": Unread(), "is_internal": f.IS_BLOCK.optional}
+_TRADES_URL = f"{_CONTRACTS}/trades?contract=$symbol&limit=1000"
+_REST_TRADES = [{**_TRADE, "create_time_ms": _ANY_TIME}]
 _PRICES = {
     "contract": "$symbol",
     "mark_price": f.MARK_PRICE,
@@ -196,10 +208,9 @@ LINEAR = DeclaredSegment(
         DeclaredTrades(
             _LINEAR_SOCKET,
             DeclaredChannel("futures.trades", _update([{**_TRADE, "create_time_ms": f.TIME_MS}])),
-            recent=RestCall(
-                f"{_CONTRACTS}/trades?contract=$symbol&limit=1000",
-                [{**_TRADE, "create_time_ms": _ANY_TIME}],
-                rows_max=1_000,
+            recent=RestCall(_TRADES_URL, _REST_TRADES, rows_max=1_000),
+            past=PastTradesCall(
+                f"{_TRADES_URL}&to=$until_s", _REST_TRADES, rows_max=1_000, cursor="offset=$offset", advice=_DOWNLOADS
             ),
         ),
         _books(_LINEAR_SOCKET, "futures", 400),

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from functools import partial
+from typing import Any
 
 from ingestors.exchanges.declared.stand_in import declared_stand_in
 from ingestors.exchanges.declared.stand_in.rest import DeclaredRest
+from ingestors.exchanges.declared.stand_in.session import DeclaredSession
 from ingestors.exchanges.gate import DEFINITION
 from ingestors.simulation.address_guard import PublishedLimits
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import settlements
-from ingestors.simulation.plain_rest import CandleTexts, steps_of
+from ingestors.simulation.plain_rest import CandleTexts, TradeTexts, steps_of
 from ingestors.simulation.records import MarketSource, SimulatedListing
 from relay.model.periods import DAY_NS, MILLISECOND_NS, parse_period
 from relay.model.scaled import plain_text
@@ -108,6 +110,14 @@ class _GateRest(DeclaredRest):
         return json_answer([{"t": time_ms // 1_000, "r": rate} for time_ms, rate in found][::-1])
 
 
+class _GateSession(DeclaredSession):
+    """Counts each market's trades."""
+
+    def _trade_rows(self, name: str, trades: Sequence[TradeTexts]) -> list[dict[str, Any]]:
+        rows = zip(super()._trade_rows(name, trades), trades, strict=True)
+        return [row | {"sequence": trade.number} for row, trade in rows]
+
+
 def _sized(source: MarketSource, text: str) -> str:
     return plain_text(Decimal(text) * (source.listing.contract_size or _CONTRACT_SIZE))
 
@@ -115,4 +125,4 @@ def _sized(source: MarketSource, text: str) -> str:
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "BTC/USDT:USDT", "ETH/USDT:USDT")
 _PUBLISHED = PublishedLimits(connections_max=300)
 
-STAND_INS = (declared_stand_in(_GateRest, _SYMBOLS, published=_PUBLISHED, linear_size=_CONTRACT_SIZE),)
+STAND_INS = (declared_stand_in(_GateRest, _SYMBOLS, _GateSession, published=_PUBLISHED, linear_size=_CONTRACT_SIZE),)

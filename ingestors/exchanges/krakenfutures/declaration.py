@@ -14,6 +14,7 @@ from ingestors.exchanges.declared.declaration import (
     DeclaredSegment,
     DeclaredTrades,
     ErrorReply,
+    PastTradesCall,
     RestCall,
     SocketApi,
 )
@@ -108,6 +109,13 @@ _RECENT_TRADE = {
     "time": replace(f.TIME_ISO, read=_socket_time_ns),
 }
 _RECENT = RestCall("/derivatives/api/v3/history?symbol=$symbol", {"history": [_RECENT_TRADE]}, rows_max=100)
+_PAST = PastTradesCall(
+    f"{_RECENT.url}&lastTime=$until_iso",
+    _RECENT.answer,
+    rows_max=100,
+    step_ns=MILLISECOND_NS,
+    advice="it keeps seven days, and nothing from before a restart of its trading engine",
+)
 
 _STATE = {
     **_HEAD,
@@ -145,7 +153,7 @@ def _books(time: f.MessageField) -> DeclaredBooks:
 
 CONTRACTS = DeclaredSegment(
     [
-        DeclaredTrades(_SOCKET, _TRADES, recent=_RECENT),
+        DeclaredTrades(_SOCKET, _TRADES, recent=_RECENT, past=_PAST),
         _books(f.TIME_MS),
         DeclaredDerivatives(_SOCKET, _TICKERS),
         DeclaredLiquidations(_SOCKET, _LIQUIDATIONS, is_sample=False),

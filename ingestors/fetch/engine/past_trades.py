@@ -11,9 +11,17 @@ from numpy.typing import NDArray
 
 from ingestors.feeds.engine.values import LiveTrade
 from relay.model.ranges import Range
+from relay.model.scaled import from_scaled, to_scaled
 from relay.protocol.v1 import common_pb2, market_pb2
 
-__all__ = ["RECORD_TRADES_MAX", "TradeColumns", "TradeIdRangeCursor", "trades_to_column_runs", "unnumbered_records"]
+__all__ = [
+    "RECORD_TRADES_MAX",
+    "TradeColumns",
+    "TradeIdRangeCursor",
+    "trades_to_column_runs",
+    "unnumbered_columns",
+    "unnumbered_records",
+]
 
 RECORD_TRADES_MAX = 32_000
 """The most trades in one record. At 25 bytes each, they fit the log's limit."""
@@ -153,6 +161,26 @@ class TradeIdRangeCursor:
         return record
 
 
+def unnumbered_columns(trades: Sequence[LiveTrade]) -> TradeColumns:
+    """Return trades without consecutive ids in one scale. Their indexes stand for the ids.
+
+    Raises:
+        PeerError: BAD_ANSWER, a number does not fit that scale.
+    """
+    prices, price_decimals = _in_one_scale([(trade.price, trade.price_decimals) for trade in trades])
+    amounts, amount_decimals = _in_one_scale([(trade.amount, trade.amount_decimals) for trade in trades])
+    times = np.array([trade.time_ns for trade in trades], np.int64)
+    sides = np.array([trade.taker_buy for trade in trades], bool)
+    blocks = [index for index, trade in enumerate(trades) if trade.is_block]
+    return TradeColumns(0, times, prices, amounts, sides, price_decimals, amount_decimals, blocks)
+
+
+def _in_one_scale(numbers: Sequence[tuple[int, int]]) -> tuple[NDArray[np.int64], int]:
+    most = max((decimals for _, decimals in numbers), default=0)
+    units = [one if decimals == most else to_scaled(from_scaled(one, decimals), most) for one, decimals in numbers]
+    return np.array(units, np.int64), most
+
+
 def unnumbered_records(trades: TradeColumns, ids: Sequence[str], within: Range) -> Iterator[market_pb2.PastRows]:
     """Yield the records of all trades of a range, in time order. Each marks its own time as complete.
 
@@ -172,6 +200,7 @@ def unnumbered_records(trades: TradeColumns, ids: Sequence[str], within: Range) 
         record = _columns_record(trades.part(start, end))
         record.is_unnumbered = True
         record.exchange_ids.extend(ids[start:end])
+        record.block_numbers.extend(index - start for index in trades.blocks if start <= index < end)
         record.spans.add(start=start_ns, end=end_ns)
         yield record
         start = end

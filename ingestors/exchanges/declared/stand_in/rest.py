@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import re
 import string
 from abc import abstractmethod
+from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, ClassVar, NamedTuple
-from urllib.parse import urlencode, urlsplit
+from typing import Any, ClassVar, NamedTuple, cast
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from ingestors.engine.values import Listing
-from ingestors.exchanges.declared.declaration import DeclaredBooks, DeclaredTrades, RestCall, SocketApi
+from ingestors.exchanges.declared.declaration import DeclaredBooks, DeclaredTrades, PastTradesCall, RestCall, SocketApi
 from ingestors.exchanges.declared.rest import symbol_in_url
 from ingestors.exchanges.declared.stand_in.values import book_values, quote_values, trade_values
 from ingestors.exchanges.declared.templates import MessageTemplate
@@ -19,11 +21,14 @@ from ingestors.simulation.answers import Handler, RestRequest, RestResponse, jso
 from ingestors.simulation.plain_rest import PlainRest
 from ingestors.simulation.records import BookStep, MarketSource, SimulatedListing
 from ingestors.simulation.trade_texts import sequence_of
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
 from relay.model.tickers import parse_ticker
+from relay.model.times import parse_iso_ns
 
 __all__ = ["DeclaredRest"]
 
 _RECENT_TRADES = 100
+_TIME_PARAMETER = re.compile(r"&(\w+)=\$(?:since|until)_\w+")
 
 
 class _Route(NamedTuple):
@@ -80,6 +85,9 @@ class DeclaredRest(PlainRest):
     def _declared_routes(self) -> Iterator[_Route]:
         for name, segment in self.definition.declarations.items():
             for feed in segment.feeds:
+                # This comes first, because the call for recent trades may be the same without a time.
+                if isinstance(feed, DeclaredTrades) and feed.past is not None:
+                    yield _Route(name, feed.past, _TIME_PARAMETER.sub("", feed.past.url), self._past_rows)
                 if isinstance(feed, DeclaredTrades) and feed.recent is not None:
                     yield _Route(name, feed.recent, feed.recent.url, self._recent_rows)
                 if isinstance(feed, DeclaredBooks) and feed.snapshot is not None:
@@ -90,6 +98,8 @@ class DeclaredRest(PlainRest):
     def _answer(self, routes: Sequence[_Route], request: RestRequest) -> RestResponse:
         url = f"{request.path}?{urlencode(request.parameters)}"
         for route in routes:
+            if not request.parameters.keys() >= set(_TIME_PARAMETER.findall(route.call.url)):
+                continue
             variables = self.definition.declarations[route.segment].variables
             asked = symbol_in_url(route.url, variables, url)
             if asked is None or not (markets := self._asked_markets(route, asked, request)):
@@ -119,6 +129,33 @@ class DeclaredRest(PlainRest):
     def _recent_rows(self, call: RestCall, market: MarketSource, request: RestRequest) -> list[dict[str, Any]]:
         trades = self._trades(market, request, call.rows_max or _RECENT_TRADES)
         return [trade_values(one, self.trade_id(market.listing, one.number)) for one in reversed(trades)]
+
+    def _past_rows(self, call: RestCall, market: MarketSource, request: RestRequest) -> list[dict[str, Any]]:
+        """Return the newest trades up to the requested time, which is included."""
+        query = parse_qsl(f"{urlsplit(call.url).query}&{cast('PastTradesCall', call).cursor}")
+        asked = {name: request.parameters[key] for key, name in query if key in request.parameters}
+        end = market.position_at(_until_ns(asked)) - int(asked.get("$offset", 0))
+        if "$before_id" in asked:
+            end = self._position_of(market, asked["$before_id"], end)
+        trades = self._trades(market, request, call.rows_max, max(0, end))
+        return [trade_values(one, self.trade_id(market.listing, one.number)) for one in reversed(trades)]
+
+    def _position_of(self, market: MarketSource, trade_id: str, end: int) -> int:
+        """Return the position of a trade that lies before ``end``. Ids that serve as a cursor are rising numbers."""
+
+        def id_at(position: int) -> int:
+            [trade] = market.trades(position, position + 1)
+            return int(self.trade_id(market.listing, trade.trade_id))
+
+        return bisect_left(range(end), int(trade_id), key=id_at)
+
+
+def _until_ns(asked: Mapping[str, str]) -> int:
+    if "$until_s" in asked:
+        return (int(asked["$until_s"]) + 1) * SECOND_NS
+    if "$until_ms" in asked:
+        return (int(asked["$until_ms"]) + 1) * MILLISECOND_NS
+    return parse_iso_ns(asked["$until_iso"]) + MILLISECOND_NS
 
 
 def _visible_book(market: MarketSource, request: RestRequest) -> BookStep:

@@ -13,7 +13,14 @@ from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import DISORDER_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.ranges import Range, subtract_all
-from relay.tables.read.matching import is_well_inside, match_rows, possible_duplicate_mask, read_nearby_stored_rows
+from relay.model.sources import API
+from relay.tables.read.matching import (
+    is_well_inside,
+    match_rows,
+    possible_duplicate_mask,
+    range_indices,
+    read_nearby_stored_rows,
+)
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import deletions, is_being_deleted
 from relay.tables.store.batches import FetchBatch
@@ -67,7 +74,7 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     if first.kind == BOOK.name:
         rows, unproved = _lacking_books(batch.rows, claimed, stored, uncommitted.free)
     else:
-        rows = _lacking_trades(batch.rows, claimed, stored, uncommitted.free)
+        rows = _lacking_trades(batch.rows, claimed, stored, uncommitted.free, source=first.source)
     uncommitted.claimed += subtract_all(claimed, unproved)
     return _deduplicate_with_spans(batch, rows, [*deleted, *unproved])
 
@@ -138,7 +145,7 @@ def _lacking_books(
 
 
 def _lacking_trades(
-    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: RunNumberAllocator
+    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: RunNumberAllocator, *, source: str
 ) -> pa.Table:
     """Return the fetched trades that are not stored yet, as one run for each range in ``claimed``.
 
@@ -158,7 +165,11 @@ def _lacking_trades(
         ticker = own["ticker"][0].as_py()
         near = stored.read(ticker, Range(within.start_ns - DISORDER_NS, within.end_ns + DISORDER_NS))
         matches = match_rows(TICK, own, near)
-        if (~matches.is_offered & is_well_inside([within], near["time_ns"])).any():
+        is_inside = is_well_inside([within], near["time_ns"])
+        if source == API and not matches.is_by_id:
+            # An API's ranges reach into stored time, and its times may be too coarse to match trades without ids.
+            is_inside = range_indices([within], near["time_ns"]) >= 0
+        if (~matches.is_offered & is_inside).any():
             raise IncompatibleRowsError(_OTHER_IDS)
         new = own.filter(~matches.is_stored)
         if len(new):

@@ -1,4 +1,4 @@
-"""Drops a feed's late rows if the table has meanwhile got them from a file, under other numbers.
+"""Drops a feed's late rows if the table has meanwhile got them from a file or a fetch, under other numbers.
 
 Rows may wait for hours in the event log or in an ingestor's spill, where a fetch or a fill cannot see them. Books and
 other states need none of this: where their runs overlap, a read follows one.
@@ -15,7 +15,6 @@ import pyarrow.compute as pc
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
 from relay.model.kinds.tick.matching import is_local
-from relay.model.sources import archive_source
 from relay.tables.read.matching import match_rows, read_nearby_stored_rows
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
@@ -25,7 +24,7 @@ __all__ = ["without_file_copies"]
 def without_file_copies(
     rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int
 ) -> pa.Table:
-    """Drop the rows that are stored from a file. Only rows before ``before_ns`` are looked up, to save reads."""
+    """Drop the rows that are stored from a file or a fetch. To save reads, only those before a time are checked."""
     if kind.has_state or kind.no_feed or not len(rows):
         return rows
     is_late = rows["time_ns"].to_numpy() < before_ns
@@ -44,8 +43,8 @@ def without_file_copies(
 
 
 def _is_stored_from_file(rows: pa.Table, kind: Kind, stored: SeriesSnapshot) -> np.ndarray:
-    is_archived = pc.starts_with(pc.field("fetched_from"), archive_source(""))
-    of_files = read_nearby_stored_rows(stored, kind, rows).filter(pc.field("imported_from").is_valid() | is_archived)
+    is_copy = pc.field("imported_from").is_valid() | pc.field("fetched_from").is_valid()
+    of_files = read_nearby_stored_rows(stored, kind, rows).filter(is_copy)
     # The log may hold a record twice, and rows without ids are matched one for one.
     _, firsts, places = np.unique(rows[kind.storage.number].to_numpy(), return_index=True, return_inverse=True)
     return np.asarray(match_rows(kind, rows.take(firsts), of_files).is_stored[places])

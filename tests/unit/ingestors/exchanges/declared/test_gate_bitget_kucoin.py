@@ -16,6 +16,7 @@ from ingestors.exchanges.declared.protocol import DeclaredProtocol
 from ingestors.exchanges.kucoin.rest import KucoinContractsAdapter
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.feeds.engine.values import BadMessage, BookChange, Messages, Refused, Subscribed, Trades
+from ingestors.fetch.engine.values import BarsWanted
 from ingestors.simulation.server import SimulatedExchange
 from relay.files.captures import CaptureOptions
 from relay.model.kinds.registry import QUOTE
@@ -307,6 +308,52 @@ def test_an_update_after_bitget_has_restarted_its_numbers_is_not_taken_for_an_ov
     update = {"action": "update", "arg": topic, "data": [row], "ts": NOON // MS}
     [event] = live_events("A/USDT.BITGET", "AUSDT", "book", update)
     assert "restarted" in event.text
+
+
+@pytest.mark.parametrize(("stated", "depth"), [({"maxdepth": "500"}, 500), ({}, 1_000)])
+def test_bitgets_book_is_known_only_to_the_depth_of_its_snapshot(stated, depth):
+    row = {"a": [], "b": [], "seq": 9, "pseq": 0, "ts": str(NOON // MS), **stated}
+    topic = {"instType": "spot", "topic": "books", "symbol": "AUSDT"}
+    [change] = live_events(
+        "A/USDT.BITGET", "AUSDT", "book", {"action": "snapshot", "arg": topic, "data": [row], "ts": NOON // MS}
+    )
+    assert (change.is_snapshot, change.depth) == (True, depth)
+
+
+@pytest.mark.parametrize(("kind", "sizes"), [("book", [10, 10, 5]), ("tick", [25])])
+def test_bitget_is_asked_for_ten_books_at_a_time(kind, sizes):
+    segment = definition_of("BITGET").declaration
+    protocol = DeclaredProtocol(forms_of(next(one for one in segment.feeds if one.kind == kind), segment))
+    listings = [Listing(parse_ticker(f"A{at}/USDT.BITGET"), f"A{at}", socket_symbol=f"A{at}") for at in range(25)]
+    assert [len(json.loads(request)["args"]) for request in protocol.subscribe(listings)] == sizes
+
+
+@pytest.mark.ci
+@in_loop
+async def test_the_candles_of_bitgets_stock_tokens_come_from_api_v3():
+    paths = []
+
+    def answer(path, query):
+        paths.append(path)
+        rows = [
+            {"symbol": f"{base}USDT", "baseCoin": base, "quoteCoin": "USDT", "status": "online", "isReality": is_stock}
+            for base, is_stock in (("A", "no"), ("RB", "yes"))
+        ]
+        return {"code": "00000", "data": rows if path.endswith("instruments") and query["category"] == "SPOT" else []}
+
+    async with answering("BITGET", answer) as exchange:
+        for listing in (await exchange.markets.all()).values():
+            await exchange.adapter.fetch_bars_page(listing, BarsWanted(86_400, Range(NOON, NOON + DAY_NS), 1))
+    assert [path.split("/")[2] for path in paths if path.endswith("candles")] == ["v2", "v3"]
+
+
+def test_a_spot_trade_that_gates_counter_skips_is_a_gap_and_no_change_of_the_channel():
+    trade = {"create_time_ms": f"{NOON // MS}.0", "side": "buy", "currency_pair": "A_USDT", "amount": "1", "price": "2"}
+    results = (trade | {"id": 900 + 37 * count, "id_market": count} for count in (7, 8, 14))
+    sent = ({"channel": "spot.trades", "event": "update", "result": result} for result in results)
+    events = live_events("A/USDT.GATE", "A_USDT", "tick", *sent)
+    assert [type(one) for one in events] == [Trades, Trades, BadMessage, Trades]
+    assert events[2].is_skipped
 
 
 def test_kucoins_updates_are_not_cut_to_the_depth_which_it_exceeds_at_times():
