@@ -69,5 +69,5 @@ class BinanceUsTrades(_UsProtocol):
         self._last_ids[ticker] = trade.number
         trades = Trades(ticker, (unnumbered(trade, is_single=self._is_single),))
         if trade.number > last + 1:
-            return BadMessage(ticker, f"expected the trade {last + 1}, got {trade.number}"), trades
+            return BadMessage(ticker, f"expected the trade {last + 1}, got {trade.number}", is_skipped=True), trades
         return (trades,)

@@ -28,9 +28,9 @@ _FUNDING_PAGES_MAX = 1_000
 
 
 class MexcContractsAdapter(OwnMarketsAdapter):
-    """The REST adapter of MEXC's contracts. An endpoint allows 20 requests in two seconds."""
+    """The REST adapter of MEXC's contracts. An endpoint allows ten requests in two seconds."""
 
-    limits = BudgetLimits(420, 4)
+    limits = BudgetLimits(210, 2)
     contracts = ContractRules(linear=(5, 6), tickers=({"type": "swap"},), chart_quote_volume="amount")
     # These are ccxt's names, so that a contract is named like its spot market.
     assets: ClassVar[dict[str, str]] = {

@@ -28,7 +28,7 @@ class _Rest(DeclaredRest):
     name = "mexc"
     definition = DEFINITION
     exchange = "MEXC"
-    allowance = (20, 2)
+    allowance = (10, 2)
     is_limited_by_path = True
 
     @staticmethod

@@ -130,13 +130,22 @@ class LocalNumbering:
             self._seen.popitem(last=False)
 
     def on_snapshot_trades(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
-        """Number the new trades in a subscription's snapshot. Skip a first snapshot, which may be published already."""
+        """Number or hold the new trades in a subscription's snapshot. Skip a first one, which may be published already.
+
+        A snapshot that does not reach back to a known trade shows that the subscription has begun anew, as after each
+        request to an exchange that replaces all subscriptions. Trades may be missing before it.
+        """
         if (last := self._last) is None:
             self._mark_seen(trades)
             return []
-        return (
-            [] if self.is_interrupted else self._number_new_trades(one for one in trades if one.time_ns >= last.time_ns)
-        )
+        new = [one for one in trades if one.time_ns >= last.time_ns and one.native_id not in self._seen]
+        if new and len(new) == len(trades):
+            self.is_interrupted = True
+        if not self.is_interrupted:
+            return self._number_new_trades(new)
+        if not self._held and self._join_point is None:
+            self._held = new
+        return []
 
     def interrupt(self) -> list[LiveTrade]:
         """Record an interruption. Return any buffered trades, numbered as a new run."""
@@ -179,10 +188,19 @@ class LocalNumbering:
         level = [one for one in recent[until:] if first and one.time_ns == first.time_ns]
         return self._number_new_trades(missed), self._number_new_trades([*held, *level])
 
-    def restart(self) -> list[LiveTrade]:
-        """End the run. Return the held trades as the start of the next."""
+    def restart(self, recent: Sequence[LiveTrade] = ()) -> list[LiveTrade]:
+        """End the run. Return the held trades as the start of the next, after the recent ones that lead up to them."""
+        last_ns = self._last.time_ns if self._last else 0
         self._last = None
-        return self._number_new_trades(self._release_held_trades())
+        held = self._release_held_trades()
+        ids = [trade.native_id for trade in recent]
+        if not held or held[0].native_id not in ids:
+            return self._number_new_trades(held)
+        until = ids.index(held[0].native_id)
+        earlier = [one for one in recent[:until] if one.time_ns > last_ns]
+        # REST may order the trades of one instant differently than the stream, which has begun among them.
+        level = [one for one in recent[until:] if one.time_ns == held[0].time_ns]
+        return self._number_new_trades(sorted([*earlier, *held, *level], key=attrgetter("time_ns")))
 
     def _release_held_trades(self) -> list[LiveTrade]:
         """End the interruption, and return the held trades."""

@@ -266,6 +266,7 @@ class LiveLimits:
         books_max: the most books on one connection, where a snapshot delays every book behind it.
         messages_per_minute_max: a further limit for the address, if ``is_rate_shared``.
         ping_within_ns: the exchange expects a ping frame this often, even on a busy connection. None if it does not.
+        replaces_subscriptions: a request names all of a connection's markets, so only the newest need be sent.
     """
 
     tickers_max: int
@@ -282,3 +283,4 @@ class LiveLimits:
     books_max: int = 16
     messages_per_minute_max: int | None = None
     ping_within_ns: int | None = None
+    replaces_subscriptions: bool = False

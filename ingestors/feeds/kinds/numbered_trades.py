@@ -137,14 +137,13 @@ class NumberedTradeFeed(TradeFeed):
 
     def _number_trades(self, event: Trades) -> None:
         numbering = self._numbering
-        if event.is_snapshot:
-            if not (
-                numbering.is_interrupted and self._try_cover_interruption(event.trades) is InterruptionCoverage.COMPLETE
-            ):
-                self._forward_trades_to_engine(numbering.on_snapshot_trades(event.trades))
-            return
         was_holding = numbering.is_holding
-        self._forward_trades_to_engine(numbering.on_live(event.trades))
+        if not event.is_snapshot:
+            self._forward_trades_to_engine(numbering.on_live(event.trades))
+        elif not (
+            numbering.is_interrupted and self._try_cover_interruption(event.trades) is InterruptionCoverage.COMPLETE
+        ):
+            self._forward_trades_to_engine(numbering.on_snapshot_trades(event.trades))
         if numbering.is_holding and not was_holding:
             self._held_ns = self._shared.monotonic_ns()
             self._due_ns = self._held_ns
@@ -165,6 +164,7 @@ class NumberedTradeFeed(TradeFeed):
         self._failures = 0
 
     async def _fetch_recent(self) -> None:
+        recent: Sequence[LiveTrade] = ()
         try:
             with needed_as(Need.FEED):
                 recent = await self._ordering.recent(self.market.listing)
@@ -176,7 +176,7 @@ class NumberedTradeFeed(TradeFeed):
             bridge = InterruptionCoverage.BEHIND
         self._fetch = None
         if bridge is InterruptionCoverage.TOO_SHORT:
-            self._restart_numbering()
+            self._restart_numbering(recent)
         self._due_ns = self._shared.monotonic_ns() + backoff_ns(_RETRY_NS, self._failures, max_ns=_RETRY_MAX_NS)
         self._failures += 1
 
@@ -191,10 +191,10 @@ class NumberedTradeFeed(TradeFeed):
                 super()._order(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
         return bridge
 
-    def _restart_numbering(self) -> None:
+    def _restart_numbering(self, recent: Sequence[LiveTrade] = ()) -> None:
         self._cancel_fetch()
         with self.gate.closed():
-            self._forward_trades_to_engine(self._numbering.restart())
+            self._forward_trades_to_engine(self._numbering.restart(recent))
 
     def _forward_trades_to_engine(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
         # Trades after the cut are the successor's, and counting them would shift this ingestor's later numbers.

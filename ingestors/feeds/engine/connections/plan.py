@@ -527,6 +527,7 @@ class ConnectionPlan:
         ticker = str(watch.listing.ticker)
         # Use the newest connection, because an older one is being replaced.
         connection = max(connections, key=lambda one: one.number)
+        is_quiet_book = connection.may_await_a_change(ticker)
         watch.stalled(now_ns)
         held: list[PlanCommand] = []
         for each in connections:
@@ -534,7 +535,7 @@ class ConnectionPlan:
             if ticker in each.drain.joined_ns:
                 held += self._overlaps.abandon(each, ticker, LostCause.SILENCE)
         connection.subscribe_again(ticker, now_ns)
-        if watch.stalls > 1:
+        if watch.stalls > 1 and not is_quiet_book:
             if connection.freshness is not None:
                 connection.freshness.has_mute_channel = True
             self._hand_over(connection, due_ns=now_ns)
@@ -685,6 +686,7 @@ class ConnectionPlan:
         due_ns = now_ns + max(retry_wait_ns(failures, self._rules, self._jitter), wait_ns)
         again = self._new_connection(connection.listings, due_ns=due_ns)
         again.failures = failures
+        again.request_tickers_max = None if has_lived else connection.request_tickers_max_after_loss()
         again.usual_activity = connection.activity
         if old is not None:
             again.replaces = old.number

@@ -23,6 +23,7 @@ __all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
 
 
 _PAUSE_MAX_NS = 30 * SECOND_NS
+_REQUEST_TICKERS_MIN = 5
 _MEASURED_NS = 10 * SECOND_NS
 _DELAY_EXPIRY_NS = 2 * SECOND_NS
 """A connection without a trade for this long has no backlog on the way."""
@@ -87,6 +88,7 @@ class ConnectionState:
         listings: the markets assigned to the connection, by ticker.
         key: identifies the connection in the address budget.
         failures: consecutive connections before this one that failed or closed early.
+        request_tickers_max: the most markets in one request; None for as many as the protocol allows.
         due_ns: the earliest time to connect.
         obstacle: why the connection cannot open, as last reported to its tickers.
         traffic: the measured message rate.
@@ -116,6 +118,7 @@ class ConnectionState:
     window: SendWindow
     key: Hashable
     failures: int = 0
+    request_tickers_max: int | None = None
     due_ns: int = 0
     obstacle: str = ""
     traffic: TrafficMeter = field(default_factory=TrafficMeter)
@@ -141,6 +144,7 @@ class ConnectionState:
     delay: SustainedDelayTracker = field(default_factory=SustainedDelayTracker)
     repeats_until_ns: int = 0
     _outbox: deque[bytes] = field(default_factory=deque)
+    _whole_list: bytes = b""
     _transits: TransitTimeTracker = field(default_factory=TransitTimeTracker)
     _is_rejected: bool = False
     _is_pinged: bool = False
@@ -281,7 +285,7 @@ class ConnectionState:
             self.fresh.remove(listing)
         elif not is_refused and self.listings:
             self.unsubscribed.add(ticker)
-            self._outbox.extend(self.protocol.unsubscribe([listing]))
+            self._queue_requests(self.protocol.unsubscribe([listing]))
 
     def subscribe_again(self, ticker: str, now_ns: int) -> None:
         """End a subscription and begin it again."""
@@ -291,7 +295,7 @@ class ConnectionState:
             self.freshness.begun.discard(ticker)
         self.awaiting[ticker] = now_ns
         self.unsubscribed.add(ticker)
-        self._outbox.extend([*self.protocol.unsubscribe(listings), *self.protocol.subscribe(listings)])
+        self._queue_requests([*self.protocol.unsubscribe(listings), *self.protocol.subscribe(listings)])
 
     def send_due(self, now_ns: int) -> list[PlanCommand]:
         """Return what may be sent now, within the exchange's messages a second."""
@@ -305,7 +309,9 @@ class ConnectionState:
             fresh = self.fresh
             self.fresh = []
             self.awaiting.update((str(listing.ticker), now_ns) for listing in fresh)
-            self._outbox.extend(self.protocol.subscribe(fresh))
+            size = self.request_tickers_max or len(fresh)
+            for start in range(0, len(fresh), size):
+                self._queue_requests(self.protocol.subscribe(fresh[start : start + size]))
         self._outbox.extend(self.protocol.on_timer(now_ns))
         commands: list[PlanCommand] = []
         if self.freshness is not None and self.freshness.is_ping_due(now_ns) and self._acquire_ping_permit(now_ns):
@@ -337,6 +343,29 @@ class ConnectionState:
         if self.freshness is not None and self.freshness.is_dead(now_ns):
             return True
         return now_ns - self.active_ns >= self.protocol.limits.silence_ns
+
+    def request_tickers_max_after_loss(self) -> int | None:
+        """Return the bound for the next connection. An exchange may close, without a word, one that asks for too much.
+
+        The bound is halved if this connection has ended before its subscriptions were confirmed, and is no first try.
+        """
+        if not (self.awaiting and self.failures > 1):
+            return self.request_tickers_max
+        asked = min(len(self.awaiting), self.request_tickers_max or len(self.awaiting))
+        return max(_REQUEST_TICKERS_MIN, asked // 2)
+
+    def may_await_a_change(self, ticker: str) -> bool:
+        """Return whether a confirmed book has had no snapshot, unlike others. It may come with the next change."""
+        return ticker in self.confirmed and bool(self.books) and ticker not in self.books
+
+    def _queue_requests(self, requests: list[bytes]) -> None:
+        if not (requests and self.protocol.limits.replaces_subscriptions):
+            self._outbox.extend(requests)
+            return
+        if self._whole_list in self._outbox:
+            self._outbox.remove(self._whole_list)
+        self._whole_list = requests[-1]
+        self._outbox.append(self._whole_list)
 
     def _acquire_ping_permit(self, now_ns: int) -> bool:
         return self.window.take(self.key, now_ns, is_ping=True)

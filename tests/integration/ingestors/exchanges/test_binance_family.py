@@ -131,4 +131,6 @@ def test_us_trades_continue_the_local_numbers_of_a_feed_through_ccxt():
 
 
 def test_a_skipped_us_trade_id_interrupts_the_feed_before_the_next_trade():
-    assert list(map(type, us_events(70, 72, 73))) == [Trades, BadMessage, Trades, Trades]
+    events = us_events(70, 72, 73)
+    assert list(map(type, events)) == [Trades, BadMessage, Trades, Trades]
+    assert events[1].is_skipped, "it would be reported as a change of the channel"

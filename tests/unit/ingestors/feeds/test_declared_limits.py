@@ -91,7 +91,7 @@ def _protocols(api):
 
 def _declared(api):
     [limits] = set(_protocols(api).values())
-    return limits
+    return replace(limits, replaces_subscriptions=False)
 
 
 def _published(api):
@@ -268,7 +268,8 @@ def _faults(api, case, limits, monkeypatch):
     return run_virtually(play(), step=case.step)
 
 
-@pytest.mark.parametrize("limit", [one.name for one in fields(LiveLimits)])
+# `replaces_subscriptions` is no limit that a client could pass; test_connection_plan.py has its tests.
+@pytest.mark.parametrize("limit", [one.name for one in fields(LiveLimits) if one.name != "replaces_subscriptions"])
 def test_a_limit_of_sockets_is_passed_only_without_its_declaration(limit, monkeypatch):
     apis = [api for api in APIS if getattr(_declared(api), limit)]
     found = {}

@@ -11,6 +11,7 @@ from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.feeds.engine.connections.commands import PlanRules
 from ingestors.feeds.engine.values import (
     BadMessage,
+    BookChange,
     Connected,
     Disconnected,
     LatestTrade,
@@ -581,3 +582,40 @@ def test_a_frame_from_before_the_clock_was_set_back_proves_no_later_time():
     exchange.plan.on_alive(connection, ahead_ns, exchange.now_ns)
     assert exchange.plan.alive_ns(A0, 60 * SECOND_NS) == ahead_ns
     assert exchange.plan.alive_ns(A0, 0) == exchange.now_ns
+
+
+def test_only_the_newest_list_is_sent_where_a_request_replaces_all_earlier_ones() -> None:
+    limits = replace(LIMITS, messages_per_second_max=1, replaces_subscriptions=True)
+    exchange, connection = _connected(0, limits=limits)
+    for number in range(1, 9):
+        exchange.add(number)
+        exchange.tick()
+    exchange.tick(3)
+    assert exchange.texts(connection) == [b"+A0/USD.TEST", b"+A8/USD.TEST"]
+
+
+def test_requests_shrink_while_the_exchange_closes_connections_that_ask_for_too_much() -> None:
+    exchange = PlannedExchange()
+    exchange.add(*range(40))
+    sizes = []
+    while not sizes or sizes[-1] > 12:
+        while not exchange.opening:
+            exchange.tick()
+        connection = exchange.open()
+        sizes.append(len(exchange.texts(connection)[0].split()))
+        if sizes[-1] > 12:
+            exchange.lose(connection)
+    assert sizes == [40, 40, 40, 20, 10]
+    assert len(exchange.texts(connection)) == 4
+
+
+@pytest.mark.parametrize(("with_snapshots", "is_replaced"), [([A1], False), ([A0, A1], True), ([], True)])
+def test_a_book_that_never_changes_does_not_cost_its_neighbors_their_connection(with_snapshots, is_replaced) -> None:
+    exchange, connection = _connected(0, 1, rules=PlanRules(has_books=True, tracks_freshness=True))
+    exchange.say(connection, *(BookChange(one, b"[]", b"[]", 0, 0, is_snapshot=True) for one in with_snapshots))
+    for _ in range(3):
+        exchange.do(exchange.plan.resubscribe(A0, exchange.now_ns))
+        exchange.say(connection, Subscribed(A0))
+        exchange.tick(10)
+    assert exchange.texts(connection).count(b"+A0/USD.TEST") >= 2
+    assert bool(exchange.opening) == is_replaced

@@ -37,6 +37,10 @@ def test_whatever_is_missed_repeated_or_late(seed):
             at += chance.choice([0, 1, 4, 50])
         elif action < 0.7 and out:
             out += numbering.on_live(out[-count:])
+        elif action < 0.75 and out and not numbering.is_holding:
+            # A new subscription begins with the last trades, whether or not the interruption was noticed.
+            at += chance.choice([0, 1, 4, 50])
+            out += numbering.on_snapshot_trades(trades(at - count, at))
         elif action < 0.95 and numbering.is_interrupted:
             # REST is behind the stream or ahead of it.
             end = at + chance.randint(-6, 6)
@@ -46,7 +50,7 @@ def test_whatever_is_missed_repeated_or_late(seed):
                 missed, held = numbering.resume(page)
                 out += missed + held
             elif bridge is InterruptionCoverage.TOO_SHORT:
-                out += numbering.restart()
+                out += numbering.restart(page)
         elif numbering.is_holding:
             out += numbering.restart()
     out += numbering.restart()
@@ -106,3 +110,26 @@ def test_what_a_mute_connection_has_missed_before_it_was_replaced_is_fetched():
     assert numbering.interruption_coverage(trades(0, 8)) is InterruptionCoverage.COMPLETE
     missed, held = numbering.resume(trades(0, 8))
     assert (ids(missed), ids(held)) == ([1, 2, 3, 4, 5], [6, 7])
+
+
+def test_a_snapshot_that_does_not_reach_back_to_a_known_trade_waits_for_the_recent_trades():
+    numbering = LocalNumbering()
+    before = numbering.on_live(trades(0, 3))
+    assert numbering.on_snapshot_trades(trades(2, 3)) == []
+    assert not numbering.is_interrupted
+    assert numbering.on_snapshot_trades(trades(8, 9)) == numbering.on_live(trades(9, 12)) == []
+    missed, held = numbering.resume(trades(0, 12))
+    assert ids([*before, *missed, *held]) == list(range(12))
+    assert held[-1].number == before[0].number + 11
+
+
+@pytest.mark.parametrize(("page", "first"), [(range(30, 70), 30), (range(0), 45), (range(30, 40), 45)])
+def test_the_snapshot_and_a_page_that_do_not_cover_an_outage_begin_the_next_run(page, first):
+    numbering = LocalNumbering()
+    [*_, last] = numbering.on_live(trades(0, 3))
+    numbering.interrupt()
+    numbering.on_snapshot_trades(trades(45, 60))
+    numbering.on_live(trades(60, 63))
+    kept = numbering.restart(trades(page.start, page.stop))
+    assert ids(kept) == list(range(first, 63))
+    assert kept[0].number > last.number + 1
