@@ -128,7 +128,7 @@ class HostGate:
     def _describe_wait(self, ticket: WaitingRequest) -> str:
         exchange = self._name.upper()
         if self.budget.is_paused(self._clock.monotonic_ns()):
-            return f"the end of a pause that {exchange} has demanded"
+            return f"the end of a pause, because {exchange} has refused requests as too frequent"
         ahead = [_WORK_AHEAD[one] for one in self.plan.waiting_fetches if one < ticket.priority]
         if any(one.need in (Need.FEED, Need.POLL) and one is not ticket for one in self.plan.firsts):
             ahead.insert(0, "snapshots and polls")

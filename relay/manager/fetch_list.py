@@ -78,6 +78,8 @@ class FetchList:
             recording = fetch.entry.recording
             if recording.owner_mark == FROM_SETTINGS:
                 return f"{recording.name} is in the setting recordings; remove its since there, and restart"
+            if fetch.may_have_ended:
+                return f"the back-fill of {recording.name} may have ended; repeat this once the tables have been read"
         elif owner_mark and self._table.owners_of(fetch) != {owner_mark}:
             return f"another user waits for the fetch {short_id(fetch.job_id)} too; ask an administrator"
         return ""

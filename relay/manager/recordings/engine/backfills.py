@@ -49,6 +49,11 @@ class Backfill:
         """An id that stays the same after a restart."""
         return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self.entry.key} {self.kind} {self.period_seconds}"))
 
+    @property
+    def may_have_ended(self) -> bool:
+        """Whether nothing shows yet that it was unfinished when the manager restarted."""
+        return self.entry.is_restored and not (self.is_known or self.jobs or self.left_ns)
+
     def add_market(self, holes: SeriesHoles, jobs: Sequence[Job]) -> None:
         """Count one of its markets, with the jobs that fetch its past."""
         within = Range(required_start_ns(self.entry, holes.series), self.within.end_ns)
@@ -77,6 +82,8 @@ class Backfill:
             created_at=self.within.end_ns,
             reason="it waits for a read of the tables",
         )
+        if self.may_have_ended:
+            state.reason = "it may have ended; the tables have not been read since the restart"
         if not (self.is_known and self.total_ns):
             return state
         state.reason = self.reason or "it waits behind other fetches of recordings"

@@ -57,6 +57,7 @@ class RecordingEntry:
         unserved: the tickers and kinds that a pattern skips.
         feeds: the names of its live feeds.
         ended: its markets that are no longer traded, each with the time at which that was noticed.
+        is_restored: it was read from the manager's state, and has not been added again since.
     """
 
     recording: Recording
@@ -66,6 +67,7 @@ class RecordingEntry:
     unserved: frozenset[tuple[str, str]] = frozenset()
     feeds: frozenset[str] = frozenset()
     ended: Mapping[str, int] = field(default_factory=dict)
+    is_restored: bool = False
 
     @property
     def key(self) -> str:
@@ -99,7 +101,7 @@ class RecordingList:
         self._running = frozenset(map(split_feed, running))
         self._exchanges = exchanges
         self._quotas = quotas
-        self.entries = {_recording_key(recording): RecordingEntry(recording) for recording in stored}
+        self.entries = {_recording_key(one): RecordingEntry(one, is_restored=True) for one in stored}
         self.feeds: frozenset[str] = frozenset()
         self.standby_feeds: frozenset[str] = frozenset()
 
@@ -210,7 +212,9 @@ class RecordingList:
             old = known.recording
             since = since_by_series(old)
             for series in recorded_series(new):
-                since[series] = min(filter(None, (since.get(series), new.since)), default=0)
+                # Adding never narrows a recording, so a time after the series was added changes nothing.
+                if series not in since or new.since < series_added_ns(old, *series):
+                    since[series] = min(filter(None, (since.get(series), new.since)), default=0)
             new.kinds[:] = sorted({*old.kinds, *new.kinds})
             new.periods[:] = sorted({*old.periods, *new.periods})
             # Each start has been checked with its own periods, and may be too early for a shorter one.

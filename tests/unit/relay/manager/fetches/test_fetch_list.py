@@ -7,6 +7,7 @@ import pytest
 from relay.config.recordings import RecordingSetting
 from relay.errors import SettingsError
 from relay.model.ranges import Range
+from relay.protocol.recordings import since_by_series
 from relay_client.fetches.flows import backfills_including, select
 from tests.unit.relay.manager.fetches.fetching import Fetching
 from tests.unit.relay.manager.recordings.test_recordings import DAY, user
@@ -64,6 +65,28 @@ def test_a_cancelled_backfill_stays_cancelled_until_it_is_asked_for_again():
     assert (desk.running(), desk.list.feeds) == (["UPDATE"], {BTC})
     desk.backfill()
     assert desk.running() == ["UPDATE", "BACKFILL"]
+
+
+def test_a_finished_backfill_keeps_its_since_if_it_is_cancelled_just_after_a_restart():
+    desk = Fetching()
+    desk.backfill(days=1)
+    while desk.running():
+        desk.finish("BACKFILL")
+    desk.restart()
+    [fetch] = desk.fetches()
+    assert "may have ended" in fetch.reason
+    assert "may have ended" in desk.cancel(fetch.fetch_id).refusals[0]
+    desk.settle(120)
+    assert (desk.fetches(), desk.ask("LIST").states[0].recording.since) == ([], NOW - DAY)
+
+
+def test_a_since_after_a_series_was_added_does_not_narrow_its_recording():
+    desk = Fetching()
+    desk.ask("ADD", BTC)
+    desk.settle(600)
+    desk.ask("ADD", BTC, kinds=["tick"], periods=[60], since=NOW + 5 * MINUTE)
+    recording = desk.ask("LIST").states[0].recording
+    assert since_by_series(recording) == {("tick", 0): 0, ("ohlc", 60): NOW + 5 * MINUTE}
 
 
 def test_a_cancelled_repair_waits_and_its_time_is_still_reported():
