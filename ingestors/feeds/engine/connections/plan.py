@@ -273,7 +273,7 @@ class ConnectionPlan:
         if connection is None:
             return []
         self._address.gate.failed(connection.key, outcome, now_ns, rules=self._rules, jitter=self._jitter)
-        if outcome.is_unreachable or outcome.kind is OutcomeKind.MAINTENANCE:
+        if outcome.is_unreachable or outcome.kind in (OutcomeKind.TRANSIENT, OutcomeKind.MAINTENANCE):
             # The whole exchange is down. The host's gate backs off, so this connection need not.
             connection.failures = 0
         commands = self._on_connection_lost(

@@ -24,6 +24,8 @@ _PROBE_SHARE = 4
 """Retries that reach the exchange use at most 1/N of its allowed connection attempts."""
 _PROBE_NS = 5 * SECOND_NS
 """How long a pending probe blocks other connection attempts."""
+_PROBE_EVERY_NS = 5 * SECOND_NS
+"""The longest wait between probes that the exchange answers with an error, unless its limit allows fewer."""
 _LOST_PROBE_NS = SECOND_NS
 """How long a pending probe blocks others while the exchange is unreachable, when it is probably lost."""
 _ASKING_NS = SECOND_NS // 2
@@ -190,6 +192,8 @@ class ConnectGate:
         is_new = not self._failures or self._failed_ns is None or began_ns > self._failed_ns
         self._failed_ns = now_ns
         self._failures += is_new
+        sustained_ns = _PROBE_SHARE * self._limits.connects_window_ns // self._limits.connects_max
+        probe_every_ns = max(_PROBE_EVERY_NS, sustained_ns)
         if outcome.kind in _REFUSALS:
             self._refusals += is_new or not self._refusals
             longest_ns = backoff_ns(rules.refused_ns, self._refusals - 1, max_ns=rules.retry_max_ns)
@@ -197,7 +201,7 @@ class ConnectGate:
             if outcome.kind is not OutcomeKind.MAINTENANCE:
                 self.paused_until_ns = max(self.paused_until_ns, now_ns + wait_ns)
             elif outcome.wait_ns is None:
-                failing.backoff_until_ns = now_ns + wait_ns
+                failing.backoff_until_ns = now_ns + min(wait_ns, probe_every_ns)
             else:
                 failing.closed_until_ns = now_ns + wait_ns
         retry_ns = retry_wait_ns(self._failures, rules, jitter)
@@ -205,9 +209,8 @@ class ConnectGate:
             self._probe_timeout_ns = _LOST_PROBE_NS
             self._probe_ns = began_ns + min(retry_ns, rules.retry_ns)
         else:
-            sustained_ns = _PROBE_SHARE * self._limits.connects_window_ns // self._limits.connects_max
             self._probe_timeout_ns = _PROBE_NS
-            self._probe_ns = now_ns + min(retry_ns, sustained_ns)
+            self._probe_ns = now_ns + min(retry_ns, probe_every_ns)
 
     def _priority(self, asking: _WaitingConnection) -> tuple[int, ConnectPriority]:
         """Return a waiting connection's sort key; the highest goes first."""

@@ -172,3 +172,21 @@ def test_a_long_maintenance_leaves_a_connection_no_wait_of_its_own():
     exchange.open()
     exchange.tick()
     assert len(exchange.opening) == 2
+
+
+@pytest.mark.parametrize("outage_seconds", [7, 40, 313])
+@pytest.mark.parametrize(
+    "outcome",
+    [UNREACHABLE, CallOutcome(OutcomeKind.TRANSIENT, "HTTP 502"), CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503")],
+)
+def test_all_connections_are_back_within_ten_seconds_of_an_outages_end(outcome, outage_seconds):
+    limits = replace(LIMITS, tickers_max=1, connects_max=300, connects_window_ns=300 * SECOND_NS)
+    exchange = PlannedExchange(limits=limits, jitter=lambda n: n - 1)
+    exchange.add(0, 1, 2)
+    attempts = fail_for(exchange, outage_seconds, outcome)
+    for _ in range(100):
+        exchange.tick()
+        while exchange.opening:
+            exchange.open()
+    assert len(exchange.live()) == 3
+    assert outcome.is_unreachable or sum(attempts) <= 6 + outage_seconds // 5

@@ -140,7 +140,7 @@ def test_a_lost_connection_is_told_and_made_again_at_once() -> None:
     assert len(exchange.told) == 6
 
 
-def test_waits_between_attempts_double_up_to_a_minute_case_56() -> None:
+def test_waits_between_attempts_double_up_to_five_seconds_case_56() -> None:
     """Case 56: no reconnect storm."""
     exchange = PlannedExchange(limits=replace(LIMITS, connects_max=1_000), jitter=lambda n: n - 1)
     exchange.add(0)
@@ -153,7 +153,7 @@ def test_waits_between_attempts_double_up_to_a_minute_case_56() -> None:
         exchange.opening.clear()
         exchange.do(exchange.plan.on_open_failed(connection, CallOutcome(OutcomeKind.TRANSIENT, "no"), exchange.now_ns))
     waits = [round((b - a) / SECOND_NS) for a, b in itertools.pairwise(starts)]
-    assert waits == [0, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60]
+    assert waits == [0, 1, 2, 4, 5, 5, 5, 5, 5, 5, 5]
 
 
 def test_half_of_each_wait_is_drawn_so_that_many_do_not_return_together() -> None:
