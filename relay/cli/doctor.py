@@ -145,7 +145,7 @@ def _check_versions() -> list[_Finding]:
     packages = installed_packages()
     if not packages:
         return [_Finding("versions", "absent", "the installation names no tested versions; install it again")]
-    remedy = "if something fails, install market-relay[tested]"
+    remedy = "if something fails, reinstall with the extra tested"
     findings = [
         _Finding("versions", "differs", f"{name} is {installed}, and {tested} was tested; {remedy}")
         for name, installed, tested in packages

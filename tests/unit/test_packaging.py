@@ -118,8 +118,8 @@ def test_the_doctor_warns_of_each_version_that_was_not_tested(install):
         install(name, version)
     answer = CliRunner().invoke(doctor)
     assert [line for line in answer.stdout.splitlines() if " versions " in line] == [
-        "differs  versions     newer is 1.1, and 1.0 was tested; if something fails, install market-relay[tested]",
-        "differs  versions     older is 1.9, and 2.0 was tested; if something fails, install market-relay[tested]",
+        "differs  versions     newer is 1.1, and 1.0 was tested; if something fails, reinstall with the extra tested",
+        "differs  versions     older is 1.9, and 2.0 was tested; if something fails, reinstall with the extra tested",
     ]
     assert answer.exit_code == 0
 

@@ -368,6 +368,7 @@ def _address_hint(address: str) -> str:
 def _still_running_error(watch: _HistoryRequestWaiter) -> RetryableError:
     return RetryableError(
         f"request {watch.request_id} has not ended by the deadline; it continues: wait again with a longer timeout, "
-        "what has been fetched is not fetched twice" + (f"; {watch.notice}" if watch.notice else ""),
+        "what has been fetched is not fetched twice; `relay fetches cancel` with its id stops it"
+        + (f"; {watch.notice}" if watch.notice else ""),
         code=ErrorCode.TIMEOUT,
     )
