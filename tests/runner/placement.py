@@ -1,14 +1,10 @@
 """Which tier and which lane the tests are in. A key is a folder, a file, a function or a case; the longest counts."""
 
 _TOO_SLOW_FOR_QUICK = (
-    "tests/tidy/test_cases.py",
-    "tests/tidy/test_exchange_names.py",
     "tests/tidy/test_generated_docs.py",
-    "tests/unit/containers",
     "tests/unit/ingestors/feeds/engine/test_book_truth.py",
     "tests/unit/ingestors/feeds/engine/test_books.py",
     "tests/unit/ingestors/fetch/test_history_engine.py",
-    "tests/unit/ingestors/exchanges/test_protocol_fuzz.py",
     "tests/unit/relay/files/test_reader.py",
     "tests/unit/relay/model/test_stored_books.py",
     "tests/unit/relay/test_access.py",
@@ -38,11 +34,16 @@ _HIGH_RISK = (
 
 _LOW_RISK = (
     # They test the tests, or the simulated exchanges.
+    "tests/simulation/test_collector.py::test_a_seed_repeats_its_run_in_a_process_that_orders_sets_differently",
     "tests/simulation/test_known_faults.py",
+    "tests/tidy/test_cases.py",
     "tests/unit/ingestors/simulation",
     "tests/unit/test_runner.py",
     # Their subjects are optional, or change rarely.
+    "tests/simulation/test_notices.py",
     "tests/simulation/test_standby.py",
+    "tests/simulation/test_young_standby.py",
+    "tests/unit/containers",
     "tests/unit/relay/files/test_public_files.py",
     "tests/unit/relay_accel",
     "tests/unit/spark_jobs/runtime/test_sharding.py",
@@ -56,6 +57,17 @@ _LOW_RISK = (
     "tests/unit/ingestors/feeds/test_request_limits.py",
     "tests/unit/ingestors/feeds/test_socket_limits.py",
     "tests/unit/relay_client/common/test_arguments.py",
+    "tests/unit/relay_client/test_without_drivers.py",
+    "tests/unit/ingestors/exchanges/test_protocol_fuzz.py",
+    "tests/unit/relay/files/test_reader.py::test_a_mutated_file_is_read_or_refused_and_never_crashes",
+    # A fault in their subjects costs speed or tidiness, and no data.
+    "tests/conformance/test_ingest_lanes.py::test_a_calm_feed_needs_python_for_next_to_no_message",
+    "tests/simulation/test_kept.py::test_connections_to_an_exchange_that_is_late_itself_are_replaced_ever_less_often",
+    "tests/tidy/test_exchange_names.py",
+    # Cheaper tests in the same files run through the same code.
+    "tests/conformance/test_lanes_in_overlaps.py::test_python_parses_few_messages_of_an_overlap_and_each_is_logged_once",
+    "tests/simulation/test_kept.py::test_a_paused_ingestor_stores_what_came_before_another_took_over",
+    "tests/simulation/test_later_evidence.py::test_no_time_is_missing_while_rest_fails_for_ten_minutes",
 )
 """Costly tests that are left to CI, although their folders are in ``make test``."""
 
