@@ -36,6 +36,8 @@ PAST = "past"
 _BATCH_RECORDS_MAX = 64
 """The most records in a micro-batch, about two million trades. The sink of live ticks waits while one runs."""
 _BULK_LINGER_MS = 5_000
+_PAGING_LINGER_MS = 1_500
+"""A commit for each page of a back-fill would keep the driver busy, and so delay the bars that a caller waits for."""
 
 
 class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
@@ -49,10 +51,13 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
         self._tables = tables
         self.batch_lock = TICK_WRITERS.batch_lock
         self._fills = BulkFillDetector()
+        self._are_paging = False
 
     @property
     def linger_ms(self) -> int:
-        return _BULK_LINGER_MS if self._fills.is_filling else 0
+        if self._fills.is_filling:
+            return _BULK_LINGER_MS
+        return _PAGING_LINGER_MS if self._are_paging else 0
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics
@@ -88,6 +93,7 @@ class FetchedRowsJob(StreamJob[FetchedRowsParameters, FetchedRowsResult]):
             self.context.notifier.send(outcome_topic(job_id).encode(), ready)
         tickers = {row["ticker"] for result in results for row in result.receipts}
         self._fills.observe(tickers, are_short=all(one.are_short for one in results), now_ns=self.context.clock())
+        self._are_paging = bool(tickers) and all(one.are_paging for one in results)
 
     def _commit(self, name: str, written: Sequence[PendingWrite]) -> None:
         if not any(part.files for part in written):

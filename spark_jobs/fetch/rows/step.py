@@ -26,6 +26,9 @@ _DAMAGED = (ErrorCode.STORAGE, "the table of this kind is damaged; `relay status
 _SHORT_NS = 15 * MINUTE_NS
 _SHORT_ROWS = 900
 """The most time and rows of a short fetch. A full page of an exchange has more rows, and belongs to a long one."""
+_PAGED_RECORDS_MIN = 16
+_PAGE_ROWS_MAX = 5_000
+"""A fetch that has logged that many records of at most this size is paging through an API, which takes long."""
 
 
 class FetchedRowsParameters(NamedTuple):
@@ -36,12 +39,13 @@ class FetchedRowsParameters(NamedTuple):
 
 
 class FetchedRowsResult(NamedTuple):
-    """One shard's part of the commits; ``written`` is by table. ``are_short`` is about all its fetches."""
+    """One shard's part of the commits; ``written`` is by table. The two flags are about all its fetches."""
 
     written: dict[str, list[PendingWrite]]
     receipts: list[dict[str, Any]]
     quarantine: list[dict[str, Any]]
     are_short: bool = True
+    are_paging: bool = True
 
 
 def fetched_rows_step(
@@ -74,7 +78,14 @@ def fetched_rows_step(
     for kind, table in tables.items():
         if table.name in result.written:
             result.written[table.name].append(shared[kind].write())
-    return state, result._replace(are_short=all(map(_is_short, attempts.values())))
+    are_short = all(map(_is_short, attempts.values()))
+    return state, result._replace(are_short=are_short, are_paging=all(map(_is_paging, attempts.values())))
+
+
+def _is_paging(records: Sequence[FetchedRecord]) -> bool:
+    newest = records[-1].message
+    is_under_way = newest.batch_index >= _PAGED_RECORDS_MIN and not newest.is_last
+    return is_under_way and all(len(one.rows) <= _PAGE_ROWS_MAX for one in records)
 
 
 def _is_short(records: Sequence[FetchedRecord]) -> bool:

@@ -29,12 +29,13 @@ class Fetches:
         open_writable_tables(self.world.settings.tables()).enable_shared_bucket_files("ticks")
         self.driven = DrivenJob(lambda: STREAMING_JOBS["past"](self.world.context()))
 
-    def append(self, tickers, first, *, length_ns=10 * SECOND_NS):
+    def append(self, tickers, first, *, length_ns=10 * SECOND_NS, page=0, is_last=True):
         """Append an attempt with two trades for each ticker."""
         ones = np.ones(2, np.int64).tobytes()
         for ticker in tickers:
             rows = PastRows(ticker=ticker, kind="tick", job_id=f"{ticker}{first}", fetched_at=BASE_NS + DAY_NS)
-            rows.MergeFrom(PastRows(first_number=first, prices=ones, amounts=ones, taker_buys=b"\0\1", is_last=True))
+            rows.MergeFrom(PastRows(first_number=first, prices=ones, amounts=ones, taker_buys=b"\0\1", is_last=is_last))
+            rows.batch_index = page
             rows.times = (BASE_NS + np.arange(first, first + 2) * SECOND_NS).tobytes()
             rows.covered.start = BASE_NS
             rows.covered.end = BASE_NS + length_ns
@@ -96,4 +97,17 @@ def test_records_collect_only_while_many_markets_are_filled_together(fetches):
     fetches.store(TICKERS[:1], 3)
     assert not job.linger_ms
     fetches.store(TICKERS, 4, length_ns=DAY_NS)
+    assert not job.linger_ms
+
+
+def test_pages_collect_only_while_every_fetch_is_long_and_unfinished(fetches):
+    job = fetches.driven.job
+    fetches.store(TICKERS[:1], 1, page=1, is_last=False)
+    assert not job.linger_ms
+    fetches.store(TICKERS[:1], 3, page=50, is_last=False)
+    assert job.linger_ms
+    fetches.append(TICKERS[1:2], 1, is_last=False)
+    fetches.store(TICKERS[:1], 5, page=51, is_last=False)
+    assert not job.linger_ms
+    fetches.store(TICKERS[:1], 7, page=52)
     assert not job.linger_ms
