@@ -67,7 +67,7 @@ class ErrorCode(StrEnum):
     NO_DATA = "NO_DATA"
     """The exchange has nothing in the range."""
     NOT_CLOSED_YET = "NOT_CLOSED_YET"
-    """No bar of the range has closed yet. Wait, or ask with ``running=True``."""
+    """No bar of the range has closed yet. Wait, or ask with ``running=True``. For trades, wait a minute."""
     NO_PROGRESS = "NO_PROGRESS"
     """The exchange keeps returning pages that do not advance."""
     RATE_LIMITED = "RATE_LIMITED"
