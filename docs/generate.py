@@ -26,9 +26,9 @@ _SETTINGS_HEAD = """\
 These are the settings that you may want to change. The rest are on the page [tuning](tuning.md), and their defaults
 rarely need a change.
 
-`relay up` takes its variables from the shell. [`relay restart`](operations.md#change-a-setting) and the systemd unit read
-the file `environment` in the data folder, one `NAME=VALUE` a line; `relay up` in a shell does not.
-Lists and maps are JSON.
+`relay up` takes its variables from the shell. [`relay restart`](operations.md#change-a-setting) and the systemd unit
+read the file `environment` in the data folder, one `NAME=VALUE` a line; `relay up` in a shell does not. Lists and
+maps are JSON.
 
 Each application also reads its own table of the TOML file that `--config` or `RELAY_CONFIG` names; `relay up` reads
 only `[up]`. A command-line option wins over a variable, and a variable over the file. `relay config APPLICATION` shows
