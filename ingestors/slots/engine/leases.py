@@ -233,7 +233,7 @@ class SlotEngine:
         if (job := self._jobs.get(key)) is None:
             return
         # The first heartbeat is sent early, because a caller's timeout may be shorter than its interval.
-        if waits_for and job.heartbeat_ns == job.previous_heartbeat_ns:
+        if waits_for and not job.waits_for and job.heartbeat_ns == job.previous_heartbeat_ns:
             self._reports.mark_due_now(job)
         job.waits_for = waits_for
         job.downloaded_bytes = downloaded_bytes

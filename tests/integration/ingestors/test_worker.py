@@ -424,7 +424,8 @@ def test_hundreds_of_jobs_all_send_their_heartbeats() -> None:
                 await on.broker.say(request(offer, job_id=f"job-{offer.slot_id}"))
             await on.sync()
             on.clock.advance(5)
-            await until(lambda: len(on.broker.of(work_pb2.WorkHeartbeat)) == 300)
+            # A job that begins to wait says so in a further heartbeat.
+            await until(lambda: len({one.job_id for one in on.broker.of(work_pb2.WorkHeartbeat)}) == 300)
             assert on.used.counters.get("broker.unsent") == 0
 
     asyncio.run(scene())
