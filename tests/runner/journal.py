@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import faulthandler
 import json
 import os
@@ -22,6 +21,7 @@ COLLECTION = "(collection)"
 """Stands for a test in the entry that says how many tests follow, and what it cost to find them."""
 _BEGUN = "begun"
 _EXIT_S = 120.0
+_READINGS_MAX = 5
 _MEASURED_FROM_S = 0.2
 """Listing the processes takes milliseconds, so the CPU time of quick tests is booked on a later one of their file."""
 
@@ -54,13 +54,29 @@ def read_journal(path: Path, *, has_ended: bool) -> list[Entry]:
 
 
 def tree_cpu_s(root: psutil.Process) -> float:
-    """Return the CPU time of a process and its descendants, whether they still run or were waited for."""
-    total = 0.0
+    """Return the CPU time of a process and its descendants, whether they still run or were waited for.
+
+    A process that is waited for between the reading of its parent and its own counts in neither. So the tree is then
+    read again.
+    """
+    for _ in range(_READINGS_MAX):
+        total_s, is_whole = _read_tree(root)
+        if is_whole:
+            break
+    return total_s
+
+
+def _read_tree(root: psutil.Process) -> tuple[float, bool]:
+    total_s = 0.0
+    is_whole = True
     for process in (root, *root.children(recursive=True)):
-        with contextlib.suppress(psutil.Error):
+        try:
             times = process.cpu_times()
-            total += times.user + times.system + times.children_user + times.children_system
-    return total
+        except psutil.Error:
+            is_whole = False
+        else:
+            total_s += times.user + times.system + times.children_user + times.children_system
+    return total_s, is_whole
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -123,7 +139,6 @@ class Journal:
         faulthandler.dump_traceback_later(_EXIT_S, exit=True, file=sys.__stderr__)
 
     def _book(self) -> float:
-        # A process that ends while the tree is read can be missed once.
         spent_s = max(0.0, tree_cpu_s(self._root) - self._booked_cpu_s)
         self._booked_cpu_s += spent_s
         return spent_s

@@ -12,6 +12,7 @@ import psutil
 import pytest
 
 from tests.runner.__main__ import Lane, names_tests
+from tests.runner.journal import tree_cpu_s
 from tests.support.processes import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -99,6 +100,20 @@ def test_is_for_later(): assert False
     with (tmp_path / "build" / "test-costs.tsv").open() as file:
         costs = {row["file"]: float(row["cpu_s"]) for row in csv.DictReader(file, delimiter="\t")}
     assert costs["suite/test_a.py"] >= 0.4
+
+
+def test_a_process_that_is_waited_for_while_the_tree_is_read_is_counted():
+    burn = "import time\nwhile time.process_time() < 0.5: pass"
+
+    class Parent(psutil.Process):
+        def cpu_times(self):
+            times = super().cpu_times()
+            child.wait()
+            return times
+
+    before_s = tree_cpu_s(psutil.Process())
+    with subprocess.Popen([sys.executable, "-c", burn]) as child:
+        assert tree_cpu_s(Parent()) - before_s >= 0.4
 
 
 @pytest.mark.parametrize(
