@@ -103,10 +103,12 @@ class LocalNumbers(NamedTuple):
     Attributes:
         recent: fetches the newest trades, oldest first and without a hole.
         has_composite_ids: as :class:`~ingestors.feeds.engine.local_numbers.LocalNumbering` describes.
+        older: fetches the trades that come just before some known ones, if the exchange pages its trades.
     """
 
     recent: Callable[[Listing], Awaitable[Sequence[LiveTrade]]]
     has_composite_ids: bool = False
+    older: Callable[[Listing, Sequence[LiveTrade]], Awaitable[Sequence[LiveTrade]]] | None = None
 
     async def newest(self, listing: Listing) -> int | None:
         """Return the newest trade's time in microseconds, which is used to detect a silent channel."""

@@ -32,7 +32,7 @@ from ingestors.feeds.spill import LogEntry
 from ingestors.feeds.witnesses.monitor import MuteChannelMonitor
 from ingestors.slots.engine.job_state import JobKey, JobResult
 from relay.errors import RelayError
-from relay.eventlog import EventLog
+from relay.eventlog import PAST_TOPIC, EventLog
 from relay.model.kinds.feeds import feed_fault
 from relay.model.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, TICK
 from relay.model.periods import MINUTE_NS
@@ -469,7 +469,7 @@ class LiveService:
         """Learn the log's topics on a thread; until then every record waits on disk, and the fast path continues."""
         while True:
             try:
-                for topic in LOG_TOPICS:
+                for topic in (*LOG_TOPICS, PAST_TOPIC):
                     name = self._shared.topic_prefix + topic
                     self._shared.forwarder.partitions[name] = await asyncio.to_thread(self._log.prepare, name)
             except RelayError as error:

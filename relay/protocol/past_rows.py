@@ -5,7 +5,15 @@ from __future__ import annotations
 from relay.model.ranges import Range, union
 from relay.protocol.v1.market_pb2 import PastRows
 
-__all__ = ["covered_ranges", "row_count"]
+__all__ = ["FEED_JOB_PREFIX", "covered_ranges", "is_from_feed", "row_count"]
+
+FEED_JOB_PREFIX = "feed:"
+"""Begins the ``job_id`` of trades from a live feed's snapshot or page, which nobody has asked for."""
+
+
+def is_from_feed(record: PastRows) -> bool:
+    """Return whether a live feed has written the record."""
+    return record.job_id.startswith(FEED_JOB_PREFIX)
 
 
 def row_count(record: PastRows) -> int:

@@ -22,6 +22,7 @@ from relay.model.evidence import (
 )
 from relay.model.kinds.registry import KINDS
 from relay.model.ranges import Range, intersect
+from relay.protocol.past_rows import is_from_feed
 from relay.protocol.record_batch import batch_messages
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
@@ -111,6 +112,7 @@ class Tables(MemoryTables):
         self._not_in_runs = defaultdict(dict)
         self._spans = defaultdict(dict)
         self._fetched_spans = defaultdict(list)
+        self._from_pages = set()
         self._gaps = defaultdict(list)
         self._highest = {}
         self._contested = {}
@@ -188,7 +190,8 @@ class Tables(MemoryTables):
                     batches[feed_name(message.ticker, _KIND_OF[type(message)])].append(message)
         for feed, messages in batches.items():
             for message in self._unrivaled(feed, messages):
-                self._store_row(message)
+                if not isinstance(message, market_pb2.Tick) or (feed, message.amount) not in self._from_pages:
+                    self._store_row(message)
 
     def _unrivaled(self, feed, messages):
         """As the sink does it. Arrow is too slow for the batches that only continue their run."""
@@ -222,6 +225,9 @@ class Tables(MemoryTables):
     def _store_fetched(self, fetched):
         """As the job for fetched rows does it, a record at a time."""
         message = fetched.message
+        if is_from_feed(message):
+            self._store_page(message)
+            return
         base = renumber_to_stored_series([message], _StoredTrades(self, message.ticker))
         refusal = ("REQUEST_CONFLICT", "of an earlier listing") if base is None else None
         if refusal is None:
@@ -232,6 +238,19 @@ class Tables(MemoryTables):
                 self._store_row(market_pb2.Tick(ticker=message.ticker, **trade))
             self._fetched_spans[feed_name(message.ticker, message.kind)] += fetched_spans([message])
         self.commit(coverage_row(progress_receipt_row([fetched], refusal=refusal)), with_bars=False)
+
+    def _store_page(self, message):
+        """Add the trades of a feed's page whose ids are not stored. A trade's amount is its id."""
+        stored = {row.amount for row in self.rows[message.ticker].values()}
+        columns = (np.frombuffer(column, "<i8").tolist() for column in (message.times, message.amounts))
+        new = [(time_ns, amount) for time_ns, amount in zip(*columns, strict=True) if amount not in stored]
+        for index, (time_ns, amount) in enumerate(new):
+            number = new[0][0] // 1_000 - 1_000 - len(new) + index
+            self._store_row(
+                market_pb2.Tick(ticker=message.ticker, trade_id=str(number), timestamp=time_ns, amount=amount)
+            )
+            self._from_pages.add((message.ticker, amount))
+        self._fetched_spans[message.ticker] += fetched_spans([message])
 
     def _store_evidence(self, message):
         if isinstance(message, market_pb2.Heartbeat):

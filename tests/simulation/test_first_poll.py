@@ -36,7 +36,9 @@ def test_a_trade_before_the_first_poll_is_fetched(end):
         assert sorted(world.tables.rows[market.ticker]) == [trade.trade_id for trade in market.trades]
 
 
-def test_without_ids_it_opens_a_gap():
+@pytest.mark.parametrize("end", ["kill", "stop"])
+def test_without_ids_it_comes_from_the_recent_trades(end):
     with _quiet_world() as world:
-        _, feed = _trade_while_mute(world, "BYBIT", "stop")
-        assert feed.status()["open_gaps"] == 1
+        market, feed = _trade_while_mute(world, "BYBIT", end)
+        stored = sorted(row.amount for row in world.tables.rows[market.ticker].values())
+        assert (stored, feed.status()["open_gaps"]) == ([trade.serial for trade in market.trades], 0)

@@ -67,9 +67,14 @@ def declared_definition(
 def _open_trade_pages(
     segment: DeclaredSegment, past: PastTradesCall, recent: RestCall, context: AdapterContext[Any], rest: RestSide
 ) -> list[TradePages]:
-    host = cast("HostClient", rest.host)
+    return [_trade_pages(segment, past, recent, context, cast("HostClient", rest.host))]
+
+
+def _trade_pages(
+    segment: DeclaredSegment, past: PastTradesCall, recent: RestCall, context: AdapterContext[Any], host: HostClient
+) -> TradePages:
     caller = partial(RestCaller, variables=segment.variables, host=host, clock=context.clock)
-    pages = TradePages(
+    return TradePages(
         caller(past).past_trades,
         caller(recent).recent_trades,
         reached_ns=lambda: context.clock.wall_ns() - host.clock_lead_ns(),
@@ -77,7 +82,6 @@ def _open_trade_pages(
         kept_ns=None if past.kept_days is None else past.kept_days * DAY_NS,
         advice=past.advice,
     )
-    return [pages]
 
 
 def _open_best_prices(
@@ -105,7 +109,7 @@ def _ordering(feed: DeclaredFeed, segment: DeclaredSegment, context: AdapterCont
     forms = forms_of(feed, segment)
     if isinstance(feed, DeclaredTrades):
         if "trade_id" in forms.data[0].template.names:
-            return LocalNumbers(_no_trades if feed.recent is None else caller(feed.recent).recent_trades)
+            return _local_numbers(feed, segment, context, host)
         if feed.filler is None:
             raise ValueError(f"expected TRADE_ID, or TRADE_NUMBER and a filler, for {feed.socket.name}; found neither")
         return ConsecutiveIds(feed.filler(context, host))
@@ -117,6 +121,17 @@ def _ordering(feed: DeclaredFeed, segment: DeclaredSegment, context: AdapterCont
     if isinstance(feed, DeclaredDerivatives) and feed.poll is not None:
         return SteadyState(feed.poll(context, host))
     return cast("DeclaredQuotes | DeclaredDerivatives | DeclaredLiquidations", feed).ordering
+
+
+def _local_numbers(
+    feed: DeclaredTrades, segment: DeclaredSegment, context: AdapterContext[Any], host: HostClient
+) -> LocalNumbers:
+    if feed.recent is None:
+        return LocalNumbers(_no_trades)
+    if feed.past is None:
+        return LocalNumbers(RestCaller(feed.recent, segment.variables, host, context.clock).recent_trades)
+    pages = _trade_pages(segment, feed.past, feed.recent, context, host)
+    return LocalNumbers(pages.recent, older=pages.older)
 
 
 async def _no_trades(_listing: Listing) -> Sequence[LiveTrade]:

@@ -6,19 +6,17 @@ lies between two trades of a chain of pages, in which each page shares a trade w
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from importlib import import_module
 from typing import NamedTuple
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, with_unit
+from ingestors.feeds.engine.page_records import page_record
 from ingestors.feeds.engine.values import LiveTrade
 from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
 from relay.model.ranges import Range, intersect, union
-from relay.model.sources import API
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 
@@ -85,6 +83,33 @@ class TradePages:
         cost = f"trades from {name}'s API, which does not tell their number beforehand"
         return PastPlan(served, 0, cost, partial(walk.run, served, lacks))
 
+    async def older(self, listing: Listing, known: Page) -> Page:
+        """Return the trades that come just before some known ones; nothing if no page overlaps them."""
+
+        async def page(until_ns: int, cursor: PageCursor | None) -> Page:
+            return await self.page(listing, Range(until_ns - DAY_NS, until_ns), cursor)
+
+        return await _older(page, known, (known[0].time_ns // self.step_ns + 1) * self.step_ns)
+
+
+async def _older(read: Callable[[int, PageCursor | None], Awaitable[Page]], known: Page, until_ns: int) -> Page:
+    """Return the trades that come just before some known ones, whose oldest lies in the instant that ends at a time."""
+    known_ids = {trade.native_id for trade in known}
+    page = await read(until_ns, None)
+    offset = 0
+    while True:
+        shared = next((index for index, trade in enumerate(page) if trade.native_id in known_ids), 0)
+        if shared:
+            return page[:shared]
+        if len(page) < 2:
+            return ()
+        # The instant has more trades than a page holds.
+        offset += len(page) - 1
+        following = await read(until_ns, PageCursor(page[1].native_id, offset))
+        if page[0].native_id not in (trade.native_id for trade in following[1:]):
+            return ()
+        page = following
+
 
 def _widened(hole: Range) -> Range:
     """Add over a second to an end that lies at a stored trade, because the API may round the times of its neighbors.
@@ -137,7 +162,7 @@ class _PageWalk:
             if end_ns == within.start_ns:
                 return None
             trades = [trade for trade in trades if trade.time_ns < whole_from_ns]
-            if not (older := await self._older(trades, whole_from_ns)):
+            if not (older := await _older(self._page, trades, whole_from_ns)):
                 return self._lack(f"{name}'s pages of trades reach back only to {format_ns(trades[0].time_ns)}")
             trades = [*older, *trades]
 
@@ -158,24 +183,6 @@ class _PageWalk:
         is_over = self._source.reached_ns() >= end_ns + _SETTLING_NS // 2
         return page if page and (is_over or page[-1].time_ns >= end_ns) else ()
 
-    async def _older(self, known: Page, until_ns: int) -> Page:
-        """Return the trades that come just before some known ones, which lie in the instant that ends at a time."""
-        known_ids = {trade.native_id for trade in known}
-        page = await self._page(until_ns)
-        offset = 0
-        while True:
-            shared = next((index for index, trade in enumerate(page) if trade.native_id in known_ids), 0)
-            if shared:
-                return page[:shared]
-            if len(page) < 2:
-                return ()
-            # The instant has more trades than a page holds.
-            offset += len(page) - 1
-            following = await self._page(until_ns, PageCursor(page[1].native_id, offset))
-            if page[0].native_id not in (trade.native_id for trade in following[1:]):
-                return ()
-            page = following
-
     async def _page(self, until_ns: int, cursor: PageCursor | None = None) -> Page:
         window = Range(max(self._kept.start_ns, until_ns - _WINDOW_NS), min(until_ns, self._kept.end_ns))
         return await self._ask(partial(self._source.page, self._task.listing, window, cursor))
@@ -185,13 +192,9 @@ class _PageWalk:
         return page
 
     async def _emit(self, trades: Page, within: Range) -> None:
-        # NumPy is loaded on a thread, because this loop carries the live ticks.
-        module = await asyncio.to_thread(import_module, "ingestors.fetch.engine.past_trades")
-        inside = [trade for trade in trades if within.start_ns <= trade.time_ns < within.end_ns]
-        ids = [trade.exchange_id for trade in inside]
-        for record in module.unnumbered_records(module.unnumbered_columns(inside), ids, within):
-            record.source = API
-            await self._task.emit(with_unit(record, self._task.listing))
+        record = page_record([trade for trade in trades if within.start_ns <= trade.time_ns < within.end_ns])
+        record.spans.add(start=within.start_ns, end=within.end_ns)
+        await self._task.emit(with_unit(record, self._task.listing))
 
     def _lack(self, text: str) -> Lack:
         return Lack(ErrorCode.NO_DATA, "; ".join(filter(None, (text, self._source.advice))))

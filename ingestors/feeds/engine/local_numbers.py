@@ -16,9 +16,10 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from ingestors.feeds.engine.hole_before_run import whole_from_ns
 from ingestors.feeds.engine.joining import JoinPoint
 from ingestors.feeds.engine.values import LiveTrade
-from relay.model.periods import MILLISECOND_NS
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
 
 __all__ = ["InterruptionCoverage", "LocalNumbering"]
 
@@ -72,6 +73,11 @@ class LocalNumbering:
         return -1 if self._last is None or self.is_interrupted or self._join_point is not None else self._number + 1
 
     @property
+    def has_run(self) -> bool:
+        """Whether there is a last trade, which the next one may continue."""
+        return self._last is not None
+
+    @property
     def is_holding(self) -> bool:
         """Whether live trades wait for :meth:`resume` or :meth:`restart`."""
         return bool(self._held)
@@ -82,6 +88,10 @@ class LocalNumbering:
         if self._last is None:
             return []
         return [*islice(reversed(self._seen), _PASSED_ON_MAX), self._last.native_id]
+
+    def has_seen(self, native_id: str) -> bool:
+        """Return whether a trade is among the recent ones that were numbered, or that came in a first snapshot."""
+        return native_id in self._seen
 
     def continue_after(
         self, number: int, time_ns: int, until_ns: int, ids: Sequence[str], *, has_all: bool = False
@@ -130,13 +140,13 @@ class LocalNumbering:
             self._seen.popitem(last=False)
 
     def on_snapshot_trades(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
-        """Number or hold the new trades in a subscription's snapshot. Skip a first one, which may be published already.
+        """Number or hold the new trades in a subscription's snapshot. Without a run, they may be published already.
 
         A snapshot that does not reach back to a known trade shows that the subscription has begun anew, as after each
         request to an exchange that replaces all subscriptions. Trades may be missing before it.
         """
         if (last := self._last) is None:
-            self._mark_seen(trades)
+            self.mark_seen(trades)
             return []
         new = [one for one in trades if one.time_ns >= last.time_ns and one.native_id not in self._seen]
         if new and len(new) == len(trades):
@@ -146,6 +156,13 @@ class LocalNumbering:
         if not self._held and self._join_point is None:
             self._held = new
         return []
+
+    def begin_with_newest(self, page: Sequence[LiveTrade]) -> list[LiveTrade]:
+        """Begin a run with a page's newest instant, so that a quiet market has a last trade before its next one."""
+        newest = [one for one in page if one.time_ns == page[-1].time_ns]
+        for trade in newest:
+            self._seen.pop(trade.native_id, None)
+        return self._number_new_trades(newest)
 
     def interrupt(self) -> list[LiveTrade]:
         """Record an interruption. Return any buffered trades, numbered as a new run."""
@@ -172,6 +189,10 @@ class LocalNumbering:
             else InterruptionCoverage.BEHIND
         )
 
+    def reaches_held_trades(self, recent: Sequence[LiveTrade]) -> bool:
+        """Return whether a page of recent trades ends after the stream has resumed, if it has."""
+        return not self._held or (bool(recent) and recent[-1].time_ns >= self._held[0].time_ns)
+
     def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
         """Continue the run once ``recent`` covers the interruption. Return the missed trades and the buffered ones."""
         self._join_point = None
@@ -197,6 +218,9 @@ class LocalNumbering:
         if not held or held[0].native_id not in ids:
             return self._number_new_trades(held)
         until = ids.index(held[0].native_id)
+        if not recent[0].time_ns % SECOND_NS:
+            # The page may have only a part of its oldest second, and a run must lack nothing after its first time.
+            last_ns = max(last_ns, whole_from_ns(recent) - 1)
         earlier = [one for one in recent[:until] if one.time_ns > last_ns]
         # REST may order the trades of one instant differently than the stream, which has begun among them.
         level = [one for one in recent[until:] if one.time_ns == held[0].time_ns]
@@ -220,7 +244,7 @@ class LocalNumbering:
             is_behind = not join_point.is_passed and join_point.is_behind(trade.time_ns, trade.native_id)
             (self._behind if is_behind else new).append(trade)
         if join_point.is_matched:
-            self._mark_seen(self._behind)
+            self.mark_seen(self._behind)
             self.is_interrupted = False
         if join_point.is_passed:
             self._join_point = None
@@ -237,10 +261,11 @@ class LocalNumbering:
             self._began_ns = self._began_ns if self._last else trade.time_ns
             self._last = replace(trade, number=self._number)
             numbered.append(self._last)
-            self._mark_seen((trade,))
+            self.mark_seen((trade,))
         return numbered
 
-    def _mark_seen(self, trades: Iterable[LiveTrade]) -> None:
+    def mark_seen(self, trades: Iterable[LiveTrade]) -> None:
+        """Remember trades, so that they are not numbered if they come again."""
         for trade in trades:
             self._seen[trade.native_id] = None
             self.seen_until_ns = max(self.seen_until_ns, trade.time_ns)

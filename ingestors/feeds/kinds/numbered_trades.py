@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
-import structlog
-
-from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.request_plan import Need
 from ingestors.exchanges.definition import LocalNumbers
-from ingestors.exchanges.host_gate import needed_as
 from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.hole_before_run import HoleBeforeRun
 from ingestors.feeds.engine.local_numbers import InterruptionCoverage, LocalNumbering
 from ingestors.feeds.engine.resumption import last_ids_of
 from ingestors.feeds.engine.values import (
@@ -28,34 +26,45 @@ from ingestors.feeds.engine.values import (
     TradeMark,
     Trades,
 )
+from ingestors.feeds.kinds.recent_trades import RecentTradeFetcher
+from ingestors.feeds.kinds.recovered_trades import RecoveredTradeLog
 from ingestors.feeds.kinds.trades import TradeFeed
 from ingestors.feeds.lanes import Lane
-from relay.model.periods import SECOND_NS
-from relay.protocol.backoff import backoff_ns
+from relay.model.periods import MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["NumberedTradeFeed"]
 
-_LOG = structlog.get_logger(__name__)
-_RETRY_NS = SECOND_NS // 2
-_RETRY_MAX_NS = 32 * SECOND_NS
 _HOLD_MAX_NS = 5 * SECOND_NS
+_QUIET_NS = 5 * SECOND_NS
+"""If a new subscription has no trade for this long, the recent trades are assumed to reach its start."""
+_QUIET_FETCHES_MAX = 4
+_FIRST_SNAPSHOT_NS = 10 * MINUTE_NS
+"""How old the stored trades of a market's first snapshot may be. That includes the first ones of a new listing."""
+_HOLES_MAX = 4
 
 
 class NumberedTradeFeed(TradeFeed):
     """A :class:`TradeFeed` that numbers trades before its engine sees them. The engine must not fill gaps.
 
-    The next attempt gives the same trades other numbers, so nothing is published once this one has ended.
+    The next attempt gives the same trades other numbers, so nothing is published once this one has ended. Trades that
+    cannot be numbered go to the tables without being published.
     """
 
     def __init__(self, ordering: LocalNumbers, numbering: LocalNumbering, **arguments: Any) -> None:
         super().__init__(filler=None, **arguments)
-        self._ordering = ordering
         self._numbering = numbering
-        self._fetch: asyncio.Task[None] | None = None
-        self._due_ns = 0
+        self._recent = RecentTradeFetcher(
+            ordering, self._shared, needs_older=self._needs_older, on_fetched=self._on_fetched
+        )
         self._held_ns = 0
-        self._failures = 0
+        self._recovered = RecoveredTradeLog(self._records.ticker, self._shared)
+        self._holes = deque[HoleBeforeRun](maxlen=_HOLES_MAX)
+        self._snapshot: Sequence[LiveTrade] = ()
+        """The snapshot of the present subscription, until a run has begun."""
+        self._is_unconfirmed = False
+        """REST alone has ended an interruption. It may lag, so the next live trade is compared with another page."""
+        self._expect_run()
 
     @property
     def published(self) -> TradeMark | None:
@@ -71,16 +80,16 @@ class NumberedTradeFeed(TradeFeed):
     def on_timer(self, now_ns: int) -> None:
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
             self._restart_numbering()
-        # Fetch only once a live trade is buffered. REST may lag, and that trade shows how far the page must reach.
-        is_due = self._numbering.is_holding and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
-        if is_due and self._fetch is None:
-            self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
+        need = self._page_need()
+        if need is not None:
+            self._recent.start_if_due(self.market.listing, need, now_ns)
         super().on_timer(now_ns)
-        if self._numbering.is_holding:
+        if self._numbering.is_holding or need is not None:
             self._wake()
 
     def stop(self) -> None:
-        self._cancel_fetch()
+        self._recent.cancel()
+        self._holes.clear()
         super().stop()
 
     def last_polling_id(self) -> int | None:
@@ -99,14 +108,20 @@ class NumberedTradeFeed(TradeFeed):
         self._numbering.continue_after(
             cut.number, cut.time, cut.until, last_ids_of(cut), has_all=cut.is_mark and cut.is_whole
         )
+        self._holes.clear()
+        self._expect_run(cut.time)
+        self._recent.schedule(self._shared.monotonic_ns() + _QUIET_NS)
         super()._join(cut)
+        self._wake()
 
     def _position(self, *, is_proved: bool) -> FeedCut:
         """Return the cut at the last published trade. From an earlier one, the successor would renumber trades."""
-        self._cancel_fetch()
+        if not self.output.is_open:
+            self._recent.cancel()
         engine = self._engine
+        is_unconfirmed = self._is_unconfirmed and self._numbering.is_interrupted
         return FeedCut(
-            is_whole=is_proved and engine.state is FeedPhase.UP and not engine.open_gaps,
+            is_whole=is_proved and engine.state is FeedPhase.UP and not engine.open_gaps and not is_unconfirmed,
             number=engine.last_number,
             time=engine.times_ns[0],
             until=max(engine.times_ns[0], self._numbering.seen_until_ns),
@@ -139,70 +154,174 @@ class NumberedTradeFeed(TradeFeed):
         numbering = self._numbering
         was_holding = numbering.is_holding
         if not event.is_snapshot:
-            self._forward_trades_to_engine(numbering.on_live(event.trades))
+            self._number_live_trades(event.trades)
+        elif not numbering.has_run:
+            self._on_first_snapshot(event.trades)
         elif not (
             numbering.is_interrupted and self._try_cover_interruption(event.trades) is InterruptionCoverage.COMPLETE
         ):
             self._forward_trades_to_engine(numbering.on_snapshot_trades(event.trades))
         if numbering.is_holding and not was_holding:
             self._held_ns = self._shared.monotonic_ns()
-            self._due_ns = self._held_ns
+            self._recent.schedule(0)
+            self._recent.take_pages()
         elif was_holding and not numbering.is_holding:
-            self._cancel_fetch()
+            self._recent.cancel()
+
+    def _number_live_trades(self, trades: Sequence[LiveTrade]) -> None:
+        numbered = self._numbering.on_live(trades)
+        self._forward_trades_to_engine(numbered)
+        if numbered and self._snapshot:
+            ids = {trade.native_id for trade in numbered}
+            self._recover([*self._snapshot, *numbered], ids.__contains__, is_snapshot=True)
+            self._snapshot = ()
+
+    def _on_first_snapshot(self, trades: Sequence[LiveTrade]) -> None:
+        ids = {trade.native_id for trade in self._resume_without_live_trade(trades)}
+        if not ids:
+            self._snapshot = trades
+        self._recover(trades, ids.__contains__, is_snapshot=True)
+        self._numbering.mark_seen(trades)
+
+    def _resume_without_live_trade(self, page: Sequence[LiveTrade]) -> Sequence[LiveTrade]:
+        """End the interruption before a run by a page that reaches the subscription. Return the numbered trades."""
+        known_ns, _ = self._engine.times_ns
+        if not page or not known_ns or page[-1].time_ns <= known_ns - MILLISECOND_NS or not self._is_writing():
+            return ()
+        if page[-1].time_ns < known_ns + MILLISECOND_NS:
+            self._report_latest(self._engine.last_number or 0, known_ns)
+            return ()
+        newest = self._numbering.begin_with_newest(page)
+        if newest:
+            # The gap is declared first, or the engine would take these trades for live ones and measure their delay.
+            self._report_latest(newest[0].number - 1, newest[0].time_ns)
+            self._run_engine_step(partial(self._engine.on_timer, self._shared.monotonic_ns()))
+            self._forward_trades_to_engine(newest, is_past=True)
+        return newest
 
     def _on_connection_event(self, event: SocketEvent) -> None:
         if isinstance(event, Replaced):
+            self._snapshot = ()
             self._numbering.on_replaced()
         elif isinstance(event, Disconnected | Stalled | BadMessage):
-            self._cancel_fetch()
-            self._forward_trades_to_engine(self._numbering.interrupt())
+            self._interrupt()
         super()._order(event)
         if isinstance(event, BadMessage) and self._engine.state is FeedPhase.UP:
             # Without consecutive ids, an unreadable message must count as an interruption.
             super()._order(Disconnected(event.ticker, LostCause.SEQUENCE))
             super()._order(Connected(event.ticker))
-        self._failures = 0
+        if isinstance(event, Connected | BadMessage) and not self._numbering.is_holding:
+            self._recent.schedule(self._shared.monotonic_ns() + _QUIET_NS)
 
-    async def _fetch_recent(self) -> None:
-        recent: Sequence[LiveTrade] = ()
-        try:
-            with needed_as(Need.FEED):
-                recent = await self._ordering.recent(self.market.listing)
+    def _interrupt(self) -> None:
+        self._recent.cancel()
+        self._snapshot = ()
+        self._is_unconfirmed = False
+        if self._numbering.is_holding:
+            self._restart_numbering()
+        self._numbering.interrupt()
+        if self._holes and self._holes[-1].first is None:
+            self._holes[-1].is_fetched = True
+
+    def _page_need(self) -> Need | None:
+        """Return what the recent trades are needed for; None if they are not."""
+        if not self.output.is_open:
+            return None
+        is_up = self._engine.state is FeedPhase.UP
+        if (self._numbering.is_holding and is_up) or any(hole.needs_page for hole in self._holes):
+            return Need.FEED
+        # A quiet market's trades stay in reach, so it yields to the markets that hold live ones.
+        return Need.FETCH if is_up and self._engine.open_gaps and self._recent.tries < _QUIET_FETCHES_MAX else None
+
+    def _needs_older(self, page: Sequence[LiveTrade]) -> bool:
+        """Return whether a page has the first held trade's time, but not yet that of the last numbered one."""
+        numbering = self._numbering
+        if not numbering.is_holding or page[0].time_ns < self._engine.times_ns[0] - SECOND_NS:
+            return False
+        is_short = numbering.interruption_coverage(page) is InterruptionCoverage.TOO_SHORT
+        return is_short and numbering.reaches_held_trades(page)
+
+    def _on_fetched(self, page: Sequence[LiveTrade]) -> None:
+        if page:
             with self.gate.closed():
-                bridge = self._try_cover_interruption(recent)
-        except ExchangeError as error:
-            self._shared.counters.add("live.fills.failed")
-            _LOG.warning("recent_trades_failed", ticker=self._records.ticker, reason=str(error))
-            bridge = InterruptionCoverage.BEHIND
-        self._fetch = None
-        if bridge is InterruptionCoverage.TOO_SHORT:
-            self._restart_numbering(recent)
-        self._due_ns = self._shared.monotonic_ns() + backoff_ns(_RETRY_NS, self._failures, max_ns=_RETRY_MAX_NS)
-        self._failures += 1
+                self._on_page(page)
+        if not self._numbering.is_holding:
+            self._recent.take_pages()
+        for hole in self._holes:
+            hole.on_fetch_ended()
+        self._wake()
+
+    def _on_page(self, page: Sequence[LiveTrade]) -> None:
+        numbering = self._numbering
+        is_quiet = not numbering.is_holding and self._engine.state is FeedPhase.UP and self._engine.open_gaps > 0
+        if numbering.is_interrupted and (numbering.is_holding or is_quiet):
+            bridge = self._try_cover_interruption(page)
+            may_page = self._recent.can_page and not numbering.reaches_held_trades(page)
+            if bridge is InterruptionCoverage.TOO_SHORT and not may_page:
+                self._restart_numbering(without=page)
+        if is_quiet and not numbering.has_run:
+            self._resume_without_live_trade(page)
+        self._recover(page, numbering.has_seen)
+        if is_quiet and numbering.has_run and not self._engine.open_gaps:
+            numbering.interrupt()
+            self._is_unconfirmed = True
 
     def _try_cover_interruption(self, recent: Sequence[LiveTrade]) -> InterruptionCoverage:
         if (bridge := self._numbering.interruption_coverage(recent)) is InterruptionCoverage.COMPLETE:
-            self._cancel_fetch()
+            self._recent.cancel()
+            self._is_unconfirmed = False
             missed, held = self._numbering.resume(recent)
             self._shared.counters.add("feed.backfilled", len(missed))
             self._forward_trades_to_engine(missed, is_past=True)
             self._forward_trades_to_engine(held)
-            if self._is_leased():
-                super()._order(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
+            self._report_latest(self._engine.last_number or 0, recent[-1].time_ns)
         return bridge
 
-    def _restart_numbering(self, recent: Sequence[LiveTrade] = ()) -> None:
-        self._cancel_fetch()
+    def _restart_numbering(self, *, without: Sequence[LiveTrade] = ()) -> None:
+        """End the run. The held trades begin the next, and what the pages have besides goes to the tables.
+
+        Args:
+            without: a page that the caller passes on itself.
+        """
+        self._recent.cancel()
+        pages = self._recent.take_pages()
+        self._is_unconfirmed = False
         with self.gate.closed():
-            self._forward_trades_to_engine(self._numbering.restart(recent))
+            self._holes.append(HoleBeforeRun(self._engine.times_ns[0]))
+            self._forward_trades_to_engine(self._numbering.restart(pages[-1] if pages else ()))
+            for page in pages:
+                if page is not without:
+                    self._recover(page, self._numbering.has_seen)
+
+    def _expect_run(self, known_ns: int = 0) -> None:
+        """Note the time before the attempt's first run, unless it continues that of its predecessor."""
+        if self._numbering.has_run:
+            return
+        if known_ns := known_ns or self._engine.times_ns[0]:
+            self._holes.append(HoleBeforeRun(known_ns))
+        else:
+            self._holes.append(HoleBeforeRun(self._shared.wall_ns() - _FIRST_SNAPSHOT_NS, is_fetched=False))
+
+    def _recover(
+        self, page: Sequence[LiveTrade], is_numbered: Callable[[str], bool], *, is_snapshot: bool = False
+    ) -> None:
+        for hole in self._holes:
+            recovered = hole.recover(page, is_numbered, is_snapshot=is_snapshot)
+            if recovered is not None and self._is_writing():
+                self._recovered.append(recovered, self.market.listing)
+
+    def _report_latest(self, number: int, time_ns: int) -> None:
+        if self._is_leased():
+            super()._order(LatestTrade(self._records.ticker, number, time_ns))
+
+    def _is_writing(self) -> bool:
+        return self.output.is_open and self._is_leased()
 
     def _forward_trades_to_engine(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
         # Trades after the cut are the successor's, and counting them would shift this ingestor's later numbers.
-        if trades and self.output.is_open and self._is_leased():
-            super()._order(Trades(self._records.ticker, trades, is_past))
-
-    def _cancel_fetch(self) -> None:
-        fetch = self._fetch
-        self._fetch = None
-        if fetch is not None and fetch is not asyncio.current_task():
-            fetch.cancel()
+        if not trades or not self._is_writing():
+            return
+        if self._holes and self._holes[-1].first is None:
+            self._holes[-1].first = trades[0]
+            self._recent.schedule(0)
+        super()._order(Trades(self._records.ticker, trades, is_past))

@@ -11,7 +11,6 @@ from numpy.typing import NDArray
 
 from ingestors.feeds.engine.values import LiveTrade
 from relay.model.ranges import Range
-from relay.model.scaled import from_scaled, to_scaled
 from relay.protocol.v1 import common_pb2, market_pb2
 
 __all__ = [
@@ -19,7 +18,6 @@ __all__ = [
     "TradeColumns",
     "TradeIdRangeCursor",
     "trades_to_column_runs",
-    "unnumbered_columns",
     "unnumbered_records",
 ]
 
@@ -159,26 +157,6 @@ class TradeIdRangeCursor:
         self._proved_ns = max(start_ns, last_ns)
         self._newest = (trades.last, last_ns)
         return record
-
-
-def unnumbered_columns(trades: Sequence[LiveTrade]) -> TradeColumns:
-    """Return trades without consecutive ids in one scale. Their indexes stand for the ids.
-
-    Raises:
-        PeerError: BAD_ANSWER, a number does not fit that scale.
-    """
-    prices, price_decimals = _in_one_scale([(trade.price, trade.price_decimals) for trade in trades])
-    amounts, amount_decimals = _in_one_scale([(trade.amount, trade.amount_decimals) for trade in trades])
-    times = np.array([trade.time_ns for trade in trades], np.int64)
-    sides = np.array([trade.taker_buy for trade in trades], bool)
-    blocks = [index for index, trade in enumerate(trades) if trade.is_block]
-    return TradeColumns(0, times, prices, amounts, sides, price_decimals, amount_decimals, blocks)
-
-
-def _in_one_scale(numbers: Sequence[tuple[int, int]]) -> tuple[NDArray[np.int64], int]:
-    most = max((decimals for _, decimals in numbers), default=0)
-    units = [one if decimals == most else to_scaled(from_scaled(one, decimals), most) for one, decimals in numbers]
-    return np.array(units, np.int64), most
 
 
 def unnumbered_records(trades: TradeColumns, ids: Sequence[str], within: Range) -> Iterator[market_pb2.PastRows]:

@@ -69,13 +69,14 @@ class StaleBatch:
 
 @dataclass(slots=True)
 class UncommittedFetches:
-    """The numbers and time ranges of one series that a micro-batch's earlier fetch attempts have written.
+    """The numbers, time ranges and trades of one series that a micro-batch's earlier fetch attempts have written.
 
     They are not committed, so a read of the table does not show them yet.
     """
 
     numbers: list[pa.Array] = field(default_factory=list)
     claimed: list[Range] = field(default_factory=list)
+    trades: list[pa.Table] = field(default_factory=list)
     free: RunNumberAllocator | None = None
 
 

@@ -37,16 +37,23 @@ class RunNumberAllocator:
         self._column = column
         self._assigned_runs: list[Run] = []
 
-    def numbered(self, rows: pa.Table) -> pa.Table:
-        """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time."""
+    def numbered(self, rows: pa.Table, *, is_below_time: bool = False) -> pa.Table:
+        """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time.
+
+        Args:
+            is_below_time: end below the numbers of any feed's run that begins in the rows' first millisecond or later.
+        """
         first_ns = rows["time_ns"][0].as_py()
         last_ns = rows["time_ns"][-1].as_py()
-        first = self._find_free_start_number(first_ns, last_ns, len(rows))
+        wanted = first_ns // 1_000
+        if is_below_time:
+            wanted -= 1_000 + len(rows)
+        first = self._find_free_start_number(first_ns, last_ns, len(rows), wanted)
         self._assigned_runs.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
         at = rows.schema.get_field_index(self._column)
         return rows.set_column(at, rows.schema.field(at), pa.array(np.arange(first, first + len(rows))))
 
-    def _find_free_start_number(self, first_ns: int, last_ns: int, count: int) -> int:
+    def _find_free_start_number(self, first_ns: int, last_ns: int, count: int, wanted: int) -> int:
         near = Range(first_ns - _NEAR_NS, last_ns + _NEAR_NS)
         inside, _ = self._stored.runs(self._ticker, near)
         outside = find_consecutive_runs(self._stored.neighbors(self._ticker, near), self._column)
@@ -55,7 +62,6 @@ class RunNumberAllocator:
             low = run.first - (_UNSEEN_NUMBERS if run.first_ns < near.start_ns else 0)
             high = run.last + (_UNSEEN_NUMBERS if run.last_ns >= near.end_ns else 0)
             taken.append((low, high))
-        wanted = first_ns // 1000
         choices = [wanted, *(high + 2 for _, high in taken), *(low - count - 1 for low, _ in taken)]
         free = (one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
         return min(free, key=lambda one: abs(one - wanted))

@@ -45,7 +45,7 @@ def append_feed(batch: FeedBatch) -> MatchedRows:
     def read(tickers: list[str], within: Range) -> pa.Table:
         return table.snapshot().read_many(tickers, within)
 
-    rows = without_file_copies(rows, kind, table.snapshot, before_ns=batch.late_before_ns)
+    rows = without_file_copies(rows, kind, table.snapshot, before_ns=batch.late_before_ns, contested=table.contested)
     rows, contested = without_overlaps(rows, kind, read, highest=table.highest, contested=table.contested)
     return _deduplicated(table, rows, PendingWrite(contested=contested))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import cast
 
 import numpy as np
 import pyarrow as pa
@@ -10,10 +11,11 @@ import pyarrow.compute as pc
 
 from relay.model.books.fill import in_memory_page_reader
 from relay.model.kinds.kind import Kind
-from relay.model.kinds.matching import DISORDER_NS, matching_of
+from relay.model.kinds.matching import DISORDER_NS, RECEIPT_LAG_NS, matching_of
 from relay.model.kinds.registry import BOOK, KINDS, TICK
-from relay.model.ranges import Range, subtract_all
-from relay.model.sources import API
+from relay.model.ranges import Range, subtract_all, union
+from relay.model.sources import API, FEED
+from relay.protocol.past_rows import is_from_feed
 from relay.tables.read.matching import (
     is_well_inside,
     match_rows,
@@ -23,7 +25,7 @@ from relay.tables.read.matching import (
 )
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import deletions, is_being_deleted
-from relay.tables.store.batches import FetchBatch
+from relay.tables.store.batches import FetchBatch, UncommittedFetches
 from relay.tables.store.hole_fills import RunNumberAllocator, book_holes, book_runs_for_holes
 from relay.tables.store.pending import IncompatibleRowsError, MatchedRows, PendingWrite
 from relay.tables.store.rules.feed import deduplicate_fetched
@@ -68,13 +70,20 @@ def fill_fetched(batch: FetchBatch) -> MatchedRows:
     uncommitted = batch.uncommitted
     uncommitted.free = uncommitted.free or RunNumberAllocator(stored, first.ticker, batch.table.number)
     deleted = _deleted_after_fetch(batch)
-    claims = (Range(span.start, span.end) for record in batch.records for span in record.spans)
+    spans = [span for record in batch.records for span in record.spans]
+    claims = (Range(span.start, span.end) for span in spans if not span.HasField("first_number"))
     claimed = subtract_all(claims, [*uncommitted.claimed, *deleted])
     unproved: list[Range] = []
     if first.kind == BOOK.name:
         rows, unproved = _lacking_books(batch.rows, claimed, stored, uncommitted.free)
+    elif is_from_feed(first):
+        deleted = list(union([*deleted, *_closed_to_feeds(batch)]))
+        claimed = subtract_all(claimed, deleted)
+        # The trades at a page's ends are stored too, although their time is not complete.
+        offered = subtract_all(_time_of(batch.rows), [*uncommitted.claimed, *deleted])
+        rows = _lacking_trades(batch.rows, offered, stored, uncommitted, source=API, is_beside_feed=True)
     else:
-        rows = _lacking_trades(batch.rows, claimed, stored, uncommitted.free, source=first.source)
+        rows = _lacking_trades(batch.rows, claimed, stored, uncommitted, source=first.source)
     uncommitted.claimed += subtract_all(claimed, unproved)
     return _deduplicate_with_spans(batch, rows, [*deleted, *unproved])
 
@@ -83,6 +92,8 @@ def _deduplicate_with_spans(batch: FetchBatch, rows: pa.Table, excluded: Sequenc
     spans = list(fetched_spans(batch.records, excluded=excluded))
     first = batch.records[0]
     pending = PendingWrite(spans=spans, fetched_ns={first.ticker: first.fetched_at})
+    if is_from_feed(first) and len(rows):
+        pending.contested = {first.ticker: pc.max(rows["time_ns"]).as_py() + RECEIPT_LAG_NS}
     return deduplicate_fetched(batch.table, rows, pending)
 
 
@@ -98,6 +109,21 @@ def _deleted_after_fetch(batch: FetchBatch) -> list[Range]:
     return [
         one.deleted_range(0) for one in later if not one.deleted_source and one.concerns(record.ticker, record.kind)
     ]
+
+
+def _closed_to_feeds(batch: FetchBatch) -> list[Range]:
+    """Return the deleted time that only a user's request may store again."""
+    record = batch.records[0]
+    known = deletions(batch.table.metadata.properties).values()
+    own = (one for one in known if one.deleted_source in ("", FEED, API) and one.concerns(record.ticker, record.kind))
+    return [span for one in own for span in one.blocked_ranges(record.kind)]
+
+
+def _time_of(rows: pa.Table) -> list[Range]:
+    if not len(rows):
+        return []
+    times = pc.min_max(rows["time_ns"]).as_py()
+    return [Range(times["min"], times["max"] + 1)]
 
 
 def _renumber_to_stored_series(batch: FetchBatch) -> pa.Table:
@@ -145,9 +171,18 @@ def _lacking_books(
 
 
 def _lacking_trades(
-    rows: pa.Table, claimed: Sequence[Range], stored: SeriesSnapshot, numbers: RunNumberAllocator, *, source: str
+    rows: pa.Table,
+    claimed: Sequence[Range],
+    stored: SeriesSnapshot,
+    uncommitted: UncommittedFetches,
+    *,
+    source: str,
+    is_beside_feed: bool = False,
 ) -> pa.Table:
     """Return the fetched trades that are not stored yet, as one run for each range in ``claimed``.
+
+    Args:
+        is_beside_feed: a feed's run may begin in the same instant, and not be stored yet.
 
     Raises:
         IncompatibleRowsError: a stored trade in that time matches no fetched trade, so it might be stored twice.
@@ -156,6 +191,7 @@ def _lacking_trades(
         return rows
     rows = rows.sort_by("time_ns")
     times = rows["time_ns"].to_numpy()
+    numbers = cast("RunNumberAllocator", uncommitted.free)
     runs = []
     for within in claimed:
         start, end = times.searchsorted([within.start_ns, within.end_ns]).tolist()
@@ -163,7 +199,10 @@ def _lacking_trades(
             continue
         own = rows.slice(start, end - start)
         ticker = own["ticker"][0].as_py()
-        near = stored.read(ticker, Range(within.start_ns - DISORDER_NS, within.end_ns + DISORDER_NS))
+        around = Range(within.start_ns - DISORDER_NS, within.end_ns + DISORDER_NS)
+        written = [one.filter(range_indices([around], one["time_ns"]) >= 0) for one in uncommitted.trades]
+        near = stored.read(ticker, around)
+        near = pa.concat_tables([near, *(one.cast(near.schema) for one in written if len(one))])
         matches = match_rows(TICK, own, near)
         is_inside = is_well_inside([within], near["time_ns"])
         if source == API and not matches.is_by_id:
@@ -173,5 +212,6 @@ def _lacking_trades(
             raise IncompatibleRowsError(_OTHER_IDS)
         new = own.filter(~matches.is_stored)
         if len(new):
-            runs.append(numbers.numbered(new))
+            runs.append(numbers.numbered(new, is_below_time=is_beside_feed))
+    uncommitted.trades += runs
     return pa.concat_tables([rows[:0], *runs])

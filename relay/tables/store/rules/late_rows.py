@@ -6,7 +6,7 @@ other states need none of this: where their runs overlap, a read follows one.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import numpy as np
 import pyarrow as pa
@@ -22,12 +22,20 @@ __all__ = ["without_file_copies"]
 
 
 def without_file_copies(
-    rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int
+    rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int, contested: Mapping[str, int]
 ) -> pa.Table:
-    """Drop the rows that are stored from a file or a fetch. To save reads, only those before a time are checked."""
+    """Drop the rows that are stored from a file or a fetch. To save reads, only those before a time are checked.
+
+    Args:
+        contested: by ticker, a later time up to which a feed's page may have brought its trades.
+    """
     if kind.has_state or kind.no_feed or not len(rows):
         return rows
     is_late = rows["time_ns"].to_numpy() < before_ns
+    if kind is TICK and (later := {ticker: ns for ticker, ns in contested.items() if ns > before_ns}):
+        places = pc.index_in(rows["ticker"], pa.array(list(later)))
+        until_ns = pa.array(later.values(), pa.int64()).take(places).fill_null(0)
+        is_late |= rows["time_ns"].to_numpy() < until_ns.to_numpy()
     if kind is TICK and is_late.any():
         is_late &= is_local(rows[kind.storage.number].to_numpy())
     places = np.flatnonzero(is_late)

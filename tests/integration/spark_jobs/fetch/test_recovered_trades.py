@@ -1,0 +1,321 @@
+"""A feed of trades without consecutive ids, with kills and outages, through the log and both jobs into the tables."""
+
+import asyncio
+import random
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import LocalNumbers
+from ingestors.feeds.dependencies import FeedDependencies, unlimited_lease_end_ns
+from ingestors.feeds.engine.commands import GapFillRules
+from ingestors.feeds.engine.values import Connected, Disconnected, LiveTrade, LostCause, Trades
+from ingestors.feeds.kinds.builder import FeedBuilder
+from ingestors.feeds.live_market import LiveMarket
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
+from relay.observability import Counters
+from relay.protocol.stamps import Stamper
+from relay.protocol.v1 import market_pb2, work_pb2
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
+from spark_jobs.run import STREAMING_JOBS
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.sink.tick_writers import TICK_WRITERS
+from spark_jobs.ticks.checks import messages_of
+from tests.support.exchanges.archives import ArchiveLake, S
+from tests.support.feeds.in_memory import NullForwarder, NullSink
+from tests.support.stored.stream_jobs import DrivenJob
+
+TICKER = "ABC/USDT.BITGET"
+MS = 10**6
+STEP_NS = 250 * MS
+
+
+class World(NullSink, NullForwarder):
+    """An exchange with one market, and the ingestor that records it.
+
+    Attributes:
+        snapshot, page: how many trades a subscription begins with, and how many REST returns.
+        lag_ns: how far REST is behind.
+        delivered: the ids of the trades that the ingestor has received.
+    """
+
+    def __init__(self, lake, *, snapshot=0, page=100, pages_back=False):
+        super().__init__()
+        self.lake = lake
+        self.sink = DrivenJob(lambda: STREAMING_JOBS["ticks"](lake.context()))
+        self.snapshot = snapshot
+        self.page = page
+        self.pages_back = pages_back
+        self.lag_ns = 0
+        self.is_rest_down = False
+        self.now_ns = lake.start_ns + 7 * MS
+        self.trades = []
+        self.delivered = set()
+        self.logged = []
+        self.position = {}
+        self.feed = None
+        self.is_connected = False
+        self.attempts = 0
+        self.requests = 0
+
+    def trade(self, count=1):
+        """Let some trades happen in one instant."""
+        for _ in range(count):
+            name = str(4_099 * len(self.trades))
+            values = self.now_ns // 1_000, self.now_ns, 100, 1, 0, 0, True, self.now_ns
+            self.trades.append(LiveTrade(*values, native_id=name, exchange_id=name))
+        if self.is_connected:
+            self.feed.on_event(Trades(TICKER, self._deliver(self.trades[-count:])))
+
+    def start(self):
+        self.attempts += 1
+        clocks = [lambda: self.now_ns] * 2
+        shared = FeedDependencies(self, Stamper(self.attempts), self, "", *clocks, Counters())
+        ordering = LocalNumbers(self._recent, older=self._older if self.pages_back else None)
+        market = LiveMarket(SimpleNamespace(resubscribe=print), ordering, None)
+        request = work_pb2.DataRequest(ticker=TICKER, attempt=self.attempts, realtime=self.position)
+        listing = Listing(parse_ticker(TICKER), "ABCUSDT")
+        self.feed = FeedBuilder(shared, "test", GapFillRules()).build(listing, market, request, unlimited_lease_end_ns)
+        self.feed.start()
+        self.connect()
+
+    def connect(self):
+        self.is_connected = True
+        self.feed.on_event(Connected(TICKER))
+        if self.snapshot and self.trades:
+            self.feed.on_event(Trades(TICKER, self._deliver(self.trades[-self.snapshot :]), is_snapshot=True))
+
+    def cut(self):
+        self.is_connected = False
+        self.feed.on_event(Disconnected(TICKER, LostCause.DISCONNECT))
+
+    def kill(self):
+        self.feed.output.is_open = False
+        self.feed = None
+        self.is_connected = False
+
+    def report(self):
+        """Tell the manager where the next attempt resumes."""
+        if (logged := self.feed.logged).trade_id:
+            self.position = {
+                "resume_after_trade_id": logged.trade_id,
+                "resume_after_time": logged.time_ns,
+                "resume_until_time": logged.until_ns,
+            }
+
+    def run(self, seconds, *, per_step=0):
+        self.lake.runner.run(self._run(seconds, per_step))
+
+    async def _run(self, seconds, per_step):
+        for step in range(int(seconds * S) // STEP_NS):
+            self.now_ns += STEP_NS
+            if per_step:
+                self.trade(per_step)
+            if self.feed is not None:
+                if self.feed.idle_while is None:
+                    self.feed.on_timer(self.now_ns)
+                self.feed.on_alive(self.now_ns if self.is_connected else 0)
+                if step % 4 == 3:
+                    self.feed.heartbeat()
+            await asyncio.sleep(0)
+
+    def append(self, entry, **_):
+        self.lake.log.append(entry.topic, key=entry.key, value=entry.value)
+        if entry.topic == TICK.log_topic:
+            self.logged += messages_of(RawRecord("", 0, 0, entry.key, entry.value))
+        if entry.first <= entry.last:
+            self.feed.on_acknowledged(entry)
+        return True
+
+    def store(self, *, is_sink_first=True):
+        for job in (self.sink, self.lake.past)[:: 1 if is_sink_first else -1]:
+            job.turn()
+
+    def stored_ids(self):
+        return sorted(self.lake.rows(TICKER, "tick")["exchange_trade_id"].to_pylist())
+
+    def true_ids(self):
+        return sorted(trade.native_id for trade in self.trades)
+
+    def missing(self, *, until_ns=0):
+        within = Range(self.trades[0].time_ns + MS, until_ns or self.trades[-1].time_ns)
+        return self.lake.missing(TICKER, "tick", within)
+
+    def lost_in_complete_time(self):
+        stored = set(self.stored_ids())
+        proved = self.lake.proved_of(TICKER, "tick")
+        lost = (trade for trade in self.trades if trade.native_id not in stored)
+        return [trade for trade in lost if any(one.start_ns <= trade.time_ns < one.end_ns for one in proved)]
+
+    def _deliver(self, trades):
+        self.delivered.update(trade.native_id for trade in trades)
+        return trades
+
+    async def _recent(self, _listing):
+        self.requests += 1
+        if self.is_rest_down:
+            raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "HTTP 502"))
+        return self._deliver([one for one in self.trades if one.time_ns <= self.now_ns - self.lag_ns][-self.page :])
+
+    async def _older(self, _listing, known):
+        end = self.trades.index(known[0])
+        return self._deliver(self.trades[max(0, end - self.page) : end])
+
+
+@pytest.fixture
+def lake(tmp_path):
+    lake = ArchiveLake(tmp_path)
+    with asyncio.Runner() as lake.runner:
+        yield lake
+    TICK_WRITERS.__init__()
+
+
+def recording(lake, **exchange):
+    """Return a world whose feed has reported its last trade."""
+    world = World(lake, **exchange)
+    world.start()
+    world.run(3, per_step=2)
+    world.report()
+    return world
+
+
+@pytest.mark.parametrize("is_sink_first", [True, False], ids=["sink first", "page first"])
+@pytest.mark.parametrize("snapshot", [0, 1, 50])
+def test_the_trades_of_a_crash_come_from_the_next_snapshot_or_page(lake, snapshot, is_sink_first):
+    world = recording(lake, snapshot=snapshot)
+    world.store()
+    # The manager never learns of these trades, and they are still in the log when the page arrives.
+    world.run(2, per_step=2)
+    world.kill()
+    world.run(3, per_step=2)
+    world.start()
+    world.run(3, per_step=2)
+    world.store(is_sink_first=is_sink_first)
+    assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
+    published = [one.exchange_trade_id for one in world.logged if isinstance(one, market_pb2.Tick)]
+    assert len(published) == len(set(published))
+    assert world.requests == (snapshot < 50)
+
+
+@pytest.mark.parametrize("snapshot", [0, 50])
+@pytest.mark.parametrize("missed", [0, 1, 3])
+@pytest.mark.parametrize("is_killed", [True, False], ids=["kill", "cut"])
+def test_a_quiet_market_is_complete_again_without_its_next_trade(lake, is_killed, missed, snapshot):
+    world = recording(lake, snapshot=snapshot)
+    world.kill() if is_killed else world.cut()
+    for _ in range(missed):
+        world.run(2)
+        world.trade(2)
+    world.run(30)
+    world.start() if is_killed else world.connect()
+    world.run(30)
+    world.store()
+    assert (world.stored_ids(), world.missing(until_ns=world.now_ns - 10 * S)) == (world.true_ids(), [])
+    world.run(2, per_step=1)
+    world.store()
+    assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
+
+
+@pytest.mark.parametrize("is_killed", [True, False], ids=["kill", "cut"])
+def test_a_trade_that_a_lagging_page_has_hidden_comes_with_the_next_one(lake, is_killed):
+    world = recording(lake)
+    world.kill() if is_killed else world.cut()
+    world.run(2)
+    world.trade()
+    world.lag_ns = 8 * S
+    world.run(1)
+    world.start() if is_killed else world.connect()
+    world.run(30)
+    world.lag_ns = 0
+    world.run(2, per_step=1)
+    world.store()
+    assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
+
+
+def test_an_outage_longer_than_a_page_is_repaired_live_where_the_exchange_pages(lake):
+    world = recording(lake, pages_back=True)
+    world.cut()
+    world.run(20, per_step=10)
+    world.connect()
+    world.run(2, per_step=10)
+    numbers = [int(one.trade_id) for one in world.logged if isinstance(one, market_pb2.Tick)]
+    assert numbers == list(range(numbers[0], numbers[0] + len(world.trades)))
+
+
+@pytest.mark.parametrize("is_killed", [True, False], ids=["kill", "cut"])
+def test_a_page_that_is_too_short_and_behind_is_kept_and_the_rest_is_missing(lake, is_killed):
+    world = recording(lake, page=25)
+    world.kill() if is_killed else world.cut()
+    world.run(20, per_step=2)
+    world.lag_ns = 5 * S
+    world.start() if is_killed else world.connect()
+    world.run(12, per_step=2)
+    world.store()
+    assert world.stored_ids() == sorted(world.delivered) != world.true_ids()
+    assert world.lost_in_complete_time() == []
+
+
+def test_an_outage_is_filled_when_rest_returns_after_the_stream(lake):
+    world = recording(lake)
+    world.cut()
+    world.is_rest_down = True
+    world.run(5, per_step=1)
+    world.connect()
+    world.run(7, per_step=1)
+    world.is_rest_down = False
+    world.run(7, per_step=1)
+    world.store()
+    assert (world.stored_ids(), world.missing()) == (world.true_ids(), [])
+
+
+def test_the_first_trades_of_a_new_listing_come_from_its_snapshot(lake):
+    world = World(lake, snapshot=50)
+    world.run(3, per_step=2)
+    world.start()
+    world.run(2, per_step=2)
+    world.store(is_sink_first=False)
+    assert (world.stored_ids(), world.missing(), world.requests) == (world.true_ids(), [], 0)
+
+
+def test_a_page_does_not_bring_deleted_trades_back(lake):
+    world = recording(lake, snapshot=50)
+    world.run(2, per_step=2)
+    world.kill()
+    world.store()
+    deleted = Range(0, world.now_ns + 1)
+    with closing(TableDeleter(lake.settings.tables())) as tables:
+        tables.order("one", Deletion(TICKER, "tick", 0, 0, deleted.end_ns, world.now_ns))
+    world.run(2, per_step=2)
+    world.start()
+    world.run(2, per_step=2)
+    world.store()
+    assert world.stored_ids() == sorted(one.native_id for one in world.trades if one.time_ns >= deleted.end_ns)
+    assert lake.proved_of(TICKER, "tick", deleted) == []
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_whatever_happens_each_delivered_trade_is_stored_once_and_no_loss_is_hidden(lake, seed):
+    chance = random.Random(seed)
+    world = recording(lake, snapshot=chance.choice([0, 1, 20]), page=40, pages_back=chance.random() < 0.3)
+    for _ in range(12):
+        is_killed = chance.random() < 0.5
+        world.kill() if is_killed else world.cut()
+        world.run(chance.choice([0.25, 2, 9]), per_step=chance.choice([0, 1, 3]))
+        world.run(chance.choice([0, 1]))
+        world.lag_ns = chance.choice([0, 0, S])
+        world.start() if is_killed else world.connect()
+        world.run(chance.choice([0, 8]))
+        world.run(chance.choice([7, 12]), per_step=chance.choice([0, 1, 3]))
+        if chance.random() < 0.6:
+            world.report()
+        if chance.random() < 0.3:
+            world.store(is_sink_first=chance.random() < 0.5)
+    world.store()
+    assert world.stored_ids() == sorted(world.delivered)
+    assert world.lost_in_complete_time() == []
