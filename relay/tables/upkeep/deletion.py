@@ -25,6 +25,7 @@ from relay.model.evidence import source_of
 from relay.model.kinds.matching import matching_of
 from relay.model.kinds.registry import KINDS, TICK
 from relay.model.kinds.storage import PROVENANCE
+from relay.model.kinds.tick.matching import time_steps_ns
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
@@ -45,6 +46,7 @@ from relay.tables.verify.stored import withdraw_verdicts
 
 __all__ = ["DeletedRows", "TableDeleter"]
 
+_PAGE_ROWS = 200_000
 _Series = tuple[str, str, int]
 """Ticker, kind and period."""
 _RANGES_MAX = 100
@@ -193,7 +195,10 @@ class TableDeleter(TableRewriter):
         found = defaultdict[str, list[Range]](list)
         for name, storage in SERIES_TABLES.items():
             if deletion.rows(name) is not None:
-                runs, _ = SeriesSnapshot(self._table(name), storage).runs(deletion.ticker, deletion.deleted_range(0))
+                stored = SeriesSnapshot(self._table(name), storage)
+                runs, unnumbered = stored.runs(deletion.ticker, deletion.deleted_range(0))
+                if unnumbered and KIND_OF_TABLE[name] == TICK.name:
+                    found[TICK.name] += _unnumbered_trade_ranges(stored, deletion.ticker, deletion.deleted_range(0))
                 for run in runs:
                     found[KIND_OF_TABLE[name]].append(Range(run.first_ns, run.last_ns + 1))
         if deletion.rows(OHLC_TABLE) is not None:
@@ -289,6 +294,25 @@ def _deletion_filter(name: str, deletion: Deletion) -> BooleanExpression:
         parts += [since_filter("time", deletion.start_ns), before_filter("time", deletion.end_ns + 999)]
         parts += [numbers_filter("time_ns", deletion.start_ns, deletion.end_ns - 1)]
     return And(AlwaysTrue(), AlwaysTrue(), *parts)
+
+
+def _unnumbered_trade_ranges(stored: SeriesSnapshot, ticker: str, within: Range) -> list[Range]:
+    """Return, for each imported file, the time from its first to its last trade with a generated number."""
+    columns = pa.schema(map(TICK.storage.columns.field, ("time_ns", "trade_number", "imported_from")))
+    by_file: dict[str, Range] = {}
+    left = within
+    while left:
+        page, end_ns = stored.page(ticker, left, _PAGE_ROWS, columns)
+        left = Range(end_ns, left.end_ns)
+        trades = page.filter(pc.field("trade_number") < 0)
+        # A time in whole seconds stands for the rest of its second too.
+        ends_ns = trades["time_ns"].to_numpy() + time_steps_ns(trades)
+        files = trades.append_column("end_ns", pa.array(ends_ns)).group_by("imported_from")
+        for file in files.aggregate([("time_ns", "min"), ("end_ns", "max")]).to_pylist():
+            earlier = by_file.get(file["imported_from"])
+            start_ns = file["time_ns_min"] if earlier is None else earlier.start_ns
+            by_file[file["imported_from"]] = Range(start_ns, min(file["end_ns_max"], within.end_ns))
+    return list(by_file.values())
 
 
 def _bar_ranges(starts: pa.ChunkedArray, period_seconds: int) -> list[Range]:
