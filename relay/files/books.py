@@ -24,10 +24,12 @@ from relay.model.books.levels import (
     widen_bounds_to_best,
 )
 from relay.model.books.validity import CROSSED, STEP_NS
+from relay.model.exchanges import facts_of
 from relay.model.kinds.book.file import LEVELS_IN_A_ROW
 from relay.model.kinds.registry import BOOK
 from relay.model.tickers import Ticker
 from relay.model.times import format_ns
+from relay.model.venues import exchange_of_venue
 
 __all__ = ["SILENCE_MAX_NS", "BookReader", "misdated_counts", "problem_counts"]
 
@@ -43,8 +45,6 @@ SILENCE_MAX_NS = 10 * 10**9
 
 Files do not mark disconnections, and only a delta would prove that the feed continued.
 """
-_FULL_DEPTH_VENUES = ("deribit", "coinbase", "bitmex")
-"""The venues whose snapshots contain every level."""
 _TRUNCATED_LEVELS_MIN = 20
 """A snapshot with fewer levels than this is assumed to be the whole book.
 
@@ -82,7 +82,7 @@ class BookReader:
         self._counts = counts
         self._rows = MessageRows(BOOK)
         self._journal = BookJournal(str(ticker), store=self._rows.add)
-        self._venue = ticker.exchange.lower()
+        self._facts = facts_of(ticker.exchange)
         self._follows_delta = False
         self._sequence: int | None = None
         self._swept = UNBOUNDED
@@ -101,8 +101,8 @@ class BookReader:
         received_ns = 0
         try:
             for rows in self._regroup_by_update(batches):
-                if "exchange" in rows.column_names:
-                    self._venue = (rows["exchange"][0].as_py() or self._venue).lower()
+                if "exchange" in rows.column_names and (venue := rows["exchange"][0].as_py()):
+                    self._facts = facts_of(exchange_of_venue(venue.lower()))
                 for received_ns in read(rows):  # noqa: B007 - for the end and for the error
                     if self._rows.is_full:
                         yield self._flush_rows()
@@ -246,11 +246,11 @@ class BookReader:
 
     def _snapshot_bounds_and_depth(self, levels: PriceLevels) -> tuple[Bounds, int]:
         """Return the bounds and the depth of an incremental file's snapshot."""
-        if self._venue.startswith(_FULL_DEPTH_VENUES) or max(levels.counts) < _TRUNCATED_LEVELS_MIN:
+        if self._facts.has_whole_snapshots or max(levels.counts) < _TRUNCATED_LEVELS_MIN:
             return UNBOUNDED, 0
         bids, asks = (max(count, _TRUNCATED_LEVELS_MIN) for count in levels.counts)
-        if self._venue.startswith("binance"):
-            # Binance's deltas cover all prices, but a level outside the snapshot is unknown until it changes.
+        if self._facts.has_unbounded_deltas:
+            # A level outside the snapshot is unknown until it changes.
             return (
                 narrow_bounds_to_depth(levels, UNBOUNDED, bids)[0],
                 narrow_bounds_to_depth(levels, UNBOUNDED, asks)[1],

@@ -11,6 +11,7 @@ from relay.files.cells.day_numbers import is_day_number
 from relay.files.forms import KindForm
 from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, TAKER_FLAGS, Layout, normalize_column_name
 from relay.files.options import ReadOptions
+from relay.model.exchanges import facts_of
 from relay.model.tickers import Ticker
 
 __all__ = [
@@ -235,7 +236,7 @@ def _layout_from_header(
     layout = next(layouts, None)
     if layout is None or "maker_side" not in layout.roles or given.keys() & SIDES.keys():
         return layout
-    if ticker.exchange == "COINBASE" or "productid" in normal:
+    if facts_of(ticker.exchange).has_maker_sides or "productid" in normal:
         note("side is read as the maker's, as Coinbase sends it; pass --columns side=side if it is the taker's")
         return layout
     if any(":" in cell for cell in sample[normal.index("time")]):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from itertools import pairwise
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -13,20 +14,30 @@ from relay.errors import SettingsError
 from relay.files.columns import ColumnPlan, Sample
 from relay.files.layouts import normalize_column_name
 from relay.model.contracts import AmountUnit
+from relay.model.evidence import COUNTED_NUMBERS
+from relay.model.exchanges import EXCHANGES, facts_of
 from relay.model.kinds.form import Columns
 from relay.model.kinds.registry import OPEN_INTEREST
 from relay.model.tickers import ASSET_ALIASES, Ticker
-from relay.model.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue, sends_no_time, usual_unit
+from relay.model.venues import (
+    AGGREGATE_MARK,
+    EXCHANGES_WITH_VENUES,
+    exchange_of_venue,
+    has_local_numbers,
+    market_of_venue,
+    sends_no_time,
+    usual_unit,
+)
 
 __all__ = [
     "TARDIS_NAMES",
     "adjust_to_feed",
+    "are_ids_counted",
     "are_ids_row_numbers",
     "check_market",
     "check_nautilus_market",
     "check_tardis_market",
     "has_amounts_in_contracts",
-    "has_contract_size",
     "has_finer_times",
     "has_non_sequential_ids",
     "resembles_ticker",
@@ -41,18 +52,10 @@ always did (binance/binance-public-data#491)."""
 _METRICS_NS = 300 * 10**9
 _ALL_LIQUIDATIONS_NS = 1_740_528_000 * 10**9
 """26 February 2025, from when Tardis records all of Bybit's liquidations (tardis-node, mappers/index.ts)."""
-_UNCONVERTED = {
-    ("BITGET", "liquidation"): "amounts are read as coins; if they are Bitget's own, first divide them by the price",
-    ("GATE", "derivative"): "open interest is read as that of one side; in 2026 Gate's own counts both",
-}
-"""Notes on values whose unit a file does not show, by exchange and data kind."""
-_TWO_SIDED_INTEREST_VENUES = ("bybit", "hyperliquid")
-"""The exchanges whose open interest is the sum of longs and shorts."""
+_JUDGED_IDS_MIN = 10
 _INTEREST_NAMES = ("openinterest", "openinterestamount", "oi", "openinterestvalue")
 _SPOT_WIDTHS = {"binance-trades": 7, "binance-aggtrades": 8}
 """The number of columns in Binance's headerless spot archives. Futures archives lack the last column."""
-_CONTRACT_ENDINGS = {"BINANCE": r".+([-_]PERP|_\d{6})", "BYBIT": ".+-(LINEAR|INVERSE|OPTION)", "OKX": ".+-.+-.+"}
-"""For each exchange, the pattern of the NautilusTrader symbols that name a contract."""
 _SINGLE_TRADE_HEADER = ["id", "price", "qty", "quote_qty", "time", "is_buyer_maker"]
 _AGGREGATED_TRADE_HEADER = [
     "agg_trade_id",
@@ -80,7 +83,7 @@ def check_tardis_market(venue: str, symbol: str, ticker: Ticker) -> None:
 def check_nautilus_market(instrument: str, ticker: Ticker) -> None:
     """Refuse a NautilusTrader file of another exchange, of spot for a contract ticker, or the reverse."""
     symbol, _, venue = instrument.rpartition(".")
-    endings = _CONTRACT_ENDINGS.get(venue)
+    endings = facts_of(venue).nautilus_contracts
     if endings and (venue != ticker.exchange or bool(re.fullmatch(endings, symbol)) != bool(ticker.settle)):
         raise SettingsError(
             f"expected a file of {ticker}, found one of {instrument!r:.60}; correct --ticker, or insist with --symbol"
@@ -178,14 +181,18 @@ def writes_rows_twice(plan: ColumnPlan) -> bool:
 def has_amounts_in_contracts(ticker: Ticker) -> bool:
     """Return whether a market's feed gives amounts in contracts instead of the base asset."""
     is_inverse = ticker.settle_asset == ticker.base and usual_unit(ticker) is not None
+    is_sized = facts_of(ticker.exchange).has_contract_sizes
     # Exclude options, whose suffix has more hyphens because it includes the strike and the type.
-    return ticker.settle is not None and ticker.settle.count("-") < 2 and (is_inverse or has_contract_size(ticker))
+    return ticker.settle is not None and ticker.settle.count("-") < 2 and (is_inverse or is_sized)
 
 
-def has_non_sequential_ids(ticker: Ticker, header: Sequence[str], position: int, *, is_stated: bool) -> bool:
-    """Return whether a column's trade ids are not sequential, so that they cannot order trades or reveal gaps.
+def has_non_sequential_ids(
+    ticker: Ticker, header: Sequence[str], position: int, ids: Sequence[str], *, is_stated: bool
+) -> bool:
+    """Return whether a column's trade ids are not the numbers that the market's feed gives its trades.
 
     Deribit's feed has ``trade_seq``. Its ``trade_id``, which Tardis keeps, is shared by all markets of a currency.
+    Of an exchange without facts, the first ``ids`` of the file decide.
     """
     if header and normalize_column_name(header[position]) == "tradenumber":
         return False
@@ -194,9 +201,21 @@ def has_non_sequential_ids(ticker: Ticker, header: Sequence[str], position: int,
             set(map(normalize_column_name, header)) >= TARDIS_NAMES
             or normalize_column_name(header[position]) == "tradeid"
         )
-    if ticker.exchange == "MEXC":
-        return bool(ticker.settle)
-    return ticker.exchange in ("BINANCEUS", "KRAKENFUTURES", "BYBIT", "HYPERLIQUID")
+    if ticker.exchange not in EXCHANGES:
+        return len(set(ids)) >= _JUDGED_IDS_MIN and all(map(str.isdecimal, ids)) and not _mostly_rise_by_one(ids)
+    return has_local_numbers(str(ticker))
+
+
+def are_ids_counted(ticker: Ticker, ids: Sequence[str]) -> bool:
+    """Return whether a file's first ids count the trades of a market whose feed has local numbers."""
+    if not (facts_of(ticker.exchange).has_counted_downloads and all(map(str.isdecimal, ids))):
+        return False
+    return _mostly_rise_by_one(ids) and max(map(int, ids)) < len(COUNTED_NUMBERS) // 2
+
+
+def _mostly_rise_by_one(ids: Sequence[str]) -> bool:
+    steps = [later - earlier for earlier, later in pairwise(sorted(set(map(int, ids))))]
+    return 2 * steps.count(1) >= len(steps)
 
 
 def has_finer_times(ticker: Ticker, header: Sequence[str]) -> bool:
@@ -243,20 +262,24 @@ def adjust_to_feed(
     if "exchange" not in rows:
         return _halve_open_interest(plan, header, ticker, note, rows)
     venues = pc.ascii_lower(rows["exchange"]).fill_null("")
-    has_both_sides = pc.is_in(venues, pa.array(_TWO_SIDED_INTEREST_VENUES))
+    facts = {venue: facts_of(exchange_of_venue(venue)) for venue in pc.unique(venues).to_pylist()}
+    has_both_sides = _is_among(venues, [venue for venue in facts if facts[venue].has_two_sided_interest])
     if "open_interest" in rows and pc.any(has_both_sides).as_py():
         note("this exchange counts the open interest of both sides, so it is halved")
         interest = rows["open_interest"]
         rows = rows | {"open_interest": pc.if_else(has_both_sides, _halve_values(interest), interest)}
-    caution = _UNCONVERTED.get((ticker.exchange, plan.data_kind))
+    caution = dict(facts_of(ticker.exchange).unit_cautions).get(plan.data_kind)
     if caution and not plan.is_export:
         note(caution)
     if plan.form is not None and "is_sample" in plan.form.roles and "is_sample" not in rows:
         is_old_bybit = pc.and_(pc.equal(venues, "bybit"), pc.less(rows["time"], _ALL_LIQUIDATIONS_NS))
-        rows = rows | {
-            "is_sample": pc.or_(pc.match_substring_regex(venues, "^(binance|okex|bitget|gate)"), is_old_bybit)
-        }
+        is_sampled = _is_among(venues, [venue for venue in facts if facts[venue].has_sampled_liquidations])
+        rows = rows | {"is_sample": pc.or_(is_sampled, is_old_bybit)}
     return rows
+
+
+def _is_among(cells: pa.Array, values: Sequence[str]) -> pa.Array:
+    return pc.is_in(cells, pa.array(values, cells.type))
 
 
 def _has_only_receipts(plan: ColumnPlan, header: Sequence[str], ticker: Ticker, rows: Columns) -> bool:
@@ -280,7 +303,7 @@ def _halve_open_interest(
     Our own exports, recognized by the column ``time_ns``, are left unchanged.
     """
     names = [normalize_column_name(name) for name in header]
-    if ticker.exchange.lower() not in _TWO_SIDED_INTEREST_VENUES or not names or "timens" in names:
+    if not facts_of(ticker.exchange).has_two_sided_interest or not names or "timens" in names:
         return rows
     halves = {}
     for role, at in plan.positions.items():
@@ -310,11 +333,6 @@ def _adjust_binance_metrics(ticker: Ticker, note: Callable[[str], None], rows: C
     rows = rows | {"time": pc.if_else(is_early, pc.add(times, _METRICS_NS), times)}
     # Drop the quote amount of a COIN-M contract, because the file gives that value in the base asset.
     return {name: values for name, values in rows.items() if not (is_inverse and name == "quote_amount")}
-
-
-def has_contract_size(ticker: Ticker) -> bool:
-    """Return whether each contract of the exchange has a size of its own, which only its market list states."""
-    return ticker.exchange in ("OKX", "MEXC")
 
 
 def _contract_file_message(ticker: Ticker) -> str:

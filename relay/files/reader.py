@@ -24,6 +24,7 @@ from relay.files.cells.times import TimeParser, check_zone, find_clock_digits, f
 from relay.files.columns import ColumnPlan, listed
 from relay.files.contracts import (
     adjust_to_feed,
+    are_ids_counted,
     are_ids_row_numbers,
     check_market,
     check_nautilus_market,
@@ -50,12 +51,14 @@ from relay.files.rows import (
     with_synthetic_ids,
 )
 from relay.files.source import DAMAGE, NoRowsError, OtherMarketError
-from relay.files.units import VolumeUnit, is_all_zero
+from relay.files.units import ListedContract, VolumeUnit, is_all_zero
+from relay.model.evidence import COUNTED_NUMBERS
+from relay.model.exchanges import facts_of
 from relay.model.kinds.form import CellType
 from relay.model.market_names import is_name_of_market
 from relay.model.periods import SECOND_NS, parse_period
 from relay.model.tickers import Ticker
-from relay.model.venues import WITH_NUMBERED_SIDES, native_symbols
+from relay.model.venues import native_symbols
 
 __all__ = ["DUPLICATES", "PARTIAL_BARS", "PARTIAL_TRADES", "MarketFile"]
 
@@ -70,6 +73,9 @@ _DECIMAL_MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
 class MarketFile:
     """Detects the layout when it is opened; every method raises ``SettingsError`` with file, row and remedy.
 
+    Args:
+        contract: from the market list, for a contract whose size is its own.
+
     Attributes:
         plan: which column has which role.
         notes: assumptions that the user should see.
@@ -81,8 +87,15 @@ class MarketFile:
     """
 
     def __init__(
-        self, path: Path, ticker: Ticker, options: ReadOptions | None = None, *, skip_bad_rows: bool = False
+        self,
+        path: Path,
+        ticker: Ticker,
+        options: ReadOptions | None = None,
+        *,
+        skip_bad_rows: bool = False,
+        contract: ListedContract | None = None,
     ) -> None:
+        self._contract = contract
         self.bad_rows = BadRows()
         self._skips_bad_rows = skip_bad_rows
         self.path = path
@@ -217,8 +230,15 @@ class MarketFile:
         if self.plan.form is None:
             is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
             self._unit = VolumeUnit(
-                self.plan, header, self._ticker, options.volume_unit, self._add_note, is_yahoo=is_yahoo
+                self.plan,
+                header,
+                self._ticker,
+                options.volume_unit,
+                self._add_note,
+                is_yahoo=is_yahoo,
+                listed=self._contract,
             )
+            self._unit.check_listed_size(first.columns)
             self._unit.apply(first.columns)
         elif not options.kind and not self.plan.is_export:
             self._check_density(times)
@@ -271,6 +291,7 @@ class MarketFile:
         """Adopt a plan and convert the first rows by it."""
         positions = dict(plan.positions)
         options = self._options
+        self._number_base = 0
         if "id" in positions:
             self._check_ids(positions, sample[positions["id"]], is_stated="id" in plan.stated)
         self.plan = replace(plan, positions=positions)
@@ -327,10 +348,15 @@ class MarketFile:
         at = positions["id"]
         if not any(cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in ids):
             self._add_note(f"column {self._column_name(at)!r} holds no numbers, so it is not used as trade id")
-        elif has_non_sequential_ids(self._ticker, self.source.header or (), at, is_stated=is_stated):
-            self._add_note(f"column {self._column_name(at)!r} is not used: this exchange's ids do not count up")
-        else:
+        elif not has_non_sequential_ids(self._ticker, self.source.header or (), at, ids, is_stated=is_stated):
             return
+        elif are_ids_counted(self._ticker, ids):
+            self._number_base = COUNTED_NUMBERS.start
+            return
+        else:
+            self._add_note(
+                f"column {self._column_name(at)!r} is stored as exchange_trade_id: these ids do not count up"
+            )
         del positions["id"]
         if ids and not are_ids_row_numbers(self._ticker, ids):
             positions.setdefault("exchange_trade_id", at)
@@ -357,7 +383,7 @@ class MarketFile:
         role = next((role for role in SIDES if role in plan.positions), None)
         if role is not None:
             has_gate_columns = self.source.header is None and plan.positions == _GATE_COLUMNS
-            is_gate = has_gate_columns or self._ticker.exchange in WITH_NUMBERED_SIDES
+            is_gate = has_gate_columns or facts_of(self._ticker.exchange).has_numbered_sides
             cells = (batch.columns[role] for batch in self._batches())
             converter.side_words = side_words(role, cells, buy, self._add_note, is_gate=is_gate)
         amounts = sample[plan.positions["amount"]]
@@ -457,6 +483,9 @@ class MarketFile:
             rows["order"] = pc.negate(rows["order"])
         if self._has_form:
             return pa.table(rows), batch
+        if self._number_base:
+            rows.setdefault("exchange_trade_id", rows["id"].cast(pa.string()))
+            rows["id"] = pc.add(rows["id"], self._number_base)
         columns = ROW_COLUMNS[self.plan.kind]
         count = len(rows["time"])
         if period := self._end_period:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import calendar
 import math
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from functools import reduce
 from typing import Any, Final
@@ -18,6 +18,7 @@ from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRowsError, listing
 from relay.files.cells.numbers import NUMBER
 from relay.files.source import BadCellError
+from relay.model.kinds.tick.matching import generated_numbers
 from relay.model.periods import DAY_NS, SECOND_NS, WEEK_SECONDS, format_period, origin_seconds
 from relay.model.times import format_ns
 
@@ -31,6 +32,7 @@ __all__ = [
     "clash_error",
     "clash_lines",
     "count_time_intervals",
+    "distinct_identified_trades",
     "grid_offsets",
     "is_mostly_on_grid",
     "off_grid_error",
@@ -230,6 +232,19 @@ def with_synthetic_ids(rows: pa.Table) -> pa.Table:
     The numbers are negative, which no exchange's are.
     """
     rows = rows.sort_by([("time", "ascending"), ("order", "ascending")])
-    steps = np.arange(len(rows))
-    numbers = np.maximum.accumulate(rows["time"].to_numpy() - steps) + steps - 2**62
+    numbers = generated_numbers(rows["time"].to_numpy())
+    return rows.set_column(rows.schema.get_field_index("id"), "id", pa.array(numbers))
+
+
+def distinct_identified_trades(files: Sequence[pa.Table]) -> pa.Table:
+    """Join files whose trades have only an ``exchange_trade_id``, given the oldest file first, and number the trades.
+
+    A row is a repeat only if its id, time and values all are. Files may be cut amid the trades of one timestamp.
+    """
+    rows = pa.concat_tables(one.sort_by([("time", "ascending"), ("order", "ascending")]) for one in files)
+    names = ["exchange_trade_id", "time", "price", "amount", "taker_buy"]
+    places = rows.select(names).append_column("place", pa.array(np.arange(len(rows))))
+    firsts = places.group_by(names, use_threads=False).aggregate([("place", "min")])["place_min"]
+    rows = rows.take(np.sort(firsts.to_numpy())).sort_by("time")
+    numbers = generated_numbers(rows["time"].to_numpy())
     return rows.set_column(rows.schema.get_field_index("id"), "id", pa.array(numbers))

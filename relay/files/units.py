@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
+from fractions import Fraction
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -14,25 +16,35 @@ from numpy.typing import NDArray
 from relay.errors import SettingsError
 from relay.files.cells.numbers import NUMBER, clean_text_cells
 from relay.files.columns import ColumnPlan
-from relay.files.contracts import has_amounts_in_contracts, has_contract_size
+from relay.files.contracts import has_amounts_in_contracts
 from relay.files.layouts import normalize_column_name
 from relay.model.contracts import BASE_UNIT
+from relay.model.exchanges import facts_of
 from relay.model.periods import DAY_NS
+from relay.model.scaled import plain_text
 from relay.model.tickers import Ticker
 from relay.model.venues import usual_unit
 
-__all__ = ["VolumeUnit", "is_all_zero"]
+__all__ = ["ListedContract", "VolumeUnit", "is_all_zero"]
 
 _Rows = dict[str, pa.Array]
 _UNIT_PATTERN = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)? ?(.*)", re.ASCII)
 _DOLLAR_LIKE = re.compile(r"USD.?|.{1,2}USD|DAI|EUR|GBP|CHF|CAD|AUD")
 _TURNOVER_MAX = 5e11
 """The highest plausible daily turnover in dollars: more than all exchanges have traded of one asset in a day."""
+_AMOUNTS_MIN = 5
 _BITCOIN_SUPPLY = 21e6
 _UNIT_ADVICE = (
     "pass --volume-unit quote, --volume-unit base, or a contract's size such as --volume-unit 100USD; "
     "bars can also be stored without it: --columns volume=none"
 )
+
+
+class ListedContract(NamedTuple):
+    """A contract's size in the market list, and the finest step of its amounts."""
+
+    size: Decimal
+    amount_step: Decimal
 
 
 class VolumeUnit:
@@ -41,6 +53,7 @@ class VolumeUnit:
     Args:
         stated: the text of ``--volume-unit``.
         is_yahoo: the file's preamble is that of Yahoo Finance.
+        listed: what the market list says of the contract. Without it, a file of contracts may need ``stated``.
     """
 
     def __init__(
@@ -52,7 +65,9 @@ class VolumeUnit:
         note: Callable[[str], None],
         *,
         is_yahoo: bool,
+        listed: ListedContract | None = None,
     ) -> None:
+        self._listed = None if stated else listed
         self._plan = plan
         self._ticker = ticker
         self._note = note
@@ -103,9 +118,12 @@ class VolumeUnit:
         """Keep the amounts in contracts, as these markets' feeds do. The contract size gives the quote amount."""
         role = self._role
         ticker = self._ticker
-        is_sized = has_contract_size(self._ticker)
-        if is_sized and not self._stated and f"quote_{role}" in rows:
-            return rows
+        is_sized = facts_of(ticker.exchange).has_contract_sizes
+        if is_sized and not self._stated:
+            if f"quote_{role}" in rows:
+                return rows
+            if self._listed is not None:
+                return self._with_quote_amounts(rows, self._listed.size)
         usual_size = (usual_unit(ticker) or BASE_UNIT).size
         contract_size = self._size if self._stated else usual_size
         is_fitting = self._stated[:1].isdigit() if is_sized else contract_size == usual_size
@@ -124,6 +142,45 @@ class VolumeUnit:
                 f"{ticker.base}. Pass --volume-unit {option} if it is {unit}; bars can also be stored without it: "
                 "--columns volume=none"
             )
+        return self._with_quote_amounts(rows, contract_size)
+
+    def check_listed_size(self, rows: _Rows) -> None:
+        """Check that a file's first rows count contracts of the listed size, and not coins.
+
+        Raises:
+            SettingsError: they seem to count coins.
+        """
+        role = self._role
+        ticker = self._ticker
+        if self._listed is None or role not in rows or self._plan.is_export:
+            return
+        size, step = self._listed
+        unit = plain_text(size) + (ticker.quote if self._is_inverse else ticker.base)
+        if self._seem_coins(rows, size, step):
+            raise SettingsError(
+                f"expected the {role} of {ticker} in contracts of {unit}, as the exchange sends it, found values that "
+                f"fit {ticker.base}; convert them to contracts, or pass --volume-unit {unit} if they are contracts"
+            )
+        self._note(f"the {role} is read in contracts of {unit}, as the market list says; --volume-unit changes that")
+
+    def _seem_coins(self, rows: _Rows, size: Decimal, step: Decimal) -> bool:
+        quote = f"quote_{self._role}"
+        if size == 1 and not self._is_inverse:
+            return False
+        if quote in rows:
+            prices = _to_float_array(rows["close" if self._role == "volume" else "price"])
+            values = _to_float_array(rows[self._role]) * prices
+            stated = _to_float_array(rows[quote])
+            return bool(2 * ((stated > values * 0.7) & (stated < values * 1.4)).sum() > (stated > 0).sum())
+        amounts = {Fraction(one) for one in rows[self._role].to_pylist() if one}
+        if 2 * sum(bool(one % Fraction(step)) for one in amounts) > len(amounts):
+            return True
+        # Coins are whole multiples of a large contract, which many different counts of contracts are not.
+        is_large = size > 1 and not self._is_inverse and len(amounts) >= _AMOUNTS_MIN
+        return is_large and not any(one % Fraction(size * step) for one in amounts)
+
+    def _with_quote_amounts(self, rows: _Rows, contract_size: Decimal) -> _Rows:
+        role = self._role
         sized = _to_stored_decimal(pc.multiply(_to_decimal256(rows[role]), contract_size))
         if self._is_inverse:
             return rows | {f"quote_{role}": sized}

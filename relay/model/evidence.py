@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 __all__ = [
+    "COUNTED_NUMBERS",
     "LOCAL_NUMBERS",
     "REACH_NS",
     "WITNESSED",
@@ -36,6 +37,11 @@ __all__ = [
 
 LOCAL_NUMBERS = range(10**15, 10**16)
 """Ids that a feed gives to trades without consecutive ones. They start at a time in microseconds."""
+COUNTED_NUMBERS = range(10**15, 10**15 + 10**14)
+"""The local numbers of imported trades whose ids rise by one: the start of this range plus the id.
+
+As times they lie before 2005, so no feed gives them.
+"""
 
 REACH_NS = 32 * DAY_NS
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""

@@ -6,11 +6,12 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from relay.model.exchanges import EXCHANGES
 from relay.model.kinds.registry import KINDS
 
 __all__ = ["FEEDS_MAX", "RecordedFeeds", "limit_warnings"]
 
-FEEDS_MAX = {"HYPERLIQUID": 1_000}
+FEEDS_MAX = {exchange: facts.feeds_max for exchange, facts in EXCHANGES.items() if facts.feeds_max}
 _FEEDS_PER_CONNECTION = 200
 """The default number of feeds on one connection. They are subscribed twice while the connection is replaced."""
 

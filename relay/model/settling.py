@@ -5,8 +5,10 @@ No exchange documents an upper bound. ``docs/decisions/0026-settling-time.md`` g
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
+
+from relay.model.exchanges import facts_of
 
 __all__ = ["NO_SETTLING", "SLOWEST_SETTLING", "SettlingTimes", "default_settling"]
 
@@ -20,7 +22,6 @@ class SettlingTimes:
 
 
 NO_SETTLING: Final = SettlingTimes(0, 0)
-_DEFAULTS: Final = {"BINANCE": SettlingTimes(300, 60), "KRAKEN": SettlingTimes(300, 60)}
 SLOWEST_SETTLING: Final = SettlingTimes(600, 60)
 """The default for an exchange about which nothing is known."""
 
@@ -30,4 +31,5 @@ def default_settling(exchange: str) -> SettlingTimes:
 
     These are imported bars and bars stored in table format 1.
     """
-    return _DEFAULTS.get(exchange, SLOWEST_SETTLING)
+    seconds = facts_of(exchange).bars_settling_seconds
+    return SLOWEST_SETTLING if seconds is None else replace(SLOWEST_SETTLING, bars_seconds=seconds)

@@ -27,6 +27,7 @@ from relay.files.series import SeriesOptions, SeriesReader
 from relay.files.source import NoRowsError
 from relay.files.staging import CHUNK_BYTES, Staging
 from relay.files.trade_values import cut_to_milliseconds, with_quote_amounts
+from relay.files.units import ListedContract
 from relay.model.kinds.registry import BOOK, KINDS, TICK
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, union
@@ -99,8 +100,8 @@ class ImportStager:
         """The staged series, sorted by ticker and kind."""
         return [self._series[key] for key in sorted(self._series)]
 
-    def read(self, request: ImportRequest) -> None:
-        """Read all files.
+    def read(self, request: ImportRequest, contract: ListedContract | None = None) -> None:
+        """Read all files. ``contract`` is what the market list says of the request's ticker.
 
         Raises:
             SettingsError: a file cannot be read, none has a row, or an option does not apply.
@@ -109,7 +110,7 @@ class ImportStager:
             self.warnings += check_options(request, set(), "captures", was_ignored=True)
             read_captures(self.each_capture(request.paths), request.capture, self)
         else:
-            self._read_tables(request, request.ticker)
+            self._read_tables(request, request.ticker, contract)
         if not self._series:
             found = "; ".join(f"{name}: {count}" for counts in self.counts.values() for name, count in counts.items())
             detail = f" ({found})" if found else ""
@@ -211,7 +212,7 @@ class ImportStager:
             self._series[ticker, kind] = StagedSeries(ticker, kind, staging)
         return self._series[ticker, kind]
 
-    def _read_tables(self, request: ImportRequest, ticker: Ticker) -> None:
+    def _read_tables(self, request: ImportRequest, ticker: Ticker, contract: ListedContract | None) -> None:
         """Read tabular and book files. Continue after a file with bad rows, so that one error lists them all."""
         refusals: list[str] = []
         empty: list[NoRowsError] = []
@@ -224,7 +225,7 @@ class ImportStager:
                 self._stage_book_file(path, request, ticker)
                 continue
             try:
-                file = MarketFile(path, ticker, request.options, skip_bad_rows=request.skip_bad_rows)
+                file = MarketFile(path, ticker, request.options, skip_bad_rows=request.skip_bad_rows, contract=contract)
                 effective |= applicable_options(file.plan, file.source.container)
                 was_read_before &= file.plan.form is None or file.plan.layout.startswith("tardis")
                 self._stage_table(file, request, ticker)

@@ -28,7 +28,7 @@ from relay.tables.store.extents import EQUAL, NEW, REPLACING, Extent, check_cont
 from relay.tables.store.pending import PendingWrite
 from relay.tables.store.write import Policy
 from spark_jobs.imports.intake import ImportStager, StagedSeries
-from spark_jobs.imports.plausibility import check_plausible
+from spark_jobs.imports.plausibility import check_plausible, listed_contract
 from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport
 from spark_jobs.imports.request import ImportRequest, file_name
 from spark_jobs.imports.runners import ChunkRunner, run_in_process
@@ -57,7 +57,7 @@ def import_files(
         SettingsError: a file cannot be read, or contradicts another file or the table. Nothing is stored then.
     """
     with closing(ImportStager(None if tables is None else BulkWriter(tables))) as intake:
-        intake.read(request)
+        intake.read(request, listed_contract(request.ticker, known or tables))
         files = [file for one in intake.series for file in one.files]
         intake.warnings += check_plausible(files, request, known or tables)
         run = runner_for(sum(one.staging.rows for one in intake.series))

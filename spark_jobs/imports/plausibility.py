@@ -17,12 +17,16 @@ import numpy as np
 import pyarrow as pa
 
 from relay.errors import RelayError, SettingsError
+from relay.files.units import ListedContract
+from relay.model.contracts import AmountUnit
+from relay.model.exchanges import facts_of
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, QUOTE, TICK
 from relay.model.lives import unlisted_periods
 from relay.model.periods import HOUR_NS, SECOND_NS
 from relay.model.ranges import Range, intersect
 from relay.model.scaled import plain_text
+from relay.model.tickers import Ticker
 from relay.model.times import format_ns
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
@@ -31,7 +35,7 @@ from spark_jobs.imports.report import FileReport
 from spark_jobs.imports.request import ImportRequest
 from spark_jobs.imports.samples import SampledRow, price_of, snapshot_rows_only
 
-__all__ = ["check_plausible"]
+__all__ = ["check_plausible", "listed_contract"]
 
 _ROWS_MIN = 10
 """An implausible file with fewer rows than this causes a warning instead of an error."""
@@ -94,6 +98,24 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
     if refusals and not request.accept_doubts:
         raise SettingsError("\n".join(refusals) + ". If the file is right, pass --accept-doubts. Nothing was stored")
     return warnings + [f"{path}: {anomaly.text}" for path, anomaly in anomalies]
+
+
+def listed_contract(ticker: Ticker | None, tables: TableSettings | None) -> ListedContract | None:
+    """Return the size and step of a contract whose size is its own, if the stored market lists agree on one size."""
+    if ticker is None or tables is None or not (ticker.settle and facts_of(ticker.exchange).has_contract_sizes):
+        return None
+    if FolderSource.of(tables).simulates(str(ticker)):
+        return None
+    try:
+        with closing(open_tables(tables)) as lake:
+            states = [*lake.market_changes(str(ticker)), *lake.markets(ticker=str(ticker))[0]]
+    except RelayError:
+        # The import then asks for the size, and check_plausible reports that the tables are unreadable.
+        return None
+    sizes = {AmountUnit.of(state).size for state in states}
+    if len(sizes) != 1:
+        return None
+    return ListedContract(sizes.pop(), min(Decimal(state.amount_increment or 0) or Decimal(1) for state in states))
 
 
 def _anomalies_between(files: Sequence[FileReport]) -> Iterator[tuple[str, _Anomaly]]:

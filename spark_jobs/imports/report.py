@@ -41,7 +41,7 @@ _SHOWN_IF_SET = {
 }
 _OUTCOME_TEXTS = {NEW: "added", EQUAL: "already stored", REPLACING: "stored in place of other rows"}
 _ABSENT_COLUMN_NOTES = {
-    "id": "trades have no id and get negative numbers derived from their times",
+    "id": "trades have no consecutive ids and get negative numbers derived from their times",
     "taker_buy": "trades without a side are stored with taker_buy null; --columns names a side column",
 }
 
@@ -257,8 +257,8 @@ class ImportReport:
             )
         elif self.is_unproved:
             lines.append(
-                "the trades have no ids, so nothing proves that none is missing and their time counts as not covered; "
-                "if each file has every trade from its first to its last, pass --complete"
+                "the trades have no ids that count up, so nothing proves that none is missing and their time counts as "
+                "not covered; if each file has every trade from its first to its last, pass --complete"
             )
         if self.simulated:
             lines.append(self.simulated.line(self.ticker))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from relay.model.evidence import Span
+from relay.model.evidence import COUNTED_NUMBERS, Span
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.registry import TICK
 from relay.model.ranges import Range, subtract_all
@@ -32,7 +32,7 @@ def import_spans(
     if report.period_seconds:
         return []
     if kind is None:
-        spans = _trade_spans(report.files, results, is_complete=is_complete)
+        spans = _trade_spans(report, results, is_complete=is_complete)
     elif report.counts[ADDED] or report.counts[REPLACED] or is_complete:
         unsettled = [span for result in results for span in result.pending.unsettled]
         spans = [one for file in report.files for one in _spans_of(file, unsettled, has_feed=not kind.no_feed)]
@@ -42,7 +42,7 @@ def import_spans(
 
 
 def _trade_spans(
-    files: Sequence[FileReport], results: Sequence[ChunkResult], *, is_complete: bool
+    report: ImportReport, results: Sequence[ChunkResult], *, is_complete: bool
 ) -> list[tuple[FileReport, Span]]:
     """Return the spans that files of trades prove.
 
@@ -50,11 +50,14 @@ def _trade_spans(
     Without ids, a hole cannot be detected, so only the user or a capture can declare a file complete.
     """
     ids = [number for result in results for number in result.edge_ids]
-    files = [one for one in files if one.rows]
+    files = [one for one in report.files if one.rows]
     if ids and has_ids(results):
         first = min(files, key=lambda one: one.first_ns)
         last = max(files, key=lambda one: one.last_ns)
         spans = [(first, Span(first.whole.start_ns, last.whole.end_ns, min(ids), max(ids)))]
+        if min(ids) in COUNTED_NUMBERS and not report.gap_count:
+            # The numbers do not continue those of a feed, so only a span proves the time between their runs.
+            spans.append((first, Span(first.whole.start_ns, last.whole.end_ns)))
     else:
         spans = [(file, Span(file.first_ns, file.last_ns + 1)) for file in files if is_complete]
         spans += [(file, Span(one.start_ns, one.end_ns)) for file in files for one in file.proved]

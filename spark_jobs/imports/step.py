@@ -17,6 +17,7 @@ from relay.files.rows import (
     UNFINISHED,
     clash_error,
     clash_lines,
+    distinct_identified_trades,
     grid_offsets,
     unique_bars,
     unique_trades,
@@ -118,15 +119,27 @@ def _build_file_batch(
         kind = KINDS[parameters.kind]
         parts = {source: rows.cast(kind.storage.columns) for source, rows in parts.items()}
         return FileRunBatch(parameters.view, parts, kind, result.span, parameters.proved, parameters.extents)
+    if parameters.kind == "trades":
+        return _ticks(parameters, _numbered_trades(parameters, parts, result), result)
     rows = pa.concat_tables(parts.values())
     if parameters.kind == "bars":
         return _bars(parameters, rows, result)
-    if parameters.kind != "trades":
-        return _build_time_keyed_batch(parameters, rows, result)
-    has_ids = {pc.min(one["id"]).as_py() >= 0 for one in parts.values() if len(one)}
+    return _build_time_keyed_batch(parameters, rows, result)
+
+
+def _numbered_trades(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> pa.Table:
+    """Join the trades of a chunk's files, and generate numbers for those that have none."""
+    sources = sorted(parts, key=lambda source: (parameters.inputs[source].first_ns, source))
+    files = [parts[source] for source in sources]
+    if all(one["id"].null_count == len(one) and not one["exchange_trade_id"].null_count for one in files):
+        rows = distinct_identified_trades(files)
+        result.skipped[DUPLICATES] += sum(map(len, files)) - len(rows)
+        return rows
+    files = [with_synthetic_ids(one) if one["id"].null_count else one for one in parts.values()]
+    has_ids = {pc.min(one["id"]).as_py() >= 0 for one in files if len(one)}
     if len(has_ids) > 1:
         raise SettingsError("expected ids in all files of one time or in none; import them one by one")
-    return _ticks(parameters, rows, result)
+    return pa.concat_tables(files)
 
 
 def _with_file_name(parameters: ImportParameters, source: int, rows: pa.Table, key: str) -> pa.Table:
@@ -140,8 +153,6 @@ def _with_file_name(parameters: ImportParameters, source: int, rows: pa.Table, k
         is_young = pc.greater(rows["time"], file.settled_ns - parameters.period_seconds * SECOND_NS)
         at = rows.schema.get_field_index("is_unfinished")
         rows = rows.set_column(at, "is_unfinished", pc.or_(rows["is_unfinished"], is_young))
-    elif rows["id"].null_count:
-        rows = with_synthetic_ids(rows)
     return rows.append_column("imported_from", names)
 
 
@@ -150,7 +161,7 @@ def _count_skipped(
 ) -> None:
     if len(clashes) and not parameters.skip_bad_rows:
         raise clash_error(clashes, len(unique))
-    result.skipped[DUPLICATES] = len(rows) - len(unique) - len(clashes)
+    result.skipped[DUPLICATES] += len(rows) - len(unique) - len(clashes)
     result.skipped[BAD_ROWS] = len(clashes)
     result.bad_rows = clash_lines(clashes)
 

@@ -1,7 +1,7 @@
 """The same data give rows with equal values, and prove the same time, by whichever route they arrive.
 
 The routes are a feed, its raw messages, a capture of the same traffic, a fetch from the API, a fetch from the archive,
-and an import of the archive's files. A new adapter or kind is tested by registering.
+an import of the archive's files, and an import of a table of trades. A new adapter or kind is tested by registering.
 """
 
 import asyncio
@@ -13,12 +13,16 @@ import pytest
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.simulation import archive_files
 from ingestors.simulation.stand_in import stand_ins
+from relay.files.options import ReadOptions
 from relay.model.books.withdrawals import is_update
+from relay.model.exchanges import EXCHANGES, facts_of
 from relay.model.kinds.form import own_columns
 from relay.model.kinds.registry import KINDS
+from relay.model.kinds.tick.matching import is_local
 from relay.model.ranges import Range, intersect
-from relay.model.scaled import from_scaled
+from relay.model.scaled import from_scaled, plain_text
 from relay.model.tickers import parse_ticker
+from relay.model.venues import has_local_numbers, sends_no_time, usual_unit
 from relay.tables.rows.merge import BAR_NUMBERS
 from relay.tables.store.bulk import BulkWriter
 from spark_jobs.imports.job import ImportRequest, run_import
@@ -166,6 +170,56 @@ def test_every_route_gives_the_rows_of_the_feed_and_proves_its_time(routes, api,
                 kind,
                 route,
             )
+    check_facts(routes, ticker, kinds)
+    check_download(routes, api, ticker)
+
+
+def test_the_markets_of_these_tests_include_every_registered_exchange_and_each_of_its_segments():
+    tested = {(parse_ticker(ticker).exchange, segment_of(ticker)) for _, ticker in markets()}
+    assert {exchange for exchange, _ in tested} == set(EXCHANGES)
+    declared = {(exchange, name) for exchange in EXCHANGES for name in definition_of(exchange).declarations}
+    assert declared <= tested
+
+
+def check_facts(routes, ticker, kinds):
+    """What imports assume of a market is what its adapter does."""
+    market = parse_ticker(ticker)
+    trades = routes.rows("feed", ticker, "tick", COMPARED)
+    assert is_local(trades["trade_number"].to_numpy()).all() == has_local_numbers(ticker)
+    for kind in {"quote", "derivative"}.intersection(kinds):
+        rows = routes.rows("feed", ticker, kind, COMPARED)
+        assert rows["time_ns"].equals(rows["received_ns"]) or not sends_no_time(market, kind), kind
+    if "derivative" in kinds and not market.settle.count("-"):
+        intervals = routes.rows("feed", ticker, "derivative", COMPARED)["funding_interval_seconds"]
+        assert (intervals.null_count < len(intervals)) == facts_of(ticker).states_funding_interval
+
+
+def check_download(routes, api, ticker):
+    """A table with the ids, prices and amounts that the exchange has sent gives the rows of its messages."""
+    market = parse_ticker(ticker)
+    sent = routes.rows("capture", ticker, "tick", COMPARED).to_pylist()
+    lines = ["trade_id,timestamp,price,size,side"]
+    for row in sent:
+        trade_id = (row["exchange_trade_id"] or "") if has_local_numbers(ticker) else row["trade_number"]
+        side = "buy" if row["taker_buy"] else "sell"
+        lines.append(f"{trade_id},{row['time_ns']},{row['price']:f},{row['amount']:f},{side}")
+    path = routes.folder / "download.csv"
+    path.write_text("\n".join(lines))
+    unit = ""
+    if market.settle and usual_unit(market) is None:
+        is_inverse = market.settle_asset == market.base
+        size = sent[0]["quote_amount"] / sent[0]["amount"] / (1 if is_inverse else sent[0]["price"])
+        unit = plain_text(size) + (market.quote if is_inverse else market.base)
+    # The side of Coinbase's own files is the maker's, and Deribit's have another id beside the feed's number.
+    columns = "side=side" if has_local_numbers(ticker) else "side=side,id=trade_id"
+    request = ImportRequest([path], market, ReadOptions(volume_unit=unit, columns=columns), complete=True)
+    run_import(request, routes.lakes["download"].settings.tables())
+    names = ["time_ns", "price", "amount", "quote_amount", "taker_buy"]
+    names.append("exchange_trade_id" if has_local_numbers(ticker) else "trade_number")
+    live, found = (routes.rows(route, ticker, "tick", COMPARED).select(names) for route in ("feed", "download"))
+    assert found.to_pydict() == live.to_pydict(), api
+    whole = Range(sent[0]["time_ns"], sent[-1]["time_ns"] + 1)
+    assert proved(routes, "download", ticker, "tick", COMPARED) == [whole]
 
 
 def check_values(api, market, kind, route, live, found):

@@ -7,17 +7,13 @@ from relay.config.exchanges import registered_exchanges
 from tests.tidy.test_tidy import name_of, product
 
 EXEMPT = {
-    "the registry": ("relay/model/exchanges.py", "relay/config/exchanges.py"),
+    "the registry": ("relay/model/exchanges.py", "relay/model/exchange_symbols.py", "relay/config/exchanges.py"),
     "file layouts": tuple(
-        f"relay/files/{name}.py"
-        for name in ("layouts", "columns", "formats/documents", "contracts", "books", "book_messages")
+        f"relay/files/{name}.py" for name in ("layouts", "columns", "formats/documents", "contracts", "book_messages")
     ),
-    "Tardis's names": ("relay/model/venues.py",),
     "NautilusTrader's names": ("relay_client/export/nautilus.py",),
     "defaults": (
         "relay/model/tickers.py",
-        "relay/model/settling.py",
-        "relay/model/feed_limits.py",
         "ingestors/simulation/limits.py",
         "ingestors/simulation/socket_values.py",
     ),
@@ -68,3 +64,22 @@ def test_no_exchange_is_named_outside_its_folder():
         and not name_of(path).startswith(package.replace(".", "/"))
     ]
     assert found == []
+
+
+def listed_exchanges(source):
+    """Yield the exchanges that each tuple, list, set or dictionary of the code names, if they are several."""
+    known = set(registered_exchanges())
+    for node in ast.walk(ast.parse(source)):
+        items = node.keys if isinstance(node, ast.Dict) else getattr(node, "elts", ())
+        texts = (one.value for item in items if item for one in ast.walk(item) if isinstance(one, ast.Constant))
+        named = known & {text.upper() for text in texts if isinstance(text, str)}
+        if len(named) > 1:
+            yield sorted(named)
+
+
+def test_only_the_facts_list_exchanges_even_among_the_modules_that_may_name_one():
+    assert list(listed_exchanges('a = {("OKX", 1): 1, ("gate", 2): 2}; b = ("OKX", "spot")')) == [["GATE", "OKX"]]
+    listing = {name_of(path) for path in product() if any(listed_exchanges(path.read_text()))}
+    # The default of the setting `exchanges` is a choice, and the patch of ccxt lists the habits of ccxt's own classes.
+    others = ("relay/model/tickers.py", *EXEMPT["ccxt's ids"], *EXEMPT["aliases"])
+    assert [name for name in listing if not name.endswith(others)] == ["relay/model/exchanges.py"]

@@ -28,9 +28,11 @@ __all__ = [
     "TIME_STEP_NS",
     "MatchKey",
     "Matching",
+    "Pairing",
     "by_time_and",
     "every_row",
     "matching_of",
+    "with_occurrence_index",
 ]
 
 TIME_STEP_NS = 10**6
@@ -71,12 +73,75 @@ class Matching:
         near_ns: how far from a row's time its counterpart is looked for.
         is_exhaustive: returns a mask of the rows that must already be stored if their time is complete. None if another
             source may have more rows: finer samples, or other updates of a state.
+        pair: pairs rows before ``keys`` are tried, by rules that one key for each row cannot express.
     """
 
     keys: tuple[MatchKey, ...]
     values: tuple[str, ...]
     near_ns: int = DISORDER_NS
     is_exhaustive: Callable[[pa.Table], Any] | None = None
+    pair: Callable[[Pairing], None] | None = None
+
+
+class Pairing:
+    """The pairs that have been found between offered and stored rows of one ticker.
+
+    Attributes:
+        stored_index: for each offered row the index of the stored one, or -1.
+        is_offered: which stored rows match an offered row.
+        theirs, ours: the indexes of the offered and of the stored rows that are still unpaired.
+        is_by_id: ids have decided, so an unpaired row is certainly a different row.
+    """
+
+    def __init__(self, offered: pa.Table, stored: pa.Table, among: Any = None) -> None:
+        self.offered = offered
+        self.stored = stored
+        self.stored_index = np.full(len(offered), -1)
+        self.is_offered = np.zeros(len(stored), bool)
+        self.theirs = np.arange(len(offered))
+        self.ours = np.arange(len(stored)) if among is None else np.flatnonzero(among)
+        self.is_by_id = False
+
+    @property
+    def is_open(self) -> bool:
+        """Whether both sides have unpaired rows."""
+        return bool(len(self.theirs) and len(self.ours))
+
+    def add(self, theirs: Any, ours: Any) -> None:
+        """Pair the rows at two aligned arrays of indexes."""
+        self.stored_index[theirs] = ours
+        self.is_offered[ours] = True
+        self.theirs = self.theirs[self.stored_index[self.theirs] < 0]
+        self.ours = self.ours[~self.is_offered[self.ours]]
+
+    def by_key(self, key: MatchKey) -> None:
+        """Pair the unpaired rows that have equal keys, unless a side lacks the key."""
+        if self.is_by_id or not self.is_open:
+            return
+        their_keys = _keys_at(key, self.offered, self.theirs)
+        our_keys = None if their_keys is None else _keys_at(key, self.stored, self.ours)
+        if our_keys is None:
+            return
+        places = pc.index_in(their_keys, our_keys).fill_null(-1).to_numpy()
+        self.is_offered[self.ours] = pc.is_in(our_keys, their_keys)
+        self.add(self.theirs[places >= 0], self.ours[places[places >= 0]])
+        self.is_by_id = key.is_id
+
+
+def with_occurrence_index(texts: pa.Array) -> pa.Array:
+    """Append to each key how often it has occurred before."""
+    codes = texts.dictionary_encode().indices.to_numpy()
+    order = np.argsort(codes, kind="stable")
+    ranks = np.empty(len(codes), np.int64)
+    ranks[order] = np.arange(len(codes)) - codes[order].searchsorted(codes[order])
+    return pc.binary_join_element_wise(texts, pa.array(ranks).cast(pa.string()), "#")
+
+
+def _keys_at(key: MatchKey, rows: pa.Table, places: Any) -> pa.Array | None:
+    found = key.of(rows if len(places) == len(rows) else rows.take(places))
+    if found is None:
+        return None
+    return found.combine_chunks() if key.is_unique else with_occurrence_index(found.combine_chunks())
 
 
 def by_time_and(*names: str) -> MatchKey:

@@ -12,7 +12,14 @@ import pyarrow.compute as pc
 from relay.model.books.withdrawals import is_update
 from relay.model.kinds.form import own_columns
 from relay.model.kinds.kind import Kind
-from relay.model.kinds.matching import DISORDER_NS, TIME_STEP_NS, MatchKey, by_time_and, matching_of
+from relay.model.kinds.matching import (
+    DISORDER_NS,
+    TIME_STEP_NS,
+    Pairing,
+    by_time_and,
+    matching_of,
+    with_occurrence_index,
+)
 from relay.model.kinds.registry import BOOK, TICK
 from relay.model.kinds.tick.matching import has_exchange_ids
 from relay.model.periods import SECOND_NS
@@ -64,32 +71,21 @@ def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table, *, among: Any = 
     Args:
         among: a mask of the only stored rows that may match.
     """
-    stored_index = np.full(len(offered), -1)
-    is_offered = np.zeros(len(stored), bool)
-    theirs = np.arange(len(offered))
-    ours = np.arange(len(stored)) if among is None else np.flatnonzero(among)
-    is_by_id = False
-    for key in matching_of(kind).keys:
-        if is_by_id or not len(theirs) or not len(ours):
-            break
-        their_keys = _match_keys(key, offered, theirs)
-        our_keys = None if their_keys is None else _match_keys(key, stored, ours)
-        if our_keys is None:
-            continue
-        places = pc.index_in(their_keys, our_keys).fill_null(-1).to_numpy()
-        stored_index[theirs[places >= 0]] = ours[places[places >= 0]]
-        is_offered[ours] = pc.is_in(our_keys, their_keys)
-        is_by_id = key.is_id
-        theirs = theirs[places < 0]
-        ours = ours[~is_offered[ours]]
+    matching = matching_of(kind)
+    pairing = Pairing(offered, stored, among)
+    if matching.pair is not None:
+        matching.pair(pairing)
+    for key in matching.keys:
+        pairing.by_key(key)
+    stored_index = pairing.stored_index
     differs = np.zeros(len(offered), bool)
     paired = np.flatnonzero(stored_index >= 0)
     if len(paired):
-        values = list(matching_of(kind).values)
+        values = list(matching.values)
         differs[paired] = differing(
             kind, offered.select(values).take(paired), stored.select(values).take(stored_index[paired])
         )
-    return Matches(stored_index, differs, is_offered, is_by_id)
+    return Matches(stored_index, differs, pairing.is_offered, pairing.is_by_id)
 
 
 def differing(kind: Kind, rows: pa.Table, others: pa.Table) -> Any:
@@ -205,7 +201,7 @@ def rows_without_equal(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple
 def _trade_content_keys(trades: pa.Table) -> pa.Array:
     names = matching_of(TICK).values
     columns = pa.schema(map(TICK.storage.columns.field, ("time_ns", *names)))
-    return _with_occurrence_index(by_time_and(*names).of(trades.select(columns.names).cast(columns)).combine_chunks())
+    return with_occurrence_index(by_time_and(*names).of(trades.select(columns.names).cast(columns)).combine_chunks())
 
 
 def _compared_rows(kind: Kind, rows: pa.Table) -> pa.Table:
@@ -236,22 +232,6 @@ def _content_keys(kind: Kind, rows: pa.Table) -> pa.Array:
         else:
             texts.append(rows[column.name].cast(pa.string()))
     return pc.binary_join_element_wise(*texts, " ", null_handling="replace").combine_chunks()
-
-
-def _match_keys(key: MatchKey, rows: pa.Table, places: Any) -> pa.Array | None:
-    found = key.of(rows if len(places) == len(rows) else rows.take(places))
-    if found is None:
-        return None
-    return found.combine_chunks() if key.is_unique else _with_occurrence_index(found.combine_chunks())
-
-
-def _with_occurrence_index(texts: pa.Array) -> pa.Array:
-    """Append to each key how often it has occurred before."""
-    codes = texts.dictionary_encode().indices.to_numpy()
-    order = np.argsort(codes, kind="stable")
-    ranks = np.empty(len(codes), np.int64)
-    ranks[order] = np.arange(len(codes)) - codes[order].searchsorted(codes[order])
-    return pc.binary_join_element_wise(texts, pa.array(ranks).cast(pa.string()), "#")
 
 
 def _time_step_ns(trades: pa.Table) -> int:

@@ -145,6 +145,7 @@ class CopyBatch:
         proved: the parts of that range in which our tables are known to be complete.
         missing: the parts that may be filled.
         on_disagreement: is called with the count, first time and description of rows on which the two sides differ.
+        deleted: the deleted time in and near that range.
     """
 
     table: SeriesView
@@ -155,6 +156,7 @@ class CopyBatch:
     proved: Sequence[Range]
     missing: Sequence[Range]
     on_disagreement: Callable[[int, int, str], None]
+    deleted: Sequence[Range] = ()
 
     @property
     def shared(self) -> list[Range]:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
 
+from relay.errors import SettingsError
 from relay.model.books.fill import runs_within
 from relay.model.books.stored import ReadPage
 from relay.model.evidence import Run, find_consecutive_runs, joined
@@ -16,7 +18,7 @@ from relay.model.ranges import Range
 from relay.tables.read.missing import missing, read_evidence
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["RunNumberAllocator", "book_holes", "book_runs_for_holes"]
+__all__ = ["RunNumberAllocator", "book_holes", "book_runs_for_holes", "with_free_numbers"]
 
 
 _NEAR_NS = SECOND_NS
@@ -65,6 +67,40 @@ class RunNumberAllocator:
         choices = [wanted, *(high + 2 for _, high in taken), *(low - count - 1 for low, _ in taken)]
         free = (one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
         return min(free, key=lambda one: abs(one - wanted))
+
+
+def with_free_numbers(new: pa.Table, used: Any, is_taken: Any, starts_ns: Sequence[int]) -> pa.Table:
+    """Change generated numbers that stored trades already use, as when two files share one timestamp's trades.
+
+    If the file begins at the shared timestamp, its trades there come after the stored ones. Otherwise they come before.
+
+    Raises:
+        SettingsError: another installation assigned the numbers. They are evidence, so they cannot be changed.
+    """
+    numbers = new["trade_number"].to_numpy().copy()
+    clashing = np.flatnonzero(is_taken & np.isin(numbers, used))
+    if not len(clashing):
+        return new
+    if numbers[clashing[-1]] >= 0:
+        raise SettingsError(
+            f"expected the number {numbers[clashing[-1]]} to be the stored trade's, found it on another trade; "
+            "pass --fill, which gives the file's trades new numbers"
+        )
+    times_ns = new["time_ns"].to_numpy()
+    is_moved = is_taken & np.isin(times_ns, times_ns[clashing])
+    occupied = {*used.tolist(), *numbers[is_taken & ~is_moved].tolist()}
+    for time_ns in np.unique(times_ns[clashing]).tolist():
+        moment = np.flatnonzero(times_ns == time_ns)
+        free = int(numbers[moment[0]])
+        if time_ns not in starts_ns:
+            free -= int(np.logical_and.accumulate(is_taken[moment]).sum())
+        for at in moment[is_taken[moment]].tolist():
+            while free in occupied:
+                free += 1
+            occupied.add(free)
+            numbers[at] = free
+    place = new.schema.get_field_index("trade_number")
+    return new.set_column(place, new.schema.field(place), pa.array(numbers))
 
 
 def book_holes(stored: SeriesSnapshot, ticker: str, wanted: Iterable[Range]) -> list[Range]:

@@ -15,6 +15,7 @@ from pathlib import Path
 from relay.errors import RetryableError, SettingsError
 from relay.files.books import problem_counts
 from relay.files.reader import DUPLICATES
+from relay.model.kinds.matching import SAME_RECORD_NS
 from relay.model.kinds.registry import BOOK, KINDS
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range, intersect, subtract, subtract_all, union
@@ -158,7 +159,9 @@ class _Filler:
             view = self._writer.view(KINDS[offered.kind].storage.table, ticker)
             asked = FeedRange(ticker, offered.kind, within)
             [proved] = self._tables.proved_of([asked])
-        [deleted] = self._tables.deleted_of([asked])
+        # The last trade of a source with coarse times may have happened after its range.
+        widened = Range(within.start_ns, within.end_ns + SAME_RECORD_NS)
+        [deleted] = self._tables.deleted_of([asked._replace(within=widened)])
         missing = subtract(within, [*proved, *deleted])
         report = FillReport(name or first_file_in_range(offered, within), ticker, offered.kind, period)
         report.left = intersect(offered.inner, missing)
@@ -167,7 +170,7 @@ class _Filler:
         elif not period and not KINDS[offered.kind].no_feed:
             newest_ns = max([time.time_ns() - _IN_TRANSIT_NS, *(one.end_ns for one in proved)])
             missing = intersect(Range(0, newest_ns), missing)
-        return CopyBatch(view, source, offered, name, within, proved, missing, report.disagree), report
+        return CopyBatch(view, source, offered, name, within, proved, missing, report.disagree, deleted), report
 
     def _commit(self, batch: CopyBatch, pending: PendingWrite) -> bool:
         read = _conflict_ranges(batch.missing)

@@ -90,7 +90,7 @@ class Routes:
 
     def __init__(self, folder):
         self.folder = folder
-        self.lakes = {route: ArchiveLake(folder / route) for route in ROUTES}
+        self.lakes = {route: ArchiveLake(folder / route) for route in (*ROUTES, "download")}
         feed = self.lakes["feed"]
         self._sinks = [DrivenJob(lambda name=name: STREAMING_JOBS[name](feed.context())) for name in SINKS]
 

@@ -11,12 +11,13 @@ from typing import NamedTuple
 
 from relay.errors import PeerError, RetryableError
 from relay.model.assets import DOLLARS, asset_of, checked_asset, market_type_of
+from relay.model.exchanges import facts_of
 from relay.model.kinds.feeds import market_fault
 from relay.model.kinds.registry import DERIVATIVE, FUNDING, LIQUIDATION, QUOTE, TICK
 from relay.model.periods import DAY_NS, HOUR_SECONDS, align_down_ns
 from relay.model.ranges import Range
 from relay.model.tickers import parse_ticker
-from relay.model.venues import WITHOUT_FUNDING_INTERVAL, usual_unit
+from relay.model.venues import usual_unit
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.request_pb2 import SubmitHistoricalRequest
 from relay_client.common.flow import Flow
@@ -122,7 +123,7 @@ def request_unit_evidence(context: ClientContext, contract: str, timeout_s: floa
     requests = []
     if usual_unit(name) is None:
         requests.append(new_request(context, contract, Range(hour_ns - DAY_NS, hour_ns), period_seconds=HOUR_SECONDS))
-    if name.exchange in WITHOUT_FUNDING_INTERVAL:
+    if not facts_of(name.exchange).states_funding_interval:
         span = Range(hour_ns - DAY_NS, now_ns)
         requests.append(new_request(context, contract, span, type=SubmitHistoricalRequest.PAST, kind=FUNDING.name))
     for request in requests:

@@ -21,13 +21,13 @@ from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask, with_unit
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.fetch.engine.past_trades import TradeColumns, TradeIdRangeCursor, unnumbered_records
-from relay.files.contracts import has_contract_size
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.rows import ROW_COLUMNS, unique_trades
 from relay.files.source import OtherMarketError
 from relay.files.staging import Staging
 from relay.files.trade_values import cut_to_milliseconds
+from relay.model.exchanges import facts_of
 from relay.model.periods import MILLISECOND_NS
 from relay.model.ranges import Range, intersect
 from relay.model.scaled import INT64_MAX, plain_text
@@ -162,7 +162,7 @@ def _sorted_trades(path: Path, listing: Listing, span: Range | None = None) -> I
         ArchiveError, SettingsError: a row is bad, has no side, or lies outside the span.
     """
     unit = ""
-    if listing.ticker.settle and has_contract_size(listing.ticker):
+    if listing.ticker.settle and facts_of(listing.ticker.exchange).has_contract_sizes:
         asset = listing.ticker.quote if listing.unit.is_inverse else listing.ticker.base
         unit = plain_text(listing.unit.size) + asset
     options = ReadOptions(kind="tick", symbol=listing.exchange_id, volume_unit=unit)

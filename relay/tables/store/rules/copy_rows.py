@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
+from relay.model.exchanges import EXCHANGES
 from relay.model.id_series import SERIES_STEP, exchange_id, series_base, series_base_between
 from relay.model.kinds.kind import Kind
-from relay.model.kinds.matching import DISORDER_NS, SAME_RECORD_NS
+from relay.model.kinds.matching import DISORDER_NS, SAME_RECORD_NS, TIME_STEP_NS
 from relay.model.kinds.registry import TICK
-from relay.model.kinds.tick.matching import has_exchange_ids, is_local
-from relay.model.ranges import Range, union
+from relay.model.kinds.tick.matching import exchange_ids, generated_numbers, has_exchange_ids, is_local, time_steps_ns
+from relay.model.ranges import Range, subtract_all, union
 from relay.model.times import format_ns
+from relay.model.venues import has_local_numbers
 from relay.tables.read.matching import Matches, match_rows, range_indices
 from relay.tables.store.batches import CopyBatch
-from relay.tables.store.hole_fills import RunNumberAllocator
+from relay.tables.store.hole_fills import RunNumberAllocator, with_free_numbers
 from relay.tables.store.pending import IncompatibleRowsError
 from relay.tables.store.rules.id_restarts import neighbor_trades
 
@@ -71,20 +74,44 @@ class RowFill:
         near = Range(max(0, page.start_ns - SAME_RECORD_NS), page.end_ns + SAME_RECORD_NS)
         offered = self._source.read(self._ticker, near)
         stored = self._stored.read(self._ticker, near)
-        is_numbered = np.zeros(len(offered), bool)
         if self._kind is TICK and len(offered):
-            offered = self._renumber_to_stored_series(offered)
-            is_numbered = has_exchange_ids(offered[self._number].to_numpy())
+            offered = self._in_stored_numbering(offered)
         matches = match_rows(self._kind, offered, stored)
         times = offered["time_ns"].to_numpy()
-        is_in_page = range_indices([page], times) == 0
         holes = range_indices(self._batch.missing, times)
-        is_near_hole = (
-            is_numbered & (range_indices(self._widened, times) >= 0) & (range_indices(self._batch.proved, times) >= 0)
-        )
-        is_taken = is_in_page & ~matches.is_stored & ((holes >= 0) | is_near_hole)
+        is_lacking = (range_indices([page], times) == 0) & ~matches.is_stored
+        is_taken = is_lacking & (holes >= 0)
+        if self._kind is TICK and len(offered):
+            is_taken = self._trades_of_holes(offered, matches, is_lacking)
+            offered = _with_unproving_numbers(offered, is_taken & (holes < 0))
+            offered = self._with_unused_numbers(offered, stored, is_taken, holes)
         self._count_disagreements(page, times, stored["time_ns"].to_numpy(), matches, is_taken)
         return self._renumber_taken_rows(offered, holes, is_taken)
+
+    def _trades_of_holes(self, offered: pa.Table, matches: Matches, is_lacking: Any) -> Any:
+        """Return which of the lacking trades belong into a hole, although their times may lie just outside it.
+
+        A source with coarse times says only in which second or minute a trade happened. If a part of that time was
+        deleted, the trade may be a deleted one. It is then left out, and the rest of that time stays missing.
+        """
+        batch = self._batch
+        times = offered["time_ns"].to_numpy()
+        steps = time_steps_ns(offered)
+        ends = times + np.where(steps > TIME_STEP_NS, steps, 1)
+        may_be_in_hole = _overlaps(batch.missing, times, ends)
+        is_doubtful = is_lacking & may_be_in_hole & _overlaps(batch.deleted, times, ends)
+        doubted = map(Range, times[is_doubtful].tolist(), ends[is_doubtful].tolist())
+        self.filled = subtract_all(self.filled, union(doubted))
+        is_identified = has_exchange_ids(offered[self._number].to_numpy()) | matches.is_by_id
+        is_near_hole = is_identified & (range_indices(self._widened, times) >= 0)
+        is_allowed = (range_indices(batch.missing, times) >= 0) | (range_indices(batch.proved, times) >= 0)
+        return is_lacking & (may_be_in_hole | is_near_hole) & is_allowed & ~_overlaps(batch.deleted, times, ends)
+
+    def _with_unused_numbers(self, offered: pa.Table, stored: pa.Table, is_taken: Any, holes: Any) -> pa.Table:
+        """Change the generated numbers that stored trades of the same moment have from another file."""
+        is_generated = is_taken & (offered[self._number].to_numpy() < 0)
+        before_holes_ns = offered["time_ns"].to_numpy()[is_generated & (holes < 0)].tolist()
+        return with_free_numbers(offered, stored[self._number].to_numpy(), is_generated, before_holes_ns)
 
     def _count_disagreements(self, page: Range, times: Any, stored_times: Any, matches: Matches, is_taken: Any) -> None:
         def is_shared(some: Any) -> Any:
@@ -112,12 +139,28 @@ class RowFill:
         renumbered = [self._free.numbered(offered.take(part)) for part in parts if len(part)]
         return pa.concat_tables([offered.filter(is_taken & ~is_own), *renumbered])
 
+    def _in_stored_numbering(self, trades: pa.Table) -> pa.Table:
+        """Return a source's trades with numbers of the kind that the tables give this market."""
+        if not has_local_numbers(self._ticker):
+            return self._renumber_to_stored_series(trades)
+        # Older releases have stored the ids of a file as trade numbers.
+        is_id = has_exchange_ids(trades[self._number].to_numpy())
+        if not is_id.any():
+            return trades
+        ids = pc.if_else(is_id, exchange_ids(trades), trades["exchange_trade_id"].cast(pa.string()))
+        numbers = np.where(is_id, generated_numbers(trades["time_ns"].to_numpy()), trades[self._number].to_numpy())
+        return _with_column(_with_column(trades, "exchange_trade_id", ids), self._number, pa.array(numbers))
+
     def _renumber_to_stored_series(self, trades: pa.Table) -> pa.Table:
         """Renumber trades into the stored id series. Each installation counts id restarts from its own first trade."""
         numbers = trades[self._number].to_numpy().copy()
         times = trades["time_ns"].to_numpy()
         is_numbered = has_exchange_ids(numbers)
-        if not is_numbered.all() and any(self._neighbor_trades(int(times[~is_numbered][0]))):
+        is_bare = ~is_numbered
+        if self._ticker.rpartition(".")[2] not in EXCHANGES:
+            # The feeds of ccxt have local numbers, but an import takes a file's ids as numbers if they rise by one.
+            is_bare &= trades["exchange_trade_id"].is_null().to_numpy()
+        if is_bare.any() and any(self._neighbor_trades(int(times[is_bare][0]))):
             raise IncompatibleRowsError("expected trades with the exchange's ids, as the stored ones have, found none")
         bases = numbers - numbers % SERIES_STEP
         for base in np.unique(bases[is_numbered]).tolist():
@@ -127,8 +170,7 @@ class RowFill:
                     int(numbers[is_of_series][0]), int(times[is_of_series][0])
                 )
             numbers[is_of_series] += self._bases[base] - base
-        at = trades.schema.get_field_index(self._number)
-        return trades.set_column(at, trades.schema.field(at), pa.array(numbers))
+        return _with_column(trades, self._number, pa.array(numbers))
 
     def _stored_id_series_base(self, number: int, time_ns: int) -> int:
         before, after = self._neighbor_trades(time_ns)
@@ -142,3 +184,25 @@ class RowFill:
 
     def _neighbor_trades(self, time_ns: int) -> tuple[tuple[int, int] | None, tuple[int, int] | None]:
         return neighbor_trades(self._stored, self._ticker, time_ns, has_exchange_ids)
+
+
+def _overlaps(ranges: Sequence[Range], starts_ns: Any, ends_ns: Any) -> Any:
+    """Return which of some intervals share time with one of the ascending ranges."""
+    begun = np.searchsorted([one.start_ns for one in ranges], ends_ns, "left")
+    ended = np.searchsorted([one.end_ns for one in ranges], starts_ns, "right")
+    return begun > ended
+
+
+def _with_unproving_numbers(trades: pa.Table, is_outside: Any) -> pa.Table:
+    """Give generated numbers to the trades outside the holes. Local ones would refute the run around them."""
+    numbers = trades["trade_number"].to_numpy()
+    is_changed = is_outside & is_local(numbers)
+    if not is_changed.any():
+        return trades
+    generated = generated_numbers(trades["time_ns"].to_numpy())
+    return _with_column(trades, "trade_number", pa.array(np.where(is_changed, generated, numbers)))
+
+
+def _with_column(rows: pa.Table, name: str, values: pa.Array) -> pa.Table:
+    field = rows.schema.field(name)
+    return rows.set_column(rows.schema.get_field_index(name), field, values.cast(field.type))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
@@ -15,7 +14,7 @@ from relay.model.kinds.form import forms_of
 from relay.model.kinds.kind import Kind
 from relay.model.kinds.matching import SAME_RECORD_NS, every_row, matching_of
 from relay.model.kinds.registry import TICK
-from relay.model.kinds.tick.matching import has_exchange_ids
+from relay.model.kinds.tick.matching import exchange_ids, has_exchange_ids, shifted_pairs
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
 from relay.model.times import format_ns
@@ -29,6 +28,7 @@ from relay.tables.read.matching import (
 )
 from relay.tables.rows.merge import differing_bars, fetched_mask
 from relay.tables.store.batches import FileBatch
+from relay.tables.store.hole_fills import with_free_numbers
 from relay.tables.store.pending import ADDED, KEPT, REPLACED, UNCHANGED, MatchedRows, PendingWrite
 from relay.tables.store.rules.contradictions import check_time_zone_shift, unexpected_rows_error
 from relay.tables.store.spans import bar_spans, bar_starts_ns
@@ -95,6 +95,9 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
     # Match only trades with the same kind of id. Trades with and without exchange ids must not share a period, because
     # a later fetch would duplicate those without.
     is_alike = has_exchange_ids(stored_numbers) == has_exchange_ids(numbers[0])
+    if not has_exchange_ids(numbers[0]) and not new["exchange_trade_id"].null_count:
+        # Older releases have stored the ids of such a file as trade numbers.
+        is_alike |= pc.and_(stored["imported_from"].is_valid(), stored["exchange_trade_id"].is_null()).to_numpy()
     matches = match_rows(TICK, new, stored, among=is_alike)
     is_beyond = np.zeros(len(stored), bool)
     if not has_exchange_ids(numbers[0]):
@@ -116,7 +119,7 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
         )
     elif (is_unexpected := contradicting_row_mask(TICK, new, matches, batch.proved)).any():
         raise unexpected_rows_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
-    new = _with_free_numbers(
+    new = with_free_numbers(
         new, stored_numbers[~is_replaced], _rows_to_write_mask(matches, is_replaced), batch.starts_ns
     )
     return _select_rows_to_write(batch.span, new, stored, matches, is_replaced, is_inside, order="trade_number")
@@ -124,49 +127,18 @@ def _match_trades(batch: FileBatch, *, replace: bool) -> MatchedRows:
 
 def _check_times(new: pa.Table, stored: pa.Table, matches: Matches) -> None:
     paired = np.flatnonzero(matches.is_stored)
-    stored_ns = stored["time_ns"].to_numpy()[matches.stored_index[paired]]
-    far = np.flatnonzero(np.abs(new["time_ns"].to_numpy()[paired] - stored_ns) > SAME_RECORD_NS)
-    if len(far):
-        row = new.slice(paired[far[0]], 1).to_pylist()[0]
-        trade_id = row["trade_number"] if has_exchange_ids(row["trade_number"]) else row["exchange_trade_id"]
+    times_ns = new["time_ns"].to_numpy()
+    stored_ns = stored["time_ns"].to_numpy()
+    theirs = paired[np.abs(times_ns[paired] - stored_ns[matches.stored_index[paired]]) > SAME_RECORD_NS]
+    ours = matches.stored_index[theirs]
+    if not len(paired) and len(stored):
+        theirs, ours = shifted_pairs(new, stored)
+    if len(theirs):
+        trade_id = exchange_ids(new.slice(theirs[0], 1))[0].as_py()
         raise SettingsError(
-            f"expected the id {trade_id} to be the stored trade of {format_ns(int(stored_ns[far[0]]))}, found it at "
+            f"expected the id {trade_id} to be the stored trade of {format_ns(int(stored_ns[ours[0]]))}, found it at "
             "another time; check --timezone, or pass --columns id=none if the file has ids of another kind"
         )
-
-
-def _with_free_numbers(new: pa.Table, used: Any, is_taken: Any, starts_ns: Sequence[int]) -> pa.Table:
-    """Change generated numbers that stored trades already use, as when two files share one timestamp's trades.
-
-    If the file begins at the shared timestamp, its trades there come after the stored ones. Otherwise they come before.
-
-    Raises:
-        SettingsError: another installation assigned the numbers. They are evidence, so they cannot be changed.
-    """
-    numbers = new["trade_number"].to_numpy().copy()
-    clashing = np.flatnonzero(is_taken & np.isin(numbers, used))
-    if not len(clashing):
-        return new
-    if numbers[clashing[-1]] >= 0:
-        raise SettingsError(
-            f"expected the number {numbers[clashing[-1]]} to be the stored trade's, found it on another trade; "
-            "pass --fill, which gives the file's trades new numbers"
-        )
-    times_ns = new["time_ns"].to_numpy()
-    is_moved = is_taken & np.isin(times_ns, times_ns[clashing])
-    occupied = {*used.tolist(), *numbers[is_taken & ~is_moved].tolist()}
-    for time_ns in np.unique(times_ns[clashing]).tolist():
-        moment = np.flatnonzero(times_ns == time_ns)
-        free = int(numbers[moment[0]])
-        if time_ns not in starts_ns:
-            free -= int(np.logical_and.accumulate(is_taken[moment]).sum())
-        for at in moment[is_taken[moment]].tolist():
-            while free in occupied:
-                free += 1
-            occupied.add(free)
-            numbers[at] = free
-    place = new.schema.get_field_index("trade_number")
-    return new.set_column(place, new.schema.field(place), pa.array(numbers))
 
 
 def _match_by_time(batch: FileBatch, kind: Kind, *, replace: bool) -> MatchedRows:
