@@ -14,19 +14,30 @@ Each is asked with another window, so that one fault of the endpoint cannot hide
 
 If the exchange also sends rows for buckets without trades, a gap is an outage, and one more answer must agree. An
 answer's empty range is disregarded if another answer has a row in it, because the page was then truncated.
+
+An exchange may have lost the candles of a period and kept longer ones. So if empty time holds a whole longer candle,
+that one is asked for (:class:`LostCandles`). If it has a volume, its time is not empty.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from ingestors.engine.values import Capabilities
-from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
-from relay.model.ranges import Range, intersect, union
+from ingestors.engine.values import Capabilities, FetchedBar
+from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range, intersect, subtract, union
 
-__all__ = ["AbsenceCounter", "CandleQuery", "RowBounds", "SearchPlan", "largest_candle_query", "pause_ns"]
+__all__ = [
+    "AbsenceCounter",
+    "CandleQuery",
+    "LostCandles",
+    "RowBounds",
+    "SearchPlan",
+    "largest_candle_query",
+    "pause_ns",
+]
 
 _ANSWERS = 2
 _DENSE_ANSWERS = 3
@@ -94,6 +105,10 @@ class AbsenceCounter:
         """The ranges for which enough answers had no row."""
         return self._levels[-1]
 
+    def empty_ranges_around(self, gaps: Sequence[Range]) -> list[Range]:
+        """Return the ranges without any row that hold some gaps. They may reach beyond the page that is being read."""
+        return [empty for empty in self._levels[0] if intersect(empty, gaps)]
+
     def proven_empty_ranges(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
         """Return the ranges that enough answers have shown as empty, and that have rows on both sides.
 
@@ -134,13 +149,63 @@ class AbsenceCounter:
     def forget_before(self, time_ns: int) -> None:
         """Drop the state before a time, except the last row, which can still refute an empty range that spans it."""
         rest = Range(time_ns, 2**63)
-        self._levels = [intersect(rest, level) for level in self._levels]
+        # A range that reaches this time stays whole, because a longer candle may lie across two pages.
+        reaching = [empty for empty in self._levels[0] if empty.end_ns >= time_ns]
+        self._levels = [reaching, *(intersect(rest, level) for level in self._levels[1:])]
         self._empty_answers = [kept for empties in self._empty_answers if (kept := intersect(rest, empties))]
         self._longer = {period: intersect(rest, empties) for period, empties in self._longer.items()}
         del self._rows_ns[: max(0, bisect_left(self._rows_ns, time_ns) - 1)]
 
     def _has_row(self, span: Range) -> bool:
         return bisect_left(self._rows_ns, span.start_ns) < bisect_left(self._rows_ns, span.end_ns)
+
+
+class LostCandles:
+    """Finds the time without rows in which a longer candle of the exchange shows trades.
+
+    Attributes:
+        ranges: the time of such candles.
+    """
+
+    def __init__(self, period_seconds: int, capabilities: Capabilities) -> None:
+        self._capabilities = capabilities
+        longer = (one for one in capabilities.native_periods if one > period_seconds and one % period_seconds == 0)
+        # Exchanges begin their weeks on different days.
+        self._periods = sorted((one for one in longer if one * SECOND_NS <= DAY_NS), reverse=True)
+        self._asked: dict[int, list[Range]] = {period: [] for period in self._periods}
+        self._traded: dict[int, list[Range]] = {period: [] for period in self._periods}
+        self.ranges: list[Range] = []
+
+    def question(self, empties: Sequence[Range]) -> CandleQuery | None:
+        """Return the next query for the longest candles that lie inside empty ranges; None once all are judged."""
+        for empty in empties:
+            left = [empty]
+            for period in self._periods:
+                wholes = [whole for part in left if (whole := _whole_buckets(part, period))]
+                if unasked := [part for whole in wholes for part in subtract(whole, self._asked[period])]:
+                    return largest_candle_query(unasked[0].start_ns, period, self._capabilities)
+                lost = (part for whole in wholes for part in intersect(whole, self._traded[period]))
+                self.ranges = list(union([*self.ranges, *lost]))
+                left = [rest for part in left for rest in subtract(part, wholes)]
+        return None
+
+    def on_answer(self, query: CandleQuery, bars: Iterable[FetchedBar]) -> None:
+        """Record the answer to a query. A candle that was moved onto the grid says nothing about its bucket."""
+        period = query.period_seconds
+        starts_ns = (bar.start_ns for bar in bars if (bar.volume or bar.quote_volume) and not bar.incomplete)
+        traded = (Range(start_ns, start_ns + period * SECOND_NS) for start_ns in starts_ns)
+        self._traded[period] = list(union([*self._traded[period], *traded]))
+        self._asked[period] = list(union([*self._asked[period], query.window]))
+
+    def forget_before(self, time_ns: int) -> None:
+        """Drop the candles that end before a time."""
+        self.ranges = [one for one in self.ranges if one.end_ns > time_ns]
+        self._traded = {period: [one for one in own if one.end_ns > time_ns] for period, own in self._traded.items()}
+
+
+def _whole_buckets(span: Range, period_seconds: int) -> Range:
+    start_ns = align_up_ns(span.start_ns, period_seconds)
+    return Range(start_ns, max(start_ns, align_down_ns(span.end_ns, period_seconds)))
 
 
 class SearchPlan:

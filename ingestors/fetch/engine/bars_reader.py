@@ -3,7 +3,8 @@
 A stretch is settled when each bucket has a row, or is accepted as empty (:mod:`ingestors.fetch.engine.absence`), or
 could not be proven in so many rounds::
 
-    MAIN window ──answer──► rows ──gap?──► round 1 … n of other windows ──no later row?──► search ──► settled
+    MAIN window ──answer──► rows ──gap?──► round 1 … n of other windows ──no later row?──► search
+    ──a gap holds a longer candle?──► that candle ──► settled
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from ingestors.engine.values import BarsPage, Capabilities, FetchedBar
 from ingestors.fetch.engine.absence import (
     AbsenceCounter,
     CandleQuery,
+    LostCandles,
     RowBounds,
     SearchPlan,
     largest_candle_query,
@@ -27,7 +29,7 @@ from ingestors.fetch.engine.rows import BucketedRows, assign_rows_to_buckets
 from ingestors.fetch.engine.values import BarsWanted, ReadCounts, Settled
 from relay.errors import PeerError
 from relay.model.periods import SECOND_NS, align_down_ns
-from relay.model.ranges import Range, intersect, subtract
+from relay.model.ranges import Range, intersect, subtract, subtract_all
 from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 
@@ -84,6 +86,8 @@ class BarsReader:
         self._cursor_ns = segment.span.start_ns
         self._end_ns = segment.span.end_ns
         self._absence = AbsenceCounter(is_dense=capabilities.sends_empty_buckets)
+        self._lost = LostCandles(segment.fetch_period_seconds, capabilities)
+        self._longer: CandleQuery | None = None
         self._questions: deque[CandleQuery] = deque()
         self._stretch: _PageRangeState | None = None
         self._pause_ns = 0
@@ -110,7 +114,7 @@ class BarsReader:
     def is_probing(self) -> bool:
         """Whether the last request only probes around the segment, so that its failure does not end the attempt."""
         is_longer = bool(self._questions) and self._questions[0].period_seconds != self._period_seconds
-        return is_longer or self._probe is not None or self._later is not None
+        return is_longer or self._probe is not None or self._later is not None or self._longer is not None
 
     def record_listing_time(self, listed_ns: int) -> None:
         """Record a time at which the exchange has data of this period."""
@@ -122,6 +126,7 @@ class BarsReader:
             return
         self._cursor_ns = min(time_ns, self._end_ns)
         self._stretch = None
+        self._longer = None
         self._questions.clear()
 
     def take_pause_ns(self) -> int:
@@ -133,6 +138,8 @@ class BarsReader:
     def wanted(self, *, rows_hint: int | None = None) -> BarsWanted:
         """Return the next request; ``rows_hint`` when fewer rows than a page are wanted."""
         rows_max = self._capabilities.page_rows_max
+        if self._longer is not None:
+            return BarsWanted(self._longer.period_seconds, self._longer.window, rows_max)
         if self._later is not None:
             return BarsWanted(self._later[1].period_seconds, self._later[1].window, rows_max)
         if self._needs_probe and self._search.longest_multiple_period is not None:
@@ -156,6 +163,9 @@ class BarsReader:
         """
         placed = assign_rows_to_buckets(page, wanted.window, wanted.period_seconds)
         self._bounds.note(wanted.period_seconds, placed.seen)
+        if self._longer is not None and self._stretch is not None:
+            self._lost.on_answer(self._longer, placed.bars.values())
+            return self._check_longer_candles(self._stretch)
         if self._later is not None and self._stretch is not None:
             return self._on_later_search_page(self._later[0], placed, self._stretch)
         probe = self._probe
@@ -163,9 +173,9 @@ class BarsReader:
         if probe is not None:
             self._probes += 1
             return self._on_probe(placed, probe)
-        stretch = self._stretch
-        if stretch is None:
-            return None
+        return None if self._stretch is None else self._on_range_page(self._stretch, placed, wanted)
+
+    def _on_range_page(self, stretch: _PageRangeState, placed: BucketedRows, wanted: BarsWanted) -> Settled | None:
         is_main = not self._questions
         self._count_row_anomalies(placed, is_main=is_main)
         if is_main:
@@ -181,7 +191,7 @@ class BarsReader:
             self._is_past_newest = False
         if self._questions or self._plan_next_round(stretch) or self._start_later_row_search(stretch):
             return None
-        return self._finalize_range(stretch)
+        return self._check_longer_candles(stretch)
 
     def _main_window(self) -> Range:
         rows = self._capabilities.window_rows_max or self._capabilities.page_rows_max
@@ -308,11 +318,18 @@ class BarsReader:
         except StopIteration as end:
             self._later = None
             self._is_past_newest = end.value is None
-            return self._finalize_range(stretch)
+            return self._check_longer_candles(stretch)
         return None
 
+    def _check_longer_candles(self, stretch: _PageRangeState) -> Settled | None:
+        """Finish a range, unless a longer candle inside one of its gaps is still to be asked for."""
+        accepted = intersect(stretch.span, self._absence.proven_empty_ranges(self._period_seconds, self._bounds))
+        self._longer = self._lost.question(self._absence.empty_ranges_around(accepted))
+        return self._finalize_range(stretch) if self._longer is None else None
+
     def _unproven_gaps(self, stretch: _PageRangeState) -> list[Range]:
-        return self._gaps(stretch, self._absence.proven_empty_ranges(self._period_seconds, self._bounds))
+        empty = self._absence.proven_empty_ranges(self._period_seconds, self._bounds)
+        return self._gaps(stretch, subtract_all(empty, self._lost.ranges))
 
     def _on_probe(self, placed: BucketedRows, probe: CandleQuery) -> Settled | None:
         """Handle a probe for candles of the longest period: skip ahead to the first one that it found.
@@ -348,6 +365,7 @@ class BarsReader:
         self._cursor_ns = span.end_ns
         self._stretch = None
         self._absence.forget_before(self._cursor_ns)
+        self._lost.forget_before(self._cursor_ns)
         return Settled(span, bars, bad, tuple(covered), reasons)
 
     def _unproven_gap_reasons(self, gaps: list[Range]) -> tuple[str, ...]:
@@ -360,6 +378,11 @@ class BarsReader:
 
     def _report_unproven_gap(self, gap: Range) -> str:
         self._counts.unproven += 1
+        if intersect(gap, self._lost.ranges):
+            return (
+                f"no row at [{format_ns(gap.start_ns)}, {format_ns(gap.end_ns)}), although a longer candle of the "
+                "exchange shows trades there; ask for a longer period, or import a file"
+            )
         return (
             f"no row at [{format_ns(gap.start_ns)}, {format_ns(gap.end_ns)}), and the answers do not prove that "
             "there is none; ask again later"

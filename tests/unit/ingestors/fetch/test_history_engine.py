@@ -33,6 +33,8 @@ from tests.support.feeds.ingestors import (
     serving_periods,
 )
 
+MIDNIGHT = 106
+"""The first minute of a day."""
 PARTIAL = market_pb2.OHLCBatch.PARTIAL
 Answer = Callable[[FetchBars], BarsPage]
 
@@ -68,6 +70,39 @@ def test_an_outage_hour_is_asked_for_again_then_covered_and_paging_goes_on_case_
     assert any(window.start_ns == minutes(3, 63).start_ns and window.end_ns > T0 + 63 * MINUTE_NS for window in windows)
     assert covered(found) == [minutes(0, 66)]
     assert (end.success, engine.counts.gaps) == (True, 1)
+
+
+@pytest.mark.parametrize("capabilities", [BINANCE_LIKE, COINBASE_LIKE])
+@pytest.mark.parametrize(
+    "lost", [range(MIDNIGHT, MIDNIGHT + 120), range(MIDNIGHT, MIDNIGHT + 1_440)], ids=["hours", "a day"]
+)
+def test_minutes_are_missing_if_a_longer_candle_inside_their_gap_has_a_volume(
+    capabilities: Capabilities, lost: range
+) -> None:
+    everything = serving_periods([minute(i) for i in range(-100, 2_100)])
+    the_rest = serving_periods([minute(i) for i in range(-100, 2_100) if i not in lost])
+
+    def answer(command: FetchBars) -> BarsPage:
+        """The exchange has kept only the candles that are at least half as long as the lost time."""
+        is_kept = 2 * command.wanted.period_seconds >= 60 * len(lost)
+        return (everything if is_kept else the_rest)(command)
+
+    found, _ = Script(answer, listed_ns=0).play(history(minutes(0, 2_000), capabilities=capabilities))
+    assert len(rows(found)) == 2_000 - len(lost)
+    assert covered(found) == [minutes(0, lost.start), minutes(lost.stop, 2_000)]
+
+
+def test_a_gap_is_quiet_if_the_longer_candle_inside_it_has_no_volume() -> None:
+    traded = serving_periods([minute(i) for i in range(300) if not MIDNIGHT <= i < MIDNIGHT + 60])
+    flat = replace(minute(MIDNIGHT), volume=Decimal(0), quote_volume=None)
+
+    def answer(command: FetchBars) -> BarsPage:
+        return BarsPage((flat,)) if command.wanted.period_seconds == 3_600 else traded(command)
+
+    script = Script(answer)
+    found, _ = script.play(history(minutes(0, 300), capabilities=COINBASE_LIKE))
+    assert covered(found) == [minutes(0, 300)]
+    assert [one.wanted.period_seconds for one in script.asked if one.wanted.period_seconds > 60] == [3_600]
 
 
 def test_a_jump_is_refetched_in_smaller_windows_before_it_is_believed_case_25() -> None:
